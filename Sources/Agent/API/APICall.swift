@@ -2,24 +2,24 @@ import Base
 import HTTP
 import Wire
 
-/// What a request asks of the agent. Most calls are one RPC with Nomad's name; the agent answers the others itself,
-/// without a leader.
+/// The operation that an HTTP request asks of the agent. Most calls are one Nomad RPC; the agent handles the others
+/// locally, without a leader. The cases' comments name the `APIAnswer` that completes each call.
 public enum APICall: Hashable, Sendable {
   /// Execute here or forward to the leader or another region, then answer with `.reply`.
   case rpc(APIRPC)
-  /// The same, but about this agent's own node: its client answers without a server.
+  /// An RPC about this agent's own node, which the local client answers without a server.
   case ownClient(APIRPC)
   /// A streaming RPC, passed on like `.rpc`. It lasts until either side ends it.
   case stream(APIStream)
   /// nomadd only: the overview, or a job's merged logs. The agent answers by itself, without an `APIAnswer`.
   case watch(APIWatch)
-  /// `.agentSelf`
+  /// Report the agent's configuration and statistics; `.agentSelf`.
   case agentSelf
   /// Gossip join; `.join`. Addresses without a port use the local gossip port.
   case join([String])
   /// `.done` once the broadcast is sent. Unknown names succeed.
   case forceLeave(node: String, prune: Bool)
-  /// nomadd only: form the first quorum without the servers that do not answer; `.done`, or why that cannot help.
+  /// nomadd only: form the first quorum without the servers that do not answer; `.done`, or a failure.
   case bootstrap
   /// nomadd only: detach this region from another one, or allow it again; `.done` once the event is sent.
   case detach(region: String, undo: Bool)
@@ -28,7 +28,7 @@ public enum APICall: Hashable, Sendable {
   case leave(isForced: Bool)
   /// Re-read the configuration files, like SIGHUP; `.done`.
   case reload
-  /// nomadd only: send a test to the receiver of this server's notifications; `.json`, or why it has not arrived.
+  /// nomadd only: send a test alert to this server's alert receiver; `.json`, or the delivery error.
   case testAlert
   /// The client's server list; `.servers`.
   case servers
@@ -42,7 +42,7 @@ public enum APICall: Hashable, Sendable {
   case quorumReport
   /// `.json`, or `.text` for Prometheus.
   case metrics(prometheus: Bool)
-  /// A description of this agent's machine; `.reply` with a `HostData`.
+  /// A description of this agent's host; `.reply` with a `HostData`.
   case host
   /// Parse a job file off the event loop, since a hostile one may take seconds: `.parsedJob`, or a failure with status
   /// 400 and `Failed to parse job: ` before the parser's text.
@@ -50,7 +50,7 @@ public enum APICall: Hashable, Sendable {
 }
 
 extension APICall {
-  /// Whether a server or a client gets it as an RPC with the caller's token, and checks that itself.
+  /// Whether the call is forwarded as an RPC to a server or client, which then checks the caller's token itself.
   var isPassedOn: Bool {
     switch self {
     case .rpc, .stream, .watch: true
@@ -71,11 +71,11 @@ public struct APIRPC: Hashable, Sendable {
 public struct APIStream: Hashable, Sendable {
   /// How the answer is sent.
   public enum Form: Hashable, Sendable {
-    /// Each payload is a piece of a body with these headers.
+    /// Each payload is a chunk of the body of a response with these headers.
     case body([HTTPHeader], Failures = .usual)
     /// Each payload is a message, and the caller's messages are the input.
     case webSocket
-    /// A `SnapshotReply` and an archive. If that turns out damaged, the connection is broken off.
+    /// A `SnapshotReply` followed by an archive. If the archive is corrupt, the connection is aborted.
     case snapshot
     /// A `ChunkedList`, and the elements of the list.
     case list
@@ -83,27 +83,26 @@ public struct APIStream: Hashable, Sendable {
     case acknowledgement
   }
 
-  /// How an error before the first payload is sent. A refusal is always 403.
+  /// How an error before the first payload is sent. An ACL denial is always 403.
   public enum Failures: Hashable, Sendable {
     case usual
-    /// As a body with status 200: Nomad's `cat` and `readat` send that status before they open the file.
+    /// As a body with status 200, like the errors of Nomad's `cat` and `readat` in Tests/API/Corpus/answers.jsonl.
     case asContent
     /// With any code left in the text, and status 500 unless it is 400.
     case verbatim
   }
 
-  /// The streaming method that is opened.
   public var method: RPCMethod
   /// The complete MessagePack request.
   public var request: [UInt8]
   /// Sent after the request.
   public var input: [UInt8] = []
-  /// How what the stream yields becomes the HTTP response.
+  /// How the stream's payloads become the HTTP response.
   public var form: Form
 }
 
 extension APIStream {
-  /// A read whose list comes in pieces.
+  /// Creates the stream for a list query whose result arrives in chunks.
   public init(list rpc: APIRPC) { self.init(method: rpc.method, request: rpc.body, form: .list) }
 }
 

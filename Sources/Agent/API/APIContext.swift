@@ -2,10 +2,11 @@ import Base
 import HTTP
 import Wire
 
-/// What `APIMachine` needs to turn the agent's answer into HTTP. The caller keeps it while the call runs.
+/// The request details that `APIMachine` needs to turn the agent's answer into HTTP. The caller keeps them while the
+/// call runs.
 public struct APIContext: Sendable {
   let projection: Projection
-  /// Of the route, if it is an RPC.
+  /// The route's RPC method; nil if the route is not an RPC.
   var method: RPCMethod?
   /// Whether JSON is to be indented.
   public let isPretty: Bool
@@ -13,7 +14,7 @@ public struct APIContext: Sendable {
   public let mayShowKeys: Bool
   /// The address of the caller.
   public let host: IPAddress
-  /// Whether the caller may change things, as far as that does not depend on ACLs.
+  /// Whether the caller may make changes. Always true with ACLs, where the token is checked instead.
   public var isOperator = false
 
   /// For failures, and other answers that need no conversion.
@@ -39,7 +40,8 @@ enum Projection: Sendable {
   case member(ReplyField, Shape, MetaHeaders, missing: String?)
   /// The whole RPC reply, or 404 with this text when the member is missing or empty.
   case wholeWith(ReplyField, Shape, MetaHeaders, missing: String)
-  /// The encoded value that a function finds in the RPC reply. Where it finds none: null, or 404 with this text.
+  /// The encoded value that the closure extracts from the RPC reply. If the closure returns nil, the response is 404
+  /// with the text `missing`, or JSON null without such a text.
   case picked(Shape, MetaHeaders, missing: String?, @Sendable ([UInt8]) throws(WireError) -> [UInt8]?)
   /// A written variable: 409 with the current one after a conflict, 204 after a deletion.
   case variable(isDeletion: Bool)
@@ -54,7 +56,7 @@ enum Projection: Sendable {
   case local
 }
 
-/// What `APIMachine.handle` decided.
+/// The result of `APIMachine.handle`: the agent's next step for the request.
 public enum APIOutcome: Sendable {
   /// Send this response immediately.
   case respond(HTTPResponse)
@@ -62,13 +64,13 @@ public enum APIOutcome: Sendable {
   case call(APICall, APIContext)
   /// Accept the WebSocket, and handle the request again with the token of its first message (`ExecMessage`).
   case awaitHandshake
-  /// Find out whose token it is, and handle the request again with `Sender.caller`.
+  /// Resolve the request's token, and handle the request again with `Sender.caller` set.
   case identify
-  /// The path is below `/ui/`: answer with a file of the web page.
+  /// The path is below `/ui/`: answer with a file of the web UI.
   case page
 }
 
-/// What the endpoints need to know about their agent.
+/// The agent settings that the HTTP endpoints depend on.
 public struct APISettings: Hashable, Sendable {
   /// The agent's name, without the region.
   public var name = ""
@@ -84,13 +86,15 @@ public struct APISettings: Hashable, Sendable {
   public var prometheus: Bool
   /// `http_api_response_headers`, added to every `/v1/...` answer.
   public var responseHeaders: [HTTPHeader]
-  /// `http_api_hosts`: names by which browsers may reach this agent, and whose pages may change things, at any port.
+  /// `http_api_hosts`: host names by which browsers may reach this agent. Origins with these names may make changes,
+  /// whatever their port.
   public var hosts: [String] = []
-  /// The agent's own names, by which browsers may reach it too. A page at another port of these may be a task's.
+  /// The agent's own host names, which browsers may also use. They are not trusted as origins, because a task may serve
+  /// pages on another port of the same host.
   public var ownNames: [String] = []
-  /// Addresses of this machine. Without a token, callers from them are operators.
+  /// This host's addresses. If no `operator_token` is set, callers from these addresses are operators.
   public var addresses: [IPAddress] = []
-  /// Tokens decide what a caller may do, and `operatorToken` and `trustedNetworks` count for nothing.
+  /// If true, ACL tokens decide what a caller may do, and `operatorToken` and `trustedNetworks` are ignored.
   public var hasACLs = false
   /// `operator_token`; empty for none.
   public var operatorToken = ""

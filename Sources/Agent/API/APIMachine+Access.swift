@@ -2,12 +2,13 @@ import Base
 import Crypto
 import HTTP
 
-/// The checks that need no ACLs: they keep web pages out and, while ACLs are off, keep strangers from making changes.
+/// Access checks that need no ACLs. They reject cross-origin browser requests and, while ACLs are disabled, changes by
+/// callers who are not operators.
 extension APISettings {
   /// Returns the error for a request that is refused on any path; always `nil` for non-browser clients.
   ///
   /// A web page can reach an agent through the browser of the person who opens it. Browsers reveal this in headers that
-  /// scripts cannot remove; the `nomad` command, Go's client, Terraform and curl send none of them.
+  /// scripts cannot remove; the `nomad` CLI, Go's client, Terraform and curl send none of them.
   func refusal(of request: HTTPRequest) -> APIFailure? {
     if unknownHost(of: request) != nil {
       let host = request.header("host") ?? ""
@@ -18,15 +19,17 @@ extension APISettings {
     return request.method == .get || request.method == .head ? nil : refusal(ofPage: request)
   }
 
-  /// The name by which a browser calls this agent, if it may not.
+  /// Returns the name in a browser's `Host` header if that name is not allowed, and nil otherwise.
   ///
-  /// DNS rebinding: an attacker's own name that resolves to this agent makes the attacker's page "same-origin".
+  /// This prevents DNS rebinding, in which an attacker's name resolves to this agent and so makes the attacker's page
+  /// "same-origin".
   func unknownHost(of request: HTTPRequest) -> String? {
     let host = request.header("host") ?? ""
     return isFromBrowser(request) && !isOwnHost(host) ? Self.hostName(host) : nil
   }
 
-  /// For a GET that changes or reveals something: any page can make the browser of an operator send one.
+  /// Rejects cross-origin requests. A GET that changes state or reveals secrets needs this check, because any website
+  /// can make an operator's browser send a GET.
   func refuseForeignPages(_ request: HTTPRequest) throws(APIFailure) {
     if let refusal = refusal(ofPage: request) { throw refusal }
   }
@@ -38,11 +41,12 @@ extension APISettings {
     if let site = request.header("sec-fetch-site") {
       return site == "same-origin" || site == "none" ? nil : Self.crossOrigin
     }
-    // Over plain HTTP, browsers send neither of those with a GET.
+    // Over plain HTTP, browsers send neither `Origin` nor `Sec-Fetch-Site` with a GET.
     return request.header("referer").map { isOwnPage($0, for: request) } == false ? Self.crossOrigin : nil
   }
 
-  /// Whoever is on the path can forge a page of plain HTTP under any name, so the scheme counts as well as the host.
+  /// Whether `url` is a trusted origin. The scheme matters as well as the host, because an on-path attacker can forge a
+  /// plain HTTP page under any name.
   private func isOwnPage(_ url: String, for request: HTTPRequest) -> Bool {
     let parts = url.split(separator: "/", maxSplits: 2)
     guard parts.count > 1, ["http:", "https:"].contains(parts[0]) else { return false }
@@ -52,14 +56,15 @@ extension APISettings {
     let isSameHost = page.equalsIgnoringCase(request.header("host") ?? "")
     // WebSocket libraries make up an origin from the host.
     if isSameHost, !isFromBrowser(request) { return true }
-    // The browser knows both schemes, whatever a proxy has made of the request. A WebSocket's is never the page's.
+    // Prefer `Sec-Fetch-Site`: the browser knows the scheme of both page and request, even if a proxy terminates TLS.
+    // WebSockets are excluded, because their scheme always differs from the page's.
     if isSameHost, request.header("sec-websocket-key") == nil, let site = request.header("sec-fetch-site") {
       return site == "same-origin"
     }
     return (isSameHost || isNamedHost(page)) && isPageEncrypted == Self.hasBrowserUsedTLS(request)
   }
 
-  /// A foreign page cannot add `X-Forwarded-Proto`. Some proxies write `wss` there for a WebSocket.
+  /// A cross-origin page cannot add `X-Forwarded-Proto`. Some proxies write `wss` there for a WebSocket.
   private static func hasBrowserUsedTLS(_ request: HTTPRequest) -> Bool {
     guard let schemes = request.header("x-forwarded-proto") else { return request.isEncrypted }
     return ["https", "wss"].contains(schemes.prefix { $0 != "," }.lowercased())
@@ -72,7 +77,8 @@ extension APISettings {
 
   private func isFromBrowser(_ request: HTTPRequest) -> Bool {
     if request.header("sec-fetch-site") != nil { return true }
-    // Node's `fetch` sends this and `Accept-Language`. Browsers never send it without the header above.
+    // Node.js's `fetch` sends `Sec-Fetch-Mode` and `Accept-Language`. Browsers never send `Sec-Fetch-Mode` without
+    // `Sec-Fetch-Site`.
     if request.header("sec-fetch-mode") != nil { return false }
     if request.header("accept-language") != nil { return true }
     // WebSocket libraries send an origin too. A page cannot set any header of a handshake, and none named `Sec-...`.
@@ -99,7 +105,7 @@ extension APISettings {
 
   // MARK: Operators
 
-  /// Who may change things, in words.
+  /// A human-readable description of the callers who may make changes.
   public func operators(demandingCertificates: Bool) -> String {
     if hasACLs { return "callers whose ACL token allows them" }
     guard operatorToken.isEmpty else { return "callers with the operator_token" }
@@ -107,8 +113,8 @@ extension APISettings {
     return (["this machine", "the cluster's servers"] + trustedNetworks.map(\.description)).joined(separator: ", ")
   }
 
-  /// Whether the caller may change things: with an `operator_token`, callers that know it; without one, callers with
-  /// a certificate, on this machine, on a server, or in `trusted_networks`.
+  /// Whether the caller may make changes: with an `operator_token`, callers that know it; without one, callers with a
+  /// certificate, on this host, on a server, or in `trusted_networks`.
   func isOperator(_ request: HTTPRequest, _ sender: Sender) -> Bool {
     guard operatorToken.isEmpty else {
       return Array(sender.token.utf8).isEqualInConstantTime(to: Array(operatorToken.utf8))
@@ -121,16 +127,16 @@ extension APISettings {
 
   func isOwnMachine(_ host: IPAddress) -> Bool { host.isLoopback || addresses.contains(host) }
 
-  /// Anyone with a gossip key can join as a server, so without tokens keys are only shown to callers on this machine.
+  /// Anyone with a gossip key can join as a server, so without tokens keys are only shown to callers on this host.
   func mayShowKeys(_ request: HTTPRequest, _ sender: Sender) -> Bool {
     hasACLs || (operatorToken.isEmpty ? request.remote.host.isLoopback : isOperator(request, sender))
   }
 
-  /// Throws if a route that changes or reveals something is used by a foreign page or, without ACLs, by a stranger.
+  /// Throws if an operator-only route is requested cross-origin or, without ACLs, by a caller who is not an operator.
   func admit(_ request: HTTPRequest, from sender: Sender, to route: Route) throws(APIFailure) {
     guard route.isForOperators else { return }
     try refuseForeignPages(request)
-    // These rows change something at any verb, as in Nomad. A link or a redirect must not be enough for that.
+    // These routes change state for any HTTP method, as in Nomad. A link or a redirect must not trigger them.
     if case .rpc = route.responder, route.verbs == .any, request.method == .get || request.method == .head,
       isFromBrowser(request)
     {

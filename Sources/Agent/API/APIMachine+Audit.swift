@@ -6,8 +6,8 @@ import Wire
 extension APIMachine {
   /// The audit log's entry for a request, without its actor and its outcome; nil if the request changes nothing.
   ///
-  /// `call` is what `handle` has made of the request, or nil if that has ended with an error. The entry never holds the
-  /// request's query or body as such.
+  /// `call` is the call that `handle` returned, or nil if `handle` rejected the request. The entry never contains the
+  /// raw query or body.
   public func auditEntry(for request: HTTPRequest, from sender: Sender, call: APICall?, at time: WallTime)
     -> AuditEntry?
   {
@@ -41,7 +41,7 @@ extension APIMachine {
 }
 
 extension APICall {
-  /// The RPC that carries it out, if one does.
+  /// The RPC that executes this call; nil if the call is not an RPC.
   fileprivate var request: (method: RPCMethod, body: [UInt8])? {
     switch self {
     case .rpc(let rpc), .ownClient(let rpc): (rpc.method, rpc.body)

@@ -7,9 +7,9 @@ extension APIMachine {
   /// - Parameter took: time from the request to its answer.
   public func log(_ request: HTTPRequest, _ response: HTTPResponse, took: Interval, into log: inout LogSink) {
     if response.status >= 400 {
-      // A refusal in JSON is an object, such as the variable that a write has conflicted with.
+      // A JSON error body is not logged: it is a record, such as the variable that a write conflicted with.
       let isObject = response.body.first == UInt8(ascii: "{")
-      // An error about a token may quote what the path or the body has in the place of the accessor.
+      // An error about a token may quote the accessor from the path or body, which may be a secret by mistake.
       let showsError = !isObject && !request.namesToken && !request.postsToken
       log.log(
         .debug, "http", "request failed",
@@ -32,7 +32,7 @@ extension HTTPRequest {
     guard !query.text.isEmpty else { return path }
     let pairs = query.text.split(separator: "&").map { pair -> String in
       let name = pair.prefix { $0 != "=" }
-      // A secret that is given without a name takes the place of one.
+      // A secret passed without `name=` appears as a parameter name.
       guard name.allSatisfy({ $0.isLowercase || $0 == "_" }) else { return "REDACTED" }
       return name == pair || Self.loggedParameters.contains(name) ? String(pair) : name + "=REDACTED"
     }

@@ -11,12 +11,12 @@ import Workload
 /// Use: call `handle(request)`. On `.call`, carry out the call and pass its answer with the context to
 /// `response(to:for:)`.
 public struct APIMachine: Sendable {
-  /// The settings that it was made with.
   public let settings: APISettings
 
   public init(settings: APISettings) { self.settings = settings }
 
-  /// Routes a request, and checks what can be checked here. Pure, so that a large body can be read off the loop.
+  /// Routes a request and runs the checks that need no server. The function is pure, so a large body can be parsed off
+  /// the event loop.
   public func handle(_ request: HTTPRequest, from sender: Sender) -> APIOutcome {
     if request.wantsHTML, let name = settings.unknownHost(of: request) {
       return .respond(PageSettings.refusal(ofHost: name))
@@ -44,14 +44,15 @@ public struct APIMachine: Sendable {
       case .upgrade(let method, let function):
         guard request.webSocketKey != nil else { throw APIFailure("websocket connection not found in context") }
         try settings.refuseForeignPages(request)
-        // Nomad's only WebSocket has its handshake on request.
+        // `alloc exec` expects a handshake message only with `ws_handshake=true`; nomadd's own WebSockets always do.
         let shakesHands =
           method != .allocationsExec || request.query.first("ws_handshake").flatMap(Bool.init(word:)) == true
         if shakesHands, !sender.hasShakenHands { return .awaitHandshake }
         handler = function
       }
       try settings.admit(request, from: sender, to: route)
-      // What the agent answers is checked before anything is read, and an RPC once it is known who answers it.
+      // Local endpoints are authorized before the request is parsed. An RPC is authorized below, unless it is
+      // forwarded.
       if route.responder.method == nil, try !isAllowed(route, request, sender) { return .identify }
       if case .rpc = route.responder, try !mayBeRead(request, from: sender) { return .identify }
       let plan = try handler(
@@ -74,8 +75,8 @@ public struct APIMachine: Sendable {
     }
   }
 
-  /// The one check for what this agent answers itself. Throws if the caller lacks the route's permission; false if the
-  /// caller is not known yet.
+  /// The ACL check for all requests that this agent handles locally. Throws if the caller lacks the route's permission.
+  /// Returns false if the token is not resolved yet.
   private func isAllowed(_ route: Route, _ request: HTTPRequest, _ sender: Sender) throws(APIFailure) -> Bool {
     let permission = route.responder.permission
     guard settings.hasACLs, permission != .anyone else { return true }
@@ -86,8 +87,9 @@ public struct APIMachine: Sendable {
     return true
   }
 
-  /// Reading JSON takes twenty times its size in memory, so with ACLs a large body needs a token that this agent's
-  /// region knows, or an anonymous policy that allows jobs. Throws if it has neither; false if that is not known yet.
+  /// Parsing JSON takes twenty times its size in memory, so with ACLs a large body needs a token that this agent's
+  /// region knows, or an anonymous policy that allows jobs. Throws if the caller has neither. Returns false if the
+  /// token is not resolved yet.
   private func mayBeRead(_ request: HTTPRequest, from sender: Sender) throws(APIFailure) -> Bool {
     guard settings.hasACLs, request.body.count > Self.strangerBodyBytesMax else { return true }
     guard let caller = sender.caller else { return false }
@@ -127,12 +129,13 @@ public struct APIMachine: Sendable {
 
   private func project(_ answer: APIAnswer, _ context: APIContext) throws(APIFailure) -> HTTPResponse {
     switch answer {
-    // How Nomad refuses an allocation. The same text from a client's endpoint means that there is none.
+    // Nomad denies access to an allocation with this error text, so the 404 is dropped. From a client endpoint, the
+    // same text means that the allocation does not exist.
     case .failure(let failure) where context.method == .allocationGetAllocation && failure.status == 404:
       throw APIFailure(failure.text)
     case .failure(let failure):
       guard case .variable = context.projection else { throw normalized(failure) }
-      // Nomad leaves the code in the text when it refuses a variable.
+      // Nomad keeps the `RPC Error:: 400,` prefix when it rejects a variable (Tests/API/Corpus/answers.jsonl).
       let text = failure.status == 400 ? CodedError(400, failure.text).text : failure.text
       var response = HTTPResponse(status: failure.httpStatus, text: text)
       response.headers.append(HTTPHeader("X-Nomad-Index", "0"))
@@ -195,7 +198,7 @@ public struct APIMachine: Sendable {
         return jsonResponse(converter.finish(), meta)
       }
       let end = try converter.convert(span, at: offset, as: shape)
-      // Copying what surrounds a long member costs less than stepping over all its values again.
+      // To read the metadata, copying the reply without a long member is cheaper than skipping that member again.
       let others = end - offset > 1024 ? span.copy(0..<offset) + Untyped().packed + bytes[end...] : bytes
       return jsonResponse(converter.finish(), try ReplyMeta(others.bytes, headers).headers)
     case .picked(let shape, let headers, let missing, let pick):
@@ -267,12 +270,12 @@ public struct APIMachine: Sendable {
 
   // MARK: Requests
 
-  /// Any value except `0` turns it on.
+  /// Any value of `?pretty` except `0` enables indentation.
   private func isPretty(_ request: HTTPRequest) -> Bool {
     request.query.first("pretty").map { $0 != "0" } ?? false
   }
 
-  /// Redirects as Go's multiplexer and Nomad's registered redirects do before any endpoint.
+  /// The redirect for a non-canonical path, which is sent before routing; nil if the path needs none.
   private func redirect(_ request: HTTPRequest) -> HTTPResponse? {
     var suffix: String { request.query.text.isEmpty ? "" : "?" + request.query.text }
     let cleaned = request.path.cleanedPath
@@ -282,7 +285,7 @@ public struct APIMachine: Sendable {
       return Self.moved(to: cleaned.percentEncoded(isPath: true) + suffix)
     }
     switch request.path {
-    // Relative for a browser, which may see us below a proxy's prefix.
+    // Browsers get a relative location, because a proxy may serve this agent under a path prefix.
     case "/", "/ui": return Self.moved(to: (request.wantsHTML ? "ui/" : "/ui/") + suffix)
     case "/v1/agent/keyring", "/v1/job": return Self.moved(to: request.path + "/" + suffix)
     default: return nil

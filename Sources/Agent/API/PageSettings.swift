@@ -2,20 +2,21 @@ import HTTP
 
 /// The block `ui` of an agent's configuration.
 public struct PageSettings: Hashable, Sendable {
-  /// Whether `/ui/` serves the web page. The endpoints that it uses do not depend on this.
+  /// Whether `/ui/` serves the web UI. The API endpoints behind the web UI stay available either way.
   public var isEnabled = true
-  /// Whether commands print links to the page.
+  /// Whether the CLI prints links to the web UI.
   public var showsHints = true
   /// Shown on every page, to tell clusters apart; empty for none.
   public var label = ""
-  /// A CSS colour; empty for the page's own.
+  /// A CSS colour; empty for the web UI's default.
   public var labelBackground = ""
-  /// A CSS colour; empty for the page's own.
+  /// A CSS colour; empty for the web UI's default.
   public var labelColor = ""
 
   public init() {}
 
-  /// Of every answer below `/ui/`. Names, logs and files are hostile, so nothing but the page's own files may run.
+  /// The headers of every response under `/ui/`. Names, logs and files are untrusted, so only the web UI's own scripts
+  /// may run.
   public static let securityHeaders = [
     HTTPHeader(
       "Content-Security-Policy",
@@ -24,13 +25,13 @@ public struct PageSettings: Hashable, Sendable {
     HTTPHeader("X-Content-Type-Options", "nosniff"), HTTPHeader("Referrer-Policy", "no-referrer"),
   ]
 
-  /// What a browser gets in place of the page if that is turned off.
+  /// The response under `/ui/` when the web UI is disabled.
   static let disabled = notice(
     404, "The web page is turned off",
     "This agent's configuration has <code>ui { enabled = false }</code>. Remove that and restart the agent, or use "
       + "another agent.")
 
-  /// What a browser gets that calls this agent by a name which it does not know.
+  /// The response to a browser that uses a host name which is not allowed.
   static func refusal(ofHost name: String) -> HTTPResponse {
     notice(
       403, "This agent does not know the name \(name.htmlEscaped)",

@@ -2,7 +2,7 @@ import ACL
 import HTTP
 import Wire
 
-/// One row of the route table: verbs and a path, who answers, and one line for `docs/reference/api.md`.
+/// One row of the route table: verbs and a path, a responder, and one line for `docs/reference/api.md`.
 ///
 /// A new endpoint is one row and one function, side by side in a file of `Routes`.
 final class Route: Sendable {
@@ -10,15 +10,15 @@ final class Route: Sendable {
   typealias Handler = @Sendable (APIRequest) -> () throws(APIFailure) -> RouteAction
 
   enum Responder: Sendable {
-    /// One RPC. The method's own row says what the caller needs.
+    /// One RPC. `RPCMethod.permission` gives the required permission.
     case rpc(RPCMethod, Handler)
     /// A streaming RPC, whose payloads are the body of the response.
     case stream(RPCMethod, Handler)
     /// A streaming RPC in both directions, over a WebSocket.
     case upgrade(RPCMethod, Handler)
-    /// The agent that got the request, to callers with this permission.
+    /// The receiving agent handles the request locally, for callers with this permission.
     case agent(Permission, Handler)
-    /// Nobody: the path exists only to fail as it does in Nomad.
+    /// A fixed error: the path exists only to fail as it does in Nomad.
     case refusal(APIFailure)
 
     var method: RPCMethod? {
@@ -28,7 +28,7 @@ final class Route: Sendable {
       }
     }
 
-    /// What a caller needs.
+    /// The permission that a caller needs.
     var permission: Permission {
       switch self {
       case .rpc(let method, _), .stream(let method, _), .upgrade(let method, _): method.permission
@@ -61,14 +61,14 @@ final class Route: Sendable {
   let help: String
   /// Agents without this role answer 501.
   let role: Role?
-  /// Whether, without ACLs, only operators may use it.
+  /// Whether, without ACLs, only operators may use this route.
   let isForOperators: Bool
-  /// While a server has no leader, callers on its own machine need no token for this route.
+  /// While a server has no leader, callers on its own host need no token for this route.
   let explainsOutage: Bool
-  /// The answer to a verb that no row of this path has; that of the path's first row counts.
+  /// The error for an HTTP method that no route of this path accepts. Only the value on the path's first route is used.
   let otherVerbs: APIFailure
 
-  /// `audience` replaces the one that follows from the permission.
+  /// `audience` overrides the audience derived from the RPC method or the permission.
   init(
     _ verbs: Verbs, _ path: String, _ responder: Responder, _ help: String, on role: Role? = nil,
     audience: Audience? = nil, explainsOutage: Bool = false, otherVerbs: APIFailure = .invalidMethod
@@ -109,7 +109,7 @@ struct PathPattern: Sendable {
   let segments: [String]
   private let parameter: (name: String, value: String?)?
   private let wildcard: Int?
-  /// The positions of the segments that stand for themselves.
+  /// The positions of the literal segments.
   private let literals: [Int]
   private let names: [(name: String, position: Int)]
 
@@ -145,11 +145,11 @@ struct PathPattern: Sendable {
 
   private func matches(_ path: [String]) -> Bool {
     guard path.count == segments.count || (path.count > segments.count && wildcard != nil) else { return false }
-    // The paths of one noun mostly differ in their last segment.
+    // Compare from the end, because the paths of one resource mostly differ in their last segment.
     return literals.reversed().allSatisfy { segments[$0] == path[place(ofSegment: $0, in: path)] }
   }
 
-  /// What the names stand for; nil if the path is another one.
+  /// The values of the path parameters; nil if `path` does not match.
   func captures(in path: [String]) -> Captures? {
     guard matches(path) else { return nil }
     return names.map { name, position in

@@ -3,7 +3,7 @@ import HTTP
 import Wire
 
 /// Every endpoint of the HTTP API. Routing, the check of permissions, `docs/reference/api.md` and the tests of access
-/// are made from it. The first path that matches wins, so a path stands before any that would swallow it.
+/// are made from it. The first path that matches wins, so specific paths must precede more general ones.
 enum RouteTable {
   static let groups: [(title: String, routes: [Route])] = [
     ("Jobs", APIRequest.jobListRoutes + APIRequest.jobRoutes),
@@ -29,7 +29,7 @@ enum RouteTable {
 
   static var routes: [Route] { groups.flatMap(\.routes) }
 
-  /// By the second segment, which is never a name: `job` of `/v1/job/*id`.
+  /// The routes indexed by their second segment, which is always a literal: `job` in `/v1/job/*id`.
   private static let byNoun = Dictionary(grouping: routes) { $0.path.segments[1] }
 
   /// The row for a request; nil for an unknown path. Throws if the path has no row for the verb.

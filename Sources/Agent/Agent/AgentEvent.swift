@@ -10,11 +10,12 @@ import State
 import Wire
 import Workload
 
-/// What an agent wants its shell to do, beside network, log and Raft's disk. The comment names the answer.
+/// Work that the agent asks of its I/O shell, other than networking, logging and Raft storage. The cases' comments name
+/// the `AgentMachine` method through which the shell reports the result.
 public indirect enum AgentEvent: Sendable {
   // MARK: Files
 
-  /// `bootstrapPersisted`, in the same order.
+  /// Answered by `bootstrapPersisted`, in the order of the events.
   case persistBootstrap(BootstrapRecord)
   /// The gossip snapshot only speeds up a restart. When the file has grown, it is replaced by `gossipSnapshot`.
   case appendGossip([String])
@@ -25,16 +26,16 @@ public indirect enum AgentEvent: Sendable {
   /// All uses of join tokens that the first server has counted: `tokenUsesStored`.
   case storeTokenUses([TokenUse], for: ConnectionID)
   case storeClient(ClientPersistedState)
-  /// No answer. Write it before the output of the same turn is sent; `RaftRestoredState` takes it back.
+  /// Needs no answer. Write the mark before sending this turn's output. It is restored through `RaftRestoredState`.
   case storeCommitMark(CommitMark)
-  /// Before the events that follow it; nil: the record goes. `ClientMachine.restore` takes it back.
+  /// Store the record before handling later events; nil deletes it. It is restored through `ClientMachine.restore`.
   case storeAllocation(AllocationID, [UInt8]?)
-  /// The recovery file follows it.
+  /// Update the recovery file with this Raft configuration.
   case configurationCommitted(RaftConfiguration)
 
   // MARK: Work for another thread
 
-  /// `finished` of the same job.
+  /// Answered by `finished` with the work's outcome.
   case work(LongWork)
 
   // MARK: Tasks
@@ -61,12 +62,12 @@ public indirect enum AgentEvent: Sendable {
   /// `reloaded`
   case reload(LocalCallID)
 
-  /// The answer to `call`.
+  /// The result of an RPC started with `AgentMachine.call`.
   case answered(LocalCallID, Result<[UInt8], RPCErrorMessage>)
 
   // MARK: Lifecycle
 
-  /// The agent serves, or what it says of itself has changed.
+  /// The agent has become ready, or its status text has changed.
   case status(String)
   /// Shutdown has begun.
   case stopping(String)

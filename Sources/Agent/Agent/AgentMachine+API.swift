@@ -10,10 +10,9 @@ import Server
 import State
 import Wire
 
-/// The HTTP API: requests come from the HTTP machine, are answered here or by an RPC, and leave as JSON.
+/// The HTTP API: requests come from the HTTP state machine, are answered here or by an RPC, and leave as JSON.
 extension AgentMachine {
-  /// How long a request of the HTTP API may be in progress to another server: the longest blocking query and its
-  /// jitter.
+  /// The timeout of an API request that is forwarded to a server: the longest blocking query plus its jitter.
   static let apiCallTimeout = Interval.seconds(335)
 
   /// False if there were no events.
@@ -46,8 +45,8 @@ extension AgentMachine {
     http.end(id.connection, effects: &effects)
   }
 
-  /// Returns false if no request is queued, or if the turn has no time left. The shell first does its part of the last
-  /// request, which counts against the same budget.
+  /// Returns false if no request is queued, or if the turn has no time left. The shell must first handle the events of
+  /// the previous request, which counts against the same budget.
   mutating func serveNextRequest() -> Bool {
     guard !requests.isEmpty, events.isEmpty, budget.admits(), let (id, request) = requests.popFirst() else {
       return false
@@ -230,7 +229,7 @@ extension AgentMachine {
     }
   }
 
-  /// An RPC of this agent: to the local server, or through the client to one it knows.
+  /// Starts an RPC on the local server or, if there is none, forwards it through the client to a known server.
   mutating func start(_ method: RPCMethod, _ body: [UInt8], _ call: LocalCallID) {
     if server != nil {
       server?.call(call, method.name, body, at: now, effects: &effects)
@@ -240,12 +239,12 @@ extension AgentMachine {
       effects: &effects)
     {
       forwards[id] = call
-      // A write runs its course. A blocking query would keep its place for minutes after its caller has gone.
+      // Only blocking queries are cancellable: they would hold a slot for minutes after the caller has disconnected.
       if Self.isBlocking(body) { exchanges.setForward(id, of: call) }
     }
   }
 
-  /// Cancels a call, and also `forward`, the query as which this agent's client has passed the call on.
+  /// Cancels a call and, if this agent's client has forwarded it to a server, the forwarded request `forward`.
   mutating func cancel(_ call: LocalCallID, forward: ForwardID?) {
     if let forward, forwards.removeValue(forKey: forward) != nil {
       client?.cancel(forward, at: now.instant, effects: &effects)
@@ -258,8 +257,7 @@ extension AgentMachine {
     do throws(WireError) { return try QueryOptions(&reader).minQueryIndex > 0 } catch { return false }
   }
 
-  /// An RPC of this agent, to its own server or through its client, as the HTTP API makes them. Answered by
-  /// `.answered`.
+  /// Starts an RPC on the agent's own behalf, routed like those of the HTTP API. The result arrives as `.answered`.
   public mutating func call(_ method: RPCMethod, _ body: [UInt8], at now: Moment) -> LocalCallID {
     self.now = now
     let call = makeCallID()
@@ -308,7 +306,7 @@ extension AgentMachine {
 
   // MARK: Endpoints of the agent
 
-  /// The answer to `.reload`; `failure`: why nothing was changed.
+  /// Completes `.reload`. `failure` is the error if the configuration was left unchanged.
   public mutating func reloaded(_ call: LocalCallID, failure: String?, at now: Moment) {
     self.now = now
     answer(call, failure.map { .failure(APIFailure($0, status: 500)) } ?? .done)

@@ -9,11 +9,11 @@ import Server
 import Wire
 import Workload
 
-/// What the agent says about itself, from local knowledge alone.
+/// The response of `/v1/agent/self`, built from local state alone.
 extension AgentMachine {
   var agentSelf: AgentSelfAnswer {
     var description = settings.description
-    // As gossip has it: beside Nomad servers it follows theirs.
+    // Report the version advertised in gossip, which in a mixed cluster follows that of the Nomad servers.
     let version = readServer { $0.region.build } ?? settings.version
     description["Version"] = [
       "Revision": "", "Version": .string(version), "VersionMetadata": "", "VersionPrerelease": "",

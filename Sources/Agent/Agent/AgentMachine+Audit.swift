@@ -16,12 +16,13 @@ struct AuditTrail {
 
   /// Requests of the HTTP API that have no outcome yet.
   var requests = AuditLedger<Key>()
-  /// Entries that wait for the client to learn from its servers whose token they have.
+  /// Entries that wait for the client to resolve their tokens with a server.
   var unnamed: [AuditEntry] = []
   var queue = AuditQueue()
 
   static let unnamedMax = 1024
-  /// Refused tokens are looked up this many at a time, so that strangers cannot use up the client's lookups.
+  /// The limit on concurrent token lookups for unsuccessful requests, so that unauthenticated callers cannot exhaust
+  /// the client's lookups.
   static let refusedLookupsMax = 16
 
   var deadline: Instant? { earliest(requests.deadline, queue.deadline) }
@@ -36,7 +37,7 @@ extension AgentMachine {
   ) {
     guard settings.audit.isEnabled, var entry = api.auditEntry(for: request, from: sender, call: call, at: now.wall)
     else { return }
-    // Now, because the request may delete its own token.
+    // Resolve the actor now, because the request may delete its own token.
     nameActor(of: &entry)
     if !looksUpToken, !entry.actor.isIdentified { entry.forgetToken() }
     audit.requests.begin(entry, for: .request(id), at: now.instant)
@@ -143,7 +144,7 @@ extension AgentMachine {
   private mutating func reportAuditFailure(isNews: Bool) {
     let failure = audit.queue.failure ?? ""
     effects.log.logSparingly(.error, "agent", "cannot write the audit log", ["error": failure], at: now.instant)
-    // The other agents hear of it as they do of a credential that ends, and `nomad status` shows it.
+    // The failure is announced to other agents like an expiring credential, so that `nomad status` shows it.
     if isNews { checkExpiries() }
   }
 

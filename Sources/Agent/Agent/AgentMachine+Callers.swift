@@ -7,7 +7,7 @@ import RPC
 import Region
 import Server
 
-/// Requests that wait for the client to learn from its servers whose token they have.
+/// Requests that wait for the client to resolve their tokens with a server.
 struct UnidentifiedRequests {
   typealias Waiting = (id: HTTPRequestID, request: HTTPRequest, sender: Sender)
 
@@ -45,7 +45,7 @@ struct UnidentifiedRequests {
   }
 }
 
-/// Who has sent a request of the HTTP API.
+/// Authentication of HTTP API requests.
 extension AgentMachine {
   func sender(of request: HTTPRequest, handshake token: String? = nil) -> Sender {
     let host = request.remote.host
@@ -59,8 +59,9 @@ extension AgentMachine {
     return sender
   }
 
-  /// Routes a request again with the holder of its token, or refuses it. A server knows that from its own state, with
-  /// or without a leader. A client asks its servers; so it does for tasks, whose tokens count even without ACLs.
+  /// Resolves a request's token, and then routes the request again or rejects it. A server resolves tokens from its own
+  /// state, with or without a leader. A client asks its servers. Requests from tasks always go through the client, and
+  /// need a valid token even without ACLs.
   mutating func identify(_ sender: Sender, of request: HTTPRequest, _ id: HTTPRequestID) {
     var sender = sender
     if server != nil, !sender.isTask {
@@ -70,7 +71,7 @@ extension AgentMachine {
         return refuse(id, request, sender, denial.text)
       }
     } else {
-      // All tasks count as one address, and each has a token of its own.
+      // Tasks are exempt from the per-address limit: they all count as one address, but each has its own token.
       guard sender.isTask || unidentified.hasRoom(for: sender.token, from: request.remote.host) else {
         return refuse(id, request, sender, Self.tooManyUnidentified)
       }
@@ -80,8 +81,8 @@ extension AgentMachine {
     if !unidentified.add((id, request, sender)) { refuse(id, request, sender, Self.tooManyUnidentified) }
   }
 
-  /// Gives room to the large bodies that come with a valid token. A client would have to ask its servers first, so
-  /// there all senders share the room for strangers.
+  /// Exempts large bodies with a valid token from the buffer limit for unauthenticated callers. A client cannot check
+  /// tokens locally, so on a client all callers share that limit.
   mutating func vouchForKnownSenders() {
     for (connection, head) in http.takeLargeHeads() {
       let caller = server?.caller(presenting: Sender(head).token, from: head.remote.host, at: now)
@@ -107,8 +108,8 @@ extension AgentMachine {
 }
 
 extension SocketAddress {
-  /// Stands for the peers of the `number`th `secrets/api.sock`, so that the limits per address hold for each task. No
-  /// TCP peer has port 0.
+  /// A synthetic address for the peers of the `number`th `secrets/api.sock`, so that the limits per address hold for
+  /// each task. No TCP peer has port 0.
   public static func taskSocket(_ number: UInt64) -> SocketAddress {
     SocketAddress(IPAddress(high: IPAddress.taskSocketPrefix, low: number, zone: 0), port: 0)
   }
@@ -117,7 +118,7 @@ extension SocketAddress {
 }
 
 extension HTTPRequest {
-  /// What it takes to keep it.
+  /// The approximate memory that the request occupies.
   var heldBytes: Int {
     headers.reduce(1024 + target.utf8.count + body.count) { $0 + $1.name.utf8.count + $1.value.utf8.count }
   }

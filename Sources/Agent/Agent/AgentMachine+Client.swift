@@ -5,7 +5,7 @@ import Server
 import Wire
 import Workload
 
-/// Events from the client machine.
+/// Events from the client state machine.
 extension AgentMachine {
   /// False if there were no events.
   mutating func drainClient() -> Bool {
@@ -59,19 +59,19 @@ extension AgentMachine {
     events.append(.storeClient(state))
   }
 
-  /// What became of a `.task`, or of a task that runs.
+  /// Reports the result of a `.task` directive, or an event of a running task.
   public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Moment) {
     self.now = now
     client?.handleTask(id, report, at: now.instant, effects: &effects)
   }
 
-  /// What became of a `.volume`.
+  /// Reports the result of a `.volume` directive.
   public mutating func handleVolume(_ id: String, _ outcome: VolumeOutcome, at now: Moment) {
     self.now = now
     client?.handleVolume(id, outcome, at: now.instant, effects: &effects)
   }
 
-  /// The shell has asked the plugins for volumes about their versions.
+  /// Reports the fingerprinted versions of the host volume plugins.
   public mutating func setVolumePlugins(_ attributes: [NodeAttribute], at now: Moment) {
     self.now = now
     client?.setVolumePlugins(attributes, at: now.instant)
@@ -83,7 +83,7 @@ extension AgentMachine {
     client?.answerFiles(id, result, at: now.instant, effects: &effects)
   }
 
-  /// False: `.resume` follows when the reader can take more.
+  /// Sends a chunk to a file reader. If this returns false, wait for `.resume` before sending more.
   public mutating func sendFile(_ id: FileReaderID, _ payload: [UInt8], at now: Moment) -> Bool {
     self.now = now
     return client?.sendFile(id, payload, at: now.instant, effects: &effects) ?? false
@@ -107,13 +107,13 @@ extension AgentMachine {
     client?.setAttributes(attributes, of: neighbour, at: now.instant)
   }
 
-  /// The shell has found that the machine's name or addresses have changed.
+  /// The shell has found that the host's name or addresses have changed.
   public mutating func setHost(_ node: NodeDescription, at now: Moment) {
     self.now = now
     client?.setHost(node, at: now.instant, effects: &effects)
   }
 
-  /// The shell has looked at the drivers again.
+  /// Reports new driver fingerprints.
   public mutating func setDrivers(_ drivers: [NodeDriver], at now: Moment) {
     self.now = now
     client?.setDrivers(drivers, at: now.instant, effects: &effects)

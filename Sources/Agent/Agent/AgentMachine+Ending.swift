@@ -13,9 +13,9 @@ extension AgentMachine {
 
   /// How far the agent has got with a shutdown of its host.
   enum HostShutdown {
-    /// -> announced
+    /// The host is not shutting down. The next state is `announced`.
     case none
-    /// -> stoppingTasks
+    /// The shutdown signal has arrived. The next state is `stoppingTasks`.
     case announced
     case stoppingTasks
   }
@@ -54,7 +54,7 @@ extension AgentMachine {
     shutDown(leaves: hostShutdown != .stoppingTasks || settings.leavesOnTerminate, isRepeated: false)
   }
 
-  /// Begins to stop the tasks if the host shuts down and any is running. Then `drained` follows.
+  /// Starts stopping the running tasks if the host is shutting down. If this returns true, `drained` is called later.
   private mutating func stopTasks() -> Bool {
     guard hostShutdown == .announced, client?.stopTasks(at: now.instant) == true else { return false }
     hostShutdown = .stoppingTasks
@@ -71,7 +71,7 @@ extension AgentMachine {
       return end(status: !isRepeated && (leaves || settings.isManaged) ? 0 : 1)
     }
     if let obstacle = readServer({ $0.region.leaveObstacle }) ?? nil {
-      // Whoever stops the process wants it stopped. Leaving as well would be for good, a mere stop is not.
+      // The signal must still stop the process. Skip the leave, which unlike a stop is permanent.
       effects.log.log(.error, "agent", "stopping without leaving", ["reason": obstacle])
       events.append(.stopping("stopping without leaving"))
       client?.stop(at: now.instant, effects: &effects)
@@ -105,7 +105,7 @@ extension AgentMachine {
     events.append(.end(status: status, words: words))
   }
 
-  /// A signal asks why there is no quorum, or whether there is one.
+  /// Logs the quorum report, in response to a signal.
   public mutating func logQuorum() {
     guard let report = readServer({ $0.region.quorumReport }) else { return }
     effects.log.log(.info, "agent", "quorum report", ["summary": report.summary, "remedy": report.remedy])

@@ -9,12 +9,12 @@ import Region
 import Server
 import Wire
 
-/// The credentials whose end an agent watches, and what it has said about them.
+/// The credentials whose expiry the agent monitors, and the warnings that it has announced.
 struct ExpiryWatch: Sendable {
-  /// The certificate in use, and the CA that ends first among those that vouch for it.
+  /// The certificate in use, and the CA in its chain that expires first.
   var certificate: Certificate?
   var authority: Certificate?
-  /// Nil if there is nothing to watch. The wall clock may jump, so it is looked at regularly.
+  /// The time of the next check; nil if there is nothing to watch. Checks are periodic because the wall clock may jump.
   var checksAt: Instant?
   var announced: [Expiry] = []
   var attributes: [NodeAttribute] = []
@@ -25,9 +25,9 @@ struct ExpiryWatch: Sendable {
   static let logInterval = Interval.hours(6)
 }
 
-/// Says in the log, the overview, the metrics and the agent's health what will stop this agent at a known time.
+/// Reports expiring credentials in the log, the overview, the metrics and the agent's health check.
 extension AgentMachine {
-  /// Starts to watch, or goes on with the certificates that the shell has loaded anew. Both are nil without TLS.
+  /// Starts monitoring the certificates that the shell has loaded or reloaded. Both are nil without TLS.
   public mutating func watchExpiry(of certificate: Certificate?, authority: Certificate?, at now: Moment) {
     self.now = now
     membership.expiries.certificate = certificate
@@ -35,7 +35,7 @@ extension AgentMachine {
     checkExpiries()
   }
 
-  /// Logs what is about to end, and tells the other agents: a server through gossip, and a client through its node.
+  /// Logs upcoming expiries and announces them: a server through gossip, and a client through its node attributes.
   mutating func checkExpiries() {
     let hasToken = readServer { $0.hasReplicationToken } ?? false
     let isWatching = membership.expiries.certificate != nil || hasToken
@@ -58,7 +58,7 @@ extension AgentMachine {
 
     guard isNews || membership.expiries.logsAt <= now.instant else { return }
     membership.expiries.logsAt = now.instant + ExpiryWatch.logInterval
-    // Every rotation passes through the state in which it is unfinished, so that is only worth a line when it lasts.
+    // Every CA rotation is briefly unfinished, so that state is only logged if it persists.
     for expiry in found where !(isNews && expiry.kind == .unfinishedRotation) {
       let wall = now.wall
       effects.log.log(
@@ -66,8 +66,8 @@ extension AgentMachine {
     }
   }
 
-  /// Adds to a check of `/v1/agent/health` what this agent's TLS is about to lose. The check fails only when that has
-  /// happened: all agents share the CA, and a load balancer would otherwise drop them together, weeks too early.
+  /// Adds the next TLS expiry to a check of `/v1/agent/health`. The check fails only after the expiry: all agents share
+  /// the CA, so a load balancer would otherwise drop them all at once, weeks too early.
   func withExpiry(_ check: HealthAnswer.Check) -> HealthAnswer.Check {
     let ofTLS = expiries.filter { $0.kind != .replicationToken && $0.kind.hasEnd }
     guard let first = ofTLS.min(by: { $0.end < $1.end }) else { return check }
@@ -77,7 +77,7 @@ extension AgentMachine {
       : HealthAnswer.Check(isHealthy: check.isHealthy, message: "\(check.message). \(summary)")
   }
 
-  /// The seconds that each credential has left, which are negative after its end, and how many need a person.
+  /// The seconds until each credential expires (negative once it has expired), and the number of warnings.
   var expiryGauges: [(name: String, value: Int)] {
     let ends = [
       ("agent.tls.cert", membership.expiries.certificate?.notAfter),

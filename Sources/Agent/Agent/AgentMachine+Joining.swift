@@ -6,7 +6,7 @@ import Region
 import Server
 import Wire
 
-/// What an agent does in a cluster that `nomadd init` has made.
+/// The agent's state for joins and certificate renewal in a cluster created by `nomadd init`.
 public struct ClusterMembership: Sendable {
   var acceptor: JoinAcceptor?
   var renewal: CertificateRenewal?
@@ -15,8 +15,8 @@ public struct ClusterMembership: Sendable {
   var recordings: [LocalCallID: ConnectionID] = [:]
   var expiries = ExpiryWatch()
 
-  /// A server that has the CA's key has an acceptor, and an agent whose certificate is of that CA a renewal. A
-  /// cluster's only server watches for its original once it has moved.
+  /// `acceptor` is set on a server that holds the CA key, and `renewal` on an agent whose certificate that CA issued.
+  /// `original` is set on a cluster's only server after it has moved, to detect whether the old instance still runs.
   public init(acceptor: JoinAcceptor? = nil, renewal: CertificateRenewal? = nil, original: DuplicateNodeWatch? = nil) {
     self.acceptor = acceptor
     self.renewal = renewal
@@ -32,15 +32,15 @@ public struct ClusterMembership: Sendable {
   }
 }
 
-/// Admitting other machines, and renewing this agent's certificate.
+/// Admitting other hosts, and renewing this agent's certificate.
 extension AgentMachine {
-  /// The answer to `.storeTokenUses`. `failure`: why they are not on disk.
+  /// Completes `.storeTokenUses`. `failure` is the error if the write failed.
   public mutating func tokenUsesStored(for id: ConnectionID, failure: String?, at now: Moment) {
     self.now = now
     recorded(id, failure.map(JoinAcceptor.Outcome.failed) ?? .recorded)
   }
 
-  /// The answer to `.storeCertificate`. `failure`: why it is not on disk and in use.
+  /// Completes `.storeCertificate`. `failure` is the error if the certificate could not be stored and loaded.
   public mutating func certificateStored(_ update: CertificateUpdate, failure: String?, at now: Moment) {
     self.now = now
     membership.renewal?.handleStored(update, failure: failure, at: now.instant, effects: &effects)

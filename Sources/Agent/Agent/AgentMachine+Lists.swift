@@ -23,9 +23,9 @@ public struct ListText: Sendable {
   }
 }
 
-/// The progress of a list that comes in pieces. While one piece is converted, the server makes the next.
+/// The progress of a chunked list. While one chunk is converted, the server produces the next.
 struct ListTransfer {
-  /// Nil before the head has come, and while another thread has it.
+  /// Nil before the list's header has arrived, and while a worker thread owns the encoder state.
   fileprivate var text: ListText?
   /// Elements that wait for their conversion.
   fileprivate var waiting: [UInt8] = []
@@ -38,7 +38,7 @@ struct ListTransfer {
 
 /// Long lists over HTTP: they come as a stream of `ChunkedList`, and leave as JSON as fast as the reader takes it.
 extension AgentMachine {
-  /// This agent's server answers a call by a stream.
+  /// Continues `call` as a stream, because the local server returns the list in chunks.
   mutating func takeList(of call: LocalCallID, from stream: LocalStreamID) {
     guard let pending = exchanges.endCall(call), case .list(let rpc) = pending.kind else {
       return close(.server(stream))

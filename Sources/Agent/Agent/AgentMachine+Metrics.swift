@@ -63,7 +63,7 @@ extension AgentMachine {
     return gauges + expiryGauges + auditGauges
   }
 
-  /// The output of this turn has been sent, which ends the time of the calls that it answers.
+  /// Reports that this turn's output has been sent, which stops the latency timers of the calls that it answers.
   public mutating func outputSent(at now: @autoclosure () -> Instant) { server?.outputSent(at: now()) }
 
   mutating func askForMetrics(_ call: LocalCallID, isPrometheus: Bool) {

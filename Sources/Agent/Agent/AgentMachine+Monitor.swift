@@ -38,13 +38,13 @@ extension AgentMachine {
     updateLogLevel()
   }
 
-  /// What the shell prints from now on.
+  /// Sets the minimum level of the log lines that the shell prints.
   public mutating func setLogLevel(_ level: LogLevel) {
     settings.logLevel = level
     updateLogLevel()
   }
 
-  /// Machines log at the most verbose level requested; the printer applies its own filter.
+  /// State machines log at the most verbose level requested; the printer applies its own filter.
   mutating func updateLogLevel() {
     effects.log.minimum = followers.reduce(settings.logLevel) { min($0, $1.form.level) }
   }
@@ -58,7 +58,7 @@ extension AgentMachine {
     let now = now.instant
     var hasFed = false
     var all = followers
-    // Hundreds of followers have a few forms among them.
+    // Encode each format only once: hundreds of subscribers share a few formats.
     var frames: [APIMonitor: (bytes: [UInt8], count: Int)] = [:]
     for position in all.indices {
       let form = all[position].form
@@ -84,7 +84,7 @@ extension AgentMachine {
     return hasFed
   }
 
-  /// A slow reader loses it.
+  /// Sends `payload` to a subscriber, or drops it if the subscriber is too slow.
   private mutating func give(_ payload: [UInt8], to target: LogFollower.Target) {
     switch target {
     case .server(let id): _ = server?.monitored(id, payload, at: now, effects: &effects)

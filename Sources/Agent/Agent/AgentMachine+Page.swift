@@ -15,7 +15,7 @@ struct DashboardLinks {
 
   private(set) var tickets: [Link: DashboardTicket] = [:]
   private(set) var links: [DashboardTicket: Link] = [:]
-  /// By the address of the viewers.
+  /// The number of open streams per viewer address.
   private(set) var streamCounts: [IPAddress: Int] = [:]
 
   mutating func add(_ link: Link, for ticket: DashboardTicket) {

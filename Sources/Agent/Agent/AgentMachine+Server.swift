@@ -8,7 +8,7 @@ import Region
 import Server
 import Wire
 
-/// Events from the server machine, and storage completions.
+/// Events from the server state machine, and storage completions.
 extension AgentMachine {
   /// The answer to `.lookUp`.
   public mutating func lookedUp(_ lookup: Lookup, _ answer: Lookup.Answer, at now: Moment) {
@@ -86,19 +86,19 @@ extension AgentMachine {
     server?.withRegion(at: now, effects: &effects) { region, _ in region.bootstrapPersisted() }
   }
 
-  /// What the server may still write to its data directory. Does nothing without a server.
+  /// Reports the free space in the server's data directory. Does nothing without a server.
   public mutating func serverDiskMeasured(freeBytes: Int, at now: Moment) {
     self.now = now
     server?.withRegion(at: now, effects: &effects) { $0.recordFreeDisk(bytes: freeBytes, effects: &$1) }
   }
 
-  /// `failure`: why the keys could not be stored.
+  /// Completes `.storeKeyring`. `failure` is the error if the write failed.
   public mutating func keyringStored(failure: String?, at now: Moment) {
     self.now = now
     server?.withRegion(at: now, effects: &effects) { $0.keyringStored(failure: failure, effects: &$1) }
   }
 
-  /// What the file of gossip lines can be replaced by.
+  /// The compacted content that can replace the gossip snapshot file.
   public var gossipSnapshot: [String] { readServer({ $0.region.membership.snapshotContent }) ?? [] }
 
   // MARK: Names
@@ -133,7 +133,7 @@ extension AgentMachine {
     }
   }
 
-  /// Without the right to see keys their digests are shown: enough to tell which servers have which.
+  /// Callers who may not see the keys get their digests, which are enough to tell the keys apart.
   private static func answer(_ result: KeyringResult, showingKeys: Bool) -> APIAnswer {
     let failed = result.errors.count + max(0, result.members - result.responses)
     guard failed == 0 else {

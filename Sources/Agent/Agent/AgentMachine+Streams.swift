@@ -10,7 +10,7 @@ import RPC
 import Server
 import Wire
 
-/// Files, logs, events, programs in tasks and snapshots over HTTP, by streaming RPCs to whoever answers them.
+/// Serves files, logs, events, `alloc exec` and snapshots over HTTP, through streaming RPCs.
 extension AgentMachine {
   mutating func open(_ stream: APIStream, _ id: HTTPRequestID, _ context: APIContext) {
     if let refusal = refusal(of: stream.method, stream.request, for: context.host) {
@@ -21,14 +21,15 @@ extension AgentMachine {
     exchanges.beginStream(response, for: id)
   }
 
-  /// Why the address may not have one more stream of this agent's client. A server counts its own.
+  /// Returns an error if `host` has reached its stream limit on this agent's client. A server enforces its own limit.
   func refusal(of method: RPCMethod, _ request: [UInt8], for host: IPAddress) -> String? {
     guard server == nil || client?.serves(method, request: request) == true else { return nil }
     let count = exchanges.streamCount(of: host) + dashboardLinks.streamCounts[host, default: 0]
     return settings.streams.refusal(open: 0, ofAddress: count)
   }
 
-  /// Begins a streaming RPC at this agent's client if it is about that, else at its server, else through its client.
+  /// Opens a streaming RPC. The local client serves requests about itself. Other requests go to the local server or, if
+  /// there is none, are forwarded by the client.
   mutating func openSource(_ method: RPCMethod, _ request: [UInt8], input: [UInt8], for host: IPAddress) -> HTTPStream
     .Source?
   {
@@ -42,7 +43,7 @@ extension AgentMachine {
     return .server(local)
   }
 
-  /// Stops the source of an answer, because its reader has gone or has been given its end.
+  /// Closes the RPC stream behind a response, because the reader has disconnected or the response is complete.
   mutating func closeStream(of id: HTTPRequestID) {
     if let source = exchanges.endStream(of: id) { close(source) }
   }
@@ -54,7 +55,7 @@ extension AgentMachine {
     }
   }
 
-  /// Only lists are compressed, so that each piece of another stream can be used when it arrives.
+  /// Sends the response headers. Only lists are compressed, so that chunks of other streams are usable on arrival.
   mutating func beginStreaming(_ id: HTTPRequestID, _ headers: [HTTPHeader]) {
     exchanges.updateStream(of: id) { $0.hasBegun = true }
     http.beginStreaming(id, status: 200, headers: headers + api.commonHeaders, at: now.instant, effects: &effects)
@@ -117,7 +118,7 @@ extension AgentMachine {
     http.stream(id, piece, at: now.instant, effects: &effects)
   }
 
-  /// Passes on what has arrived of large snapshots, as far as their streams take it. False if there was nothing.
+  /// Forwards the received chunks of snapshot uploads, subject to back-pressure. Returns false if nothing was sent.
   mutating func feedUploads() -> Bool {
     var hasFed = false
     for id in exchanges.uploads.sorted() where !isBehind(id) {
@@ -170,10 +171,10 @@ extension AgentMachine {
     if offset > 0 { exchanges.updateStream(of: id) { $0.bytes = Array(stream.bytes[offset...]) } }
   }
 
-  /// Gives the reader the end of a stream, in the way that its form allows.
+  /// Ends a streamed response in the way that its `APIStream.Form` requires.
   mutating func end(_ id: HTTPRequestID, _ error: StreamPiece.Failure?) {
     guard let stream = exchanges.stream(of: id) else { return }
-    // What has arrived of a list is still to be converted.
+    // Received list elements are still being converted, so the response ends later.
     if stream.form == .list, error == nil, stream.list.isConverting {
       exchanges.updateStream(of: id) { $0.list.hasEnded = true }
       return
@@ -181,7 +182,7 @@ extension AgentMachine {
     closeStream(of: id)
     if let error, !stream.hasBegun { return respond(id, stream.context, Self.answer(error, stream.form)) }
     switch stream.form {
-    // The body must not look complete. Subscribers expect an end when their subscription is closed, and come back.
+    // After an error the body must not look complete. Event subscribers, however, expect a clean end and reconnect.
     case .body where error != nil && stream.method != .eventStream: abortStreaming(id)
     case .body(let headers, _):
       // An empty file has no piece.
@@ -196,7 +197,7 @@ extension AgentMachine {
       if (try? SnapshotArchive.digest(digests.running)) == digests.expected {
         return endStreaming(id)
       }
-      // Only a broken connection keeps a caller who checks nothing from taking it for a backup.
+      // Abort the connection, or a caller that ignores the digest would keep a corrupt backup.
       effects.log.log(.warn, "http", "a snapshot arrived incomplete or damaged, closing the connection")
       abortStreaming(id)
     }
@@ -204,7 +205,7 @@ extension AgentMachine {
 
   private static func answer(_ error: StreamPiece.Failure, _ form: APIStream.Form) -> APIAnswer {
     var failure = APIFailure(rpcError: error.text)
-    // An error without a code is of the transport.
+    // An error without a code is a transport error.
     guard failure.httpStatus != 403, let code = error.code else { return .failure(failure) }
     switch form {
     case .body(_, .asContent): return .text(Array(failure.text.utf8), contentType: "text/plain; charset=utf-8")
@@ -217,7 +218,7 @@ extension AgentMachine {
 
   // MARK: WebSockets
 
-  /// Accepts the WebSocket that `request` asks for, unless that has been done. False: it was answered with an error.
+  /// Upgrades `request` to a WebSocket, unless it already is one. Returns false after sending an error response.
   mutating func upgrade(_ id: HTTPRequestID, _ request: HTTPRequest, awaitsHandshake: Bool) -> Bool {
     if exchanges.encoding(of: id) == .webSocket { return true }
     guard let acceptance = request.webSocketKey.flatMap({ WebSocket.acceptance(of: $0, sha1: Digest.sha1.of) }) else {
@@ -265,7 +266,7 @@ extension AgentMachine {
     exchanges.end(id)
     backlogs[id.connection] = nil
     audit.requests.end(.request(id)) { _ in }
-    // A close frame holds 123 bytes, and programs look for the ending of a denial.
+    // A close reason is limited to 123 bytes. API clients match the end of an ACL denial, so it must not be cut off.
     let reason = reason.utf8.count > 123 && Denial.isDenial(reason) ? Denial.unexplained.text : reason
     http.closeWebSocket(id, status, reason: reason, at: now.instant, effects: &effects)
   }

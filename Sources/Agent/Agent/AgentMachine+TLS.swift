@@ -2,7 +2,7 @@ import Base
 import HTTP
 import RPC
 
-/// The shell speaks TLS; the machines learn who is at the other end.
+/// The shell terminates TLS; the state machines only learn the peer's identity.
 extension AgentMachine {
   /// A handshake has succeeded.
   public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, at now: Moment) {
@@ -15,7 +15,7 @@ extension AgentMachine {
       client?.handleSecured(id, peer, at: now.instant)
     } else {
       server?.handleSecured(id, peer, at: now, effects: &effects)
-      // A joiner's request may follow in the same read, so its connection must change hands before the turn ends.
+      // A join request may follow in the same read, so hand the connection to the join acceptor right away.
       if !peer.sessionSecret.isEmpty { _ = drainServer() }
     }
   }

@@ -7,7 +7,7 @@ import Region
 import Server
 
 /// One agent without IO: a server, a client or both, and the HTTP API. The daemon and the simulator drive this same
-/// machine, so what is simulated is what ships.
+/// state machine, so what is simulated is what ships.
 ///
 /// Calling order: pass what happened to the `handle...` methods. At the end of a turn call `endTurn` and carry out
 /// `takeEvents()`, again until there are none. Then carry out `effects.outbox`, give the disk `takeStorage()` when it
@@ -28,17 +28,17 @@ public struct AgentMachine: ~Copyable {
   /// The work for the shell, which takes it with `takeEvents`.
   var events: [AgentEvent] = []
 
-  /// Requests of the HTTP API that have not been looked at yet.
+  /// HTTP requests that wait to be routed.
   var requests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest)>(capacity: 128 << 20)
   /// Requests that wait to be routed off the loop.
   var largeRequests = FairQueue<IPAddress, (HTTPRequestID, HTTPRequest, Sender)>(capacity: 128 << 20)
   var isRoutingLargeRequest = false
-  /// Requests that wait for the client to learn whose token they have.
+  /// Requests that wait for the client to resolve their tokens.
   var unidentified = UnidentifiedRequests()
   var budget: TurnBudget
   var exchanges = HTTPExchangeTable()
-  /// WebSockets that are not read, because their programs are behind with their input. A pause can outlast its
-  /// exchange, and is lifted at the end of that turn.
+  /// WebSockets whose reading is paused, because their `exec` processes consume input too slowly. A pause can outlast
+  /// its exchange, and is lifted at the end of that turn.
   var pausedWebSockets: [HTTPRequestID] = []
   /// The calls that were made through `call(_:_:at:)`.
   var ownCalls: Set<LocalCallID> = []
@@ -66,11 +66,10 @@ public struct AgentMachine: ~Copyable {
 
   // The large properties come last, which compiles several times faster (docs/internals/build-time.md).
 
-  /// What the machines of this agent want from the network, what they log, and their one source of randomness.
+  /// The network actions, log lines and random source that all state machines of this agent share.
   public var effects: Effects
   var http: HTTPMachine
   var dashboard: DashboardMachine
-  /// The agent's names and limits, as the shell gave them.
   public var settings: AgentSettings
   /// Set by the shell before the first turn.
   public var membership = ClusterMembership()
@@ -78,7 +77,7 @@ public struct AgentMachine: ~Copyable {
   public internal(set) var client: ClientMachine?
   var server: ServerMachine?
 
-  /// Joins the machines of the roles that the agent has, nil for one that it lacks. Its uptime counts from `now`.
+  /// Combines the server and client state machines; pass nil for a disabled role. Uptime counts from `now`.
   public init(
     settings: AgentSettings, server: consuming ServerMachine?, client: ClientMachine?, effects: consuming Effects,
     budget: TurnBudget, at now: Moment
@@ -118,7 +117,7 @@ public struct AgentMachine: ~Copyable {
     }
   }
 
-  /// An outgoing connection is established; the machine that dialed it is told.
+  /// An outgoing connection is established; the state machine that dialed it is told.
   public mutating func handleConnected(_ id: ConnectionID, at now: Moment) {
     self.now = now
     if client?.owns(id) ?? false {
@@ -128,7 +127,7 @@ public struct AgentMachine: ~Copyable {
     }
   }
 
-  /// Bytes have arrived on a connection, in any chunks; they go to the machine that owns it.
+  /// Bytes have arrived on a connection, in any chunks; they go to the state machine that owns it.
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Moment) {
     self.now = now
     if http.isOpen(id) {
@@ -145,7 +144,7 @@ public struct AgentMachine: ~Copyable {
   /// A connection has ended or could not be made. Its owner is told, and a TLS failure is reported.
   public mutating func handleDisconnected(_ id: ConnectionID, _ end: StreamEnd, at now: Moment) {
     self.now = now
-    // A client says itself why it cannot reach a server.
+    // The client logs its own connection failures.
     if case .tls(let failure, let peer) = end, client?.owns(id) != true {
       report(failure, with: peer, isHTTP: http.isOpen(id))
     }
@@ -203,7 +202,7 @@ public struct AgentMachine: ~Copyable {
 
   // MARK: The turn
 
-  /// Routes events between the machines until none are left.
+  /// Routes events between the state machines until none are left.
   public mutating func endTurn(at now: Moment) {
     self.now = now
     while drainServer() || drainClient() || drainJoining() || drainHTTP() || drainDashboard() || serveNextRequest()
@@ -225,7 +224,7 @@ public struct AgentMachine: ~Copyable {
   /// Connections of the HTTP API.
   public var httpConnections: [ConnectionID] { http.openConnections }
 
-  /// Removes and returns what the shell has to carry out, oldest first.
+  /// Removes and returns the events that the shell has to carry out, oldest first.
   public mutating func takeEvents() -> [AgentEvent] {
     if events.isEmpty { return [] }
     defer { events = [] }

@@ -6,25 +6,21 @@ import HTTP
 import JSON
 import RPC
 
-/// What an agent is told about itself: names, limits, and the texts of `/v1/agent/self` and the metrics.
+/// The settings of an `AgentMachine`: names, limits, and the texts of `/v1/agent/self` and the metrics.
 public struct AgentSettings: Sendable {
   /// The agent's name, without the region.
   public var name: String
   /// The region that the agent belongs to; `global` unless configured.
   public var region: String
-  /// The agent's datacenter within its region.
   public var datacenter: String
-  /// What the HTTP endpoints know about the agent, its roles included.
   public var api: APISettings
-  /// Bounds on what HTTP callers may use.
   public var http = HTTPLimits()
   /// How the HTTP port is secured; nil for plain HTTP.
   public var https: TLSHandshake?
-  /// Bounds on the answers that are streamed.
   public var streams = StreamLimits()
-  /// Answers `/v1/agent/host`; nil refuses it.
+  /// The source of `/v1/agent/host`; if nil, that endpoint returns an error.
   public var hostReport: HostReport?
-  /// Lines from this level on are printed; followers of the log may want more.
+  /// The minimum level that is printed. Log monitors may request a more verbose level.
   public var logLevel = LogLevel.info
   /// `config` of `/v1/agent/self`, without `Version`.
   public var description = JSONObject()
@@ -36,7 +32,7 @@ public struct AgentSettings: Sendable {
   public var audit = AuditSettings()
   /// How metrics are collected and published.
   public var metrics = MetricsSettings()
-  /// Reads the web page's libraries from the machine, off the loop.
+  /// Reads the web UI's JavaScript libraries from the host's disk, off the event loop.
   public var readFile: LibraryFile.Reader = { _ in nil }
   /// The service manager started this agent.
   public var isManaged = false

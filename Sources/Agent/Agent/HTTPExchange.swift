@@ -30,7 +30,7 @@ struct HTTPExchange {
 
   var state = State.processing
   var encoding = Encoding.identity
-  /// The request until its line is in the access log; kept only at level DEBUG.
+  /// The request, kept until its access log line is written. Set only if debug logging is on.
   var logEntry: LogEntry?
 
   var callID: LocalCallID? { if case .calling(let call) = state { call.id } else { nil } }
@@ -73,7 +73,7 @@ struct HTTPExchange {
 struct PendingCall {
   enum Kind {
     case reply
-    /// A reply that may come in pieces, for which the request is sent again.
+    /// A list reply. If the list is too long for one reply, the RPC is repeated as a stream.
     case list(APIRPC)
     case health(HealthAnswer)
   }

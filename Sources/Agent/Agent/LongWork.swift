@@ -29,7 +29,7 @@ public indirect enum LongWork: Sendable {
   case library(LibraryFile, LibraryFile.Reader)
   case dashboard(DashboardWork)
 
-  /// What `carryOut` gives, to be handed back to the agent on its own thread.
+  /// The result of `carryOut`, which the shell passes to `AgentMachine.finished` on the event loop.
   public indirect enum Outcome: Sendable {
     case server(ServerWork.Outcome)
     case routed(HTTPRequest, HTTPRequestID, Sender, APIOutcome)
@@ -68,7 +68,7 @@ public indirect enum LongWork: Sendable {
     }
   }
 
-  /// The file comes from whoever can reach the API, so its functions see no files and no environment.
+  /// The job file is untrusted, so its HCL functions cannot access files or environment variables.
   private static func parse(_ file: APIJobFile, seed: UInt64) -> APIAnswer {
     var request = JobFileRequest(name: "input.hcl", bytes: file.source, random: RandomSource(seed: seed))
     if !file.variables.isEmpty { request.variableFiles = [VariableFile(name: "input.hcl", bytes: file.variables)] }

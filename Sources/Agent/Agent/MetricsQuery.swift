@@ -3,7 +3,7 @@ import Metrics
 import Region
 import Server
 
-/// What the shell must measure for requests to `/v1/metrics`, besides its own process.
+/// The resources that the shell must measure for requests to `/v1/metrics`, besides its own process.
 public struct MetricsQuery: Sendable {
   let scrapes: [(call: LocalCallID, format: ScrapeQueue.Format)]
   /// The labels of the host's metrics; nil if they are not published.
@@ -14,11 +14,11 @@ public struct MetricsQuery: Sendable {
 
 /// The `telemetry` block.
 public struct MetricsSettings: Sendable {
-  /// `host`, as every metric of Nomad carries it.
+  /// The `host` label, which is added to every `nomad.` metric.
   public var labels: Metrics.Labels = []
   /// `publish_node_metrics`: the resources of a client.
   public var publishesHost = false
-  /// `publish_allocation_metrics`: the resources of its tasks.
+  /// `publish_allocation_metrics`: the resources of the client's tasks.
   public var publishesTasks = false
   /// The opposite of `disable_dispatched_job_summary_metrics`.
   public var publishesDispatchedJobs = true

@@ -18,16 +18,17 @@ struct ScrapeQueue {
   private var state = State.resting(until: .start)
   private var scrapes: [(call: LocalCallID, format: Format)] = []
 
-  /// When the measurements so far will have been paid for, as in a leaky bucket.
+  /// The time at which the leaky bucket that rate-limits measurements will be empty.
   private var paidAt = Instant.start
 
-  /// A measurement costs this many times its duration, which leaves a flood a tenth of one thread.
+  /// A measurement is charged this multiple of its duration, which limits a request flood to a tenth of one thread.
   private static let costFactor = 10
-  /// So much may be unpaid without a pause, so that several scrapers in a row do not wait for each other.
+  /// The burst allowance of the bucket, so that several scrapers in a row do not delay each other.
   private static let credit = Interval.seconds(30)
-  /// Prometheus gives up after ten seconds.
+  /// Stays below Prometheus's default scrape timeout of ten seconds.
   private static let pauseMax = Interval.seconds(5)
-  /// Callers that hang up make room for more connections, so the limit on those does not bound the queue.
+  /// Abandoned requests are pruned at multiples of this queue length. The connection limit does not bound the queue,
+  /// because callers can disconnect and reconnect.
   private static let pruningStep = 1024
 
   /// When the next measurement may begin; nil if nobody waits for one, or one is running.

@@ -3,7 +3,7 @@ import Base
 /// Turns `bind_addr`, `addresses`, `advertise` and `ports` into endpoints.
 ///
 /// Nomad does not start without a private address, or on a loopback `bind_addr`, until every `advertise` address is
-/// set. Here the agent starts with the best address that it has, and a warning says what follows from it.
+/// set. Here the agent starts with the best address that it has, and a warning explains the consequences.
 struct AddressResolution {
   var host: HostFacts
   var developmentMode: Bool
@@ -134,7 +134,8 @@ struct AddressResolution {
     return endpoint
   }
 
-  /// The address to advertise for a service without an `advertise` setting. A wildcard `bind` is made to fit it.
+  /// The address to advertise for a service without an `advertise` setting. A wildcard `bind` may be adjusted to match
+  /// that address.
   private mutating func implied(_ service: String, bind: inout HostText, _ settings: inout Settings) -> HostText {
     guard case .address(let bound) = bind else { return bind }
     guard bound.isUnspecified else {
@@ -149,7 +150,7 @@ struct AddressResolution {
       settings.warn(
         "this machine has no network address, so only agents on this machine can reach this one; it starts again by "
           + "itself when an address appears")
-      // Other machines must never learn a loopback address, not even in the moment before that start.
+      // Bind to loopback, so that no other host can learn the loopback address before the agent restarts.
       if isServer, service != "http" { bind = .address(.loopback) }
       return .address(.loopback)
     }

@@ -1,7 +1,7 @@
 import Base
 import Patterns
 
-/// A go-sockaddr template: text in which each `{{ ... }}` stands for addresses of this machine. Supports what real
+/// A go-sockaddr template: text in which each `{{ ... }}` stands for addresses of this host. Supports what real
 /// configurations use; anything else is rejected with a specific error.
 struct AddressTemplate {
   private var pieces: [Piece] = []
@@ -196,7 +196,7 @@ struct AddressTemplate {
         }
       }
     case "rfc" where choices.allSatisfy({ ["1918", "6890"].contains($0) }):
-      // Both lists agree on all forwardable addresses that a machine can have.
+      // Both RFCs are treated as "private": they agree on the forwardable addresses that a host can have.
       return { $0.address.isPrivate }
     case "rfc" where choices == ["1122"]: return { $0.isIPv4 && $0.address.isLoopback }
     case "network":

@@ -103,7 +103,7 @@ extension Command {
     "vault.tls_server_name": Option("vault-tls-server-name", .string, "<value>", ""),
   ]
 
-  /// The same for joining, with the path inside `server_join`.
+  /// Options that mirror join settings, keyed by their path inside `server_join`.
   static let joinSettings: KeyValuePairs<String, Option> = [
     "retry_join": Option(
       "retry-join", .strings, "<address>",
@@ -132,7 +132,7 @@ extension Command {
       + switches.map { Option($0, .switch, "", "", use: reason) }
   }()
 
-  /// Switches whose false demands a Consul or Vault token of whoever submits a job. Their true is what nomadd does.
+  /// Switches that, if false, require job submitters to present a Consul or Vault token. nomadd supports only true.
   static let tokenDemands = ["consul-allow-unauthenticated", "vault-allow-unauthenticated"]
 
   /// Options that need other programs next to the agent.

@@ -12,9 +12,10 @@ import Templates
 import Wire
 import Workload
 
-/// What no single row can say: checks that concern several settings, and values that follow from others.
+/// Validation that spans several settings, and values derived from other settings.
 extension AgentConfiguration {
-  /// Checks merged settings and puts them in their places. Warnings for the operator go to `settings.warnings`.
+  /// Builds the configuration from merged settings, and validates it. Warnings for the operator go to
+  /// `settings.warnings`.
   init(
     _ settings: inout Settings, host: HostFacts, developmentMode: Bool, loadedFiles: [String]
   ) throws(ConfigurationError) {
@@ -41,7 +42,7 @@ extension AgentConfiguration {
     adopt(tls)
   }
 
-  /// Takes a `tls` block, at the start or on a reload, and tells the machines' settings what follows from it.
+  /// Applies a `tls` block, at startup or on reload, to the RPC and HTTP settings.
   public mutating func adopt(_ tls: TLSSettings) {
     self.tls = tls
     var security = RPCSecurity(
@@ -114,7 +115,7 @@ extension AgentConfiguration {
     if labelsMetricsWithHost { agent.metrics.labels = [("host", labelsMetricsWithName ? name : host.hostName)] }
     agent.http.connections = max(agent.http.connections, 4 * agent.streams.total)
     agent.http.bodies.snapshotBytes = agent.streams.snapshotBytes
-    // Two bodies of the largest size fit, because a client cannot tell strangers from others.
+    // Allow two maximum-size bodies, because a client buffers every body as if it were unauthenticated.
     if acl.isEnabled { agent.http.strangerBytes = 2 * max(16 << 20, min(agent.http.bodies.ordinaryBytes, 1 << 40)) }
     if acl.authoritativeRegion.isEmpty { acl.authoritativeRegion = region }
     server.acl = acl
@@ -158,7 +159,7 @@ extension AgentConfiguration {
     server.region.bootstrapExpectPlace = loadedFiles.isEmpty ? "--bootstrap-expect" : "server.bootstrap_expect"
     server.trustedNetworks = agent.api.trustedNetworks
     server.rpc.streams = agent.streams
-    // As in Nomad, 20 are left for calls that do not stream.
+    // As in Nomad, 20 connections are reserved for non-streaming RPCs.
     server.rpc.streamingConnectionsPerAddress = server.rpc.connectionsPerAddress - 20
     if !servesEvents { server.eventBufferSize = 0 }
     server.scheduler = SchedulerConfiguration(
@@ -193,7 +194,7 @@ extension AgentConfiguration {
     }
     client.node.dynamicPorts = node.dynamicPortMin...node.dynamicPortMax
     try node.readLabelled(settings)
-    // An operator who tells networks apart does not expect a port of one to answer in another.
+    // With `host_network` blocks, a port on one network must not be reachable on the others.
     if !node.networks.isEmpty { client.rules.publishesPortsEverywhere = false }
     try settings.checkDriverOptions(driverOptions)
     // An empty list asks for no variables, and must not fall back to the default of all.

@@ -19,8 +19,8 @@ extension AgentConfiguration {
     return ([log.file] + audit).compactMap(\.self)
   }
 
-  /// Beside a configuration file lie its earlier versions, and the secrets that `init` and `join` write. So its whole
-  /// directory is private, unless other programs have their files there too.
+  /// The directory of a configuration file also holds its earlier versions, and the secrets that `init` and `join`
+  /// write. The whole directory is therefore private, unless it is shared with other programs.
   private static func privatePaths(ofFile path: String) -> [String] {
     let parent = path.lastIndex(of: "/").map { String(path[..<$0]) } ?? "."
     guard parent == "." || sharedDirectories.contains(parent) else { return [path, parent] }

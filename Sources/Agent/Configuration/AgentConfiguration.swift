@@ -9,18 +9,18 @@ import Wire
 import Workload
 
 /// The agent's complete configuration from files, options and defaults: checked, with addresses parsed but not
-/// resolved. The table of settings (`SettingBlock.agent`) says which key goes where. Whatever a machine takes goes
-/// straight into its own settings; the rest is for the shell.
+/// resolved. The table of settings (`SettingBlock.agent`) says which key goes where. Values for a state machine are
+/// stored directly in its settings; the rest is for the shell.
 public struct AgentConfiguration: Sendable {
-  /// What `AgentMachine` takes: names, roles and limits.
+  /// The settings of `AgentMachine`: names, roles and limits.
   public var agent = AgentSettings(
     name: "", region: "global", datacenter: "dc1", api: APISettings(region: "", isServer: false, isClient: false))
-  /// Counts if `isServer`. The shell adds the ID, the resolved addresses and what is on disk.
+  /// Used only if `isServer`. The shell adds the ID, the resolved addresses and the persisted state.
   public var server = ServerConfiguration(
     region: RegionConfiguration(
       name: "", serverName: "", datacenter: "", id: "", build: "", gossipAdvertise: SocketAddress(.any4, port: 0),
       rpcAdvertise: SocketAddress(.any4, port: 0)))
-  /// Counts if `isClient`. The shell adds the ID, the servers and what it finds out about the machine.
+  /// Used only if `isClient`. The shell adds the ID, the servers and the host's fingerprint.
   public var client = ClientConfiguration(
     node: NodeDescription(id: "", secretID: "", name: "", datacenter: "", httpAddress: ""))
 
@@ -48,10 +48,9 @@ public struct AgentConfiguration: Sendable {
     serf: HostAndPort(.address(.any4), port: defaultSerfPort))
   /// The `advertise` block: where others reach this agent.
   public var advertise: AdvertisedAddresses
-  /// Loopback is advertised only because the machine has no other address yet.
+  /// Loopback is advertised only because the host has no other address yet.
   public var awaitsAddress = false
 
-  /// What the agent logs, in which form and where to.
   public var log = LogSettings()
   /// The `tls` block.
   public var tls = TLSSettings()
@@ -60,20 +59,20 @@ public struct AgentConfiguration: Sendable {
   /// The block `client_introduction`, and a client's `intro_token`.
   public var introduction = IntroductionSettings()
 
-  /// How a server finds the others.
+  /// How a server discovers the other servers.
   public var serverJoin = JoinSettings()
   /// 16, 24 or 32 bytes. Only used when no keyring file exists.
   public var gossipKey: [UInt8]?
 
   /// RPC endpoints of a client's servers, kept even when they do not answer.
   public var servers: [HostAndPort] = []
-  /// How a client finds further ones.
+  /// How a client discovers servers in addition to `servers`.
   public var clientJoin = JoinSettings()
-  /// What the `client` block says about the machine.
+  /// The `client` block's description of the host.
   public var node = NodeSettings()
   /// `client.options`, with those of `plugin` blocks.
   public var driverOptions: [KeyValue] = []
-  /// Host paths that `exec` tasks see, with their paths in the chroot; empty for the usual ones.
+  /// Host paths that `exec` tasks see, with their paths in the chroot; empty for the default set.
   public var execPaths: [KeyValue] = []
   /// The block `artifact` of a client.
   public var fetching = FetchSettings()
@@ -81,15 +80,15 @@ public struct AgentConfiguration: Sendable {
   public var artifactVariables: String?
   /// A client's `cni_*` and `bridge_network_*` settings.
   public var groupNetworks = NetworkSettings()
-  /// Where services are answered by DNS; `nil` unless it was given.
+  /// The listen addresses for service discovery over DNS; `nil` unless configured.
   public var dnsAddresses: [SocketAddress]?
-  /// Whether the key that seals the secrets of tasks lies beside their records, and not in memory.
+  /// Whether the key that encrypts task secrets is stored on disk with the task records, instead of in memory.
   public var keepsSecretsOnDisk = false
 
   /// Files with secrets that the configuration names, although nomadd does not read them.
   var unusedKeyFiles: [String] = []
 
-  // These wait here until all rows are stored, and are then combined.
+  // The following properties are intermediate values, which are combined once all settings have been stored.
   var scheduler = SchedulerDefaults()
   var drain = ShutdownDrain(deadline: .hours(1), isForced: false, ignoresSystemJobs: false)
   var servesEvents = true
@@ -109,7 +108,7 @@ public struct AgentConfiguration: Sendable {
   /// The defaults.
   public init() {
     advertise = AdvertisedAddresses(http: bind.http[0], rpc: bind.rpc, serf: bind.serf)
-    // Machines that are simulated do without these two.
+    // These two defaults are set here because simulated agents run without them.
     server.snapshotInterval = .seconds(120)
     client.node.nodePool = "default"
   }
@@ -149,13 +148,12 @@ public struct AdvertisedAddresses: Hashable, Sendable {
 
 /// One line of a block of strings.
 public struct KeyValue: Hashable, Sendable {
-  /// What stands before the `=`.
   public var key: String
-  /// What stands after the `=`, without quotes.
+  /// The value without its quotes.
   public var value: String
 }
 
-/// What is logged, and where.
+/// The log's level, format, destination and rotation.
 public struct LogSettings: Hashable, Sendable {
   static let levels: [String: LogLevel?] = [
     "TRACE": .trace, "DEBUG": .debug, "INFO": .info, "WARN": .warn, "ERROR": .error, "OFF": nil,

@@ -63,7 +63,7 @@ extension Settings {
     // Comes before the per-service options, which override it.
     if flags.isGiven("advertise") { try mergeAdvertise(flags.string("advertise")) }
     for (path, option) in Command.agentSettings { try merge(option, path, flags) }
-    // The one switch whose false is the stricter value, so it must not be ignored.
+    // For this switch alone, false is the stricter value, so false must not be ignored.
     if flags.isSwitchedOff("vault-tls-skip-verify") { remove("vault.tls_skip_verify") }
     let servers = flags.strings("servers").flatMap { $0.split(separator: ",").map { String($0).trimmed() } }
     try merge(list: servers.filter { !$0.isEmpty }, "client.servers", from: .option("--servers"))

@@ -8,7 +8,7 @@ public protocol ConfigurationFiles {
   func contents(of path: String) -> [UInt8]?
 }
 
-/// What a path of the configuration leads to.
+/// The type of the file system entry at a configuration path.
 public enum ConfigurationFileKind: Sendable {
   case file, directory
 }

@@ -1,6 +1,6 @@
 import Glibc
 
-/// The machine's file system.
+/// The host's file system.
 public struct DiskFiles: ConfigurationFiles {
   /// Keeps a path such as `/dev/zero` from exhausting memory.
   static let byteCountMax = 64 << 20

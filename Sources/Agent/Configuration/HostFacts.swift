@@ -1,6 +1,6 @@
 import Base
 
-/// What the configuration needs to know about the machine. The agent detects it; tests supply their own.
+/// The facts about the host that the configuration depends on. The agent detects them; tests supply their own.
 public struct HostFacts: Sendable {
   /// Default of `name`.
   public var hostName: String
@@ -28,8 +28,8 @@ public struct HostFacts: Sendable {
     return join(stateHome, "/nomadd") ?? join(home, "/.local/state/nomadd")
   }
 
-  /// The address to advertise when none is configured: a private one, else a public one. Never that of a local bridge,
-  /// which is the same on every machine.
+  /// The address to advertise when none is configured: a private one, else a public one. It is never the address of a
+  /// local bridge, which is the same on every host.
   public var defaultAddress: IPAddress? {
     let usable = interfaces.filter { $0.isForwardable && $0.isUp && !$0.isLocalBridge }.preferred
     return (usable.first { $0.address.isPrivate } ?? usable.first)?.address
@@ -44,7 +44,6 @@ public struct InterfaceAddress: Hashable, Sendable {
   public var address: IPAddress
   /// The length of the network's prefix, in bits.
   public var prefixLength: Int
-  /// False if the interface is down.
   public var isUp: Bool
   /// The interface that the default route leaves through.
   public var hasDefaultRoute: Bool
@@ -68,7 +67,7 @@ public struct InterfaceAddress: Hashable, Sendable {
     }
   }
 
-  /// Made by a container engine or a hypervisor for its guests, going by the name.
+  /// Whether the interface's name suggests a bridge of a container engine or a hypervisor.
   var isLocalBridge: Bool {
     guard !hasDefaultRoute else { return false }
     return ["docker", "podman", "cni", "nomad", "virbr", "lxcbr", "lxdbr"].contains { name.hasPrefix($0) }

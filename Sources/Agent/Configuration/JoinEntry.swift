@@ -29,7 +29,7 @@ public enum JoinEntry: Hashable, Sendable {
       }
       self = .file(path, defaultPort: defaultPort)
     } else if text.contains("=") {
-      // No address has this sign. The pairs of go-discover may hold credentials, so errors quote none of their values.
+      // No address contains `=`, so this is go-discover syntax. Errors omit its values, which may be credentials.
       self = .service(query: try Self.serviceQuery(text))
     } else {
       var address = text[...]
@@ -40,8 +40,8 @@ public enum JoinEntry: Hashable, Sendable {
     }
   }
 
-  /// Parses an entry that comes from a caller of the API. A program or a file is refused, because the caller would get
-  /// the agent's rights on the machine with it.
+  /// Parses an entry from an API request. `exec=` and `file=` are rejected, because they would give the caller the
+  /// agent's privileges on the host.
   public init(fromCaller text: String, defaultPort: UInt16) throws(EndpointError) {
     try self.init(text, defaultPort: defaultPort)
     switch self {

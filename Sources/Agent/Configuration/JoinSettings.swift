@@ -1,7 +1,7 @@
 import Base
 import Region
 
-/// How an agent finds the others.
+/// How an agent discovers the servers of its cluster.
 public struct JoinSettings: Hashable, Sendable {
   /// Joined once before the agent counts as started. It is fatal if none answers.
   public var start: [JoinEntry] = []
@@ -22,7 +22,8 @@ enum DefaultPort: UInt16 {
 }
 
 extension Settings {
-  /// Only a warning, because the other machine may have moved its ports.
+  /// Warns about endpoints that use another service's default port. This is not an error, because the other host may
+  /// use custom ports.
   mutating func warnAboutPorts(of endpoints: [HostAndPort], wanted: DefaultPort) {
     for endpoint in endpoints {
       guard let usual = DefaultPort(rawValue: endpoint.port), usual != wanted else { continue }

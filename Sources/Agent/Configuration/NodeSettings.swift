@@ -1,20 +1,20 @@
 import Base
 
-/// What the operator says about a client's machine, in place of what the agent finds out or in addition to it.
+/// Settings that override or extend the fingerprint of a client's host.
 public struct NodeSettings: Hashable, Sendable {
   /// A `host_volume` block.
   public struct Volume: Hashable, Sendable {
-    /// What the `source` of a job's `volume` block asks for.
+    /// The name that a job's `volume` block gives as its `source`.
     public var name: String
     /// The directory on the host.
     public var path: String
-    /// Whether tasks may only read it, whatever their job asks.
+    /// Whether the volume is read-only, whatever the job requests.
     public var isReadOnly: Bool
   }
 
   /// A `host_network` block.
   public struct Network: Hashable, Sendable {
-    /// What the `host_network` of a job's port asks for.
+    /// The name that a job's port gives as its `host_network`.
     public var name: String
     /// Nil if the block has no `cidr`.
     public var range: IPNetwork?
@@ -26,13 +26,13 @@ public struct NodeSettings: Hashable, Sendable {
 
   /// MHz of all cores.
   public var cpu: Int64?
-  /// `memory_total_mb`; nil: as found.
+  /// `memory_total_mb`; nil uses the detected value.
   public var memoryMB: Int64?
-  /// `disk_total_mb`; nil: as found.
+  /// `disk_total_mb`; nil uses the detected value.
   public var diskMB: Int64?
   /// Replaces `diskMB`.
   public var freeDiskMB: Int64?
-  /// `network_speed`, in megabits per second; nil: as found.
+  /// `network_speed`, in megabits per second; nil uses the detected value.
   public var megabits: Int64?
   /// `reservable_cores`: the numbers of the cores that tasks may reserve; nil: all.
   public var reservableCores: [UInt16]?
@@ -51,7 +51,7 @@ public struct NodeSettings: Hashable, Sendable {
   /// The networks that ports can ask for by name.
   public var networks: [Network] = []
 
-  /// Reads the blocks that have names.
+  /// Reads the labelled blocks `host_volume` and `host_network`.
   mutating func readLabelled(_ settings: Settings) throws(ConfigurationError) {
     for name in settings.labels["client.host_volume", default: []].sorted() {
       let block = "client.host_volume.\(name)"

@@ -3,7 +3,7 @@ import Client
 /// The environment variables that Nomad's agent reads through the libraries of Consul, Vault and Docker. Each one
 /// stands for a setting, or is named in a warning.
 extension Settings {
-  /// The variables that give a setting its default, and those settings.
+  /// Maps each environment variable to the setting whose default it provides.
   static let variables: KeyValuePairs<String, String> = [
     "CONSUL_HTTP_ADDR": "consul.address", "CONSUL_HTTP_TOKEN": "consul.token",
     "CONSUL_HTTP_TOKEN_FILE": "consul.token_file", "CONSUL_HTTP_AUTH": "consul.auth", "CONSUL_HTTP_SSL": "consul.ssl",
@@ -15,19 +15,20 @@ extension Settings {
     "VAULT_NAMESPACE": "vault.namespace",
   ]
 
-  /// Without these the agent has fewer rights or checks more. Nomad 1.11.3 does not take Vault's address from
-  /// `VAULT_ADDR` either.
+  /// Variables that are safe to ignore: without them the agent has fewer privileges or verifies more. Nomad 1.11.3 does
+  /// not take Vault's address from `VAULT_ADDR` either.
   static let unreadVariables = [
     "CONSUL_NAMESPACE", "CONSUL_GRPC_ADDR", "CONSUL_GRPC_CACERT", "VAULT_ADDR", "VAULT_TOKEN", "DOCKER_CERT_PATH",
     "DOCKER_TLS_VERIFY",
   ]
 
-  /// Call it after the files and options are merged, which take precedence. Only clients call those programs.
+  /// Merges the environment. Call this after merging files and options, which take precedence. Does nothing without a
+  /// client, because only clients call Consul, Vault and Docker.
   mutating func merge(environment: [String: String]) throws(ConfigurationError) {
     guard boolean("client.enabled") == true else { return }
     let usesVault = boolean("vault.enabled") == true
     let given = environment.filter { !$0.value.isEmpty && (usesVault || !$0.key.hasPrefix("VAULT_")) }
-    // A file of CAs would take the place of a configured directory of them, and a token that of a configured file.
+    // A variable must not override a configured alternative: `ca_file` beats `ca_path`, and `token` beats `token_file`.
     let rivals = [
       "vault.ca_file": "vault.ca_path", "consul.ca_file": "consul.ca_path", "consul.token": "consul.token_file",
     ]
@@ -35,7 +36,7 @@ extension Settings {
     for (name, path) in Self.variables where !outranked.contains(path) && text(path) == nil && boolean(path) == nil {
       if let text = given[name] { try merge(path, .text(text), from: .option(name)) }
     }
-    // In Nomad 1.11.3 this one takes precedence over the configuration, so that a local proxy gets all calls.
+    // In Nomad 1.11.3 this variable takes precedence over the configuration, so that a local proxy gets all calls.
     if let text = given["VAULT_AGENT_ADDR"] {
       try merge("vault.address", .text(text), from: .option("VAULT_AGENT_ADDR"))
     }

@@ -13,7 +13,7 @@ extension Settings {
     Self.collect(block, item.labels.first?.text ?? "", depth: 0, into: &options)
     var sockets: [String: [String]] = [:]
     for (given, var value) in options {
-      // People name the plugin after its driver, too.
+      // Accept `podman` as an alias of the plugin name `nomad-driver-podman`.
       let path = given.hasPrefix("podman.") ? "nomad-driver-" + given : given
       if DriverOption.unusedKeyFiles.contains(path), let file = value.scalarText { unusedKeyFiles.append(file) }
       guard let option = try known(path, at: value.place) else { continue }
@@ -47,7 +47,7 @@ extension Settings {
       return nil
     }
     let option = rows.first { DriverOption.matches(path, $0.pluginPath ?? "") }
-    // `args` are those of an external plugin's program.
+    // `args` is valid in any plugin block: it holds the arguments of an external plugin's executable.
     guard option != nil || key == "args" else {
       let keys = rows.compactMap { $0.pluginPath.map { String($0.dropFirst(plugin.count + 1)) } }
       let remedy = Spelling.nearest(to: key, among: keys).map { "did you mean \($0)?" }
@@ -60,14 +60,14 @@ extension Settings {
     return nil
   }
 
-  /// Names each of the merged `client.options` that has no effect, and throws for one that cannot be enforced.
+  /// Warns about `client.options` that have no effect, and throws for those that cannot be enforced.
   mutating func checkDriverOptions(_ options: [KeyValue]) throws(ConfigurationError) {
     for option in options {
       let row = DriverOption.all.first { $0.names.contains { DriverOption.matches(option.key, $0) } }
       if row == nil, let meant = DriverOption.misspelt(as: option.key) {
         throw refused("unknown key \(option.key.quoted) in client.options: did you mean \(meant)?", "client.options")
       }
-      // Two lists of what is denied add up. Of two lists of what is allowed, one would widen the other.
+      // Two denylists can be combined safely, but combining two allowlists would widen each of them.
       if let row, row.help != nil, case let name = row.names[0], name.hasSuffix(".allowlist"), name != option.key,
         options.contains(where: { $0.key == name && $0.value != option.value })
       {
@@ -100,7 +100,7 @@ extension Settings {
         warn("ignored: \(names.joined(separator: ", ")) in \(option.key): nomadd always looks at its own machine")
       }
     }
-    // To choose one could give the tasks of a rootless engine to one that runs as root.
+    // Picking one of the sockets could move tasks from a rootless engine to an engine that runs as root.
     if Set(engineSockets.values.joined()).count > 1 {
       throw refused(
         "there are different sockets in \(engineSockets.keys.sorted().joined(separator: " and ")), but nomadd has one "
@@ -122,7 +122,7 @@ extension Settings {
   private static let foreignDrivers = ["exec2", "java", "qemu"]
 
   private static func driver(misspeltAs name: String) -> String? {
-    // Short names of other drivers, such as `lxc` and `ecs`, are only alike.
+    // Short names of other drivers, such as `lxc` and `ecs`, resemble `exec` but are not typos.
     guard name.count > 3, !foreignDrivers.contains(name) else { return nil }
     return Spelling.nearest(to: name, among: builtInDrivers)
   }
@@ -139,7 +139,7 @@ extension Settings {
     }
   }
 
-  /// To take such a word for false would drop a protection like `disable_log_collection = "yes"`.
+  /// An invalid boolean is an error: reading it as false would drop a protection like `disable_log_collection = "yes"`.
   private static func notBoolean(_ finding: String) -> String {
     finding + ", which is neither true nor false; use one of them"
   }
@@ -161,7 +161,7 @@ extension Settings {
 }
 
 extension String {
-  /// The value of a driver's option that is true or false, in the words that Go's programs take; nil for other text.
+  /// The value of a boolean driver option, in Go's spellings; nil for other text.
   fileprivate var optionFlag: Bool? {
     switch lowercased() {
     case "1", "t", "true": true

@@ -9,7 +9,7 @@ struct Settings: Sendable {
   /// Where each block was opened, for those that mean something even when empty.
   private(set) var blocks: [String: ConfigurationLocation] = [:]
   private(set) var warnings: [String] = []
-  /// The files with secrets that are named by keys without an effect. They must be kept from tasks all the same.
+  /// Secret files that ignored keys refer to. They must still be hidden from tasks.
   var unusedKeyFiles: [String] = []
   /// The sockets that the plugins' blocks name for the container engine, by the path of the key.
   var engineSockets: [String: [String]] = [:]
@@ -134,7 +134,7 @@ struct Settings: Sendable {
     }
   }
 
-  /// The settings that list what is allowed. An empty value withdraws an earlier one, which it does not elsewhere.
+  /// Allowlist settings. Unlike for other settings, a later empty value overrides an earlier value.
   private static let grants = [
     "trusted_networks", "http_api_hosts", "server.federates_with", "client.dns_addresses",
     "client.artifact.set_environment_variables",
@@ -155,8 +155,8 @@ struct Settings: Sendable {
     }
   }
 
-  /// `nomadd init` and `nomadd join` write these values unasked, and each gives up a protection. So every other file
-  /// wins over them, wherever its name sorts.
+  /// Whether the value is a permissive default that `nomadd init` or `nomadd join` wrote. Every other file overrides
+  /// such a value, regardless of the merge order.
   private static func isSetUpDefault(_ setting: GivenValue, at path: String) -> Bool {
     guard case .file(let file, _, _) = setting.place, file.split(separator: "/").last == "secure.hcl" else {
       return false

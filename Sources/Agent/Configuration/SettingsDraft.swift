@@ -8,7 +8,7 @@ public struct SettingsDraft {
 
   public init() {}
 
-  /// Begins with what the file says, if there is one.
+  /// Starts with the settings in the file at `path`, if it exists.
   public init(continuing path: String, files: some ConfigurationFiles = DiskFiles()) throws(ConfigurationError) {
     if files.kind(of: path) != nil { _ = try settings.merge(path: path, files: files) }
   }
@@ -21,17 +21,17 @@ public struct SettingsDraft {
   /// Adds the options that were given.
   public mutating func add(_ flags: Flags) throws(ConfigurationError) { try settings.merge(options: flags) }
 
-  /// `path` must be that of a row. A number or a boolean is given as its text.
+  /// Sets a scalar, given as text. `path` must name a setting in the table.
   public mutating func set(_ path: String, _ text: String) throws(ConfigurationError) {
     try settings.merge(path, .text(text), from: Self.place)
   }
 
-  /// `path` must be that of a list.
+  /// Sets a list. `path` must name a list setting.
   public mutating func set(_ path: String, _ texts: [String]) throws(ConfigurationError) {
     try settings.merge(list: texts, path, from: Self.place)
   }
 
-  /// Takes a setting out, so that it can be given a value that would not replace the old one, such as 0 or a list.
+  /// Removes a setting. Use this before setting a value that merging would ignore or append, such as 0 or a list.
   public mutating func remove(_ path: String) { settings.remove(path) }
 
   /// The elements of a list; empty if it is not set.
@@ -61,7 +61,7 @@ public struct SettingsDraft {
       case .boolean(let flag): value = "\(flag)"
       case .duration(let interval): value = interval.shortText.literal
       case .list(let elements):
-        // The same option again must not make a list longer.
+        // Remove duplicates, so that repeating an option does not grow the list.
         var seen: Set<String> = []
         value = "[" + elements.map(\.text.literal).filter { seen.insert($0).inserted }.joined(separator: ", ") + "]"
       }
@@ -71,7 +71,7 @@ public struct SettingsDraft {
 }
 
 extension String {
-  /// As a string of HCL. Inside `${ }` quotes would not need escapes, so that is never opened.
+  /// The string as an HCL literal. `$` is escaped, because quoting rules differ inside `${ }`.
   fileprivate var literal: String {
     let escaped = unicodeScalars.map { scalar -> String in
       if scalar == "\"" || scalar == "\\" { return "\\" + String(scalar) }
@@ -100,7 +100,7 @@ public struct DraftedFiles<Files: ConfigurationFiles>: ConfigurationFiles {
     path == directory ? base.kind(of: path) ?? .directory : draft(at: path) == nil ? base.kind(of: path) : .file
   }
 
-  /// The base's names, and in the drafts' directory theirs too, in any order; nil if the base cannot be read.
+  /// The directory's entries, including drafts, in any order; nil if the underlying directory cannot be read.
   public func names(in directory: String) -> [String]? {
     guard directory == self.directory else { return base.names(in: directory) }
     return (base.kind(of: directory) == nil ? [] : base.names(in: directory)).map { Array(Set($0 + drafts.keys)) }

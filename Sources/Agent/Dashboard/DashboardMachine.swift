@@ -14,15 +14,16 @@ public struct DashboardMachine {
   private var feeds: [OverviewFeed.Key: OverviewFeed] = [:]
   private var viewers: [ConnectionID: [HTTPRequestID: SessionNumber]] = [:]
   private let greeting: Greeting
-  /// What has arrived on streams and waits for a later turn, oldest first. Its streams are paused.
+  /// Stream updates that are deferred to a later turn, oldest first. Their streams are paused.
   private var unread: ArraySlice<(ticket: DashboardTicket, news: StreamUpdate)> = []
   private var bytesLeft = bytesPerTurn
 
-  /// Of logs. Each byte may be a line, and viewers decide how many streams there are.
+  /// The log bytes processed per turn. The limit is needed because each byte may be a line, and viewers control the
+  /// number of streams.
   static let bytesPerTurn = 64 << 10
-  /// Feeds and log sessions, of which one address may have a quarter.
+  /// The limit on feeds and log sessions together. One address may use a quarter of it.
   static let sessionsMax = 512
-  /// Feeds that nobody watches are kept, for a page that is loaded again during an outage.
+  /// How many feeds without viewers stay cached, so that the web UI can be reloaded during an outage.
   static let dormantMax = 8
 
   /// Starts without viewers; `settings` describe the agent that serves them.
@@ -36,13 +37,13 @@ public struct DashboardMachine {
   /// Whether anybody is being served.
   public var hasViewers: Bool { !viewers.isEmpty }
 
-  /// Whether this agent's own server knows of a living Nomad server, which would pass tokens on to nodes.
+  /// Whether this agent's own server knows of a live Nomad server, which would pass tokens on to nodes.
   public var hasNomadServers: Bool {
     get { port.hasNomadServers }
     set { port.hasNomadServers = newValue }
   }
 
-  /// What to do, in order.
+  /// Removes and returns the pending directives, in order.
   public mutating func takeDirectives() -> [DashboardDirective] {
     guard !port.directives.isEmpty else { return [] }
     defer { port.directives = [] }
@@ -92,7 +93,7 @@ public struct DashboardMachine {
     change(number, at: now) { $0.remove(id, &$1) }
   }
 
-  /// The connection has too much that is unsent, or has room again.
+  /// Reports that the connection's send buffer is full, or has drained.
   public mutating func handleBacklog(of connection: ConnectionID, isFull: Bool, at now: Moment) {
     for (id, number) in (viewers[connection] ?? [:]).sorted(by: { $0.key < $1.key }) {
       change(number, at: now) { $0.pause(id, isFull, &$1) }
@@ -116,7 +117,7 @@ public struct DashboardMachine {
     receive(.bytes(bytes), on: ticket, at: now)
   }
 
-  /// That stream has ended, with an error of the transport or none.
+  /// Reports the end of a stream started by `.open`. `error` is the transport error, if any.
   public mutating func handleStreamEnd(_ ticket: DashboardTicket, _ error: String?, at now: Moment) {
     receive(.end(error), on: ticket, at: now)
   }
@@ -138,14 +139,14 @@ public struct DashboardMachine {
     change(outcome.session, at: now) { $0.finished(outcome.product, &$1) }
   }
 
-  /// This agent's server has learnt something about the other servers, which no entry of the log would tell.
+  /// Refreshes the overviews after a change of server status or leadership, which no Raft log entry would signal.
   public mutating func handleServersChanged(at now: Moment) {
     for number in feeds.values.map(\.owner.number).sorted() {
       change(number, at: now) { ($0 as? OverviewFeed)?.askAgain(&$1) }
     }
   }
 
-  /// Does what is due. Harmless if nothing is. Call it once in a turn at most: it renews the turn's budget.
+  /// Runs due timers and deferred stream updates. Call it at most once per turn, because it renews the turn's budget.
   public mutating func handleTimeout(at now: Moment) {
     bytesLeft = Self.bytesPerTurn
     while bytesLeft > 0, let (ticket, news) = unread.popFirst() {

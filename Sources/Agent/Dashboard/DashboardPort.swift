@@ -5,13 +5,13 @@ import HTTP
 import Wire
 import Workload
 
-/// What a `DashboardMachine` wants done. The comment names the answer.
+/// An action that a `DashboardMachine` asks of the agent. The cases' comments name the method that takes the result.
 public enum DashboardDirective: Sendable {
   /// An RPC with this request: `handleAnswer`.
   case call(DashboardTicket, RPCMethod, [UInt8])
   /// A streaming RPC: `handleStream`, then `handleStreamEnd`.
   case open(DashboardTicket, RPCMethod, [UInt8])
-  /// Of a call or a stream. Nothing more need be said about it.
+  /// Cancels a call or a stream. No result is expected.
   case cancel(DashboardTicket)
   /// Pauses or resumes a stream.
   case pause(DashboardTicket, Bool)
@@ -30,11 +30,11 @@ public struct DashboardTicket: Hashable, Sendable {
   let owner: SessionOwner
   let number: UInt64
 
-  /// The address whose limits it counts against.
+  /// The address whose limits the call or stream counts against.
   public var host: IPAddress { owner.host }
 }
 
-/// Decoding and rendering, which grow with the cluster and so leave the loop.
+/// Decoding and rendering, which run off the event loop because their cost grows with the cluster.
 public struct DashboardWork: Sendable {
   enum Product: Sendable {
     case overview(Result<Overview, WireError>)
@@ -42,7 +42,7 @@ public struct DashboardWork: Sendable {
     case tasks(Result<LoggedTask.Listing, WireError>)
   }
 
-  /// To be handed back to the machine.
+  /// The result to pass to `DashboardMachine.handleFinished`.
   public struct Outcome: Sendable {
     let session: SessionNumber
     let product: Product
@@ -51,7 +51,7 @@ public struct DashboardWork: Sendable {
   let session: SessionNumber
   let make: @Sendable () -> Product
 
-  /// On any thread.
+  /// Runs the work. Safe to call on any thread.
   public func carryOut() -> Outcome { Outcome(session: session, product: make()) }
 }
 
@@ -63,18 +63,18 @@ struct SessionOwner: Hashable, Sendable {
   let host: IPAddress
 }
 
-/// What arrives on a stream.
+/// Data from a stream, or the stream's end with an optional error.
 enum StreamUpdate {
   case bytes([UInt8])
   case end(String?)
 }
 
-/// An overview with its viewers, or the logs that one viewer follows. `advance` is called after each of the others.
+/// An overview with its viewers, or the logs that one viewer follows. `advance` is called after every other method.
 protocol DashboardSession: AnyObject {
   var owner: SessionOwner { get }
-  /// It has no viewer, call or stream left, and can be forgotten.
+  /// Whether the session has no viewer, call or stream left, and can be removed.
   var isOver: Bool { get }
-  /// Its streams wait for a slow viewer.
+  /// Whether the session's streams are paused for a slow viewer.
   var isPaused: Bool { get }
 
   func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort)
@@ -82,25 +82,25 @@ protocol DashboardSession: AnyObject {
   func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort)
   func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort)
   func finished(_ product: DashboardWork.Product, _ port: inout DashboardPort)
-  /// Does all that is due, and asks `port.isDue` about all that is not.
+  /// Runs the work that is due, and registers the deadlines of later work through `port.isDue`.
   func advance(_ port: inout DashboardPort)
 }
 
-/// The time, and the way out, for all sessions.
+/// The clock and the outgoing directives that all sessions share.
 struct DashboardPort {
   let settings: APISettings
   var now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
   var directives: [DashboardDirective] = []
-  /// Whether this agent's own server knows of a living Nomad server, in any region.
+  /// Whether this agent's own server knows of a live Nomad server, in any region.
   var hasNomadServers = false
-  /// No later than the next thing that is due. It may be earlier, if that was done meanwhile.
+  /// The next wake-up time. It is never late, but may be early if the work has been done in the meantime.
   var deadline: Instant?
   private var dismissed: [HTTPRequestID] = []
   private var lastNumber: UInt64 = 0
-  /// How many arrivals of a stream wait for a later turn.
+  /// The number of deferred updates of each stream.
   private var held: [DashboardTicket: Int] = [:]
 
-  /// A WebSocket is silent for no longer than this, so that its page can tell when the agent is gone.
+  /// The keepalive interval of WebSockets, which lets the web UI detect a lost agent.
   static let keepAlive = Interval.seconds(4)
   static let alive = Array(#"{"Type":"alive"}"#.utf8)
 
@@ -111,7 +111,7 @@ struct DashboardPort {
     return lastNumber
   }
 
-  /// Whether `time` has come. If not, the sessions are advanced when it has.
+  /// Whether `time` has been reached. If not, schedules a wake-up for that time.
   mutating func isDue(_ time: Instant) -> Bool {
     if time <= now.instant { return true }
     deadline = earliest(deadline, time)
@@ -137,7 +137,7 @@ struct DashboardPort {
     if held[ticket] == nil { directives.append(.pause(ticket, isPaused)) }
   }
 
-  /// Pauses a stream until `release` has been called as often.
+  /// Pauses a stream until every `hold` has been balanced by a `release`.
   mutating func hold(_ ticket: DashboardTicket) {
     pause(ticket, true)
     held[ticket, default: 0] += 1
@@ -184,7 +184,7 @@ extension Record {
 }
 
 extension APIFailure {
-  /// Whether the token is wrong, has ended, or allows too little. Servers have several words for the second.
+  /// Whether the token is invalid, expired or lacks permission. The error for an expired token is not always a 403.
   var isDenial: Bool { httpStatus == 403 || code == .tokenExpired }
 
   var asDenial: APIFailure { APIFailure(text, status: 403) }

@@ -4,7 +4,7 @@ import Base
 import Diagnostics
 import Wire
 
-/// The last lines of the tasks that verdicts are about: of standard error or, if that is empty, of standard output.
+/// The last log lines of the tasks that have diagnostics, from standard error or, if that is empty, standard output.
 struct LastLines {
   private struct Fetch {
     /// `Diagnostic.run`
@@ -12,13 +12,13 @@ struct LastLines {
     var request: TailRequest
     var stream: LogStream?
     var lines: [String] = []
-    /// When an open stream is given up, or else when the next may be opened.
+    /// The deadline of the open stream or, without a stream, the earliest time to open the next.
     var until: Instant
     /// 0 after a success.
     var triesLeft = 3
   }
 
-  /// By `Diagnostic.key`. Those of a task's earlier run stay until the new ones are here.
+  /// The lines by `Diagnostic.key`. Lines from a task's previous run stay until new lines arrive.
   private(set) var byDiagnostic: [String: [String]] = [:]
   private var fetches: [String: Fetch] = [:]
   private let owner: SessionOwner
@@ -28,7 +28,7 @@ struct LastLines {
   private static let linesMax = 5
   private static let tail: Int64 = 4096
   private static let patience = Interval.seconds(5)
-  /// Between two readings for one verdict, however fast its task crashes.
+  /// The minimum interval between two fetches for one diagnostic, however fast its task crashes.
   private static let rest = Interval.seconds(1)
   /// A task whose checks fail keeps running, and may say why only later. Its lines are read again after this long.
   private static let refreshPause = Interval.seconds(3)
@@ -86,7 +86,7 @@ struct LastLines {
     defer { fetches[key] = fetch }
     let lines = (fetch.stream?.take(news) ?? []).suffix(100).map { Self.plain($0.text) }
     for line in lines where line.contains(where: { $0 != " " }) {
-      // A task that is restarted says the same each time.
+      // Drop duplicates, because a restarting task prints the same lines each time.
       fetch.lines = (fetch.lines.filter { $0 != line } + [line]).suffix(Self.linesMax)
     }
     guard fetch.stream?.ending != nil else { return false }
@@ -120,7 +120,7 @@ struct LastLines {
       if scalar == "\u{1B}", rest.first == "[" {
         rest = rest.dropFirst().drop { $0.value < 0x40 }.dropFirst()
       } else if scalar == "\u{1B}", rest.first == "]" {
-        // A title or a link's address, which ends with a bell or with an escape and a backslash.
+        // An OSC sequence (a window title or a hyperlink), which ends with BEL or with ESC and a backslash.
         rest = rest.drop { $0 != "\u{7}" && $0 != "\u{1B}" }
         if rest.starts(with: "\u{1B}\\".unicodeScalars) { rest = rest.dropFirst(2) }
       } else if scalar == "\t" || (scalar.properties.generalCategory != .control && !scalar.properties.isBidiControl) {

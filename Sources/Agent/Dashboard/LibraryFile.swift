@@ -1,8 +1,8 @@
 import Base
 import JSON
 
-/// A file of the terminal or the editor, by its path below `/ui/`. Both come from the distribution at run time, and may
-/// be missing (docs/internals/page.md says why).
+/// A file of the web UI's terminal or editor library, by its path below `/ui/`. Both come from the distribution at run
+/// time, and may be missing (docs/internals/page.md says why).
 public enum LibraryFile: String, Sendable {
   case terminal = "lib/xterm.js"
   case terminalStyle = "lib/xterm.css"
@@ -12,7 +12,7 @@ public enum LibraryFile: String, Sendable {
   /// Returns the content of the file at an absolute path; nil if there is none.
   public typealias Reader = @Sendable (String) -> [UInt8]?
 
-  /// The Debian package that has it.
+  /// The Debian package that provides the file.
   var package: String { self == .terminal || self == .terminalStyle ? "node-xterm" : "libjs-codemirror" }
 
   /// Where distributions and `npm install --global` put packages.
@@ -20,7 +20,7 @@ public enum LibraryFile: String, Sendable {
     "/usr/share/nodejs", "/usr/share/javascript", "/usr/local/lib/node_modules", "/usr/lib/node_modules",
   ]
 
-  /// Nil if no folder has all that it needs. Blocks.
+  /// Reads the library with blocking I/O; nil if no folder has all the required files.
   public func read(with read: Reader) -> PageFile? {
     for folder in Self.folders {
       if let bytes = content(in: folder, read) { return PageFile(name: rawValue, bytes) }

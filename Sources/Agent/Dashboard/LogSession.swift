@@ -14,10 +14,10 @@ struct LoggedTask: Hashable, Sendable {
   /// The tasks of a job that have started and are wanted, the most interesting first.
   struct Listing: Sendable {
     var index: UInt64 = 0
-    /// What a viewer wants to see now.
+    /// The tasks to show now.
     var wanted: [LoggedTask] = []
     var wantedCount = 0
-    /// Those of `current` that are not `wanted` any more, but still exist.
+    /// Ended tasks that are still being followed, but are no longer in `wanted`.
     var former: [LoggedTask] = []
   }
 
@@ -33,7 +33,8 @@ struct LoggedTask: Hashable, Sendable {
     }
   }
 
-  /// From the reply of `Job.Allocations`. Tasks that are followed already, `current`, keep their place.
+  /// Builds the listing from the reply of `Job.Allocations`. Tasks that are followed already, `current`, keep their
+  /// place.
   static func list(_ reply: [UInt8], _ request: APIWatch.Logs, current: Set<[String]>) throws(WireError) -> Listing {
     let reply = try Reply(decoding: reply.bytes)
     let all = reply.allocations.filter {
@@ -79,13 +80,13 @@ final class LogSession: DashboardSession {
     var task: LoggedTask
     let streamName: String
     var stream: LogStream?
-    /// When to open it; nil while it is open, and after its end.
+    /// When to open the stream; nil while it is open, and after its final end.
     var openAt: Instant?
     /// When to give up waiting for the end of a line.
     var flushAt: Instant?
-    /// Where its last stream has ended.
+    /// The log position at which the previous stream ended.
     var position: LogStream.Position?
-    /// The last that was sent, so that it is not repeated with each try.
+    /// The last error sent to the viewer, so that retries do not repeat it.
     var problem = ""
   }
 
@@ -95,10 +96,10 @@ final class LogSession: DashboardSession {
   private let request: APIWatch.Logs
   private var options: QueryOptions
   private var sources: [Source] = []
-  /// What the viewer knows of the sources, and what it is to be told when it has room.
+  /// The source list last sent to the viewer, and a newer list to send once the viewer is not paused.
   private var announced: SourcesMessage?, unannounced: SourcesMessage?
   private var query: DashboardTicket?
-  /// When to ask for the allocations; nil while that, or decoding them, is under way.
+  /// When to query the allocations next; nil while a query or its decoding is in progress.
   private var askAt: Instant?
   private var rest = Interval.zero
   private var problem = ""
@@ -126,7 +127,7 @@ final class LogSession: DashboardSession {
     if let askAt, port.isDue(askAt) {
       self.askAt = nil
       var blocking = options
-      // So long may a revoked token go on, if the job is quiet.
+      // This timeout bounds how long a revoked token keeps receiving logs if the job does not change.
       blocking.maxQueryTime = max(.seconds(5), rest * 4)
       query = port.call(.jobAllocations, JobRequest(id: request.job).packed(with: blocking), for: owner)
     }
@@ -183,7 +184,7 @@ final class LogSession: DashboardSession {
     port.dismiss(viewer, .failure(failure))
   }
 
-  // MARK: Which tasks there are
+  // MARK: Task list
 
   func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort) {
     guard ticket == query else { return }
@@ -191,7 +192,7 @@ final class LogSession: DashboardSession {
     switch result {
     case .failure(let failure): fail(failure, &port)
     case .success(let reply):
-      // A list of thousands is worth asking for less often.
+      // The larger the allocation list, the less often it is queried.
       rest = .milliseconds(100) + .microseconds(Int64(reply.count))
       let current = Set(sources.map(\.task.id))
       port.work(for: owner) { [request] in
@@ -223,7 +224,7 @@ final class LogSession: DashboardSession {
   }
 
   private func follow(_ listing: LoggedTask.Listing, _ port: inout DashboardPort) {
-    // A task that has ended stays while there is room, or its last words could be lost.
+    // Keep ended tasks while there is room, so that their final output is not lost.
     let tasks = (listing.wanted + listing.former).prefix(Self.tasksMax)
     for source in sources where !tasks.contains(where: { $0.id == source.task.id }) {
       port.cancel(source.stream?.ticket)
@@ -246,7 +247,7 @@ final class LogSession: DashboardSession {
     unannounced = message == announced ? nil : message
   }
 
-  // MARK: Their output
+  // MARK: Task output
 
   func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort) {
     guard let position = sources.firstIndex(where: { $0.stream?.ticket == ticket }) else { return }
@@ -258,7 +259,7 @@ final class LogSession: DashboardSession {
     port.cancel(ticket)
     sources[position].position = sources[position].stream?.position
     sources[position].stream = nil
-    // Its client may have been restarted, or a server between us.
+    // Retry, because the task's client or a forwarding server may have restarted.
     if request.follows, !sources[position].task.hasEnded { sources[position].openAt = now + Self.retry }
     guard case .failure(let failure) = ending else { return }
     if failure.isDenial { return end(failure.asDenial, &port) }

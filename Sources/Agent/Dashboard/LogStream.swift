@@ -28,7 +28,7 @@ struct TailRequest: Record {
 struct LogStream {
   struct Line {
     let text: String
-    /// Of its first byte, in nanoseconds since 1970; 0 if it is not known.
+    /// The time of the line's first byte, in Unix nanoseconds; 0 if unknown.
     let time: Int64
   }
 
@@ -36,9 +36,9 @@ struct LogStream {
   typealias Position = (file: Int, offset: Int64)
 
   let ticket: DashboardTicket
-  /// Nil while it lasts.
+  /// Nil while the stream is open.
   private(set) var ending: Result<Void, APIFailure>?
-  /// The end of what has been read; nil if the client sends no times. What a stream repeats of that is left out.
+  /// The position read so far; nil if the client sends no timestamps. Output before it is skipped as a duplicate.
   var position: Position?
   /// Output before the first line was left out, because the tail did not reach it.
   private(set) var isCut = false
@@ -47,10 +47,10 @@ struct LogStream {
   /// The beginning of the next line.
   private var partial: [UInt8] = []
   private var partialTime: Int64 = 0
-  /// Until it is known whether the log is longer than what was asked for: that length, and the text so far.
+  /// The requested tail length and the buffered text, kept until it is known whether the log exceeds that length.
   private var beginning: (tail: Int, text: [UInt8])?
 
-  /// A longer line is broken.
+  /// Longer lines are split.
   static let lineBytesMax = 16 << 10
   /// Clients send up to this much at once.
   private static let pieceBytes = 64 << 10
@@ -62,7 +62,7 @@ struct LogStream {
 
   var hasPartialLine: Bool { !partial.isEmpty || beginning?.text.isEmpty == false }
 
-  /// The lines that are now complete. After an error in the stream, its ticket is still to be cancelled.
+  /// Returns the newly completed lines. After a stream error, the caller must still cancel `ticket`.
   mutating func take(_ news: StreamUpdate) -> [Line] {
     var lines: [Line] = []
     switch news {
@@ -81,7 +81,7 @@ struct LogStream {
     return ending == nil ? lines : lines + flush()
   }
 
-  /// What there is of the next line, as a line.
+  /// Returns the buffered text as lines, including an incomplete last line.
   mutating func flush() -> [Line] {
     var lines: [Line] = []
     if beginning?.text.isEmpty == false, let text = beginning.take()?.text { split(text, into: &lines) }
@@ -139,7 +139,7 @@ struct LogStream {
     append(rest, times: [], to: &lines)
   }
 
-  /// A tail begins in the middle of a line.
+  /// Drops the first line, because a tail usually starts in the middle of a line.
   private mutating func dropCutLine(of text: inout ArraySlice<UInt8>) {
     isCut = true
     if let end = text.dropLast().firstIndex(of: 0x0A) { text = text[(end + 1)...] }

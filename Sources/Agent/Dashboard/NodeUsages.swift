@@ -4,7 +4,7 @@ import Diagnostics
 import Wire
 import Workload
 
-/// What the nodes of an overview use. Only they know it, so they are asked in turn.
+/// The resource usage of an overview's nodes. Servers do not have it, so the nodes are polled round-robin.
 struct NodeUsages {
   /// By node ID.
   private(set) var byNode: [String: Overview.Amounts] = [:]
@@ -46,7 +46,7 @@ struct NodeUsages {
     return byNode.count != known
   }
 
-  /// False if the call was not one of ours. A node that does not answer shows no usage.
+  /// False if `ticket` is not a pending usage query. A node that does not answer shows no usage.
   mutating func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>) -> Bool {
     guard let id = asking.removeValue(forKey: ticket) else { return false }
     let reply = (try? result.get()) ?? []
@@ -59,7 +59,7 @@ struct NodeUsages {
     asking = [:]
   }
 
-  /// Of `ClientStats.Stats`.
+  /// The request of `ClientStats.Stats`.
   private struct Request: Record {
     var node = ""
 

@@ -6,13 +6,13 @@ import Diagnostics
 import Wire
 import Workload
 
-/// An overview from the lists that Nomad's servers offer. They lack the jobs themselves, and the scheduler's sentences.
+/// Builds an overview from the list RPCs of Nomad servers. These lack the full jobs and the scheduler's explanations.
 struct NomadLists: Sendable {
   private var replies: [RPCMethod: [UInt8]] = [:]
-  /// Of the token itself.
+  /// The error of `ACL.WhoAmI`, if the token itself was rejected.
   private var refusal: APIFailure?
 
-  /// What a list is to include; each method knows some of it.
+  /// The optional fields to include in the lists. Each RPC ignores the fields that it does not know.
   private struct Extras: Record {
     mutating func declare(_ field: inout Fields) {
       field.group("Fields") { field in
@@ -36,7 +36,7 @@ struct NomadLists: Sendable {
   mutating func add(_ result: Result<[UInt8], APIFailure>, of method: RPCMethod) -> APIFailure? {
     switch result {
     case .success(let reply): replies[method] = reply
-    // Only that call tells a bad token from one that allows little. Old servers do not know it.
+    // Only `ACL.WhoAmI` distinguishes an invalid token from an underprivileged one. Old servers lack this RPC.
     case .failure(let failure) where method == .aclWhoAmI: refusal = failure.isDenial ? failure : nil
     case .failure(let failure): return failure.isDenial ? nil : failure
     }
@@ -44,7 +44,7 @@ struct NomadLists: Sendable {
     return leader.isEmpty ? nil : refusal
   }
 
-  /// Its address; empty for none.
+  /// The leader's address; empty if there is no leader.
   private var leader: String {
     let reply = replies[.statusLeader] ?? []
     return (try? String(decoding: reply.bytes)) ?? ""
@@ -72,7 +72,7 @@ struct NomadLists: Sendable {
       guard let reply = replies[method] else { continue }
       overview.index = max(overview.index, try QueryMeta(decoding: reply.bytes).index)
     }
-    // What else the token allows is not known here, so the page offers all, and the servers refuse what they must.
+    // The token's other permissions are unknown, so the web UI offers every action and the servers enforce the ACLs.
     let caller = Caller(address: .any4, identity: hasACLs ? .token(accessorID: "") : .unchecked, rights: .management)
     overview.grants = Overview.Grants(of: caller, in: ["default"] + jobs.map(\.key.namespace))
     if !seesNodes {
@@ -97,7 +97,7 @@ struct NomadLists: Sendable {
     mutating func declare(_ field: inout Fields) { field.group(ReplyField.identity.name) { $0("ACLToken", &token) } }
   }
 
-  /// One of the reply of `Status.Members`.
+  /// One member in the reply of `Status.Members`.
   private struct Member: Record {
     var name = "", status = ""
     var tags: NameMap<String> = [:]

@@ -4,7 +4,7 @@ import Diagnostics
 import HTTP
 import Wire
 
-/// The overview for one token, made once for all who watch it.
+/// The overview for one token, computed once and shared by all its viewers.
 final class OverviewFeed: DashboardSession {
   struct Key: Hashable {
     let region: String
@@ -15,7 +15,7 @@ final class OverviewFeed: DashboardSession {
     let id: HTTPRequestID
     let isLive: Bool
     let isPretty: Bool
-    /// It is new, or has missed a change while it was paused.
+    /// Whether the viewer needs a full overview, because it is new or missed a change while paused.
     var needsWhole = true
     var isPaused = false
     var sentAt: Instant
@@ -24,29 +24,29 @@ final class OverviewFeed: DashboardSession {
   let owner: SessionOwner
   let key: Key
   private(set) var isOver = false
-  /// Last lines are read whatever the viewers do.
+  /// Always false: slow viewers do not pause the fetching of last log lines.
   let isPaused = false
-  /// Nil while it has viewers.
+  /// When the last viewer left; nil while the feed has viewers.
   private(set) var dormantSince: Instant?
   private var viewers: [Viewer] = []
 
   private var source: OverviewSource
   private var lines: LastLines
   private var usage: NodeUsages
-  /// The last that the servers said. Kept while they are silent.
+  /// The latest overview from the servers, which stays cached while they are unreachable.
   private var latest: Overview?
-  /// Whether `latest` was asked for since the feed has viewers again.
+  /// Whether `latest` has been updated since the feed was last dormant.
   private var isFresh = false
   /// When `latest` was last known to be current, in Unix milliseconds.
   private var currentAt: Int64?
-  /// A request that is answered once waits until then for lines and usage.
+  /// The deadline until which a one-shot request waits for log lines and node usage.
   private var detailsDue = Instant.start
 
   private var shown: OverviewRendering?
   private var isRendering = false
-  /// Whether what is being rendered has the details that a single answer waits for.
+  /// Whether the current rendering has the details that one-shot requests wait for.
   private var isComplete = false
-  /// When what has changed is to be sent; nil if nothing has.
+  /// When to render and send the pending changes; nil if there are none.
   private var renderAt: Instant?
 
   private static let dormancy = Interval.minutes(30)
@@ -66,7 +66,7 @@ final class OverviewFeed: DashboardSession {
 
   func add(_ id: HTTPRequestID, _ context: APIContext, isLive: Bool, _ port: inout DashboardPort) {
     viewers.append(Viewer(id: id, isLive: isLive, isPretty: context.isPretty, sentAt: port.now.instant))
-    // An answer may have arrived after the last viewer left. Since then the token may have ended.
+    // A response that arrived after the last viewer left is stale: the token may have expired since.
     if dormantSince != nil { stop(&port) }
     dormantSince = nil
   }
@@ -91,7 +91,7 @@ final class OverviewFeed: DashboardSession {
     isFresh = false
   }
 
-  // MARK: What arrives
+  // MARK: Input
 
   func askAgain(_ port: inout DashboardPort) { source.interrupt(&port) }
 
@@ -124,7 +124,7 @@ final class OverviewFeed: DashboardSession {
     if new.cluster.state == .ready {
       currentAt = port.now.wall.unixMilliseconds
     } else {
-      // A server that has just started, or was cut off first, may know less than we have seen.
+      // A server that has just started or is partitioned may have older state than the cached overview.
       if let latest, latest.index > new.index {
         overview = latest
         overview.set(new.cluster)
@@ -143,9 +143,9 @@ final class OverviewFeed: DashboardSession {
     cluster.state = .unreachable
     cluster.region = key.region
     cluster.leader = ""
-    // It names addresses, which are not for whoever has shown no token that allows them.
+    // The error text contains addresses, so only tokens that may see the servers get it.
     cluster.cause = overview.grants.showsServers || !port.settings.hasACLs ? failure.text : ""
-    // A server has answered, but not with what it knows of the others.
+    // A server is reachable, but its error says nothing about the other servers.
     if failure.code == .noLeader {
       cluster.state = .leaderless
       cluster.voters = 0
@@ -164,7 +164,7 @@ final class OverviewFeed: DashboardSession {
 
   private func changed(by time: Instant) { renderAt = earliest(renderAt, time) }
 
-  // MARK: What leaves
+  // MARK: Output
 
   func advance(_ port: inout DashboardPort) {
     guard !isOver else { return }
@@ -179,11 +179,11 @@ final class OverviewFeed: DashboardSession {
   private func serve(_ port: inout DashboardPort) {
     if let failure = source.advance(&port) { fail(failure, &port) }
     if let latest, isFresh {
-      // The servers say so too, but they may be silent.
+      // Check the token's expiry locally too, because the servers may be unreachable.
       if latest.grants.expiresAt > 0, latest.grants.expiresAt < port.now.wall.unixMilliseconds {
         return end(APIFailure("ACL token expired", status: 403), &port)
       }
-      // Nomad's servers pass a caller's token on to the node, so nothing is sent through them unasked.
+      // Nomad servers forward the caller's token to the node, so automatic node queries would expose it.
       if key.token.isEmpty || !(port.hasNomadServers || source.asksNomad) {
         lines.advance(latest, &port)
         if usage.advance(latest, &port) { changed(by: port.now.instant) }
@@ -237,7 +237,7 @@ final class OverviewFeed: DashboardSession {
     for position in viewers.indices where viewers[position].isLive {
       let viewer = viewers[position]
       guard let message = viewer.needsWhole ? replacement : rendering.change else { continue }
-      // A slow reader gets no changes, and all at once when it has caught up.
+      // A slow viewer skips incremental changes, and gets a full overview once it has caught up.
       viewers[position].needsWhole = viewer.isPaused
       guard !viewer.isPaused else { continue }
       port.directives.append(.send(viewer.id, message))

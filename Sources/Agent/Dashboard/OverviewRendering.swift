@@ -7,9 +7,9 @@ struct OverviewRendering: Sendable {
   let overview: Overview
   /// The answer to `GET /v1/overview`; nil if nobody needed it.
   let whole: [UInt8]?
-  /// The same for `?pretty`.
+  /// The indented form of `whole`, for `?pretty`.
   let pretty: [UInt8]?
-  /// The message for a viewer who has the one before; nil if there was none, or if only the time has changed.
+  /// The delta from the previous overview; nil if there is no previous overview, or if only the time has changed.
   let change: [UInt8]?
 
   init(_ overview: Overview, after before: Overview?, withWhole: Bool, withPretty: Bool) throws(WireError) {
@@ -32,7 +32,7 @@ struct OverviewRendering: Sendable {
     change = try message.json()
   }
 
-  /// The message that replaces all that a viewer has.
+  /// The WebSocket message with the full overview.
   var replacement: [UInt8]? { whole.map { Array(#"{"Type":"overview","Overview":"#.utf8) + $0 + "}".utf8 } }
 
   private static func difference<Row: Equatable>(

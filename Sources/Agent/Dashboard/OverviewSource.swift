@@ -3,7 +3,7 @@ import Base
 import Diagnostics
 import Wire
 
-/// Asks the servers for one overview after the other. Nomad's servers make none, so their lists are surveyed here.
+/// Polls the servers for overviews. Nomad servers lack that RPC, so their overview is computed here from their lists.
 struct OverviewSource {
   private enum Phase {
     /// Next: `asking`.
@@ -17,20 +17,20 @@ struct OverviewSource {
   private let owner: SessionOwner
   private let options: QueryOptions
   private var phase = Phase.resting(until: .start)
-  /// Of the last overview, which the next waits to be overtaken; 0 for one at once.
+  /// The index of the last overview, on which the next query blocks; 0 for a non-blocking query.
   private var index: UInt64 = 0
   /// The pause between two overviews. It grows with their cost, so that they take a small share of the servers' time.
   private var rest = Self.shortestRest
   private var answeredAt = Instant.start
-  /// Until then the servers are taken for Nomad's.
+  /// Until this time, the servers are assumed to run Nomad.
   private var foreignUntil = Instant.start
   private var lists = NomadLists()
-  /// Whether the last question was put to servers that were taken for Nomad's.
+  /// Whether the last query assumed Nomad servers.
   private(set) var asksNomad = false
 
   private static let shortestRest = Interval.milliseconds(40)
   private static let restPerRecord = Interval.microseconds(3)
-  /// Without a change, verdicts still come and go with time, and servers fail.
+  /// The minimum wait of the blocking query. Diagnostics and server health can change without a new index.
   private static let refresh = Interval.seconds(2)
   private static let retry = Interval.milliseconds(500)
   private static let patience = Interval.seconds(6)
@@ -48,7 +48,7 @@ struct OverviewSource {
       ask(&port)
     case .asking(_, let until):
       guard port.isDue(until) else { return nil }
-      // It may also be busy with a large state, so the next try gets more time.
+      // The server may just be busy with a large state, so the retry gets a longer timeout.
       rest = min(max(rest * 2, .milliseconds(500)), .seconds(5))
       return fail(APIFailure("the server that was asked has not answered"), &port)
     case .decoding: return nil
@@ -70,19 +70,19 @@ struct OverviewSource {
       blocking.maxQueryTime = wait
       calls[port.call(.nomaddOverview, blocking.packed, for: owner)] = .nomaddOverview
     }
-    // This agent's own server cannot be cut off from it. It can only be busy.
+    // The local server can be busy but never partitioned away, so it gets a long timeout.
     let patience =
       port.settings.isServer && options.region == port.settings.region ? .minutes(5) : Self.patience + rest * 10
     phase = .asking(calls, until: port.now.instant + wait + patience)
   }
 
-  /// The next overview is made without waiting for a change, though not before the servers have had their rest.
+  /// Requests the next overview without blocking on a change, but still after the pause `rest`.
   mutating func interrupt(_ port: inout DashboardPort) {
     if case .asking = phase, index == 0 { return }
     stop(&port)
   }
 
-  /// Ends its calls. `advance` begins anew.
+  /// Cancels the pending calls. A later `advance` starts over.
   mutating func stop(_ port: inout DashboardPort) {
     index = 0
     guard case .asking(let calls, _) = phase else { return }
@@ -97,7 +97,7 @@ struct OverviewSource {
     return failure
   }
 
-  /// Returns the failure, if that is what the answer comes to.
+  /// Handles an RPC result. Returns the failure to show to viewers, if any.
   mutating func answered(
     _ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort
   ) -> APIFailure? {
@@ -133,7 +133,7 @@ struct OverviewSource {
     phase = .resting(until: port.now.instant)
   }
 
-  /// Returns what is to be shown; nil if there is nothing yet.
+  /// Returns the overview or the failure to show; nil if there is nothing to show yet.
   mutating func decoded(_ result: Result<Overview, WireError>, _ port: inout DashboardPort) -> Result<
     Overview, APIFailure
   >? {
@@ -145,9 +145,9 @@ struct OverviewSource {
     case .success(let overview):
       answeredAt = port.now.instant
       rest = max(Self.shortestRest, Self.restPerRecord * min(max(0, overview.effort), 10_000_000))
-      // Such a server may answer at once, again and again.
+      // A server without a leader may answer blocking queries immediately, so avoid a busy loop.
       if overview.cluster.state != .ready { rest = max(rest, .milliseconds(200)) }
-      // Lists are sent whole, and there is no one thing to wait for.
+      // Poll Nomad servers less often: their lists are sent in full, and have no single index to block on.
       let isForeign = answeredAt < foreignUntil
       index = max(1, overview.index)
       phase = .resting(until: answeredAt + (isForeign ? max(.seconds(1), rest * 10) : rest))

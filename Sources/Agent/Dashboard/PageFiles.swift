@@ -12,7 +12,7 @@ public struct PageFile: Sendable {
   init(name: String, _ bytes: [UInt8]) {
     self.bytes = bytes
     type = Self.types[name.split(separator: ".").last ?? ""] ?? "text/plain; charset=utf-8"
-    // Weak, because the compressed form has the same one.
+    // The ETag is weak because the compressed response shares it.
     tag = "W/\"\(String(CRC32.checksum(bytes.bytes), radix: 16))-\(bytes.count)\""
   }
 
@@ -21,7 +21,8 @@ public struct PageFile: Sendable {
     "svg": "image/svg+xml", "json": "application/json",
   ]
 
-  /// The file, or 304 if the caller has it. Browsers ask every time, so a new agent never meets an old page.
+  /// The file, or 304 if the caller has it cached. Browsers always revalidate, so an upgraded agent never gets requests
+  /// from a stale cached web UI.
   func response(to request: HTTPRequest) -> HTTPResponse {
     let headers =
       [HTTPHeader("ETag", tag), HTTPHeader("Cache-Control", "no-cache"), HTTPHeader("Vary", "Accept-Encoding")]
@@ -39,7 +40,7 @@ public struct PageFiles: Sendable {
     case respond(HTTPResponse)
     /// Call `LibraryFile.read` off the loop, then `loaded`.
     case load(LibraryFile)
-    /// It is among those that `loaded` returns.
+    /// The library is already loading; `loaded` will return this request's response.
     case wait
   }
 
@@ -97,7 +98,7 @@ public struct PageFiles: Sendable {
     return earlier == 0 ? .load(library) : .wait
   }
 
-  /// Returns the answers to all who have waited. A missing file is looked for again by the next request.
+  /// Returns the responses to all waiting requests. A missing file is not cached, so the next request retries.
   public mutating func loaded(_ library: LibraryFile, _ file: PageFile?) -> [(HTTPRequestID, HTTPResponse)] {
     libraries[library] = file
     let missing = HTTPResponse(status: 404, text: "install the package \(library.package) on this agent's machine")

@@ -2,8 +2,8 @@ import Base
 import Diagnostics
 import Wire
 
-/// What a client's machine has used in the last 15 minutes: `History` in the reply of `ClientStats.Stats`, which Nomad
-/// ignores.
+/// The resource usage of a client's host in the last 15 minutes: `History` in the reply of `ClientStats.Stats`, which
+/// Nomad ignores.
 public struct UsageHistory: Sendable {
   /// One measurement.
   public struct Sample: Record, Hashable, Sendable {

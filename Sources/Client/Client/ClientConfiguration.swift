@@ -9,9 +9,9 @@ import Workload
 public struct ClientConfiguration: Sendable {
   /// The region that the agent belongs to; `global` unless configured.
   public var region = "global"
-  /// This machine as it is registered; the client itself sets `id`, `secretID` and `status`.
+  /// This host as it is registered; the client itself sets `id`, `secretID` and `status`.
   public var node: NodeDescription
-  /// Distinguishes this machine from its clones; empty if nothing does.
+  /// Distinguishes this host from its clones; empty if the host has no such ID.
   public var machineID = ""
   /// Presented when the node registers without an identity; empty for none.
   public var introductionToken = ""
@@ -30,11 +30,11 @@ public struct ClientConfiguration: Sendable {
   public var watchesAllocations = true
   /// Report `ClientStats.Stats` requests from servers as events for the shell to answer; otherwise reject them.
   public var servesStatistics = false
-  /// Whether it checks tokens, and how long it remembers them.
+  /// Whether the client checks ACL tokens, and how long it caches them.
   public var acl = ACLSettings()
-  /// Whether its agent is a server too. It then remembers a token for a second at most, while servers answer.
+  /// Whether the agent is a server too. Tokens are then cached for a second at most, while servers respond.
   public var isBesideServer = false
-  /// Whether it reports, by `.audited`, the writes that servers pass on with a caller's own token.
+  /// Whether the client emits `.audited` for the writes that servers forward with a caller's own token.
   public var isAudited = false
   /// Contains a directory for each allocation; tasks find it in their environment.
   public var allocationsDirectory = ""
@@ -42,7 +42,7 @@ public struct ClientConfiguration: Sendable {
   public var environment: NameMap<String> = [:]
   /// Limits and timeouts of the connections to servers.
   public var rpc = ClientConfiguration.defaultRPC
-  /// Answers `Agent.Host`; nil refuses it.
+  /// The source of responses to `Agent.Host`; if nil, that request is rejected.
   public var hostReport: HostReport?
   /// Times the client's work, for metrics.
   public var stopwatch = Stopwatch()
@@ -66,7 +66,7 @@ public struct ClientConfiguration: Sendable {
 
 /// Client timing. Not configurable: servers set the pace of heartbeats, and the rest only affects recovery.
 public enum ClientTiming {
-  /// First and longest delay between rounds, before jitter.
+  /// The first delay between heartbeat rounds, before jitter.
   public static let retryMin = Interval.milliseconds(100)
   /// The longest delay between rounds, before jitter.
   public static let retryMax = Interval.seconds(15)

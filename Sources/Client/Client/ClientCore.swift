@@ -4,33 +4,34 @@ import RPC
 import Wire
 import Workload
 
-/// Why the client has made a call, which says who gets the answer.
+/// Why the client has made a call, which determines the component that gets the response.
 enum ClientCallPurpose: Hashable, Sendable {
   case heartbeat, poll, pull, reports, drain
   case peerQuery(AllocationID)
-  /// The entry of the catalogue with this ID.
+  /// The catalog entry with this ID.
   case service(String)
   case watch(TemplateWatch.Key)
   case forward(ForwardID)
-  /// A step in finding out whose token this is.
+  /// A step in resolving this ACL token.
   case token(String)
 }
 
-/// What the parts of a client share: who it is, its allocations, its servers and the calls to them. It knows no part.
+/// The state that the client's components share: identity, allocations, servers and pending calls. It depends on none
+/// of the components.
 struct ClientCore: Sendable {
   var configuration: ClientConfiguration
   var persisted: ClientPersistedState
   var status: ClientStatistics
   var allocations = AllocationTable()
-  /// Those that the node offers besides the configured ones.
+  /// The host volumes that the node offers besides the configured ones.
   var dynamicVolumes: [NodeVolume] = []
-  /// The versions of the operator's plugins for them.
+  /// The versions of the operator's host volume plugins.
   var volumePlugins: [NodeAttribute] = []
   var isStopped = false
-  /// The writes that servers have passed on, until they are answered.
+  /// Audit entries for the writes that servers have forwarded and that are not answered yet.
   var audits = AuditLedger<ServedRequestKey>()
   var events: [ClientEvent] = []
-  /// Both clocks at the input that is being handled.
+  /// The monotonic and wall-clock time of the input that is being handled.
   var clock: Moment
 
   var rpc: RPCMachine
@@ -68,7 +69,7 @@ struct ClientCore: Sendable {
   mutating func emit(_ event: ClientEvent) { events.append(event) }
 
   mutating func emit(_ outputs: [AllocationTable.Output]) {
-    // An end is on the disk before the record that has it is removed.
+    // Persist that an allocation has finished before its record is removed.
     if persisted.finished != allocations.finished {
       persisted.finished = allocations.finished
       emit(.identityChanged)
@@ -163,7 +164,7 @@ struct ClientCore: Sendable {
   /// Whether a server of the client's cluster has been at this address.
   func isKnown(_ address: SocketAddress) -> Bool { servers.detour == address || persisted.servers.contains(address) }
 
-  /// Where the configuration sends the client, to notice when the operator changes that.
+  /// The configured servers as `region/entry`, used to detect that the operator has changed them.
   var configuredEntries: [String] {
     (configuration.servers.map(\.description) + configuration.serverNames).map { "\(configuration.region)/\($0)" }
   }
@@ -177,19 +178,20 @@ struct ClientCore: Sendable {
 
   // MARK: The node
 
-  /// Whether the identity was created on another machine. That alone proves nothing, since disks are moved.
+  /// Whether the identity was created on another host. That alone does not prove a clone, since disks can be moved.
   var isCopy: Bool { !configuration.machineID.isEmpty && persisted.machineID != configuration.machineID }
 
-  /// The value of `ClientPersistedState.acceptedAs` for this machine.
+  /// The value of `ClientPersistedState.acceptedAs` for this host.
   var machineDescription: String {
     "\(configuration.node.name) \(configuration.node.httpAddress) \(configuration.machineID)"
   }
 
-  /// Whether the servers last accepted this disk on another machine, from which it was either moved or copied.
+  /// Whether the servers last accepted this disk on another host, from which it was either moved or copied.
   var hasChangedMachine: Bool { persisted.acceptedAs.isEmpty ? isCopy : persisted.acceptedAs != machineDescription }
 
-  /// Another agent is this node. A copy has started no task, and what it has recovered may be the original's process or
-  /// container, if the two share a kernel or an engine. So only the agent that was replaced stops its tasks.
+  /// Suspends the allocations because another agent has registered as this node. Only an agent that was replaced stops
+  /// its tasks. A clone has started none, and a task that it recovered may be the original's process or container, if
+  /// the two share a kernel or a container engine.
   mutating func suspend() {
     let startedAsCopy = hasChangedMachine && allocations.isIdentityUnconfirmed
     allocations.suspend(stoppingTasks: !startedAsCopy)
@@ -225,7 +227,7 @@ struct ClientCore: Sendable {
     return meta
   }
 
-  /// What tasks can see of this machine.
+  /// The facts about this host that tasks can see.
   var taskHost: TaskHost {
     let node = configuration.node
     var host = TaskHost()

@@ -10,7 +10,7 @@ public enum ClientEvent: Hashable, Sendable {
   case registered
   /// The server list changed: write `ClientMachine.persisted` to disk.
   case serversChanged([SocketAddress])
-  /// Another agent uses our node ID, which was created on another machine, so this disk is a copy. Call `adopt` with a
+  /// Another agent uses our node ID, which was created on another host, so this disk is a clone. Call `adopt` with a
   /// new identity.
   case newIdentityNeeded
   /// The identity, the node's metadata, its volumes or its finished allocations changed: write
@@ -18,7 +18,7 @@ public enum ClientEvent: Hashable, Sendable {
   case identityChanged
   /// No server has answered within `joinTimeMax`: exit with this message.
   case gaveUp(String)
-  /// What `beginDrain` began is over; with a message if tasks may be left.
+  /// The drain or the stopping of tasks has ended. `failure` is set if tasks may be left.
   case drained(failure: String?)
   /// Resolve these names and answer each with `handleResolved`.
   case resolve([String])
@@ -26,7 +26,7 @@ public enum ClientEvent: Hashable, Sendable {
   case connectedTo(SocketAddress)
   /// The server with this RPC address asks this agent to renew its certificate there, because the CA is being replaced.
   case certificateCheckRequested(SocketAddress)
-  /// A server requests this machine's statistics: reply with `answer`. Only sent with `servesStatistics`.
+  /// A server requests this host's statistics: reply with `answer`. Only sent with `servesStatistics`.
   case statisticsRequested(RequestID)
   /// The result of a `forward`.
   case answered(ForwardID, ForwardAnswer)
@@ -34,11 +34,10 @@ public enum ClientEvent: Hashable, Sendable {
   case streamBytes(ForwardID, [UInt8])
   /// The end of an `openStream`, with an error message if it could not be opened.
   case streamEnded(ForwardID, String?)
-  /// Somebody wants this agent's log: call `monitored` for each line of at least this level, and without a line about
-  /// once a second.
+  /// A caller monitors this agent's log: stream each line of at least this level with `sendFile`.
   case monitorStarted(FileReaderID, level: LogLevel, json: Bool, plain: Bool)
   case monitorEnded(FileReaderID)
-  /// The servers have answered about a token. Without an error, `caller(presenting:)` now knows it.
+  /// A token lookup has finished. Unless it failed, `caller(presenting:)` now finds the token in the cache.
   case identified(token: String, error: String?)
   /// A line for the audit log.
   case audited(AuditEntry)
@@ -82,7 +81,7 @@ public enum ForwardAnswer: Hashable, Sendable {
 public struct ClientStatistics: Hashable, Sendable {
   /// Whether a server has accepted the node's registration.
   public var isRegistered: Bool
-  /// Nil before the first one.
+  /// Nil before the first heartbeat.
   public var lastHeartbeat: Instant?
   /// The time to live that servers granted, shown as `heartbeat_ttl`; a default before that.
   public var heartbeatPeriod: Interval
@@ -92,6 +91,6 @@ public struct ClientStatistics: Hashable, Sendable {
   public var nodeCount: Int
   /// The leader's Raft address as last reported; may be empty.
   public var leaderAddress: String
-  /// A sentence while the agent is refused because another one is its node; otherwise empty.
+  /// Why the servers reject this agent as its node; empty while they do not.
   public var refusal = ""
 }

@@ -5,13 +5,13 @@ import Wire
 import Workload
 
 /// A client agent. It registers its node, sends heartbeats, keeps its server list current, also from lists that servers
-/// push, and decides which tasks run on its machine. Does no IO.
+/// push, and decides which tasks run on its host. Does no IO.
 ///
 /// Calling order: the shell passes each input to the matching `handle...` method and calls `handleTimeout` when
 /// `deadline` has passed; after each call it takes `takeEvents()`. To start, call `handleTimeout` once after `init`.
 ///
-/// Each part owns its state and sees only `ClientCore`. What one part means for another is written in this file, and
-/// nothing else is: the parts are private, so that the type cannot be extended.
+/// Each part owns its state and sees only `ClientCore`. This file contains only the wiring between the parts. They are
+/// private, so that the type cannot be extended.
 public struct ClientMachine: Sendable {
   private(set) var core: ClientCore
   private var heartbeats: Heartbeats
@@ -47,14 +47,14 @@ public struct ClientMachine: Sendable {
   public var persisted: ClientPersistedState { core.persisted }
   /// The state of the registration.
   public var status: ClientStatistics { core.status }
-  /// What this node presents to its servers.
+  /// The token that this node presents to its servers.
   public var ownToken: String { core.token }
-  /// A view for one reading.
+  /// A snapshot of the client's metrics.
   public var metrics: ClientMetrics {
     ClientMetrics(core: core, eligibility: heartbeats.eligibility, restartTimes: restarts.times)
   }
 
-  /// What the shell must do, in order.
+  /// Removes and returns the events that the shell must handle, in order.
   public mutating func takeEvents() -> [ClientEvent] {
     defer { core.events.removeAll() }
     return core.events
@@ -79,7 +79,7 @@ public struct ClientMachine: Sendable {
     return earliest(of: [allocations, peerQueries.deadline, watches.deadline, restarts.deadline, volumes.deadline])
   }
 
-  /// Whether the connection is one of this machine's.
+  /// Whether the connection belongs to this state machine.
   public func owns(_ id: ConnectionID) -> Bool { core.rpc.owns(id) || heartbeats.probes.owns(id) }
 
   // MARK: Input
@@ -87,7 +87,7 @@ public struct ClientMachine: Sendable {
   /// Updates both clocks, since task events carry wall-clock time. Call it once per turn.
   public mutating func synchronise(_ now: Moment) { core.clock = now }
 
-  /// A connection that it asked for is open.
+  /// A connection that the client requested is open.
   public mutating func handleConnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
     if heartbeats.probes.owns(id) { return heartbeats.probes.handleConnected(id, effects: &effects) }
     core.rpc.handleConnected(id, at: now, effects: &effects)
@@ -99,7 +99,7 @@ public struct ClientMachine: Sendable {
     core.rpc.handleSecured(id, peer, at: now)
   }
 
-  /// Bytes have arrived on one of its connections.
+  /// Bytes have arrived on one of the client's connections.
   public mutating func handleReceived(_ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
     if heartbeats.probes.owns(id) {
       heartbeats.probes.handleReceived(id, bytes, at: now, effects: &effects)
@@ -109,7 +109,7 @@ public struct ClientMachine: Sendable {
     takeRPCEvents(at: now, effects: &effects)
   }
 
-  /// One of its connections has ended, or could not be opened.
+  /// One of the client's connections has ended, or could not be opened.
   public mutating func handleDisconnected(
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects
   ) {
@@ -151,7 +151,7 @@ public struct ClientMachine: Sendable {
 
   /// Restores what `.storeAllocation` wrote in the agent's previous run. Call it once, right after `init`.
   ///
-  /// `traces` are all allocations that have left something on this machine. For those without a readable record, the
+  /// `traces` are all allocations that have left files or tasks on this host. For those without a readable record, the
   /// servers decide: their tasks are either recovered or removed.
   public mutating func restore(
     allocations records: [[UInt8]], traces: Set<AllocationID> = [], at now: Moment, effects: inout Effects
@@ -201,7 +201,7 @@ public struct ClientMachine: Sendable {
     return drain?.shutdownTimeMax ?? draining
   }
 
-  /// Between `beginDrain` or `stopTasks` and `.drained`.
+  /// True from `beginDrain` or `stopTasks` until `.drained`.
   public var isDraining: Bool { drain != nil }
 
   /// Drains the node if that is configured and this agent is the node; then `.drained` follows. Otherwise false.
@@ -210,7 +210,7 @@ public struct ClientMachine: Sendable {
     return isDraining
   }
 
-  /// Stops all tasks, for the next agent to start them again; then `.drained` follows. False if no task runs.
+  /// Stops all tasks until the agent starts again; `.drained` follows. Returns false if no task runs.
   public mutating func stopTasks(at now: Instant) -> Bool {
     if drain == nil { drain = DrainProgress(stoppingTasksOf: &core, at: now) }
     return isDraining
@@ -246,7 +246,7 @@ public struct ClientMachine: Sendable {
     volumes = HostVolumes(&core)
   }
 
-  /// The machine has another name or other addresses now: registers the node as `node` describes it.
+  /// Registers the node as `node` describes it, after the host's name or addresses have changed.
   public mutating func setHost(_ node: NodeDescription, at now: Instant, effects: inout Effects) {
     guard enter(at: now), heartbeats.describe(node, &core, &effects) else { return }
     takeRPCEvents(at: now, effects: &effects)
@@ -296,7 +296,7 @@ public struct ClientMachine: Sendable {
 
   // MARK: Requests
 
-  /// The holder of `token`. If that is nil, `.identified` follows.
+  /// Resolves `token` from the cache. On a miss, returns nil, and `.identified` follows.
   public mutating func caller(presenting token: String, at now: Instant, effects: inout Effects) -> Caller? {
     core.advance(to: now)
     defer { takeRPCEvents(at: now, effects: &effects) }
@@ -389,8 +389,8 @@ public struct ClientMachine: Sendable {
     takeRPCEvents(at: now, effects: &effects)
   }
 
-  /// Sends a piece of a file, of a program's output or of the agent's log. If it returns false, wait for `.resume`
-  /// before the next; the log need not, and loses lines instead.
+  /// Sends a chunk of a file, of a program's output or of the agent's log. After a result of false, wait for `.resume`
+  /// before sending more. The agent's log need not wait, and drops lines instead.
   public mutating func sendFile(_ id: FileReaderID, _ payload: [UInt8], at now: Instant, effects: inout Effects) -> Bool
   {
     core.advance(to: now)
@@ -398,7 +398,7 @@ public struct ClientMachine: Sendable {
     return served.send(payload, to: id, &core, &effects)
   }
 
-  /// Nothing more follows; `.close` may still come.
+  /// Ends the stream of `sendFile`. A `.close` directive may still follow.
   public mutating func endFile(_ id: FileReaderID, _ failure: FileFailure?, at now: Instant, effects: inout Effects) {
     core.advance(to: now)
     served.end(id, failure, &core, &effects)
@@ -413,7 +413,7 @@ public struct ClientMachine: Sendable {
     return !core.isStopped
   }
 
-  /// Lets every allocation, or `only` one, take its steps, and brings what follows from them up to date.
+  /// Advances every allocation, or `only` one, and updates the volumes, queries and reports that depend on them.
   private mutating func settle(only: AllocationID? = nil, _ effects: inout Effects) {
     if configuration.has(.skipsRestartPauses) { core.allocations.skipRestartPauses(at: core.now) }
     core.emit(core.allocations.settle(only: only, at: core.clock, &effects))
@@ -424,7 +424,7 @@ public struct ClientMachine: Sendable {
     publishSteps(of: only.map { [$0] }, &effects)
   }
 
-  /// Tells the catalogues, and whoever waits, what these allocations have done. Nil stands for all.
+  /// Updates the service catalogs, watches, restart requests and reports for these allocations, or for all if nil.
   private mutating func publishSteps(of ids: [AllocationID]?, _ effects: inout Effects) {
     catalog.update(ids, &core, &effects)
     let registering = { [catalog] in catalog.registeringAllocations }
@@ -434,7 +434,7 @@ public struct ClientMachine: Sendable {
     reports.schedule(core)
   }
 
-  /// Passes events of the RPC machine, and news of the heartbeats, to the parts until none are left.
+  /// Passes RPC and heartbeat events to the parts until none are left.
   private mutating func takeRPCEvents(at now: Instant, effects: inout Effects) {
     core.advance(to: now)
     takeNews(&effects)
@@ -474,7 +474,7 @@ public struct ClientMachine: Sendable {
         poll.follow(to: server, &core, &effects)
         watches.reviewIdentities(core)
         guard hasMoved else { break }
-        // What waited for a server, or waits at the last one, goes to this one.
+        // Requests that were waiting for a server, or are pending at the previous one, go to this server.
         if !poll.asksLeader { pull.resume(&core, &effects) }
         reports.resume(core)
         settle(&effects)

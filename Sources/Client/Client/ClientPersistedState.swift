@@ -4,13 +4,13 @@ import Workload
 
 /// What a client keeps across restarts: its identity, the secret included, and the last known servers.
 public struct ClientPersistedState: Record, Hashable, Sendable {
-  /// UUIDs of 36 characters.
+  /// A UUID of 36 characters, like `secretID`.
   public var nodeID = ""
-  /// What the node proves its identity to servers with. Nomad's `SecretID`.
+  /// The secret with which the node authenticates to servers: Nomad's `SecretID`.
   public var secretID = ""
   /// The secrets that this node has had before, oldest first. After `returnToFormerSecret` one is in use again.
   var formerSecrets: [String] = []
-  /// The machine on which this identity was created; empty if unknown.
+  /// The host on which this identity was created; empty if unknown.
   public var machineID = ""
   /// The identity that the region signed for this node; empty if there is none.
   public var signedIdentity = ""
@@ -18,7 +18,7 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   public var servers: [SocketAddress] = []
   /// The ID of the cluster that the node belongs to; empty if no server has named it.
   public var cluster = ""
-  /// The ID that the Raft of that cluster compares, which a recovery replaces; empty if no server has named it.
+  /// The Raft cluster ID, which changes when the cluster is recovered; empty if no server has sent it.
   private(set) var raftCluster = ""
   /// The values that `raftCluster` has had before, oldest first.
   private(set) var formerRaftClusters: [String] = []
@@ -26,17 +26,17 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   var joinedThrough: [String] = []
   /// From `node meta apply`: a string, or nil for a configured key that was unset.
   var appliedMeta: NameMap<String?> = [:]
-  /// Its dynamic host volumes, in the order of their IDs.
+  /// The node's dynamic host volumes, sorted by ID.
   var volumes: [VolumeSite] = []
   /// Name, HTTP address and machine ID with which the servers last accepted the node; empty if they never have.
   var acceptedAs = ""
-  /// The servers have refused this agent because another one is its node, and have not accepted it since.
+  /// The servers have rejected this agent as a duplicate of its node, and have not accepted it since.
   public internal(set) var isRefused = false
   /// The servers have refused every secret that this node has had, and have not accepted it since.
   public internal(set) var isLockedOut = false
   var finished = FinishedAllocations()
 
-  /// Without an identity; for reading.
+  /// Creates a state without an identity, to decode into.
   public init() {}
 
   /// The shell creates the identity from the operating system's random source, since it contains a secret.
@@ -61,8 +61,8 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
     secretID = secret
   }
 
-  /// Goes back by one secret, and from the first to the last. None is forgotten, because a refusal may be overtaken by
-  /// a leader that has stored the refused one. Precondition: there are former secrets.
+  /// Switches to the previous secret, wrapping from the first to the last. No secret is discarded, because a later
+  /// leader may have stored the rejected one. Precondition: there are former secrets.
   mutating func returnToFormerSecret() {
     if !formerSecrets.contains(secretID) { formerSecrets.append(secretID) }
     secretID = formerSecrets.prefix { $0 != secretID }.last ?? formerSecrets[formerSecrets.count - 1]
@@ -70,8 +70,8 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
 
   private static let formerSecretsMax = 16
 
-  /// The node belongs to the servers with this Raft cluster ID from now on. With an empty one it belongs to whichever
-  /// accept it next.
+  /// Binds the node to the servers with this Raft cluster ID. With an empty ID, the node joins the next servers that
+  /// accept it.
   public mutating func move(toRaftCluster id: String) {
     guard id != raftCluster else { return }
     if !raftCluster.isEmpty { formerRaftClusters.append(raftCluster) }

@@ -5,9 +5,10 @@ import HTTP
 import Reactor
 import Workload
 
-/// Removes whatever allocations have left on the machine, whether or not the agent knows of their tasks.
+/// Removes the processes, containers and files that allocations have left on the host, even for tasks unknown to the
+/// agent.
 ///
-/// Tasks decide how many files there are, so it works on one other thread, one step at a time and in order.
+/// A task can leave any number of files, so the removal runs off the event loop, one step at a time and in order.
 final class AllocationRemoval {
   var warn: (String) -> Void = { _ in }
   private let settings: RunnerSettings
@@ -19,7 +20,7 @@ final class AllocationRemoval {
     self.loop = loop
   }
 
-  /// Saves the tail of the task's logs, before a removal that is asked for later.
+  /// Saves the tail of the task's logs. A removal that is requested later waits for this.
   func keepLogs(of id: TaskID) {
     steps.enqueue { [self] in
       loop.submitWork { [settings] in
@@ -30,9 +31,10 @@ final class AllocationRemoval {
     }
   }
 
-  /// With `isUnclaimed` its records cannot be trusted, so the engine and the machine's processes are searched too.
+  /// With `isUnclaimed` the allocation's records cannot be trusted, so the engine and the host's processes are searched
+  /// too.
   func remove(_ id: AllocationID, isUnclaimed: Bool, completion: @escaping () -> Void) {
-    // If the agent is killed meanwhile, this tells the next one.
+    // If the agent is killed during the removal, this marker file tells the next agent to finish it.
     let mark = "\(settings.records)/removing.\(id)"
     FileBytes.replace(mark, with: [])
     let finish = { [self] in
@@ -56,7 +58,7 @@ final class AllocationRemoval {
 
   func close() { steps.close() }
 
-  /// What the engine does not remove now is left to `DockerGarbageCollector`.
+  /// Containers that the engine fails to remove now are left to `DockerGarbageCollector`.
   private func removeContainers(of id: AllocationID, then finish: @escaping () -> Void) {
     let engine = DockerEngine(on: loop, socket: settings.docker.socket)
     let filters = #"{"label":["\#(ContainerRequest.label)=\#(id)"]}"#

@@ -2,8 +2,8 @@ import Client
 import JobFile
 
 extension TaskFailure {
-  /// The refusal of a value that the operator has not allowed for `key`. It ends with the setting that would allow it,
-  /// as `DriverKeys` declares it.
+  /// The error for a value that the operator has not allowed for `key`. The message ends with the setting that would
+  /// allow it, as `DriverKeys` declares it.
   static func withoutConsent(_ text: String, key: String, driver: String = "docker") -> TaskFailure {
     guard let consent = DriverKeys.all[driver]?.guarded[key] else {
       preconditionFailure("\(key) of the driver \(driver) is not declared to need consent")

@@ -5,7 +5,7 @@ import Reactor
 import Wire
 import Workload
 
-/// Fingerprints the drivers every 30 seconds, or sooner while the engine is away, and reports changes.
+/// Fingerprints the drivers every 30 seconds, or sooner while the engine is unreachable, and reports changes.
 final class DriverProbe {
   private let loop: Loop
   private let engine: DockerEngine?
@@ -15,7 +15,7 @@ final class DriverProbe {
   private var details: [NodeAttribute] = []
   private var health = ""
   private var isPodman = false
-  /// From the last ping.
+  /// Podman's version header in the last ping response.
   private var podmanVersion: String?
   private let settings: DockerSettings
   private let store: DockerStore
@@ -47,7 +47,8 @@ final class DriverProbe {
     fingerprint()
   }
 
-  /// A call to the engine has got no answer. An engine that is back within the delay is never reported as unhealthy.
+  /// Fingerprints again soon, after a request to the engine got no response. An engine that is back within the delay is
+  /// never reported as unhealthy.
   func recheckSoon() {
     guard !isRechecking, !isClosed else { return }
     isRechecking = true
@@ -55,8 +56,8 @@ final class DriverProbe {
     timer = DelayedCall(on: loop, after: Self.recheckDelay) { [weak self] in self?.fingerprint() }
   }
 
-  /// To tell its version, Podman 4.3.1 and 5.8.2 search the host's packages, which takes a busy machine many seconds.
-  /// So a Podman that is known is only pinged, and the answer's header shows whether it is still the same.
+  /// To report their version, Podman 4.3.1 and 5.8.2 search the host's packages, which takes many seconds on a busy
+  /// host. So a known Podman is only pinged, and the response header shows whether its version has changed.
   private func fingerprint() {
     guard let engine else { return }
     isRechecking = false
@@ -77,7 +78,7 @@ final class DriverProbe {
     request = engine.ask("GET", "/version", within: limit) { [weak self] version in
       guard let self else { return }
       request = nil
-      // The other answers only change when the engine restarts.
+      // The other responses only change when the engine restarts.
       guard version.failure == nil, docker?.isHealthy != true else { return found(version) }
       request = engine.ask("GET", "/info", within: limit) { [self] info in
         if let answer = info.json { self.store.note(answer) }

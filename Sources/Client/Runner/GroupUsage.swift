@@ -3,7 +3,7 @@ enum GroupUsage {
   /// Keyed by Nomad's metric names; counters that this kernel lacks are omitted. `groups` is `/proc/PID/cgroup` of one
   /// of the task's processes. Only a cgroup with `mark` in its path belongs to the task.
   ///
-  /// `cpu.user_time` and `cpu.system_time` are no metrics. They count hundredths of a second.
+  /// `cpu.user_time` and `cpu.system_time` are not metrics. They count hundredths of a second.
   static func figures(groups: String, mark: String, read: (String) -> String?) -> [(name: String, value: Double)] {
     func file(_ controller: Substring, _ name: String) -> [Substring] {
       let lines = groups.split(separator: "\n").filter { $0.contains(mark) }
@@ -11,7 +11,7 @@ enum GroupUsage {
       let line = lines.first { $0[1].split(separator: ",").contains(controller) } ?? lines.first { $0[1].isEmpty }
       guard let line else { return [] }
       let root = line[1].isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
-      // A task may have groups of its own below.
+      // A task may have created child cgroups.
       let parts = String(line[2]).pathParts
       let path = parts.prefix((parts.firstIndex { $0.contains(mark) } ?? 0) + 1).joined(separator: "/")
       return read("\(root)/\(path)/\(controller).\(name)")?.split(whereSeparator: \.isWhitespace) ?? []

@@ -20,7 +20,7 @@ final class HTTPEndpoint {
   private let answerBytesMax: Int
   private var context: TLSContext?
   private var requests: [ObjectIdentifier: EndpointRequest] = [:]
-  /// Addresses of the name that have not answered. The others are tried first.
+  /// The resolved addresses that did not respond, or responded with 503. The others are tried first.
   private var avoided: Set<IPAddress> = []
   private var isClosed = false
 
@@ -33,7 +33,7 @@ final class HTTPEndpoint {
     self.loop = loop
   }
 
-  /// Reads the files of the settings again, for the calls from now on. If it throws, nothing has changed.
+  /// Reloads the certificate and key files for future requests. On an error, the old ones stay in use.
   func readCertificates() throws(TaskFailure) {
     guard address.usesTLS else { return }
     var authorities: [Certificate]? = tls.verifiesCertificate ? nil : []
@@ -61,8 +61,8 @@ final class HTTPEndpoint {
     }
   }
 
-  /// Any answer is a success, whatever its status. `target` follows the path of the address, which is `other` if the
-  /// peer has redirected there. The completion may be called at once.
+  /// Sends a request. Any response counts as success, whatever its status. `target` is appended to the path of
+  /// `address`, or of `other` after a redirect. The completion may be called at once.
   func send(
     _ method: String, _ target: String, to other: EndpointAddress? = nil, headers more: [HTTPHeader] = [],
     body: [UInt8] = [], within limit: Interval, completion: @escaping Completion

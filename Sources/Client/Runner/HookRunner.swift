@@ -29,7 +29,7 @@ final class HookRunner {
     self.settings = settings
     self.report = report
     renderer = TemplateRenderer(on: loop, report: report)
-    // Hooks and checks that a killed agent left running are started over, and its `alloc exec` sessions are over.
+    // Kill the hooks, checks and `alloc exec` sessions that a killed agent left running. Hooks and checks run again.
     for name in FileTree.names(in: settings.records) {
       let fields = name.fields(separatedBy: ".")
       guard fields[0] == "exec" || fields.last == "hook" || fields.last?.hasPrefix("check") == true else { continue }
@@ -142,7 +142,7 @@ final class HookRunner {
     }
   }
 
-  /// Only regular files, because opening or reading anything else can block for good.
+  /// Only regular files, because opening or reading anything else can block forever.
   private static func read(onHost path: String) -> Result<String, TaskFailure> {
     var status = stat()
     guard !path.utf8.contains(0), unsafe stat(path, &status) == 0 else {

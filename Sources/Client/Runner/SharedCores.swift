@@ -6,7 +6,7 @@ import Reactor
 import Workload
 
 /// Keeps tasks without `cores` off the cores that other tasks or the operator have reserved. Tasks that are running
-/// already are moved. If every core is reserved, they may use all that the operator has left.
+/// already are moved. If every core is reserved, they may use every core that the operator has not reserved.
 final class SharedCores {
   /// Nil while the task is not running.
   var processes: (TaskID) -> TaskProcesses? = { _ in nil }
@@ -41,7 +41,7 @@ final class SharedCores {
     guard task.cores.isEmpty else {
       reserved[task.id] = task.cores
       hasSeenReservation = true
-      // An earlier agent may have moved them.
+      // An earlier agent may have moved the other tasks, so their cores are unknown.
       if isRecovered { placed = placed.mapValues { _ in [] } }
       update()
       return task.cores
@@ -58,7 +58,7 @@ final class SharedCores {
     if reserved.removeValue(forKey: id) != nil { update() }
   }
 
-  /// Call it when a task has begun to run.
+  /// Schedules a move of tasks to the shared cores. Call it when a task has started.
   func update() {
     guard timer == nil, hasSeenReservation || !settings.reservedCores.isEmpty else { return }
     timer = DelayedCall(on: loop, after: .zero) { [weak self] in self?.move() }
@@ -125,7 +125,7 @@ final class SharedCores {
 }
 
 extension [UInt16] {
-  /// As `taskset`, cgroups and the engine read it.
+  /// The comma-separated list that `taskset`, cgroups and the engine accept.
   var coreList: String { map { "\($0)" }.joined(separator: ",") }
 
   /// Reads numbers and ranges, such as `0-2,5`; nil for anything else.

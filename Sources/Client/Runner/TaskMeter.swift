@@ -1,7 +1,7 @@
 import Client
 import Reactor
 
-/// Measures the resource usage of all running tasks, for metrics, in one pass over the machine's processes.
+/// Measures the resource usage of all running tasks, for metrics, in one pass over the host's processes.
 public final class TaskMeter {
   /// The usage of one task.
   public struct UsageSample: Sendable {
@@ -11,7 +11,7 @@ public final class TaskMeter {
     public let system: Double
     /// The memory that the task has in RAM (RSS).
     public let residentBytes: UInt64
-    /// Counters of its cgroup, by Nomad's metric names.
+    /// Counters of the task's cgroup, by Nomad's metric names.
     public let figures: [(name: String, value: Double)]
   }
 
@@ -21,8 +21,8 @@ public final class TaskMeter {
 
   public init() {}
 
-  /// Measures on the loop's thread pool and calls `completion` on the loop. A call during a measurement starts no
-  /// other: it gets the result of that one, for that one's tasks.
+  /// Measures on the loop's thread pool and calls `completion` on the loop. A call during a measurement shares that
+  /// measurement's result, which covers the first caller's tasks.
   public func measure(
     _ ids: [TaskID], of runner: TaskRunner, on loop: Loop, completion: @escaping ([TaskID: UsageSample]) -> Void
   ) {

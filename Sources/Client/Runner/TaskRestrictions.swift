@@ -19,7 +19,7 @@ public struct TaskRestrictions: Sendable {
   private(set) var deniedVariables: [String] = []
   /// `allow_caps` of `exec`, without `cap_`; nil unless the operator has set it.
   private(set) var execCapabilities: [String]?
-  /// The namespaces of the host, `pid` and `ipc`, that an `exec` task may ask for, and those that it gets unasked.
+  /// The namespaces of the host, `pid` and `ipc`, that an `exec` task may ask for, and those that it gets by default.
   private(set) var execAllowedNamespaces: Set<String> = []
   private(set) var execDefaultNamespaces: Set<String> = []
 
@@ -79,12 +79,12 @@ public struct TaskRestrictions: Sendable {
     return names.contains("all") ? DockerSettings.capabilities : names
   }
 
-  /// Those of the agent's variables that the tasks of a driver must not get, by the name of the driver.
+  /// The agent's environment variables that the tasks of a driver must not get, by the name of the driver.
   public func withheldVariables(among names: [String]) -> [String: Set<String>] {
     ["raw_exec": Set(names.filter { DockerSettings.matches($0, deniedVariables) })]
   }
 
-  /// Whether the node offers the driver, if it has it.
+  /// Whether the driver passes `driver.allowlist` and `driver.denylist`.
   func allows(driver: String) -> Bool {
     !deniedDrivers.contains(driver) && (allowedDrivers.isEmpty || allowedDrivers.contains(driver))
   }
@@ -92,7 +92,7 @@ public struct TaskRestrictions: Sendable {
   /// The ID that an entry of `user.denylist` stands for; nil for a name that the host lacks.
   private static func userID(_ entry: String) -> UInt32? { UInt32(entry) ?? HostUser(named: entry)?.id }
 
-  /// Refuses a task whose driver or user the operator has ruled out.
+  /// Rejects a task whose driver or user the operator has ruled out.
   func check(_ task: TaskSpecification) throws(TaskFailure) {
     guard allows(driver: task.driver) else {
       throw TaskFailure(
@@ -109,8 +109,8 @@ public struct TaskRestrictions: Sendable {
       throw TaskFailure(
         .hook, "validate: running as user \(name.quoted) is disallowed; see user.denylist in client.options")
     }
-    // An image chooses its default user and what a name stands for, so only a number shows that it is neither root
-    // nor a denied ID.
+    // An image chooses its default user and maps names to IDs, so only a numeric user is known to be neither root nor a
+    // denied ID.
     if !runsOnHost, checkedDrivers.contains(task.driver), id == nil,
       let denied = deniedUsers.first(where: { UInt32($0) != nil || Self.userID($0) == 0 })
     {

@@ -19,15 +19,13 @@ public struct RunnerSettings: Sendable {
   public var reservedCores: [UInt16] = []
   /// The command that becomes the parent of all plain processes; it must call `runSupervisor`.
   public var supervisor = ["/proc/self/exe", "task-supervisor"]
-  /// How the networks of groups are set up.
   public var network = NetworkSettings()
-  /// The programs on this machine that the agent sends secrets to. No group's network may map their ports.
+  /// The programs on this host that the agent sends secrets to. No group's network may map their ports.
   public var trustedPorts: [PortHolder] = []
   /// Whether the driver `raw_exec` is enabled.
   public var runsProcesses = false
-  /// Use cgroups for plain processes and a tmpfs for `secrets/`, where the machine allows it.
+  /// Use cgroups for plain processes and a tmpfs for `secrets/`, where the host allows it.
   public var confinesTasks = false
-  /// How artifacts are downloaded.
   public var fetching = FetchSettings()
   /// Evaluates the argument of `sockaddr` in a template.
   public var addresses: @Sendable (String) -> Result<String, TaskFailure> = { _ in
@@ -41,21 +39,20 @@ public struct RunnerSettings: Sendable {
       + ["/run/resolvconf", "/run/systemd/resolve"].map { ($0, $0) })
   /// The agent's files and directories besides those above. No isolated process sees them, wherever they are.
   public var privatePaths: [String] = []
-  /// The private paths that are rotated.
+  /// The agent's log files. They and their rotated copies are hidden like `privatePaths`.
   public var logFiles: [String] = []
   /// The drivers, users and privileges that the operator allows.
   public var restrictions = TaskRestrictions()
-  /// The operator's settings for the `docker` driver.
   public var docker = DockerSettings()
 
-  /// Both are directories. The records of allocations go into `allocations` below `records`.
+  /// Both arguments are directories. `allocationRecords` defaults to `<records>/allocations`.
   public init(allocations: String, records: String) {
     self.allocations = allocations
     self.records = records
     allocationRecords = records + "/allocations"
   }
 
-  /// Only root can use it.
+  /// Finds `runc`. Nil unless the agent runs as root, which the runtime needs.
   private static func findRuntime() -> String? {
     guard getuid() == 0 else { return nil }
     let path = unsafe getenv("PATH").map { unsafe String(cString: $0) } ?? ""
@@ -73,22 +70,22 @@ protocol DriverTask: AnyObject {
   func signal(_ name: String)
   /// Runs a script check in the task. The returned closure cancels it.
   func check(_ words: [String], completion: @escaping (CheckOutcome) -> Void) -> () -> Void
-  /// Kills it immediately, without a report.
+  /// Kills the task immediately, without a report.
   func kill()
   /// The agent is shutting down; the task continues.
   func leave()
-  /// Nil if none is running.
+  /// How to find the task's processes; nil if the task is not running.
   var processes: TaskProcesses? { get }
   /// How to run a program in the task.
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand
 }
 
-/// The shell for tasks: carries out the client's decisions with processes, containers and files. Decides nothing.
+/// The IO layer for tasks: carries out the client's decisions with processes, containers and files. Decides nothing.
 public final class TaskRunner {
   private let loop: Loop
   private let settings: RunnerSettings
   private let checkContexts = CheckContexts()
-  /// For the ephemeral disks that are fetched from now on.
+  /// The TLS credentials for future fetches of ephemeral disks.
   public var nodeCredentials: NodeCredentials? {
     get { hooks.nodeCredentials }
     set { hooks.nodeCredentials = newValue }
@@ -97,13 +94,15 @@ public final class TaskRunner {
   private let hooks: HookRunner
   /// A task starts only if the record of its allocation could be written.
   public let records: AllocationRecords
-  /// Allocations that had no readable record when the agent started. Their tasks are looked for by all means.
+  /// Allocations that had no readable record when the agent started. Their tasks are searched for in the task records,
+  /// the engine and the host's processes.
   public var unclaimed: Set<AllocationID> {
     get { images.garbageCollector.spared }
     set { images.garbageCollector.spared = newValue }
   }
   private let removal: AllocationRemoval
-  /// Allocations that are being removed, and what waits for that: a restored backup can bring one back.
+  /// The allocations that are being removed, each with the directives that wait for the removal. A restored backup can
+  /// bring such an allocation back.
   private var removing: [AllocationID: [TaskDirective]] = [:]
   private let cores: SharedCores
   private var tasks: [TaskID: any DriverTask] = [:]
@@ -114,7 +113,8 @@ public final class TaskRunner {
   private let images: ImageStore
   private let standby: StandbyLogger
   private let ports: EngineFirewallWatch
-  /// Told of the end of a task that has no container, which would take the commands of `alloc exec` with it.
+  /// Called when a task without a container ends. Its `alloc exec` sessions must be killed explicitly, whereas those in
+  /// a container end with it.
   var unconfinedTaskEnded: (TaskID) -> Void = { _ in }
   /// Where services are announced; with nil, announcements are dropped.
   public var consul: ConsulAgent?
@@ -135,7 +135,7 @@ public final class TaskRunner {
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
     hooks = HookRunner(on: loop, settings: settings, removal: removal) { report($0, .hook($1)) }
-    // Task users can traverse it but not list it.
+    // Task users can traverse the directory of allocations but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
       let isNew = unsafe mkdir(path, mode) == 0
       // Restore the bits that the umask cleared.
@@ -169,7 +169,7 @@ public final class TaskRunner {
     }
   }
 
-  /// Begins what the client has decided. A directive for an allocation that is being removed waits for that.
+  /// Starts to carry out a directive of the client, after any removal of its allocation has finished.
   public func perform(_ directive: TaskDirective) {
     if let id = directive.allocation, removing[id]?.append(directive) != nil { return }
     switch directive {
@@ -193,7 +193,7 @@ public final class TaskRunner {
       }
       begin(specification, isRecovered: false)
     case .recover(var specification):
-      // The servers may not have heard of its last restarts.
+      // The servers may not have heard of the task's last restarts.
       if unclaimed.contains(specification.id.allocation), let run = TaskRecords(settings, specification.id).newestRun {
         specification.run = max(specification.run, run)
       }
@@ -308,7 +308,7 @@ public final class TaskRunner {
       specification.cores = cores.add(given, isRecovered: isRecovered)
     }
     let task: any DriverTask
-    // A driver that has been turned off since still has to look after its tasks.
+    // A driver that has been disabled since a task started must still recover that task.
     switch specification.driver {
     case "raw_exec" where settings.runsProcesses || isRecovered:
       let recipe = RawExecRecipe(deniedVariables: settings.restrictions.deniedVariables)
@@ -339,7 +339,7 @@ public final class TaskRunner {
 }
 
 extension TaskDirective {
-  /// The allocation whose directory or network it needs or changes.
+  /// The allocation whose directory or network the directive needs or changes.
   fileprivate var allocation: AllocationID? {
     switch self {
     case .start(let task): task.id.allocation

@@ -7,7 +7,7 @@ import Wire
 enum TaskProcesses: Sendable {
   /// This process, its session and its descendants.
   case below(Int32)
-  /// Those whose cgroup path contains this name. A rootless container may have no cgroup, only a first process.
+  /// The processes whose cgroup path contains this name. A rootless container may have no cgroup, only a first process.
   case inGroup(String, first: Int32?)
 }
 
@@ -17,7 +17,7 @@ struct TaskUsage: Sendable {
     let id: Int32
     let parent: Int32
     let session: Int32
-    /// Hundredths of a second.
+    /// CPU time, in hundredths of a second.
     let user: UInt64
     let system: UInt64
     /// Hundredths of a second after boot.
@@ -37,7 +37,7 @@ struct TaskUsage: Sendable {
   /// Resident bytes. Adding up a container's processes would count shared pages many times.
   var memory: UInt64 { figure("memory.rss").flatMap { UInt64(exactly: $0) } ?? processes.reduce(0) { $0 &+ $1.memory } }
 
-  /// Scans all processes on the machine once.
+  /// Scans all processes on the host once.
   static func measure(_ tasks: [(name: String, where: TaskProcesses?)]) -> [TaskUsage] {
     var all: [Process] = []
     for name in FileTree.names(in: "/proc") {
@@ -56,12 +56,12 @@ struct TaskUsage: Sendable {
     }
   }
 
-  /// Kills a process and all below it, or those of them that are in the cgroup with the name `group`. Blocks.
+  /// Kills a process and its descendants. With `group`, kills only those in the cgroup of that name. Blocks.
   static func kill(below first: Int32, in group: String? = nil) {
     let found = measure([("", .below(first))]).flatMap(\.processes).map(\.id).filter { id in
       id > 1 && group.map { FileBytes.read("/proc/\(id)/cgroup")?.contains($0) == true } != false
     }
-    // A shell must not go on with its next command when it sees the last one die.
+    // Stop all processes first, so that a shell cannot start its next command when the current one is killed.
     for signal in [SIGSTOP, SIGKILL] { for id in found { Glibc.kill(id, signal) } }
   }
 
@@ -70,7 +70,7 @@ struct TaskUsage: Sendable {
     case nil: return []
     case .inGroup(let name, let first):
       if groups.isEmpty { for process in all { groups[process.id] = FileBytes.read("/proc/\(process.id)/cgroup") } }
-      // Podman's monitor has a group with the same name in it.
+      // Exclude Podman's monitor, whose cgroup path contains the same name.
       let found = all.filter { groups[$0.id].map { $0.contains(name) && !$0.contains("conmon-") } ?? false }
       return found.isEmpty ? select(first.map { .below($0) }, from: all, groups: &groups) : found
     case .below(let first):
@@ -110,7 +110,7 @@ struct TaskUsage: Sendable {
 }
 
 extension TaskUsage.Process {
-  /// Nil if it has exited.
+  /// Nil if the process has exited.
   init?(_ id: Int32) {
     guard let status = ProcessStatus(of: id) else { return nil }
     self.init(
@@ -126,9 +126,9 @@ struct UsageReply: Record {
     var user = 0.0
     var system = 0.0
     var memory: UInt64 = 0
-    /// What only containers have, by the name of its metric.
+    /// The cgroup counters by metric name. Only containers have them.
     var figures: [String: Double] = [:]
-    /// Of one core.
+    /// The clock speed of one core.
     var megahertz = 0.0
     var isTotal = false
     var isMeasured = true

@@ -10,7 +10,7 @@ final class TemplateRenderer {
 
   private let loop: Loop
   private let report: (TaskID, HookOutcome) -> Void
-  /// In the order of their turns; none is empty.
+  /// One non-empty queue per job, in round-robin order.
   private var lanes: [(owner: JobKey, items: [Item])] = []
   private var running: Set<JobKey> = []
 
@@ -41,7 +41,7 @@ final class TemplateRenderer {
   private func startNext() {
     while running.count < Self.threadsMax, let index = lanes.firstIndex(where: { !running.contains($0.owner) }) {
       var lane = lanes.remove(at: index)
-      // The client looks at all its allocations after each turn, so quick work comes back together.
+      // Quick renderings are batched, because the client scans all its allocations after each turn.
       let items = Array(lane.items.prefix(32))
       lane.items.removeFirst(items.count)
       if !lane.items.isEmpty { lanes.append(lane) }

@@ -4,7 +4,7 @@ import HTTP
 import Reactor
 import Wire
 
-/// Carries the calls of tasks to Vault, each on a connection of its own, and fingerprints it.
+/// Sends the Vault requests of tasks, each on its own connection, and fingerprints Vault.
 public final class VaultConnection {
   private typealias Completion = (VaultReply) -> Void
 
@@ -17,11 +17,11 @@ public final class VaultConnection {
   private var isStarting = false
 
   private static let runningCountMax = 128
-  /// For an answer, and once more for the wait in the queue.
+  /// Applies separately to the wait in the queue and to the request itself.
   private static let timeout = Interval.seconds(30)
   private static let answerBytesMax = 4 << 20
 
-  /// Throws a sentence if the address, or a file that the settings name, is unusable.
+  /// Throws if the address, or a file that the settings name, is unusable.
   public init(_ settings: VaultSettings, on loop: Loop) throws(TaskFailure) {
     guard let address = EndpointAddress(settings.address) else {
       throw TaskFailure(.setup, "vault.address is not a URL")
@@ -36,11 +36,11 @@ public final class VaultConnection {
     try readCertificates()
   }
 
-  /// Reads the files of the settings again, for the calls from now on. If it throws, nothing has changed.
+  /// Reloads the certificate and key files for future requests. On an error, the old ones stay in use.
   public func readCertificates() throws(TaskFailure) { try endpoint.readCertificates() }
 
-  /// Asks every two seconds until Vault is there and unsealed. `found` gets the node's attributes for each answer, and
-  /// `warn` the reason if there is none.
+  /// Polls every two seconds until Vault is reachable and unsealed. `found` gets the node attributes from each
+  /// response, and `warn` gets the reason for each failure.
   public func fingerprint(found: @escaping ([NodeAttribute]) -> Void, warn: @escaping (String) -> Void) {
     perform(VaultCall("sys/seal-status")) { [self] reply in
       if let version = reply.body["version"]?.string {
@@ -70,7 +70,7 @@ public final class VaultConnection {
   }
 
   private func startCalls() {
-    // A call can fail at once.
+    // Prevent reentry, since a request can fail synchronously.
     guard !isStarting else { return }
     isStarting = true
     defer { isStarting = false }
@@ -99,7 +99,8 @@ public final class VaultConnection {
       guard case .success(let response) = result else {
         return completion(VaultReply(failure: "no answer from \(settings.address): \(result.failure?.text ?? "")"))
       }
-      // A standby that does not forward names the active node. One such step is taken, and never out of TLS.
+      // A standby that does not forward redirects to the active node. Follow one redirect, and only with the same
+      // scheme.
       let location = response.headers.first { $0.name.lowercased() == "location" }.flatMap { EndpointAddress($0.value) }
       if response.status == 307, redirection == nil, let next = location, next != endpoint.address, next.port != nil,
         next.usesTLS == endpoint.address.usesTLS

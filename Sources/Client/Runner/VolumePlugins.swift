@@ -37,8 +37,8 @@ public final class VolumePlugins {
   /// The attribute of a node that has `mkdir`.
   public static let builtIn = NodeAttribute(VolumeSite.attribute(ofPlugin: "mkdir"), "0.0.1")
 
-  /// Asks every executable for its version. `report` gets the attributes so far whenever one has answered, so that one
-  /// that hangs holds up no other, and `warn` the name and the error of each that is of no use.
+  /// Asks every plugin for its version. `report` gets the attributes so far after each plugin finishes, so that a
+  /// plugin that hangs delays no other. `warn` gets the name and the error of each unusable plugin.
   public func fingerprint(report: @escaping ([NodeAttribute]) -> Void, warn: @escaping (String, String) -> Void) {
     let names = FileTree.names(in: plugins).sorted().filter { $0 != "mkdir" && program($0) != nil }
     var found: [NodeAttribute] = []
@@ -60,7 +60,7 @@ public final class VolumePlugins {
     text.utf8.count <= 64 && text.drop { $0 == "v" }.first?.isNumber == true && !text.contains(" ")
   }
 
-  /// Calls `completion` once, never before it returns.
+  /// Calls `completion` once, and never synchronously.
   public func perform(_ directive: VolumeDirective, completion: @escaping (VolumeOutcome) -> Void) {
     let volume = directive.volume
     let path = "\(volumes)/\(directive.volume.id)"
@@ -136,7 +136,7 @@ public final class VolumePlugins {
     return .done(made)
   }
 
-  /// Whoever needs the directory next reports that it is missing.
+  /// Errors are ignored here, and surface when the directory is used.
   private static func makeDirectories(_ path: String) {
     var done = ""
     for part in path.split(separator: "/") {

@@ -2,7 +2,7 @@ import Base
 
 /// One value of a configuration document, HCL or JSON, with its source location.
 public struct ConfigurationValue: Hashable, Sendable {
-  /// The types of both languages.
+  /// The value types of HCL and JSON.
   public enum Kind: Hashable, Sendable {
     case text(String)
     /// The source text, because a string setting keeps `0x10` as written.
@@ -12,9 +12,8 @@ public struct ConfigurationValue: Hashable, Sendable {
     case block(Block)
   }
 
-  /// Its type, with the content.
   public var kind: Kind
-  /// Where it is written, for error messages.
+  /// The source location, for error messages.
   public var place: ConfigurationLocation
 
   public init(_ kind: Kind, at place: ConfigurationLocation) {
@@ -57,7 +56,7 @@ public struct Block: Hashable, Sendable {
   public struct Item: Hashable, Sendable {
     /// The attribute's name, or the block's type.
     public var key: String
-    /// Where it is written, for error messages.
+    /// The source location, for error messages.
     public var place: ConfigurationLocation
     /// Words between key and brace: `plugin "docker" { ... }`.
     public var labels: [Label]
@@ -76,7 +75,7 @@ public struct Block: Hashable, Sendable {
   public struct Label: Hashable, Sendable {
     /// The word without quotes.
     public var text: String
-    /// Where it is written, for error messages.
+    /// The source location, for error messages.
     public var place: ConfigurationLocation
   }
 }

@@ -3,7 +3,7 @@ import JSON
 
 /// Reads the JSON form of a configuration into the same blocks as HCL. `null` counts as absent.
 struct JSONForm {
-  /// It only moves forward, so places are asked for in the order of the document.
+  /// The cursor only moves forward, so locations must be requested in document order.
   private var source: TextCursor
 
   /// Precondition: the document begins with a brace.
@@ -69,7 +69,7 @@ struct JSONForm {
       return error(at: offset) { "found \($0) in \(subject); write \",\" or \"\(bracket)\" before it" }
     }
     let offset = mistake.offset
-    // Of `0x10` and `trueish`, the beginning alone is a value.
+    // In `0x10` and `trueish` a prefix is a valid value, so the parser fails in the middle of the word.
     let isInsideWord = offset > 0 && source.bytes[(offset - 1)...].prefix(2).count(where: \.isWordByte) == 2
     switch mistake.expected {
     case .commaOrBrace(let opening) where !isInsideWord: return unclosed("object", opening, "}")

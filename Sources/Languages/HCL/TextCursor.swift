@@ -1,6 +1,6 @@
 import Base
 
-/// A configuration document with a reading position, for both forms.
+/// A configuration document, HCL or JSON, with a reading position.
 struct TextCursor {
   /// Configuration is written by hand. A larger file is a mistake (a log, an image) and is refused unread.
   static let byteCountMax = 4 << 20

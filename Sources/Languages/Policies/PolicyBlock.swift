@@ -1,6 +1,7 @@
 import ACL
 
-/// The blocks of the policy language, and what each may say. The orders are those in which Nomad expands short forms.
+/// The blocks of the ACL policy language and their allowed values. Capabilities are listed in the order in which Nomad
+/// expands short forms.
 enum PolicyBlock: String, CaseIterable {
   case namespace, agent, node, `operator`, quota, plugin, sentinel
   case nodePool = "node_pool"
@@ -10,13 +11,13 @@ enum PolicyBlock: String, CaseIterable {
 
   var hasLabel: Bool { [.namespace, .nodePool, .hostVolume, .path].contains(self) }
 
-  /// As errors call it.
+  /// The block's name in error messages.
   var noun: String { self == .path ? "variable" : rawValue.split(separator: "_").joined(separator: " ") }
 
-  /// The words for `policy`. Where `scale` expands to nothing, Nomad accepts it all the same.
+  /// The allowed values of `policy`. Nomad accepts `scale` even where it expands to nothing.
   var policies: [String] { ["deny", "read", "write", self == .plugin ? "list" : "scale"] }
 
-  /// Nil if the block has only a level.
+  /// The allowed capabilities; nil if the block takes only `policy`.
   var capabilities: [String]? {
     switch self {
     case .namespace: Self.namespaceCapabilities
@@ -31,7 +32,7 @@ enum PolicyBlock: String, CaseIterable {
 
   private static let namespaceCapabilities = NamespaceCapability.allCases.map(\.name)
 
-  /// `listed` with what `policy` stands for, and with what those imply.
+  /// Returns `listed`, the capabilities that `policy` stands for, and the capabilities that these imply.
   func expand(_ listed: [String], policy: String) -> [String] {
     let all = listed + shortForm(policy)
     switch self {

@@ -4,14 +4,15 @@ import HCL
 extension PolicyDocument {
   /// Where the text of a policy comes from.
   public enum Origin: Sendable {
-    /// From somebody who can correct it.
+    /// Submitted by a user, who can correct errors.
     case submitted
-    /// From the state, where an older or newer Nomad may have put it. Unknown blocks and capabilities are passed over.
+    /// Read from the state store, where another Nomad version may have put it. Unknown blocks and capabilities are
+    /// ignored.
     case stored
   }
 
   /// Parses HCL version 1 or JSON. The empty text grants nothing. An error has the line and the remedy, and begins with
-  /// Nomad's words where it has some.
+  /// Nomad's message where there is one.
   public init(parsing text: String, as origin: Origin) throws(ConfigurationError) {
     self.init()
     self.text = text
@@ -45,7 +46,7 @@ private struct PolicyReader {
   let isStrict: Bool
   let isJSON: Bool
 
-  /// A mistake that a stored policy may have.
+  /// Throws for a submitted policy. The same mistake is tolerated in a stored policy.
   func object(to message: String, at place: ConfigurationLocation? = nil) throws(ConfigurationError) {
     if isStrict { throw ConfigurationError(message, at: place) }
   }
@@ -82,7 +83,7 @@ private struct PolicyReader {
     }
   }
 
-  /// Unknown keys are passed over, as Nomad does.
+  /// Unknown keys are ignored, as in Nomad.
   private func section(
     _ kind: PolicyBlock, named name: String, _ block: Block, at place: ConfigurationLocation
   ) throws(ConfigurationError) -> Section {
@@ -98,7 +99,7 @@ private struct PolicyReader {
         }
         section.policy = word
       case "policy":
-        // Passing over a denial would leave a variable open that its author takes for closed.
+        // Ignoring a `deny` would leave a variable accessible that the policy's author believes is protected.
         guard case .text("deny") = item.value.kind else { break }
         try object(to: #"a variable path has no policy; write capabilities = ["deny"]"#, at: item.place)
       case "capabilities": section.capabilities += try capabilities(kind, item.value)

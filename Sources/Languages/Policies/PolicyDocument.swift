@@ -11,7 +11,7 @@ public struct PolicyDocument: Record, Sendable {
   /// The blocks without a label.
   var areas: [PolicyBlock: Section] = [:]
 
-  /// One block. Its words are valid for its kind.
+  /// One block, whose policy and capabilities have been validated for its kind.
   struct Section: Record {
     var kind = PolicyBlock.namespace
     var name = ""
@@ -56,7 +56,7 @@ public struct PolicyDocument: Record, Sendable {
     field("Sentinel", &areas[.sentinel])
   }
 
-  /// What it grants.
+  /// The rules that the policy grants.
   public var rules: PolicyRules {
     var rules = PolicyRules()
     rules.namespaces = namespaces.map { $0.rule() }
@@ -84,8 +84,8 @@ public struct PolicyDocument: Record, Sendable {
 }
 
 extension Rights {
-  /// What the text of a stored policy grants. Nil if it cannot be read; whoever has such a policy must get no rights at
-  /// all, since it may deny what another grants.
+  /// The rights that a stored policy grants; nil if it cannot be parsed. A token with such a policy must get no rights
+  /// at all, since the policy may deny what another grants.
   public init?(storedRules text: String) {
     guard let document = try? PolicyDocument(parsing: text, as: .stored) else { return nil }
     self.init(merging: [document.rules])

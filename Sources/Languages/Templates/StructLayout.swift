@@ -12,7 +12,7 @@ enum StructLayout {
   private static let nomadService = names("ID Name Node Address Port Datacenter Tags JobID AllocID")
   private static let all = [check, instance, node, nodeService, keyPair, nomadService]
 
-  /// A struct is known by the names of its fields. Those of any other are sorted.
+  /// Orders a struct's fields by the layout that has the same names. The fields of an unknown struct are sorted.
   static func ordered(_ fields: [String: TemplateValue]) -> [(key: String, value: TemplateValue)] {
     let layout = all.first { $0.count == fields.count && $0.allSatisfy(fields.keys.contains) }
     return layout?.map { (key: $0, value: fields[$0] ?? .null) } ?? fields.ordered

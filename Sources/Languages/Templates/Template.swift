@@ -15,7 +15,7 @@ public struct TemplateError: Error, Hashable, Sendable {
   }
 }
 
-/// A template in the language of Go's `text/template`, for the `template` blocks of jobs and the command's `-t`.
+/// A template in the language of Go's `text/template`, for the `template` blocks of jobs and the CLI's `-t`.
 ///
 /// Templates are untrusted, so their depth, work and output are limited. Parsing and rendering may take a second.
 public struct Template: Sendable {
@@ -58,9 +58,9 @@ public struct Template: Sendable {
     public let queries: Set<TemplateQuery>
     /// The queries that the inputs had no answer to yet.
     public let missing: Set<TemplateQuery>
-    /// The work that it took, in the units of `workMax`.
+    /// The cost of the rendering, in the units of `workMax`.
     public let work: Int
-    /// The first thing that was rendered as nothing. Meaningless unless `missing` is empty.
+    /// The first absent item or service that the template referred to. Meaningless unless `missing` is empty.
     public let gap: TemplateGap?
   }
 
@@ -68,7 +68,7 @@ public struct Template: Sendable {
   let definitions: [String: [Node]]
 
   static let nestingMax = 32
-  /// For one rendering, in units of roughly five nanoseconds. It also bounds the bytes that a rendering allocates.
+  /// The work limit of one rendering, in units of roughly five nanoseconds. It also bounds the bytes allocated.
   public static let workMax = 64 << 20
   /// The most that one rendering may produce: 8 MiB.
   public static let outputBytesMax = 8 << 20
@@ -96,7 +96,7 @@ public struct Template: Sendable {
   }
 }
 
-/// For errors. The source names the variable that was at fault, and unlike its value it is no secret.
+/// Source text for error messages. It names the variable at fault without revealing its value, which may be secret.
 extension Template.Pipeline {
   var text: String { commands.map { $0.map(\.text).joined(separator: " ") }.joined(separator: " | ") }
 }

@@ -40,7 +40,7 @@ extension TemplateFunction {
       var reachable: [TemplateValue] = []
       for datacenter in try all.list() {
         var name = try ConsulName("@" + datacenter.text)
-        // Consul 1.7.3 lists the nearest first, which is its own. If that fails, as without a leader, Consul is away.
+        // Consul 1.7.3 lists its own datacenter first. That query is not optional: if it fails, Consul is unavailable.
         if datacenter.text != names.array?.first?.string { name.parameters.append(TemplateQuery.optionalParameter) }
         let answer = try run.ask(name.query("catalog/services", label: "catalog.datacenters"), waits: false)
         if !answer.isNull { reachable.append(datacenter) }

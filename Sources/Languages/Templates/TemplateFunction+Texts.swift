@@ -195,12 +195,12 @@ extension TemplateFunction {
     -> Pattern
   {
     let pattern = try run.compile(source).mapError { TemplateError("error parsing regexp: \($0.reason)") }.get()
-    // At worst, each byte moves every state, with the positions of all groups.
+    // In the worst case, each input byte advances every NFA state and copies the positions of all groups.
     try run.charge(pattern.size * (1 + pattern.groupCount / 16), times: 1 + text.utf8.count)
     return pattern
   }
 
-  /// Each search may scan all remaining input, and a large pattern leaves no room for the fast way to do so.
+  /// Each search may scan all remaining input, and a large pattern is too big for the regex engine's fast path.
   static func searchCost(_ pattern: Pattern, bytes: Int) -> Int {
     TemplateRun.stepCost * (2 + pattern.groupCount) + bytes * (1 + pattern.size / 64) / 16
   }

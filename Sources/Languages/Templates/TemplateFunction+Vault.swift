@@ -45,7 +45,7 @@ extension TemplateFunction {
 }
 
 extension TemplateValue {
-  /// Vault's numbers are Go's `json.Number`: texts, except to encoders and to Sprig's arithmetic.
+  /// Vault's numbers are Go's `json.Number`: strings, except to encoders and to Sprig's arithmetic.
   fileprivate init(fromVault json: JSONValue) {
     switch json {
     case .null, .bool, .string: self.init(json)
@@ -88,17 +88,17 @@ extension TemplateRun {
 }
 
 extension TemplateQuery {
-  /// Whether Vault answers it.
+  /// Whether Vault answers this query.
   public var isVault: Bool { kind == .vaultToken || kind == .vaultRead || kind == .vaultList || isWrite }
-  /// Whether it sends `choice`, a JSON object, to Vault.
+  /// Whether the query sends `choice`, a JSON object, to Vault.
   public var isWrite: Bool { kind == .vaultWrite || kind == .vaultCertificate }
-  /// Whether its answer must stay out of errors and off the disk.
+  /// Whether the query's result must stay out of errors and must not be stored in plaintext.
   public var isSecret: Bool {
     if kind == .consul { return name.hasPrefix("kv/") }
     return isVault || kind == .variable || kind == .file || kind == .identity
   }
 
-  /// Stands for what a write sends, which may be secret, as in Nomad's events.
+  /// A short hash that stands for a write's body in task events, as in Nomad, because the body may be secret.
   var digest: String {
     let pairs = (try? JSONValue(parsing: Array(choice.utf8)))?.object?.members ?? []
     let text = pairs.map { "\($0.name)=\(GoFormat.quoted($0.value.string ?? ""))" }.joined()

@@ -6,7 +6,7 @@ struct TemplateFunction: Sendable {
 
   /// The allowed number of arguments, checked before `body` is called.
   let counts: ClosedRange<Int>
-  /// Its work does not grow with its arguments, and it creates no new values.
+  /// Whether calls are unmetered, because the work does not grow with the arguments and no new values are created.
   let isFree: Bool
   /// Short-circuits: returns the first argument with this truth value without evaluating the rest.
   let stopsAt: Bool?
@@ -28,7 +28,7 @@ struct TemplateFunction: Sendable {
       function.byteCost = parsersAndEncoders.contains(own) ? 8 : byteCost
       return function
     }
-    // As in Nomad, these only fail when they are reached.
+    // As in Nomad, these fail only when called ("functions that exist" in `Tests/Templates/Corpus/templates.jsonl`).
     if disabled.contains(name) { return refusal("function is disabled") }
     if unsupported.contains(name) { return refusal("this function is not supported") }
     if needingConnect.contains(name) {
@@ -48,7 +48,7 @@ struct TemplateFunction: Sendable {
     (vault, 8), (numbers, 16), (times, 16), (sprigStrings, 16), (encodings, 16),
   ]
 
-  /// Among the functions that otherwise only move values.
+  /// These functions cost more per byte than the others in their tables, which only move values.
   private static let parsersAndEncoders: Set = [
     "parseJSON", "toJSON", "sprig_toJson", "toJSONPretty", "sprig_toPrettyJson", "toUnescapedJSON", "sprig_toRawJson",
     "toUnescapedJSONPretty", "sprig_sortAlpha", "splitToMap", "explodeMap",

@@ -1,5 +1,5 @@
-/// Something that a template names and that does not exist, so that it is rendered as nothing. The name is spelled out
-/// in the template's source, and never comes from its data.
+/// An item or service that a template refers to but that does not exist, so that its output is empty. The name is a
+/// literal in the template's source, and never comes from its data.
 public enum TemplateGap: Hashable, Sendable {
   /// A key that is printed, and that its variable, secret or map lacks.
   case item(String)
@@ -8,7 +8,7 @@ public enum TemplateGap: Hashable, Sendable {
 }
 
 extension Template.Pipeline {
-  /// Whether it prints a field, perhaps through functions, and has no fallback for it.
+  /// Whether the pipeline prints a field, perhaps through functions, without a fallback value.
   var printsField: Bool {
     guard variables.isEmpty, case .fields? = commands.first?.first else { return false }
     return commands.allSatisfy { command in
@@ -17,7 +17,7 @@ extension Template.Pipeline {
     }
   }
 
-  /// The service whose instances are its value; nil if it is anything else, or if the name is computed.
+  /// The service whose instances the pipeline returns; nil for any other pipeline, or if the name is computed.
   var serviceName: String? {
     guard commands.count == 1, case .function(let function, _)? = commands[0].first,
       ["nomadService", "service"].contains(function), case .literal(.string(let name))? = commands[0].last,

@@ -7,11 +7,11 @@ public struct TemplateInputs {
   public var namespace = "default"
   /// The node's region, for queries that name none.
   public var region = "global"
-  /// The present, for functions that tell the time; templates read no clock.
+  /// The current time for the time functions, since templates read no clock.
   public var time = WallTime(unixNanoseconds: 0)
   /// The `template` block's `error_on_missing_key`: reading a key that a map lacks is an error.
   public var failsOnMissingKey = false
-  /// Whether `service` and `services` ask Consul. Otherwise they read the native catalogue.
+  /// Whether `service` and `services` ask Consul. Otherwise they read the native catalog.
   public var usesConsul = false
   /// Functions that fail when they are called. Each `*` in a name stands for any text.
   public var deniedFunctions: [String] = []
@@ -75,7 +75,7 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
     case vaultCertificate = "vault.pki"
   }
 
-  /// What sort of data is asked for, and so who answers.
+  /// The kind of data, which determines where the query is sent.
   public let kind: Kind
   /// A path, a prefix, or the name of a service or identity. For Consul, what follows `/v1/` in the URL.
   public let name: String

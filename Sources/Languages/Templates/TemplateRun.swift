@@ -21,14 +21,14 @@ struct TemplateRun {
   private var patterns: [String: Result<Pattern, PatternError>] = [:]
   var random: RandomSource
   var missing: Set<TemplateQuery> = []
-  /// The first that the run has met.
+  /// The first absent item or service that this run has encountered.
   private(set) var gap: TemplateGap?
   /// The last key that was read and is not there.
   private var absentKey: String?
 
   static let stepCost = 32
   private static let nestingMax = 64
-  /// Each may hold some megabytes.
+  /// The limit on cached regular expressions, each of which may take several megabytes.
   private static let patternsMax = 16
   private static let binaryRefusal =
     "a value is not UTF-8 text; pass it through base64Encode, and decode it in the task"

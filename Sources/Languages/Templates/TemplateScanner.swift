@@ -20,7 +20,7 @@ struct TemplateScanner {
   }
 
   private static let wordBytesMax = 256
-  /// Each takes some hundred bytes once it is parsed.
+  /// The limit on tokens, each of which takes a few hundred bytes once it is parsed.
   private static let tokensMax = 250_000
 
   /// The text up to the next action, and whether there is one.

@@ -12,7 +12,7 @@ struct TemplateTime {
     "December",
   ]
   private static let weekdays = ["Thursday", "Friday", "Saturday", "Sunday", "Monday", "Tuesday", "Wednesday"]
-  /// Longer ones first.
+  /// The elements of Go's time layouts. Each comes before any element that is a prefix of it.
   private static let marks = [
     "January", "Jan", "Monday", "Mon", "MST", "2006", "Z07:00", "Z0700", "-07:00", "-0700", "-07", "002", "01", "02",
     "03", "04", "05", "06", "15", "_2", "1", "2", "3", "4", "5", "PM", "pm",

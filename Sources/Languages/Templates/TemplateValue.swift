@@ -12,7 +12,7 @@ enum TemplateValue: Hashable, Sendable {
   case binary([UInt8])
   case list([TemplateValue])
   case map([String: TemplateValue])
-  /// A Go struct: an unknown field is an error. With a label, it prints as that.
+  /// A Go struct: an unknown field is an error. If it has a label, the label is printed in its place.
   case record([String: TemplateValue], label: String?)
   /// The items of a Nomad variable: a map that also has methods.
   indirect case items([String: TemplateValue], metadata: TemplateValue)
@@ -56,7 +56,7 @@ enum TemplateValue: Hashable, Sendable {
     }
   }
 
-  /// Whether it is `binary`, or has such a part at any depth.
+  /// Whether the value is `binary`, or contains such a value at any depth.
   var hasBinary: Bool {
     switch self {
     case .binary: true
@@ -66,7 +66,7 @@ enum TemplateValue: Hashable, Sendable {
     }
   }
 
-  /// As Go prints it.
+  /// The value as Go prints it.
   var text: String {
     switch self {
     case .null: "<nil>"

@@ -36,7 +36,7 @@ enum YAMLText {
     return rank
   }
 
-  /// Without a margin, it stays on one line.
+  /// Formats a string scalar. Without a margin, the result stays on one line.
   private static func string(_ text: String, margin: Int?, column: Int) -> String {
     let isPrintable = text.unicodeScalars.allSatisfy { GoFormat.isPrintable($0) || $0 == "\n" }
     guard isPrintable, !resolvesToNonString(text) else { return GoFormat.quoted(text) }

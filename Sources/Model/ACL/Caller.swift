@@ -1,9 +1,9 @@
 import Base
 import Wire
 
-/// Who asks: where a request comes from, what its connection and its token prove, and the rights that follow.
+/// The sender of a request: its address, its certificate role, the identity that its token proves, and its rights.
 public struct Caller: Sendable {
-  /// What a token proves.
+  /// The identity that a token proves.
   public enum Identity: Hashable, Sendable {
     /// ACLs are off, and the token was not looked at.
     case unchecked
@@ -19,11 +19,11 @@ public struct Caller: Sendable {
     case introduction(pool: String, name: String)
   }
 
-  /// The things that a request is about, as far as its permission needs them.
+  /// The objects of a request that a permission check needs.
   public struct Target: Sendable {
     /// `*` stands for "at least one".
     public var namespace: String
-    /// Of a node pool; `*` likewise.
+    /// The name of a node pool; `*` stands for "at least one".
     public var name: String
     /// Nil if the request is about no particular node.
     public var node: NodeID?
@@ -37,11 +37,10 @@ public struct Caller: Sendable {
 
   /// The other end of the connection.
   public var address: IPAddress
-  /// What the TLS certificate of its connection proves.
+  /// The role that the connection's TLS certificate proves.
   public var certificate: CertificateRole
-  /// Whom the request's credentials stand for.
   public var identity: Identity
-  /// Everything while ACLs are off.
+  /// Allows everything while ACLs are off.
   public var rights: Rights
 
   public init(address: IPAddress, certificate: CertificateRole = .unchecked, identity: Identity, rights: Rights) {
@@ -51,7 +50,7 @@ public struct Caller: Sendable {
     self.rights = rights
   }
 
-  /// The beginning of the tokens that a server sends to a node in place of a caller's own.
+  /// The prefix of the tokens that a server sends to a node in place of a caller's own.
   public static let delegationPrefix = "nomadd-delegation."
 
   /// Servers and clients refuse a longer token, so the audit log need keep no more to find its holder.
@@ -60,7 +59,7 @@ public struct Caller: Sendable {
   /// The node that the token belongs to.
   public var node: NodeID? { if case .node(let id, _) = identity { id } else { nil } }
 
-  /// Whether the caller has `permission`. While ACLs are off, only its certificate can fail it.
+  /// Whether the caller has `permission`. While ACLs are off, only the certificate is checked.
   public func may(_ permission: Permission, on target: Target = Target()) -> Bool {
     switch permission {
     case .anyone, .filtered, .variables: true

@@ -1,6 +1,6 @@
 /// Something that a policy can grant on a named thing. Each kind has at most 64, one of which is `deny`.
 public protocol Capability: RawRepresentable<UInt8>, CaseIterable, Hashable, Sendable {
-  /// Takes away all others that rules of the same name grant.
+  /// Overrides every other capability that rules of the same name grant.
   static var deny: Self { get }
 }
 
@@ -11,8 +11,8 @@ extension Capability {
   }
 }
 
-/// What may be done in a namespace. From `registerJob` on, each is a part of what `submitJob` allows; a check names
-/// both.
+/// The capabilities on a namespace. The cases from `registerJob` on are fine-grained parts of `submitJob`, so a
+/// permission lists both the part and `submitJob`.
 public enum NamespaceCapability: UInt8, Capability {
   case deny
   case listJobs, parseJob, readJob, submitJob, dispatchJob
@@ -62,7 +62,7 @@ public enum AccessLevel: UInt8, Comparable, Sendable {
 public struct CapabilitySet<Element: Capability>: Hashable, Sendable, ExpressibleByArrayLiteral {
   private var bits: UInt64 = 0
 
-  /// The set of these; order and repetitions do not matter.
+  /// Creates a set; order and repetitions do not matter.
   public init(_ capabilities: some Sequence<Element>) {
     for capability in capabilities { bits |= 1 << UInt64(capability.rawValue) }
   }

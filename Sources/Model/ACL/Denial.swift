@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Why a caller is refused, in words that tell it what to ask for.
+/// Why a request is denied, naming the right that the caller lacks.
 ///
 /// The text ends in `Permission denied`, because Nomad's agents choose the status 403 by that ending. A reason names
 /// only what the caller has sent or may read, and so never says where an object is or whether it exists.
@@ -11,9 +11,9 @@ public struct Denial: Hashable, Sendable {
 
   public init(reason: String) { self.reason = reason }
 
-  /// For refusals that only agents read.
+  /// For denials that only agents read.
   public static let unexplained = Denial(reason: "")
-  /// The token proves nothing. A deleted token cannot be told from one that never existed.
+  /// The token is unknown or has expired. A deleted token cannot be told from one that never existed.
   public static let invalidToken = Denial(reason: "the token is unknown or has expired")
   /// For an endpoint that any token may use.
   public static let missingToken = Denial(reason: "no token was sent")
@@ -23,7 +23,7 @@ public struct Denial: Hashable, Sendable {
   /// The error as the caller receives it.
   public var text: String { reason.isEmpty ? Permission.denied : "\(reason): \(Permission.denied)" }
 
-  /// Whether an error that has come from another agent, or from another machine of this one, is a denial.
+  /// Whether an error that has come from another agent, or from another state machine of this agent, is a denial.
   public static func isDenial(_ errorText: String) -> Bool {
     RPCErrorCode(parsingDenial: errorText) == .permissionDenied
   }
@@ -57,7 +57,7 @@ extension Caller {
 }
 
 extension Permission {
-  /// What a token needs for this permission, in the words of policies; nil if no token can have it.
+  /// The right that a token needs for this permission, as policies spell it; nil if no token can have it.
   fileprivate func right(on named: Caller.Target, missingFrom caller: Caller) -> String? {
     switch self {
     case .anyone, .filtered, .variables, .server, .node, .registration, .ownNode, .signedIdentity, .allNamespaces:
@@ -73,7 +73,7 @@ extension Permission {
       var target = named
       if target.namespace.isEmpty { target.namespace = "default" }
       let missing = all.filter { !caller.may($0, on: target) }
-      // No single part is to blame if a name is refused for its letters.
+      // No single permission is missing if the name itself was rejected for containing non-ASCII characters.
       return (missing.isEmpty ? all : missing).compactMap { $0.right(on: named, missingFrom: caller) }
         .joined(separator: ", and ")
     }

@@ -1,22 +1,22 @@
-/// What a caller must be allowed in order to use a method or a route. `Caller.may` judges it.
+/// The permission that an RPC method or HTTP route requires. `Caller.may` checks it.
 public enum Permission: Hashable, Sendable {
   /// The token is not even looked at.
   case anyone
-  /// Any valid token, or none. The service leaves out or refuses what the caller may not see.
+  /// Any valid token, or none. The service filters out or denies the objects that the caller may not see.
   case filtered
   /// As `filtered`, by the caller's capabilities on the path of each variable.
   case variables
-  /// A server of this region, by its certificate. No token counts.
+  /// A server of this region, by its certificate. Tokens are ignored.
   case server
   /// A client agent, by its secret or its signed identity. It may only speak for its own node.
   case node
-  /// A client agent that may not be known yet: it has no token, an introduction, or the identity of a node.
+  /// A client agent that may not be known yet: it has no token, an introduction token, or the identity of a node.
   case registration
   /// The node that the object belongs to.
   case ownNode(Object)
   /// A task or a node with a signed identity.
   case signedIdentity
-  /// Anybody who asks about all namespaces at once, and so gets a filtered answer.
+  /// Any caller that queries all namespaces at once, and so gets a filtered response.
   case allNamespaces
   /// A management token.
   case management
@@ -33,18 +33,18 @@ public enum Permission: Hashable, Sendable {
   /// Each of these.
   case allOf([Permission])
 
-  /// The thing whose namespace or node counts.
+  /// The object whose namespace or node is checked.
   public enum Object: Hashable, Sendable {
     /// The request's own `Namespace`.
     case request
-    /// What the request names by `AllocID`, `EvalID`, `DeploymentID`, `NodeID`, `ID`, `Name` and `Name`.
+    /// The object that the request names by `AllocID`, `EvalID`, `DeploymentID`, `NodeID`, `ID`, `Name` and `Name`.
     case allocation, evaluation, deployment, node, service, namespace, nodePool
-    /// One or more things that only the service can find, such as a posted job. The capability is demanded in some
-    /// namespace or pool first, and the service demands it in the right one.
+    /// Objects that only the service can find in the request, such as a submitted job. The general check requires the
+    /// capability in any namespace or pool, and the service then checks the specific one.
     case content
   }
 
-  /// What has to be looked up before this permission can be judged.
+  /// The object that has to be looked up before this permission can be checked.
   public var object: Object {
     switch self {
     case .namespace(_, let object), .nodePool(_, let object), .ownNode(let object): object
@@ -53,24 +53,24 @@ public enum Permission: Hashable, Sendable {
     }
   }
 
-  /// How the error of every refusal ends (`Denial`). Clients and libraries look for it, and HTTP makes it status 403.
+  /// The suffix of every `Denial` error. Clients and libraries look for it, and HTTP makes it status 403.
   public static let denied = "Permission denied"
 }
 
-/// Who is admitted while ACLs are off, so that only a caller's address or certificate can tell.
+/// The callers that are admitted while ACLs are off, when only an address or a certificate identifies them.
 public enum Audience: String, Comparable, Sendable {
   /// Reads that show no secret.
   case anyone
-  /// Changes, and variables. Clients pass on the requests of their own HTTP API.
+  /// Writes, and access to variables. Clients are included because they forward requests from their own HTTP API.
   case members = "servers and clients"
-  /// Anyone can register as a client, so clients may do nothing that could end the region.
+  /// Anyone can register as a client, so clients may do nothing that could take down the region.
   case servers
 
   public static func < (a: Self, b: Self) -> Bool { a != b && (a == .anyone || b == .servers) }
 }
 
 extension Permission {
-  /// Who is admitted while ACLs are off.
+  /// The callers that are admitted while ACLs are off.
   public var audience: Audience {
     switch self {
     case .anyone, .filtered, .server, .node, .registration, .signedIdentity, .allNamespaces: .anyone

@@ -1,4 +1,4 @@
-/// What one policy says, with short forms such as `policy = "read"` expanded into capabilities.
+/// The rules of one policy, with short forms such as `policy = "read"` expanded into capabilities.
 public struct PolicyRules: Hashable, Sendable {
   /// The `namespace` blocks.
   public var namespaces: [Rule<NamespaceCapability>] = []
@@ -20,7 +20,7 @@ public struct PolicyRules: Hashable, Sendable {
   public struct Rule<Granted: Capability>: Hashable, Sendable {
     /// A name, or a pattern in which `*` stands for any text.
     public var name: String
-    /// What the block says about the names that its label matches.
+    /// The capabilities on the names that the label matches.
     public var capabilities: [Granted]
 
     public init(_ name: String, _ capabilities: [Granted]) {

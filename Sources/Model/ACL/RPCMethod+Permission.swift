@@ -1,7 +1,7 @@
 import Wire
 
 extension RPCMethod {
-  /// What a caller of this method must be allowed. A method without one does not compile. Servers check it before any
+  /// The permission that this method requires. A method without one does not compile. Servers check it before any
   /// handler runs; `docs/reference/rpc.md` lists it.
   public var permission: Permission {
     switch self {
@@ -25,7 +25,7 @@ extension RPCMethod {
     // Nodes and agents.
     case .statusMembers, .nodeList, .nodeGetAllocations, .nodeMetaRead, .nodeIdentityGet, .clientStatsStats:
       .level(.read, on: .node)
-    // A client follows its own drain, and looks up the address of the node from which a disk moves.
+    // A client monitors its own drain, and looks up the address of the node from which a disk migrates.
     case .nodeGetNode: .anyOf([.level(.read, on: .node), .node])
     case .nodeUpdateEligibility, .nodeEvaluate, .nodeDeregister, .nodeBatchDeregister, .nodeMetaApply,
       .nodeIdentityRenew, .clientAllocationsCollectAll, .allocationsCollectAll, .aclCreateClientIntroductionToken:
@@ -139,7 +139,7 @@ extension RPCMethod {
     switch self {
     case .keyringGet: .servers
     case .operatorRaftGetConfiguration: .anyone
-    // They answer that ACLs are off.
+    // The ACL management methods only respond that ACLs are disabled, so anyone may call them.
     default: permission == .management && service == .acl ? .anyone : permission.audience
     }
   }

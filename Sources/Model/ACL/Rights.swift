@@ -1,9 +1,9 @@
-/// What a caller may do: all of its policies together. Each policy is compiled once and shared, and they are merged by
-/// each question, so there is no merged form that could go stale.
+/// What a caller may do: all of its policies together. Each policy is compiled once and shared, and they are merged at
+/// each check, so there is no merged form that could go stale.
 ///
-/// A name is judged by the rule of exactly that name or, if there is none, by the closest glob. Rules of the same name
-/// are united, and a `deny` among them leaves nothing. Where a namespace is asked for, `*` means "in at least one"; the
-/// caller then filters its results by their own namespaces.
+/// A name is governed by the rule of exactly that name or, if there is none, by the closest glob. Rules of the same
+/// name are merged, and a `deny` among them overrides the rest. Where a namespace is asked for, `*` means "in at least
+/// one"; the caller then filters its results by their own namespaces.
 public struct Rights: Sendable {
   /// Allows nothing.
   public static let none = Rights(uniting: [])
@@ -19,7 +19,7 @@ public struct Rights: Sendable {
     let namespaces: RuleTable<NamespaceCapability>
     /// By `variableKey`: a glob is matched against namespace and path together.
     let variables: RuleTable<VariableCapability>
-    /// What the rules for variables grant anywhere in a namespace.
+    /// The capabilities that the rules for variables grant anywhere in a namespace.
     let variableNamespaces: [RuleTable<VariableCapability>]
     let nodePools: RuleTable<NodePoolCapability>
     let hostVolumes: RuleTable<HostVolumeCapability>
@@ -55,7 +55,7 @@ public struct Rights: Sendable {
     self.task = task
   }
 
-  /// These rights, and reading the variables of `task`.
+  /// These rights, plus read access to the variables of `task`.
   public func including(variablesOf task: TaskScope) -> Rights {
     Rights(tables: tables, isManagement: isManagement, task: task)
   }
@@ -122,7 +122,7 @@ public struct Rights: Sendable {
     isManagement || RuleTable.allowSomewhere(.all, by: tables.map(\.nodePools))
   }
 
-  /// Whether a job may mount the host volume of that name. Who may write to it may also mount it for reading.
+  /// Whether a job may mount the host volume of that name. Read-write access includes read-only mounts.
   public func allowsMounting(hostVolume name: String, readOnly: Bool) -> Bool {
     let sufficient: CapabilitySet<HostVolumeCapability> =
       readOnly ? [.mountReadonly, .mountReadwrite] : [.mountReadwrite]

@@ -4,7 +4,7 @@ struct RuleTable<Granted: Capability>: Hashable, Sendable {
   /// Closest first, so that the first match decides.
   private var globs: [Glob] = []
 
-  /// Rules of the same name are united.
+  /// Rules of the same name are merged.
   init(_ rules: some Sequence<PolicyRules.Rule<Granted>>) {
     var patterns: [String: CapabilitySet<Granted>] = [:]
     for rule in rules {
@@ -17,7 +17,7 @@ struct RuleTable<Granted: Capability>: Hashable, Sendable {
     globs = patterns.map { Glob(pattern: Array($0.key.utf8), granted: $0.value) }.sorted { $0.isCloser(than: $1) }
   }
 
-  /// What the rules of exactly this name grant together; nil if there is none.
+  /// The capabilities that the rules of exactly this name grant together; nil if there is none.
   static func granted(exactly name: String, by tables: some Sequence<Self>) -> CapabilitySet<Granted>? {
     var united: CapabilitySet<Granted>?
     for table in tables {
@@ -28,10 +28,12 @@ struct RuleTable<Granted: Capability>: Hashable, Sendable {
     return united
   }
 
-  /// What the tables of several policies grant together. An exact rule decides alone, even if a glob grants more.
+  /// The capabilities that the tables of several policies grant together. An exact rule decides alone, even if a glob
+  /// grants more.
   static func granted(for name: String, by tables: some Sequence<Self>) -> CapabilitySet<Granted> {
     if let granted = granted(exactly: name, by: tables) { return granted }
-    // Valid names are ASCII. Another one may equal a valid one as a `String`, and yet miss the glob that denies it.
+    // Valid names are ASCII. `String` compares by Unicode canonical equivalence, so a non-ASCII name could equal a
+    // valid one and yet miss the glob that denies it, which is matched bytewise.
     let text = Array(name.utf8)
     guard text.allSatisfy({ $0 < 0x80 }) else { return [] }
     var closest: Glob?
@@ -63,8 +65,8 @@ struct RuleTable<Granted: Capability>: Hashable, Sendable {
     var pattern: [UInt8]
     var granted: CapabilitySet<Granted>
 
-    /// The closest pattern leaves the least text to its stars, which does not depend on the name that both match.
-    /// Among equals Nomad takes the last in byte order.
+    /// The closest pattern leaves the least text to its stars, which does not depend on the name that both match. Ties
+    /// go to the last pattern in byte order, as in Nomad.
     func isCloser(than other: Self) -> Bool {
       let mine = pattern.count { $0 != Self.star }
       let theirs = other.pattern.count { $0 != Self.star }

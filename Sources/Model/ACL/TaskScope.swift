@@ -1,10 +1,8 @@
-/// Where a workload identity belongs. It decides which policies are bound to it and which variables are its own.
+/// The scope of a workload identity, which determines its bound policies and its implicit access to variables.
 public struct TaskScope: Hashable, Sendable {
-  /// The namespace of the workload's job.
   public var namespace: String
   /// For the child of a periodic or parameterized job, the parent.
   public var job: String
-  /// The name of the workload's task group.
   public var group: String
   /// Empty in the identity of a service.
   public var task: String

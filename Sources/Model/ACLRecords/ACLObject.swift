@@ -1,29 +1,29 @@
 import MessagePack
 import Records
 
-/// What tokens, policies, roles, auth methods and binding rules have in common: each kind is one table, is written and
-/// deleted in batches, and is replicated between regions by its hash.
+/// A token, policy, role, auth method or binding rule. Each kind is one table, is written and deleted in batches, and
+/// is replicated between regions by its hash.
 public protocol ACLObject: Record, Hashable, Sendable {
   /// Nomad's names for this kind.
   static var names: ACLNames { get }
-  /// Its name or ID.
+  /// The object's name or ID.
   var key: String { get }
-  /// As stored. Empty in a request.
+  /// The stored content hash; empty in a request.
   var hash: [UInt8] { get set }
-  /// What `hash` has to be after a change.
+  /// The hash of the current content, to be stored in `hash` after a change.
   var computedHash: [UInt8] { get }
-  /// The log index at which it was made in this region.
+  /// The log index at which the object was created in this region.
   var createIndex: UInt64 { get set }
-  /// The log index of its last change in this region.
+  /// The log index of the object's last change in this region.
   var modifyIndex: UInt64 { get set }
-  /// Whether the authoritative region owns it, and the others copy it. Only a token can be local.
+  /// Whether the authoritative region owns the object and other regions replicate it. Only a token can be local.
   var isGlobal: Bool { get }
   /// Declares the fields that lists show, none of which is secret.
   mutating func declareListed(_ field: inout Fields)
 }
 
 extension ACLObject {
-  /// True for every kind but tokens, which have their own.
+  /// True for every kind but tokens, which store the flag.
   public var isGlobal: Bool { true }
 }
 
@@ -41,11 +41,11 @@ public struct ACLStub<Object: ACLObject>: Record, Sendable {
 public struct ACLNames: Sendable {
   /// One object, in a reply.
   public let one: StaticString
-  /// A list or map of them, in a reply, a request or a log entry.
+  /// A list or map of objects, in a reply, a request or a log entry.
   public let many: StaticString
-  /// The key in a request for one.
+  /// The key in a request for one object.
   public let key: StaticString
-  /// The keys in a request for several.
+  /// The keys in a request for several objects.
   public let keys: StaticString
   /// The keys in a request or log entry that deletes.
   public let deletedKeys: StaticString
@@ -108,7 +108,7 @@ public struct ACLQuery<Object: ACLObject>: Record, Sendable {
 public struct ACLReply<Object: ACLObject, Content: WireValue>: Record {
   /// Nil in a reply that has none.
   public var content: Content?
-  /// The last change to the table.
+  /// The index of the last change to the table.
   public var index: UInt64 = 0
 
   public init() {}

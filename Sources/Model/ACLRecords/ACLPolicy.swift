@@ -79,12 +79,12 @@ public struct ACLRole: ACLObject {
   public static let names = ACLNames(
     one: "ACLRole", many: "ACLRoles", key: "RoleID", keys: "ACLRoleIDs", deletedKeys: "ACLRoleIDs")
 
-  /// A UUID, by which tokens refer to it.
+  /// A UUID, by which tokens refer to the role.
   public var id = ""
   /// Unique, and may change.
   public var name = ""
   public var description = ""
-  /// Names.
+  /// Policy names.
   public var policies: [String] = []
   public var hash: [UInt8] = []
   public var createIndex: UInt64 = 0

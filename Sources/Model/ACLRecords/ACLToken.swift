@@ -9,32 +9,32 @@ public struct ACLToken: ACLObject {
   public static let names = ACLNames(
     one: "Token", many: "Tokens", key: "AccessorID", keys: "AccessorIDS", deletedKeys: "AccessorIDs")
 
-  /// Its public name, a UUID.
+  /// The token's public identifier, a UUID.
   public var accessorID = ""
-  /// What its holder sends, a UUID.
+  /// The UUID that the token's holder sends with requests.
   public var secretID = ""
-  /// For people; need not be unique.
+  /// A display name, which need not be unique.
   public var name = ""
   /// `client` or `management`.
   public var type = ""
-  /// Names. One that does not exist grants nothing.
+  /// Policy names. A policy that does not exist grants nothing.
   public var policies: [String] = []
   /// The roles whose policies the token has besides its own.
   public var roles: [RoleLink] = []
   /// Valid in all regions, and written in the authoritative one.
   public var isGlobal = false
-  /// When it was created, by the wall clock of the server that did so.
+  /// Taken from the wall clock of the server that created the token.
   public var createTime = GoTime.zero
   /// Nil or the zero time: never.
   public var expirationTime: GoTime?
-  /// As it was asked for; only `expirationTime` counts.
+  /// The requested TTL; only `expirationTime` is enforced.
   public var expirationTTL = Interval.zero
   public var hash: [UInt8] = []
   public var createIndex: UInt64 = 0
   public var modifyIndex: UInt64 = 0
   private var rest = EncodedFields()
 
-  /// A request may name either field. The state has only the ID, and answers have both.
+  /// A request may name either field. The state has only the ID, and responses have both.
   public struct RoleLink: Record, Hashable, Sendable {
     /// The role's UUID, which survives a renaming.
     public var id = ""
@@ -56,7 +56,7 @@ public struct ACLToken: ACLObject {
 
   public init() {}
 
-  /// Stands for the callers that send no token.
+  /// The token of unauthenticated callers.
   public static let anonymous = ACLToken(named: "Anonymous Token", accessorID: "anonymous", policies: ["anonymous"])
   /// Stands for every caller while ACLs are off.
   public static let disabled = ACLToken(named: "ACLs disabled token", accessorID: "acls-disabled", policies: [])
@@ -91,9 +91,9 @@ public struct ACLToken: ACLObject {
   }
 
   public var key: String { accessorID }
-  /// Whether it may do everything.
+  /// Whether this is a management token.
   public var isManagement: Bool { type == Self.management }
-  /// Nil if it never expires.
+  /// Nil if the token never expires.
   public var expiry: WallTime? { expirationTime.flatMap { $0.isZero ? nil : $0.wall } }
   /// An expired token is refused, whether it has been collected or not.
   public func isExpired(at now: WallTime) -> Bool { expiry.map { $0 < now } ?? false }
@@ -108,9 +108,9 @@ public struct ACLToken: ACLObject {
 public struct ACLBootstrap: Record {
   /// In the request: the secret that the token shall have, or empty.
   public var secret = ""
-  /// In the entry: the index of the bootstrap that this one repeats, or 0.
+  /// In the log entry: the index of the earlier bootstrap that is being reset, or 0.
   public var resetIndex: UInt64 = 0
-  /// In the entry.
+  /// Set only in the log entry.
   public var token = ACLToken()
 
   public init() {}
@@ -125,13 +125,12 @@ public struct ACLBootstrap: Record {
 /// A secret that can be exchanged once for a token, so that the token need not appear in a URL. Raft message 44; no
 /// snapshot has it.
 public struct OneTimeToken: Record, Hashable, Sendable {
-  /// Of the token that it stands for. A token has at most one.
+  /// The accessor of the ACL token to exchange for. An ACL token has at most one one-time token.
   public var accessorID = ""
-  /// What is presented in exchange for the token. Nomad's `OneTimeSecretID`.
+  /// The secret that is presented in exchange for the token. Nomad's `OneTimeSecretID`.
   public var secretID = ""
   /// After this time the secret is refused.
   public var expiresAt = GoTime.zero
-  /// The Raft index of the entry that created it.
   public var createIndex: UInt64 = 0
 
   public init() {}
@@ -144,7 +143,7 @@ public struct OneTimeToken: Record, Hashable, Sendable {
     field("OneTimeSecretID", &secretID)
   }
 
-  /// Raft message 46, which deletes those that have expired.
+  /// Raft message 46, which deletes expired one-time tokens.
   public struct Expiry: Record {
     /// The leader's time.
     public var time = GoTime.zero

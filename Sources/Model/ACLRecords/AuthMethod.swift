@@ -2,7 +2,7 @@ import Base
 import MessagePack
 import Records
 
-/// Says whose JWTs can be exchanged for tokens. Raft messages 55 and 56, snapshot record 26.
+/// Configures an issuer whose JWTs can be exchanged for ACL tokens. Raft messages 55 and 56, snapshot record 26.
 public struct AuthMethod: ACLObject {
   public static let names = ACLNames(
     one: "AuthMethod", many: "AuthMethods", key: "MethodName", keys: "Names", deletedKeys: "Names")
@@ -15,15 +15,15 @@ public struct AuthMethod: ACLObject {
   public var tokenLocality = ""
   /// The name of such a token, with `${auth_method_type}`, `${auth_method_name}` and `${value.x}` filled in.
   public var tokenNameFormat = ""
-  /// How long such a token lives.
+  /// The TTL of the tokens that a login creates.
   public var tokenTTL = Interval.zero
-  /// Whether `nomad login` uses it when none is named. At most one is.
+  /// Whether `nomad login` uses this method when none is named. At most one method is the default.
   public var isDefault = false
   /// Nil if `Config` is absent.
   public var settings: Settings?
-  /// When it was created, by the wall clock of the server that did so.
+  /// Taken from the wall clock of the server that created the method.
   public var createTime = GoTime.zero
-  /// When it last changed, by the wall clock of the server that changed it.
+  /// Taken from the wall clock of the server that last changed the method.
   public var modifyTime = GoTime.zero
   public var hash: [UInt8] = []
   public var createIndex: UInt64 = 0
@@ -32,21 +32,21 @@ public struct AuthMethod: ACLObject {
 
   /// Nomad's `Config`. The settings for OIDC are only kept, for Nomad's servers.
   public struct Settings: Record, Hashable, Sendable {
-    /// PEM. The first of three sources of keys.
+    /// Static keys in PEM: an alternative to `keySetURL` and `discoveryURL`.
     public var publicKeys: [String] = []
     /// Where the keys that sign the JWTs are published, as a JWK set.
     public var keySetURL = ""
-    /// PEM; empty for the system's authorities.
+    /// The CA certificate for `keySetURL`, in PEM; empty for the system's CAs.
     public var keySetAuthority = ""
     /// The issuer, below which `/.well-known/openid-configuration` names the key set.
     public var discoveryURL = ""
-    /// PEM; none for the system's authorities.
+    /// The CA certificates for `discoveryURL`, in PEM; empty for the system's CAs.
     public var discoveryAuthorities: [String] = []
-    /// None: RS256.
+    /// The accepted signing algorithms; empty means RS256.
     public var algorithms: [String] = []
-    /// None: any.
+    /// Empty accepts any issuer.
     public var issuers: [String] = []
-    /// None: any.
+    /// Empty accepts any audience.
     public var audiences: [String] = []
     /// Claims, by name or JSON pointer, to their names after `value.`.
     public var claims: [String: String] = [:]
@@ -118,8 +118,8 @@ public struct AuthMethod: ACLObject {
 
   public var key: String { name }
 
-  /// Not Nomad's, which does no harm: a replica keeps the hash that it was given. A write with an equal hash is
-  /// ignored, so it has to notice a value that moves from one setting to the next.
+  /// This hash differs from Nomad's, which is harmless because a replica keeps the hash that it was given. A write with
+  /// an equal hash is ignored, so the hash must change when a value moves from one setting to the next.
   public var computedHash: [UInt8] {
     let own = [name, type, tokenLocality, tokenNameFormat, GoDuration.text(tokenTTL), "\(isDefault)"]
     return contentHash(bytes: own.packed + settings.packed)

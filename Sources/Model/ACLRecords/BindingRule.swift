@@ -1,7 +1,8 @@
 import MessagePack
 import Records
 
-/// Says what a login by an auth method gives. Raft messages 57 and 58, snapshot record 27.
+/// Grants a role, a policy or management rights to logins through an auth method. Raft messages 57 and 58, snapshot
+/// record 27.
 public struct BindingRule: ACLObject {
   public static let names = ACLNames(
     one: "ACLBindingRule", many: "ACLBindingRules", key: "ACLBindingRuleID", keys: "ACLBindingRuleIDs",
@@ -18,9 +19,9 @@ public struct BindingRule: ACLObject {
   public var bindType = ""
   /// The name of the role or policy, with `${value.x}` filled in.
   public var bindName = ""
-  /// When it was created, by the wall clock of the server that did so.
+  /// Taken from the wall clock of the server that created the rule.
   public var createTime = GoTime.zero
-  /// When it last changed, by the wall clock of the server that changed it.
+  /// Taken from the wall clock of the server that last changed the rule.
   public var modifyTime = GoTime.zero
   public var hash: [UInt8] = []
   public var createIndex: UInt64 = 0
@@ -56,7 +57,7 @@ public struct BindingRule: ACLObject {
 
 /// The request `ACL.Login`.
 public struct LoginRequest: Record, Sendable {
-  /// The answer to every attempt to log in by OIDC.
+  /// The error for every attempt to log in by OIDC.
   public static let withoutOIDC = "nomadd has no login by OIDC; use an auth method of type JWT, or a token"
 
   /// The name of an auth method; the default one is not assumed.

@@ -3,9 +3,10 @@ import Base
 import JSON
 import Wire
 
-/// Reads the outcome of a request from its answer. Errors may have crossed the wire, so they are known by their text.
+/// Reads the outcome of a request from its response. Errors may have crossed the wire, so they are recognized by their
+/// text.
 extension AuditEntry {
-  /// Takes the successful reply of an RPC. A check-and-set that changed nothing has such a reply too.
+  /// Sets the outcome from the successful reply of an RPC. A check-and-set that changed nothing has such a reply too.
   public mutating func settle(reply: RawSpan) {
     guard let method else { return settle(.done) }
     let isApplied =
@@ -22,11 +23,11 @@ extension AuditEntry {
 
   private var isCheckAndSet: Bool { object["cas"] == true }
 
-  /// Begins the error of an `exec` that had already been passed on to its task. It tells every agent on the way that
-  /// the command may have run, so that none records it as refused or failed.
+  /// The prefix of the error of an `exec` that had already been passed on to its task. It tells every agent on the way
+  /// that the command may have run, so that none records it as refused or failed.
   public static let interruptionPrefix = "session interrupted: "
 
-  /// Takes the error of an RPC.
+  /// Sets the outcome from the error of an RPC.
   public mutating func settle(error text: String) {
     let bare = Self.withoutPrefixes(text)
     if method == .allocationsExec, bare.hasPrefix(Self.interruptionPrefix) {
@@ -40,7 +41,7 @@ extension AuditEntry {
     settle(.unknown, because: "the connection or the leadership ended before the answer")
   }
 
-  /// Takes an HTTP response that no RPC has decided.
+  /// Sets the outcome from an HTTP response, when no RPC has determined it.
   public mutating func settle(status: Int, body: [UInt8]) {
     self.status = status
     guard status >= 300 else { return settle(.done) }
@@ -54,7 +55,7 @@ extension AuditEntry {
     self.reason = reason
   }
 
-  /// Takes the first bytes that a stream has sent back. False if more are needed.
+  /// Sets the outcome from the first bytes that a stream has sent back. False if more are needed.
   mutating func settle(streamHead head: [UInt8]) -> Bool {
     var reader = MessagePackReader(head.bytes)
     do throws(WireError) {
@@ -69,7 +70,7 @@ extension AuditEntry {
     } catch {
       guard error == .truncated else { return true }
       guard head.count >= Self.streamHeadBytesMax else { return false }
-      // Only output is this long.
+      // No error is this long, so the bytes are output.
       settle(method == .allocationsExec ? .done : .unknown)
     }
     return true
@@ -78,7 +79,7 @@ extension AuditEntry {
   /// More than the longest error, which can quote a request of 64 KiB.
   static let streamHeadBytesMax = 256 << 10
 
-  /// How the errors begin after which a write may still have been carried out.
+  /// The prefixes of errors after which a write may still have been carried out.
   private static let lostAnswers = [
     "EOF", "i/o timeout", "leadership lost", "No cluster leader: leadership lost", "the connection to the next agent",
     "failed to restore from snapshot: leadership lost before", "leadership transfer timeout", "exit code unknown",

@@ -3,9 +3,9 @@ import Base
 import JSON
 import Wire
 
-/// One line of the audit log: who asked for which change, and what became of it (docs/guide/audit.md).
+/// One line of the audit log: who asked for which change, and with what outcome (docs/guide/audit.md).
 ///
-/// It holds names and IDs only. Contents, arguments and the texts of errors may quote secrets, and are left out.
+/// An entry holds names and IDs only. Contents, arguments and the texts of errors may quote secrets, and are left out.
 public struct AuditEntry: Hashable, Sendable {
   /// How the request has reached this agent.
   public enum Channel: String, Hashable, Sendable {
@@ -16,13 +16,13 @@ public struct AuditEntry: Hashable, Sendable {
 
   /// What became of a request.
   public enum Outcome: String, Hashable, Sendable {
-    /// It was carried out; for `exec`, the command has run or is running.
+    /// The request was carried out; for `exec`, the command has run or is running.
     case done
-    /// The caller may not do this.
+    /// Permission was denied.
     case refused
-    /// The caller was told of another error.
+    /// The request failed with an error other than a denial.
     case failed
-    /// It may or may not have been carried out, because the answer was lost.
+    /// The request may or may not have been carried out, because the response was lost.
     case unknown
     /// An `exec` session has had neither output nor an error so far.
     case open
@@ -34,26 +34,24 @@ public struct AuditEntry: Hashable, Sendable {
   public let action: String
   /// The other end of the connection.
   public let address: IPAddress
-  /// How the request has reached this agent.
   public let channel: Channel
-  /// A server has passed the request on, so `address` is not the caller's.
+  /// A server has forwarded the request, so `address` is not the caller's.
   public var isForwarded = false
-  /// Whose token the request has.
   public var actor = AuditActor(.unknown)
   /// What the request is about, such as `job` and `namespace`.
   public private(set) var object = JSONObject()
   /// Stays `unknown` until one of the `settle` methods is called.
   public internal(set) var outcome = Outcome.unknown
-  /// The status of an answer over HTTP.
+  /// The status code of the HTTP response.
   public internal(set) var status: Int?
-  /// Why it was refused or has failed, where that can be said without quoting the request; else empty.
+  /// Why the request was refused or has failed, where that can be said without quoting the request; else empty.
   public internal(set) var reason = ""
   /// The secret that the caller has presented, by which `actor` is found. It is never written.
   public private(set) var token: String
-  /// Nil for what an agent answers without an RPC.
+  /// Nil for a request that the agent handles without an RPC.
   let method: RPCMethod?
 
-  /// Longer names are cut.
+  /// Longer names are truncated.
   private static let nameBytesMax = 200
 
   /// An entry without an object or an outcome. `method` is the RPC that carries the request out, if there is one.
@@ -62,14 +60,14 @@ public struct AuditEntry: Hashable, Sendable {
   ) {
     self.action = Self.prefix(of: action, bytes: Self.nameBytesMax)
     self.method = method
-    // A token that is too long must not become a valid one by being cut.
+    // A token that is too long must not become a valid one by being truncated.
     self.token = Self.prefix(of: token, bytes: Caller.tokenBytesMax + 1)
     self.address = address
     self.channel = channel
     self.time = time
   }
 
-  /// Keeps `actor` as it is, for a token that has been looked up in vain.
+  /// Drops a token that could not be resolved, so that `actor` stays as it is.
   public mutating func forgetToken() { token = "" }
 
   /// Sets one member of `object`, unless `text` is empty.
@@ -82,7 +80,7 @@ public struct AuditEntry: Hashable, Sendable {
     if !shown.isEmpty { object[label] = shown.count == 1 ? shown[0] : .array(shown) }
   }
 
-  /// `text` cut to size, and without the caller's secret, which people paste into the wrong place.
+  /// `text` truncated, and without the caller's secret, which people paste into the wrong place.
   func printable(_ text: String) -> String {
     var text = Self.prefix(of: text, bytes: 2 * Self.nameBytesMax)
     if token.utf8.count >= 16 { text = text.replacing(token.prefix(Self.nameBytesMax), with: "REDACTED") }
@@ -93,11 +91,11 @@ public struct AuditEntry: Hashable, Sendable {
     text.utf8.count <= bytes ? text : String(decoding: text.utf8.prefix(bytes), as: UTF8.self)
   }
 
-  /// Decides which room the line gets in memory and on the disk.
+  /// Selects the memory and disk quota that the line counts against.
   public var priority: AuditPriority {
     if outcome == .done { return .change }
     guard actor.isIdentified else { return .strangerAttempt }
-    // What may have happened counts as a change, or a caller could hide an `exec` by hanging up early.
+    // A request that may have run counts as a change, or a caller could hide an `exec` by disconnecting early.
     return outcome == .open || outcome == .unknown ? .change : .attempt
   }
 
@@ -131,9 +129,9 @@ public struct AuditEntry: Hashable, Sendable {
   public static let accessorLabel = "accessor"
 }
 
-/// Whose token a request has.
+/// The holder of a request's token.
 public struct AuditActor: Hashable, Sendable {
-  /// What the token is.
+  /// The kind of credential that the caller sent.
   public enum Kind: String, Hashable, Sendable {
     case token, task, node
     /// No token was sent.
@@ -144,11 +142,10 @@ public struct AuditActor: Hashable, Sendable {
     case unchecked
   }
 
-  /// What the token is.
   public let kind: Kind
   /// The name of a token, `namespace/job/task` of a task, or the ID of a node; else empty.
   public let name: String
-  /// Empty unless it is a token.
+  /// Empty unless `kind` is `token`.
   public let accessorID: String
 
   public init(_ kind: Kind, name: String = "", accessorID: String = "") {
@@ -157,7 +154,7 @@ public struct AuditActor: Hashable, Sendable {
     self.accessorID = accessorID
   }
 
-  /// The holder of `identity`. `tokenName` counts if that is an ACL token.
+  /// The holder of `identity`. `tokenName` is used only for an ACL token.
   public init(_ identity: Caller.Identity, tokenName: String) {
     switch identity {
     case .unchecked: self.init(.unchecked)
@@ -169,16 +166,16 @@ public struct AuditActor: Hashable, Sendable {
     }
   }
 
-  /// Whether the caller has proved who it is.
+  /// Whether the caller is authenticated.
   public var isIdentified: Bool { kind == .token || kind == .task || kind == .node }
 }
 
-/// Lines of each priority have room of their own, so that no flood of attempts displaces the record of a change.
+/// Each priority has its own quota, so that no flood of attempts displaces the record of a change.
 public enum AuditPriority: Int, CaseIterable, Hashable, Sendable {
   /// A request that was carried out.
   case change
   /// Any other request of a caller with a valid token.
   case attempt
-  /// Any other request of a caller without one.
+  /// Any other request of an unauthenticated caller.
   case strangerAttempt
 }

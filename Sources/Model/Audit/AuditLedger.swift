@@ -10,7 +10,7 @@ public struct AuditLedger<Key: Hashable & Sendable>: Sendable {
     let number: UInt64
     var due: Instant
     var isAbandoned = false
-    /// What a stream has sent back so far.
+    /// The bytes that a stream has sent back so far.
     var head: [UInt8] = []
   }
 
@@ -23,18 +23,18 @@ public struct AuditLedger<Key: Hashable & Sendable>: Sendable {
 
   /// A command that prints nothing is recorded as `open` after this time.
   private static var silenceMax: Interval { .seconds(3) }
-  /// Longer than a forwarded write waits for its answer.
+  /// How long to wait for a response after the caller disconnects: longer than the timeout of a forwarded write.
   private static var abandonedWait: Interval { .seconds(40) }
   private static var longestWait: Interval { .hours(1) }
-  /// Callers that have hung up count against no other limit.
+  /// Bounds the requests of disconnected callers, which count against no other limit.
   private static var abandonedMax: Int { 4096 }
 
   public init() {}
 
-  /// Whether no request is waiting for its answer.
+  /// Whether no request is waiting for its response.
   public var isEmpty: Bool { pending.isEmpty }
 
-  /// Whether the request `key` is waiting for its answer.
+  /// Whether the request `key` is waiting for its response.
   public func contains(_ key: Key) -> Bool { !pending.isEmpty && pending[key] != nil }
 
   /// Keeps `entry` until the request `key` is answered.
@@ -58,7 +58,7 @@ public struct AuditLedger<Key: Hashable & Sendable>: Sendable {
     if !wasRecorded || one.entry.outcome == .refused || one.entry.outcome == .failed { finished.append(one.entry) }
   }
 
-  /// Takes bytes that the stream `key` sends to its caller. The first object among them is its outcome.
+  /// Inspects bytes that the stream `key` sends to its caller. The first object among them is its outcome.
   public mutating func observe(_ bytes: [UInt8], of key: Key) {
     guard !pending.isEmpty, var one = pending[key] else { return }
     one.head += bytes.prefix(AuditEntry.streamHeadBytesMax)
@@ -66,7 +66,7 @@ public struct AuditLedger<Key: Hashable & Sendable>: Sendable {
     if settled.settle(streamHead: one.head) { end(key) { $0 = settled } } else { pending[key] = one }
   }
 
-  /// The caller has hung up, but its write runs its course. The answer is awaited for a while, under `newKey`.
+  /// Keeps waiting for the response under `newKey` after the caller has disconnected, since the write still proceeds.
   public mutating func abandon(_ key: Key, awaiting newKey: Key, at now: Instant) {
     guard abandonedCount < Self.abandonedMax else { return end(key) { _ in } }
     guard pending[key]?.isAbandoned == false, var one = pending.removeValue(forKey: key) else { return }
@@ -77,8 +77,8 @@ public struct AuditLedger<Key: Hashable & Sendable>: Sendable {
     deadline = earliest(deadline, one.due)
   }
 
-  /// Gives up on the answers that are overdue, and records sessions that are silent. With `nil`, for an agent that
-  /// stops, everything is overdue.
+  /// Times out overdue requests, and records silent `exec` sessions as `open`. At shutdown, pass `nil` to time out
+  /// everything.
   public mutating func expire(at now: Instant?) {
     if let now, deadline.map({ $0 > now }) ?? true { return }
     var overdue: [UInt64: Key] = [:]

@@ -6,7 +6,7 @@ import Wire
 public struct AuditBatch: Sendable {
   /// One JSON object and its newline.
   public struct Line: Hashable, Sendable {
-    /// Decides which file may take it.
+    /// Decides which file the line may be written to.
     public let priority: AuditPriority
     /// In UTF-8.
     public let bytes: [UInt8]
@@ -18,10 +18,10 @@ public struct AuditBatch: Sendable {
   public let time: WallTime
 }
 
-/// The lines that wait for the disk. One batch is written at a time, and what could not be written is tried again.
+/// The lines that wait for the disk. One batch is written at a time, and failed writes are retried.
 ///
-/// Each priority has its own share of memory. Lines beyond that, and those of strangers beyond their rate, are counted,
-/// and the count becomes a line itself.
+/// Each priority has its own share of memory. Lines beyond that, and lines of unauthenticated callers beyond their rate
+/// limit, are dropped and counted, and the count becomes a line itself.
 public struct AuditQueue: Sendable {
   private var lines: [AuditBatch.Line] = []
   /// How many of `lines` are being written; nil while the disk is idle.
@@ -37,13 +37,13 @@ public struct AuditQueue: Sendable {
   private var retryAt: Instant? = .start
   /// Why the last write has failed; nil if it has succeeded.
   public private(set) var failure: String?
-  /// The lines that were dropped since the start, apart from those of strangers.
+  /// The lines that were dropped since the start, apart from those of unauthenticated callers.
   public private(set) var lostCount = 0
 
-  /// By priority. The first holds about 50,000 changes.
+  /// The memory quota of each priority. The first holds about 50,000 changes.
   static let bytesMax = [16 << 20, 2 << 20, 1 << 20]
   static let window = Interval.minutes(1)
-  /// In one window, from one address and from all.
+  /// The rate limits for unauthenticated callers, per `window`: from one address, and in total.
   static let strangerLinesPerAddress = 300
   static let strangerLinesMax = 3000
   static let writeTimeMax = Interval.seconds(30)
@@ -56,7 +56,7 @@ public struct AuditQueue: Sendable {
   /// Whether a batch is being written.
   public var isWriting: Bool { writingCount != nil }
 
-  /// When `takeBatch` or `noticeStall` has something although no line was added.
+  /// When `takeBatch` or `noticeStall` must be called even if no line is added.
   public var deadline: Instant? {
     guard writingCount == nil else { return stallsAt }
     return retryAt ?? (dropped.contains { $0 > 0 } ? windowEnd : nil)
@@ -107,7 +107,7 @@ public struct AuditQueue: Sendable {
     return true
   }
 
-  /// Has the next batch hold everything that is left, for an agent that stops.
+  /// Makes the next batch include everything that is left, at shutdown.
   public mutating func flush(at now: Moment) {
     beginWindow(at: now)
     retryAt = nil

@@ -6,13 +6,13 @@ public struct AuditSettings: Hashable, Sendable {
   public var isEnabled = false
   /// The label of the `sink` block.
   public var sinkName = "audit"
-  /// The file that takes new lines; absolute.
+  /// The absolute path of the current log file.
   public var path = ""
   /// The permissions of a new file.
   public var mode: UInt32 = 0o600
-  /// A new file is begun at this size; 0: at no size.
+  /// The file is rotated at this size; 0 for no limit.
   public var rotateBytes = Self.defaultRotateBytes
-  /// A new file is begun after this time; zero: after no time.
+  /// The file is rotated after this time; zero for no limit.
   public var rotateInterval = Interval.zero
   /// Rotated files to keep besides the current one; 0 keeps all.
   public var rotateFiles = 10

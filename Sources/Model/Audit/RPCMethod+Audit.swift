@@ -4,13 +4,13 @@ import JSON
 import Wire
 
 extension RPCMethod {
-  /// Whether its requests get a line in the audit log. A method that needs more than the right to read has one unless
-  /// it is listed here, so a new write cannot be forgotten. What agents report about their own work has none.
+  /// Whether requests for this method are written to the audit log. Every method that needs more than read access is
+  /// audited unless it is listed here, so a new write cannot be forgotten. Agents' status reports are not audited.
   public var isAudited: Bool {
     switch self {
     case .nodeUpdateStatus, .statusPing: false
     case .aclBootstrap, .aclLogin, .aclUpsertOneTimeToken, .aclExchangeOneTimeToken: true
-    // These need much, and change nothing. A renewal only keeps a lock whose acquisition is recorded.
+    // These methods are privileged, but change nothing. A renewal only keeps a lock whose acquisition is recorded.
     case .jobPlan, .variablesList, .variablesRead, .variablesRenewLock, .namespaceGetNamespaces, .agentProfile,
       .operatorRaftGetConfiguration, .operatorSnapshotSave, .aclListTokens, .aclGetTokens, .aclGetAuthMethod,
       .aclGetAuthMethods, .aclListBindingRules, .aclGetBindingRule, .aclGetBindingRules:
@@ -19,7 +19,7 @@ extension RPCMethod {
     }
   }
 
-  /// Whether a method that nomadd does not know, and passes on to a Nomad leader, may be a user's write.
+  /// Whether a method that nomadd does not know, and forwards to a Nomad leader, may be a user's write.
   public static func isAudited(unrecognized name: String) -> Bool {
     RPCService(ofMethod: name).hasUserWrites && !name.contains(".Get") && !name.contains(".List")
   }
@@ -79,7 +79,7 @@ extension RPCMethod {
     }
   }
 
-  /// The same for what only the reply says: the names of what was made.
+  /// Like `auditedFields`, for values that only the reply has, such as the IDs of created objects.
   var auditedResults: KeyValuePairs<String, String> {
     switch self {
     case .jobDispatch: ["dispatched": "DispatchedJobID"]
@@ -95,8 +95,7 @@ extension RPCMethod {
 }
 
 extension AuditEntry {
-  /// Takes the object from the encoded request of the entry's method. A request for another region than `ownRegion`
-  /// also names that one.
+  /// Fills `object` from the encoded request. The region is recorded too if it differs from `ownRegion`.
   public mutating func describe(request body: RawSpan, ownRegion: String) {
     guard let method else { return }
     for (label, path) in method.auditedFields {
@@ -104,7 +103,7 @@ extension AuditEntry {
       name(label, values: values.isEmpty && path == "Namespace" ? ["default"] : values)
     }
     if method == .allocationsExec, let word = body.values(at: "Cmd").first?.string {
-      // Arguments can be passwords, and so can what a mistake has joined to the program's name.
+      // Arguments can be passwords, even when they were joined to the program's name by mistake.
       name("program", String(word.prefix(256).prefix { !$0.isWhitespace && $0 != "=" }))
     }
     if let region = body.values(at: "Region").first?.string, region != ownRegion { name("region", region) }
@@ -112,11 +111,11 @@ extension AuditEntry {
 }
 
 extension RawSpan {
-  /// Elements of a list that an entry names at most.
+  /// The maximum number of list elements that an entry records.
   private static var listedMax: Int { 16 }
 
   /// The strings, numbers and flags at a dotted path of this encoded value, without empty strings. A list on the way
-  /// stands for its first elements. What cannot be decoded has no values, and its handler will refuse it.
+  /// stands for its first elements. A malformed request yields no values, and its handler will reject it.
   func values(at path: String) -> [JSONValue] {
     var found: [JSONValue] = []
     try? collect(path.split(separator: ".")[...], at: 0, isElement: false, isInJob: false, into: &found)
@@ -146,8 +145,8 @@ extension RawSpan {
     }
   }
 
-  /// Like the readers of requests, it takes the last of repeated keys. Only the reader of a job takes a key in another
-  /// case, and only without the exact one.
+  /// Finds a key as the request decoders do: the last duplicate wins. Only within a job does a key match
+  /// case-insensitively, and only if there is no exact match.
   private func offsetOfMember(_ name: String, at offset: Int, ignoresCase: Bool) throws(WireError) -> Int? {
     var reader = MessagePackReader(self, at: offset)
     var exact: Int?

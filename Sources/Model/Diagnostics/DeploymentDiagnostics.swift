@@ -2,17 +2,17 @@ import Base
 import Wire
 import Workload
 
-/// The verdicts on the deployments of one job.
+/// The diagnostics on the deployments of one job.
 struct DeploymentDiagnostics {
   let tally: JobTally
   let now: ScanClock
 
-  /// How much longer than `min_healthy_time` an instance may take to become healthy without a word.
+  /// How much longer than `min_healthy_time` an instance may take to become healthy before it is reported.
   private static let patience = Interval.seconds(30)
 
   private var isRestart: Bool { tally.job.details?.job.isRestart == true }
 
-  /// A failed deployment. With other `causes` it is worth a verdict only if there is a version to go back to.
+  /// A failed deployment. With other `causes` it is reported only if there is a version to revert to.
   func failure(besides causes: [Diagnostic]) -> Diagnostic? {
     if let failed = tally.rolledBack, let target = failed.rollbackVersion, tally.deployment?.status != .failed {
       let summary = "Version \(failed.jobVersion) failed, and the job went back to version \(target)."
@@ -87,8 +87,8 @@ struct DeploymentDiagnostics {
       Diagnostic.Action(.allocation, "Events", diagnostic.command("alloc status", diagnostic.allocationID.shortID)))
   }
 
-  /// A deployment that waits for a person, or for an instance that does not become healthy. The second is left out if
-  /// another verdict explains it.
+  /// A deployment that waits for an operator, or for an instance that does not become healthy. The second is left out
+  /// if another diagnostic explains it.
   func wait(isExplained: Bool) -> Diagnostic? {
     guard let deployment = tally.deployment, !deployment.status.isFinal else { return nil }
     let version = deployment.jobVersion
@@ -105,7 +105,8 @@ struct DeploymentDiagnostics {
     }
     if !tally.hasFailingCanary, let diagnostic = canary(deployment) { return diagnostic }
     guard !isExplained, let culprit = tally.culprit, isOverdue(culprit) else { return nil }
-    // A client judges an instance once, so the deployment will fail. That matters only if the job is then reverted.
+    // A client sets deployment health only once, so the deployment will fail. That matters only if the job then
+    // reverts.
     let isLate = tally.hasRecovered && culprit.health?.isHealthy == false
     let reverts = groups.contains(where: \.autoRevert) && tally.job.details?.stableVersion != nil
     if isLate, !reverts { return nil }
@@ -162,7 +163,7 @@ struct DeploymentDiagnostics {
 extension Deployment {
   fileprivate var wasFailedByHand: Bool { statusDescription.hasPrefix("Deployment marked as failed") }
 
-  /// Whether it has placed nothing but canaries.
+  /// Whether the deployment has placed nothing but canaries.
   fileprivate var waitedForPromotion: Bool { groups.values.allSatisfy { $0.desiredCanaries > 0 && !$0.isPromoted } }
 }
 

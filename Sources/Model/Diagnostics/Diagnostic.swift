@@ -2,9 +2,10 @@ import Base
 import Wire
 import Workload
 
-/// One thing that needs a person: what is wrong, why, and what to do. Its sentences hold no times, so they stay true.
+/// A problem that needs an operator's attention: what is wrong, why, and what to do. Its sentences hold no times, so
+/// they stay true.
 public struct Diagnostic: Record, Hashable, Sendable {
-  /// What it is about; docs/internals/page.md says when each is given.
+  /// The kind of problem; docs/internals/page.md says when each is reported.
   public enum Kind: String, WireEnum, Sendable {
     case forming, unreachable, unplaced, crashing, stalled, canary
     case noLeader = "no-leader"
@@ -57,9 +58,9 @@ public struct Diagnostic: Record, Hashable, Sendable {
     var rank: Int { self == .error ? 0 : self == .warning ? 1 : 2 }
   }
 
-  /// A button, and the command that does the same.
+  /// A button in the web UI, and the equivalent CLI command.
   public struct Action: Record, Hashable, Sendable {
-    /// What the button does, to the things that its verdict names.
+    /// What the button does, to the things that its diagnostic names.
     public enum Kind: String, WireEnum, Sendable {
       case servers, node, enable, edit, logs, restart, reschedule, allocation, diff, promote, fail, revert, resume
       case stopDrain = "stop-drain"
@@ -67,13 +68,12 @@ public struct Diagnostic: Record, Hashable, Sendable {
       case stopRun = "stop-run"
     }
 
-    /// What pressing the button does.
     public var kind = Kind.logs
     /// The text on the button.
     public var label = ""
     /// Quoted for a shell.
     public var command = ""
-    /// Of the job, for `diff` and `revert`.
+    /// The job version, for `diff` and `revert`.
     public var version: UInt64 = 0
 
     public init() {}
@@ -93,9 +93,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     }
   }
 
-  /// What sort of problem it is.
   public var kind = Kind.crashing
-  /// How urgent it is.
   public var severity = Severity.error
   /// The name of the job or the node, or `Cluster`.
   public var subject = ""
@@ -103,24 +101,24 @@ public struct Diagnostic: Record, Hashable, Sendable {
   public var summary = "", cause = "", remedy = ""
   /// Unix milliseconds; 0 if it is not known.
   public var since: Int64 = 0
-  /// What happens by itself at `nextAt`, such as `Next try`; empty for nothing.
+  /// The event that happens automatically at `nextAt`, such as `Next try`; empty for nothing.
   public var next = ""
   /// When `next` happens, in Unix milliseconds; 0 for never.
   public var nextAt: Int64 = 0
-  /// The last that the task wrote. Servers do not know them; the agent that serves the overview asks the node.
+  /// The task's last log lines. Servers do not know them; the agent that serves the overview asks the node.
   public var lines: [String] = []
-  /// Differs for each run of the task, whose lines are then worth reading. Empty if it never ran.
+  /// Identifies one run of the task, so that `lines` is fetched again after each. Empty if the task never ran.
   public var run = ""
-  /// What it is about; empty if it is not.
+  /// The objects that the diagnostic is about; each is empty if it does not apply.
   public var namespace = "", jobID = "", group = "", allocationID = "", task = "", deploymentID = "", nodeID = ""
-  /// The child of a periodic job that it is about; empty if it is not.
+  /// The periodic child job that the diagnostic is about; empty for none.
   public var childID = ""
-  /// The keys (`web@default`) of further jobs that have the same problem, and no verdict of their own for it.
+  /// The keys (`web@default`) of further jobs that have the same problem, and no diagnostic of their own for it.
   public var alike: [String] = []
-  /// What a person can do about it; may be empty.
+  /// The actions offered to the operator; may be empty.
   public var actions: [Action] = []
 
-  /// The same for as long as the problem lasts.
+  /// Identifies the problem, and stays the same for as long as the problem lasts.
   public var key: String {
     // The failing checks of a group are one problem, whichever task is shown for them.
     let task = kind == .checksFailing ? "" : self.task
@@ -164,14 +162,14 @@ public struct Diagnostic: Record, Hashable, Sendable {
     field("Actions", &actions)
   }
 
-  /// Does nothing without a time.
+  /// Sets `next` and `nextAt`, unless there is no time.
   mutating func expect(_ event: String, at time: WallTime?) {
     guard let time, time.unixMilliseconds > 0 else { return }
     next = event
     nextAt = time.unixMilliseconds
   }
 
-  /// `nomad WORDS [-namespace=NAME] ARGUMENTS`, for this verdict's job. `words` may end with options.
+  /// `nomad WORDS [-namespace=NAME] ARGUMENTS`, for this diagnostic's job. `words` may end with options.
   func command(_ words: String, _ arguments: String...) -> String {
     let scope = namespace.isEmpty || namespace == "default" ? [] : ["-namespace=" + namespace.forShell]
     let guarded = arguments.first?.hasPrefix("-") == true ? ["--"] : []
@@ -180,10 +178,11 @@ public struct Diagnostic: Record, Hashable, Sendable {
 }
 
 extension [Diagnostic] {
-  /// Verdicts in the same words on this many jobs become one.
+  /// Diagnostics with the same text are merged once there are this many.
   private static let alikeMin = 3
 
-  /// Keeps the order. Tasks that have run stay apart, because only their last lines tell why each has ended.
+  /// Merges diagnostics with the same text, keeping the order. Tasks that have run are not merged, because only their
+  /// logs tell why each has ended.
   var mergingAlike: [Diagnostic] {
     func likeness(_ diagnostic: Diagnostic) -> [String]? {
       guard [.unplaced, .stalled, .crashing].contains(diagnostic.kind), diagnostic.run.isEmpty else { return nil }

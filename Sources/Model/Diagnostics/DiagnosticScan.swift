@@ -14,7 +14,7 @@ public struct DiagnosticScan {
   private var jobs: [JobKey: JobTally] = [:]
   private var nodes: [NodeTally] = []
   private var nodePositions: [RecordID<NodeProfile>: Int] = [:]
-  /// Whatever the caller may see: the nodes whose clients report failing checks.
+  /// The nodes whose clients report failing checks, regardless of the caller's rights.
   private var reportingNodes: Set<RecordID<NodeProfile>> = []
   private var totals = Overview.Totals()
   private var effort = 0
@@ -33,18 +33,19 @@ public struct DiagnosticScan {
     effort += Self.rowEffort
     nodePositions[id] = nodes.count
     nodes.append(NodeTally(node))
-    // A node that is down has a verdict of its own, and what it has said last may no longer be true.
+    // A node that is down has a diagnostic of its own, and its last report may be stale.
     guard node.node.status != Node.down, let text = node.node.attribute(Expiry.attribute) else { return }
     add(expiries: text, of: node.node.name)
   }
 
-  /// What a machine has announced, in the text form of `Expiry`. Ignored without `node:read` or `agent:read`.
+  /// Adds the expiries that a host has announced, in the text form of `Expiry`. Ignored without `node:read` or
+  /// `agent:read`.
   public mutating func add(expiries text: String, of machine: String) {
     guard rights.allows(.read, on: .node) || rights.allows(.read, on: .agent) else { return }
     expiries += Expiry.all(in: text).map { (machine, $0) }
   }
 
-  /// `list-jobs` shows its row, and `read-job` also its verdicts, services and activity.
+  /// `list-jobs` shows the job's row, and `read-job` also its diagnostics, services and activity.
   public mutating func add(_ job: JobOutline) {
     effort += Self.rowEffort
     if rights.allows(anyOf: [.listJobs, .readJob], in: job.key.namespace) { jobs[job.key] = JobTally(job, at: now) }
@@ -53,19 +54,19 @@ public struct DiagnosticScan {
   /// A row is also sorted, sent and compared, which costs about as much as looking at this many allocations.
   private static let rowEffort = 10
 
-  /// Ignored if its job was.
+  /// Adds a deployment, unless its job was left out of the scan.
   public mutating func add(_ deployment: Deployment) {
     effort += 1
     jobs[deployment.jobKey]?.add(deployment)
   }
 
-  /// Ignored if its job was.
+  /// Adds an evaluation, unless its job was left out of the scan.
   public mutating func add(_ evaluation: Evaluation) {
     effort += 1
     jobs[evaluation.jobKey]?.add(evaluation)
   }
 
-  /// Counts for its node even if its job may not be seen.
+  /// Adds an allocation, which counts toward its node's usage even if the caller may not see its job.
   public mutating func add(_ allocation: Allocation) {
     effort += 1
     let position = allocation.nodeID.flatMap { nodePositions[$0] }
@@ -87,7 +88,7 @@ public struct DiagnosticScan {
     if !allocation.isTerminal { totals.allocations += 1 }
   }
 
-  /// Counts the allocation only for its node, in a survey with management rights that leaves out the jobs.
+  /// Counts the allocation only for its node, in a scan with management rights that leaves out the jobs.
   public mutating func addToNode(_ allocation: Allocation, of job: @autoclosure () -> Job?) {
     guard let id = allocation.nodeID, let position = nodePositions[id] else { return }
     nodes[position].add(allocation)
@@ -105,11 +106,11 @@ public struct DiagnosticScan {
     if rights.allows(.readJob, in: key.namespace) { jobs[key]?.add(registration) }
   }
 
-  /// Ignored if its job was.
+  /// Adds a volume claim, unless its job was left out of the scan.
   public mutating func add(_ claim: VolumeClaim) { jobs[claim.job]?.claims.append(claim) }
 
-  /// All but `index`, `asOf` and `grants`. `allocation` finds one that was added. Without `withNodes` the caller could
-  /// not learn of any, so that their absence says nothing.
+  /// Builds the overview, except for `index`, `asOf` and `grants`. `allocation` looks up an added allocation. Pass
+  /// `withNodes: false` if the nodes could not be listed, so that their absence is not reported.
   public func finish(
     _ cluster: Overview.Cluster, withNodes: Bool = true, allocation: @escaping (AllocationID) -> Allocation?
   ) -> Overview {
@@ -146,7 +147,7 @@ public struct DiagnosticScan {
     return overview
   }
 
-  /// Instead of `finish`, for a survey with management rights.
+  /// An alternative to `finish`, for a scan with management rights.
   public func healthReport(_ cluster: Overview.Cluster, backups: [Overview.Backup]) -> HealthReport {
     let top = linkChildren().top
     let directory = NodeDirectory(nodes, positions: nodePositions)
@@ -157,8 +158,9 @@ public struct DiagnosticScan {
     return HealthReport(diagnostics, jobs: top)
   }
 
-  /// Instead of `finish`: the part of `healthReport` for each job, which is empty for a run that has a parent. Without
-  /// a write, its kinds and severities stay the same for `steadyFor` of the job and of its runs; nil means for ever.
+  /// An alternative to `finish` that returns the part of `healthReport` for each job, which is empty for a run that has
+  /// a parent. Without a write, its kinds and severities stay the same for `steadyFor` of the job and of its runs; nil
+  /// means for ever.
   ///
   /// Kinds and severities depend only on the nodes of allocations that are unhealthy or whose job has a volume, and on
   /// no service or claim. `HealthLedger` relies on that.
@@ -178,7 +180,7 @@ public struct DiagnosticScan {
 
   private var nodesByName: [NodeTally] { nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) } }
 
-  /// Hands each run to its parent. Returns all jobs by key, and those among them that are no runs.
+  /// Links each child job to its parent. Returns all jobs sorted by key, and the top-level jobs among them.
   private func linkChildren() -> (all: [JobTally], top: [JobTally]) {
     let all = jobs.values.sorted { $0.job.key < $1.job.key }
     let top = all.filter { tally in

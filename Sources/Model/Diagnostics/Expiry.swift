@@ -1,10 +1,10 @@
 import Base
 
-/// A credential of one agent that is about to end, or has ended, and that will not be replaced without a person.
+/// An agent's credential that has expired or soon will, and that only an operator can replace; or a lasting fault.
 ///
-/// An agent that has any tells the others in a short text: a server in a gossip tag, and a client in a node attribute.
+/// An agent advertises its expiries as a short text: a server in a gossip tag, and a client in a node attribute.
 public struct Expiry: Hashable, Sendable {
-  /// Which credential it is. The raw values are part of the text form.
+  /// The kind of credential or fault. The raw values are part of the text form.
   public enum Kind: String, Sendable, CaseIterable {
     /// The CA that `nomadd init` or `nomadd rotate-ca` has made.
     case clusterAuthority = "ca"
@@ -16,24 +16,24 @@ public struct Expiry: Hashable, Sendable {
     case providedCertificate = "provided-cert"
     /// `acl.replication_token`
     case replicationToken = "token"
-    /// `nomadd rotate-ca` has begun and not finished, so a former CA is still trusted. It has no time.
+    /// `nomadd rotate-ca` has begun and not finished, so a former CA is still trusted. There is no expiry time.
     case unfinishedRotation = "rotation"
-    /// The agent cannot write its audit log. This has no time either.
+    /// The agent cannot write its audit log. There is no expiry time.
     case failingAuditLog = "audit"
-    /// The leader of a further region cannot copy the ACLs, as when its token was deleted. It has no time.
+    /// The leader of a non-authoritative region cannot replicate ACLs, as when its token was deleted. There is no
+    /// expiry time.
     case failingReplication = "replication"
-    /// A server cannot write Raft snapshots, so its log is not cut. It has no time.
+    /// A server cannot write Raft snapshots, so its log is not compacted. There is no expiry time.
     case failingSnapshots = "snapshots"
-    /// A cluster's only server has started from a copy of a disk, and the original runs too. It has no time.
+    /// A cluster's only server has started from a copy of a disk, and the original runs too. There is no expiry time.
     case runningOriginal = "original"
 
-    /// Whether it is a credential with an end, and not a state that lasts until it is mended.
+    /// Whether this is a credential with an expiry time, rather than a fault that lasts until it is fixed.
     public var hasEnd: Bool {
       ![.unfinishedRotation, .failingAuditLog, .failingReplication, .failingSnapshots, .runningOriginal].contains(self)
     }
   }
 
-  /// Which credential it is.
   public var kind: Kind
   /// The last second in which the credential is valid, counted from 1970; 0 unless its kind `hasEnd`.
   public var end: Int64
@@ -60,7 +60,7 @@ public struct Expiry: Hashable, Sendable {
     expiries.map { "\($0.kind.rawValue)=\($0.end)" }.joined(separator: ",")
   }
 
-  /// Reads the text form. It comes from another machine, so parts that this version does not know are left out.
+  /// Reads the text form. It comes from another host, so parts that this version does not know are left out.
   public static func all(in text: String) -> [Expiry] {
     text.split(separator: ",").prefix(2 * Kind.allCases.count).compactMap { part in
       let halves = part.split(separator: "=")
@@ -74,7 +74,7 @@ public struct Expiry: Hashable, Sendable {
   /// Whether the credential is no longer valid.
   public func hasEnded(at now: WallTime) -> Bool { kind.hasEnd && now.unixSeconds > end }
 
-  /// One sentence that says which credential ends on which day, in UTC.
+  /// One sentence that says which credential expires on which day, in UTC.
   public func summary(at now: WallTime) -> String {
     let ending = (hasEnded(at: now) ? "expired" : "expires") + " on \(CalendarTime(clamping: end).text.prefix(10))"
     return switch kind {
@@ -112,7 +112,7 @@ public struct Expiry: Hashable, Sendable {
     }
   }
 
-  /// What the end of the credential does to the cluster.
+  /// The effect of the expiry or fault on the cluster.
   private var consequence: String {
     switch kind {
     case .clusterAuthority: "After that, browsers and programs with a copy of ca.pem no longer trust the cluster."
@@ -143,7 +143,7 @@ public struct Expiry: Hashable, Sendable {
     }
   }
 
-  /// One verdict for each kind, with the earliest end, and the names of all machines that it concerns.
+  /// One diagnostic for each kind, with the earliest expiry, and the names of all hosts that it concerns.
   static func diagnostics(on found: [(machine: String, expiry: Expiry)], at now: WallTime) -> [Diagnostic] {
     var kinds: [Diagnostic.Kind] = []
     for entry in found where !kinds.contains(entry.expiry.diagnosticKind) { kinds.append(entry.expiry.diagnosticKind) }

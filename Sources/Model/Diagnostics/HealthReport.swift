@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// What notifications and metrics need of a survey. Unlike in an overview, no verdict is left out or merged with
+/// The result of a scan, for alerts and metrics. Unlike in an overview, no diagnostic is left out or merged with
 /// others, either of which would look like the end of its problem.
 public struct HealthReport: Sendable {
   /// How a periodic or parameterized job is doing, by the runs that have not been collected yet.

@@ -2,7 +2,8 @@ import Base
 import Wire
 import Workload
 
-/// The verdicts on one job. A problem gets one verdict, at its cause: a deployment that is held up by a crash has none.
+/// The diagnostics on one job. A problem gets one diagnostic, at its cause: a deployment that is held up by a crash has
+/// none.
 struct JobDiagnostics {
   let tally: JobTally
   let nodes: NodeDirectory
@@ -125,12 +126,12 @@ struct JobDiagnostics {
     } else if found.isEmpty, let culprit = tally.culprit, culprit.groupName == group.name, isDeploying(culprit),
       culprit.clientStatus == .failed, culprit.nextAllocation == nil
     {
-      // A canary leaves no gap.
+      // A failed canary does not show up in `gap`, because the group still has its full count.
       for taskProblem in TaskProblem.all(in: culprit, at: now) { found[taskProblem.task] = (taskProblem, 1) }
     } else if found.isEmpty, group.starting > 0, let replaced = group.replaced,
       now - replaced.modifyTime < TaskProblem.probation
     {
-      // The verdict must not vanish for the moment between one allocation's failure and that of the next.
+      // The diagnostic must not vanish for the moment between one allocation's failure and that of the next.
       for taskProblem in TaskProblem.all(in: replaced, at: now) { found[taskProblem.task] = (taskProblem, 1) }
     }
     return found.values.map { diagnostic(on: $0.newest, count: $0.count, in: group) }
@@ -185,7 +186,7 @@ struct JobDiagnostics {
     return diagnostic
   }
 
-  /// The task's driver, if that is unhealthy on its node.
+  /// The task's driver, if it is unhealthy on its node.
   private func unhealthyDriver(behind taskProblem: TaskProblem) -> String? {
     guard let driver = taskProblem.allocation.group?.tasks.first(where: { $0.name == taskProblem.task })?.driver else {
       return nil
@@ -229,11 +230,11 @@ struct JobDiagnostics {
     return diagnostic
   }
 
-  /// What has been tried, and whether more will be.
+  /// Describes the restarts and reschedules so far, and whether more will follow.
   private func history(of taskProblem: TaskProblem) -> String {
     let moves = taskProblem.allocation.rescheduleTracker?.events.count ?? 0
     var tried = taskProblem.restarts > 0 ? ["restarted \(times(taskProblem.restarts))"] : []
-    // Only the last few are recorded.
+    // Only the last few reschedules are recorded.
     if moves > 0 { tried.append("rescheduled " + (moves > 5 ? "many times" : times(moves))) }
     let past = tried.isEmpty ? "" : "It has been \(listed(tried))."
     switch taskProblem.phase {
@@ -284,10 +285,10 @@ struct JobDiagnostics {
     return diagnostic
   }
 
-  /// Instances get time to start without a word, unless the group has served before and now has none that does.
+  /// Starting instances get a grace period, unless the group has served before and now has no serving instance.
   private func outage(of group: JobTally.Group) -> Diagnostic? {
     let isDown = group.running + group.crashing == 0
-    // A deployment that is held up has a verdict of its own.
+    // A deployment that is held up has a diagnostic of its own.
     let overdue = group.overdue.flatMap { isDeploying($0) ? nil : $0 }
     guard let allocation = (isDown ? group.awaited : nil) ?? overdue, let check = allocation.failingChecks.first else {
       return nil
@@ -317,7 +318,8 @@ struct JobDiagnostics {
     let id = diagnostic.allocationID.shortID
     let task = allocation.group.flatMap { Self.task(behind: allocation.failingChecks.first?.service, in: $0) } ?? ""
     diagnostic.task = task
-    // A check only says that requests fail. The reason, such as a database that refuses, is in the task's last lines.
+    // A check only says that requests fail. The reason, such as a database that refuses, is in the task's last log
+    // lines.
     if !task.isEmpty { diagnostic.run = "\(allocation.id)/\(task)/\(allocation.modifyTime.unixNanoseconds)" }
     diagnostic.actions = [
       Diagnostic.Action(.allocation, "Checks", diagnostic.command("alloc checks", id)),
@@ -339,7 +341,7 @@ struct JobDiagnostics {
 
   // MARK: Children
 
-  /// With `prohibit_overlap`, a run that hangs ends all later ones. Without it, runs that hang pile up.
+  /// With `prohibit_overlap`, a run that hangs blocks all later ones. Without it, runs that hang pile up.
   private var overdueRun: Diagnostic? {
     guard let (run, count) = tally.overdueRun else { return nil }
     let launches = count == 1 ? "1 launch" : "\(count)\(count == JobTally.launchesMax ? " or more" : "") launches"
@@ -395,7 +397,7 @@ struct JobDiagnostics {
     return diagnostic
   }
 
-  /// Runs that fit nowhere or do not start, as one verdict on their parent.
+  /// Runs that fit nowhere or do not start, as one diagnostic on their parent.
   private var waitingRun: Diagnostic? {
     let waiting = tally.runs.filter { $0.row.unplaced + $0.row.starting > 0 }.compactMap { run in
       JobDiagnostics(tally: run, nodes: nodes).all.first { $0.kind == .unplaced || $0.kind == .stalled }

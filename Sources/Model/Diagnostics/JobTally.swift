@@ -3,7 +3,7 @@ import JobRules
 import Wire
 import Workload
 
-/// All that a survey has gathered about one job. Its size does not grow with the number of healthy allocations.
+/// The data that a scan has gathered about one job. Its size does not grow with the number of healthy allocations.
 final class JobTally {
   /// The instances of one group.
   struct Group {
@@ -13,31 +13,31 @@ final class JobTally {
     /// With one task, an allocation's status is that of its task.
     var hasOneTask = false
     var running = 0, starting = 0, complete = 0
-    /// Those that have not ended, and have a task that fails.
+    /// The number of non-terminal allocations with a failing task.
     var crashing = 0
-    /// Those that run, but whose checks fail or whose services Consul refuses: the newest, and how many.
+    /// The allocations that run, but whose checks fail or whose services Consul refuses: the newest, and how many.
     var unserved: (newest: Allocation, count: Int)?
-    /// One that was restarted or replaces another, and whose checks have not passed yet.
+    /// An allocation that was restarted or replaces another, and whose checks have not passed yet.
     var awaited: Allocation?
-    /// One whose checks have not passed in the time that a start usually takes.
+    /// An allocation whose checks have not passed in the time that a start usually takes.
     var overdue: Allocation?
-    /// Those on disconnected nodes that were not replaced: one of them, and how many.
+    /// The allocations on disconnected nodes that were not replaced: one of them, and how many.
     var unknown: (example: Allocation, count: Int)?
-    /// One that runs although a template names something absent or forbidden.
+    /// An allocation that runs although a template names something absent or forbidden.
     var incomplete: Allocation?
-    /// Those of `running` that have the job's current version, and of whose health there is no doubt.
+    /// How many of `running` have the job's current version, not counting those whose health is unknown.
     var proven = 0
-    /// The last kill for memory, a short while ago, of a task that runs again.
+    /// The most recent OOM kill of a task that is running again.
     var memoryKill: TaskProblem?
     /// Nil unless the group has a volume and may move.
     var volumeUse: VolumeUse?
-    /// By task: the newest trouble of an allocation that has not ended, and how many have one.
+    /// By task: the newest problem of an allocation that has not ended, and how many have one.
     var taskProblems: NameMap<(newest: TaskProblem, count: Int)> = [:]
     /// Allocations that have failed and were not replaced: the newest, and how many.
     var failed: (newest: Allocation, count: Int)?
-    /// The newest that has failed and was replaced.
+    /// The newest allocation that has failed and was replaced.
     var replaced: Allocation?
-    /// Of a job that runs on every node: the newest allocation of each, if that has failed.
+    /// For a system or sysbatch job: the index of each node's newest allocation, and that allocation if it has failed.
     var byNode: [RecordID<NodeProfile>?: (createIndex: UInt64, failed: Allocation?)] = [:]
 
     var live: Int { running + starting + crashing + (unserved?.count ?? 0) }
@@ -45,7 +45,8 @@ final class JobTally {
     /// How many instances are lacking because their nodes are disconnected.
     var outOfReach: Int { max(0, min(unknown?.count ?? 0, count.map { $0 - live - complete } ?? .max)) }
 
-    /// The failed allocations that leave a gap. Older ones may have been made up for without a link to them.
+    /// The failed allocations that leave the group below its count. Older failures may have been replaced without a
+    /// `nextAllocation` link.
     var gap: (newest: Allocation, count: Int)? {
       let onNodes = byNode.values.compactMap(\.failed)
       if let newest = onNodes.max(by: { ($0.modifyIndex, $0.id) < ($1.modifyIndex, $1.id) }) {
@@ -64,7 +65,7 @@ final class JobTally {
   private(set) var index: UInt64
   var children: [JobTally] = []
   var claims: [VolumeClaim] = []
-  /// One of its instances is on a node that does not answer. The verdict for that is the node's.
+  /// One of the job's instances is on an unresponsive node. The diagnostic for that belongs to the node.
   var isOnSilentNode = false
   private var services: [Overview.JobRow.Service] = []
   /// The IDs of the registrations that have a failing check.
@@ -74,9 +75,9 @@ final class JobTally {
   /// An instance that was once healthy crashes or fails its checks, which no failed deployment explains.
   private(set) var hasRelapse = false
 
-  /// The two that were created last, newest first.
+  /// The job's two latest deployments, newest first.
   private(set) var deployments: [Deployment] = []
-  /// Of `watched`: the allocation that best shows why it is not done.
+  /// The allocation that best shows why the `watched` deployment has not succeeded.
   private(set) var culprit: Allocation?
   private var blocked: Evaluation?
   private var lastPlanned: Evaluation?
@@ -89,7 +90,7 @@ final class JobTally {
   private static let placementPatience = Interval.seconds(5)
   private static let recentMax = 4
   private static let servicesMax = 4, addressesMax = 3
-  /// How long a rollback stays worth a verdict.
+  /// How long a rollback is reported.
   private static let rollbackMemory = Interval.hours(1)
 
   init(_ job: JobOutline, at now: WallTime) {
@@ -117,15 +118,16 @@ final class JobTally {
     }
   }
 
-  /// Whether all instances that are wanted run the current version and are well, whatever became of its deployment.
+  /// Whether all instances that are wanted run the current version and are healthy, whatever became of its deployment.
   var hasRecovered: Bool {
     unplaced == nil && groups.contains { $0.proven > 0 }
       && groups.allSatisfy { $0.proven == $0.live && $0.proven >= $0.count ?? 0 && $0.gap == nil }
   }
 
-  /// The deployment that a verdict may be about.
+  /// The deployment that a diagnostic may be about.
   private lazy var watched = rolledBack ?? deployment.flatMap { $0.status == .successful ? nil : $0 }
-  // Each allocation is compared with these two, and each look at `watched` copies the deployment.
+  // Cached, because each allocation is compared with these two values and each access to `watched` copies the
+  // deployment.
   private lazy var watchedID = watched?.id
   private lazy var hasWatchedFailed = watched?.status == .failed
 
@@ -137,7 +139,8 @@ final class JobTally {
       return nil
     }
     guard job.type == .system else { return (evaluation, evaluation.failedGroups) }
-    // An instance stays on a node that no longer suits its job. The scheduler then finds no node, but none lacks one.
+    // An instance stays on a node that is no longer feasible. The scheduler then records a failure, although no
+    // instance is missing.
     let lacking = evaluation.failedGroups.filter { name, metric in
       let suitsNoNode = metric.nodesEvaluated > 0 && metric.nodesFiltered >= metric.nodesEvaluated
       return !suitsNoNode || !groups.contains { $0.name == name && $0.live > 0 }
@@ -193,14 +196,14 @@ final class JobTally {
     return services.count - 1
   }
 
-  /// `isHealthUnknown`: it was found unhealthy once, and its client would not report if that has changed.
+  /// `isHealthUnknown`: the allocation was found unhealthy once, and its client would not report if that has changed.
   /// Precondition: all deployments have been added.
   func add(_ allocation: Allocation, isHealthUnknown: Bool) {
     index = max(index, allocation.modifyIndex)
     let status = allocation.clientStatus
     let isLive = !allocation.isTerminal
     if isLive { held.add(allocation.claim) }
-    // Of an earlier job with the same ID.
+    // Skip the allocations of an earlier job with the same ID.
     guard allocation.createIndex >= job.createIndex else { return }
     remember(allocation)
     if let watchedID, allocation.deploymentID == watchedID { suspect(allocation) }
@@ -364,7 +367,7 @@ final class JobTally {
   /// The children, newest first.
   private(set) lazy var runs = children.sorted { $0.job.createIndex > $1.job.createIndex }
 
-  /// The newest runs that have failed, back to the last that succeeded. Those without an outcome are passed over.
+  /// The newest runs that have failed, back to the last that succeeded. Runs without an outcome are skipped.
   var failedRuns: [JobTally] {
     Array(runs.lazy.filter { $0.row.failing > 0 || $0.hasSucceeded }.prefix { $0.row.failing > 0 })
   }
@@ -381,7 +384,7 @@ final class JobTally {
     guard age > (usual.max() ?? .zero) * 2 else { return nil }
     var time = job.prohibitsOverlap ? max(run.job.submitTime, job.submitTime) : run.job.submitTime
     var launches = 0
-    // Launches come due by the calendar, and not at an age.
+    // Launches follow the calendar rather than an age that `ScanClock` can track, so the result must not be cached.
     now.expectChange(in: .zero)
     while launches < Self.launchesMax, let launch = schedule.next(after: time)?.time, launch <= now.wall {
       time = launch
@@ -425,7 +428,7 @@ final class JobTally {
 }
 
 extension TaskProblem {
-  /// Whether it makes the better example of its task's troubles. The choice is steady, so that a verdict does not jump
+  /// Whether this problem is a better example than `other`. The choice is stable, so that a diagnostic does not jump
   /// between instances that crash in turn.
   fileprivate func outranks(_ other: TaskProblem) -> Bool {
     isWaiting != other.isWaiting ? other.isWaiting : allocation.createIndex >= other.allocation.createIndex
@@ -433,7 +436,7 @@ extension TaskProblem {
 }
 
 extension Allocation {
-  /// Why it does not serve although its tasks run; nil if its client reports no such thing.
+  /// Why the allocation does not serve although its tasks run; nil if its client reports no such thing.
   var serviceProblem: String? { description(after: Self.serviceProblemPrefix) }
 
   /// The check that fails and its problem, if that is the `serviceProblem` and Consul has no part in it.
@@ -442,10 +445,10 @@ extension Allocation {
   /// The task whose container is paused, if that is the `serviceProblem`.
   var pausedTask: String? { description(after: Self.pausedContainerPrefix) }
 
-  /// What a template names in vain, if nothing worse is wrong.
+  /// The missing or forbidden data that a template refers to, if the client reports no worse problem.
   var templateProblem: String? { description(after: Self.templateProblemPrefix) }
 
-  /// The names of the tasks without a `lifecycle` that wait for a start. `states` are those of its tasks.
+  /// The names of the tasks without a `lifecycle` that wait for a start. `states` are the allocation's task states.
   func unstartedMainTasks(_ states: NameMap<TaskState>) -> [String] {
     (group?.tasks ?? []).filter { !$0.has(\.lifecycle) && states[$0.name]?.state == .pending }.map(\.name)
   }

@@ -1,7 +1,7 @@
 import Wire
 import Workload
 
-/// The nodes that the caller may see, for the verdicts on jobs whose cause lies in a node.
+/// The nodes that the caller may see, for the diagnostics on jobs whose cause lies in a node.
 final class NodeDirectory {
   typealias Holder = (node: NodeTally, volumeID: String)
 
@@ -18,7 +18,7 @@ final class NodeDirectory {
     (cpu, nodes.map(\.row.total.memoryMB).max() ?? 0)
   }
 
-  /// `positions` are those in `nodes`.
+  /// `positions` maps node IDs to indexes into `nodes`.
   init(_ nodes: [NodeTally], positions: [RecordID<NodeProfile>: Int]) {
     self.nodes = nodes
     self.positions = positions
@@ -30,7 +30,7 @@ final class NodeDirectory {
     first
   }
 
-  /// The node that the scheduler's sentence names as suitable, if that still takes no work.
+  /// The node that the placement failure names as feasible, if it is still not schedulable.
   func unavailable(namedIn reason: String) -> NodeTally? {
     reason.after(" placed; the node ").flatMap { withoutWork[String($0.prefix { $0 != " " })] }
   }

@@ -2,18 +2,18 @@ import Base
 import Wire
 import Workload
 
-/// What a node's own record tells about whether `NodeTally` may find a verdict on it.
+/// The signs in a node's record that `NodeTally` may produce a diagnostic for the node.
 public struct NodeSymptoms: Sendable {
   /// The node's name, which need not be unique.
   public let name: String
-  /// If not, the node has a verdict only when an allocation needs one of `unhealthyDrivers`.
+  /// If false, the node has a diagnostic only when an allocation needs one of `unhealthyDrivers`.
   public let hasProblem: Bool
-  /// The names of the drivers that it reports as unhealthy.
+  /// The names of the drivers that the node reports as unhealthy.
   public let unhealthyDrivers: [String]
-  /// What the node has announced, in the text form of `Expiry`.
+  /// The expiries that the node has announced, in the text form of `Expiry`.
   public let expiries: String?
 
-  /// Decodes the node's drivers and events. Each new verdict of `NodeTally` needs a sign here.
+  /// Decodes the node's drivers and events. Each new diagnostic of `NodeTally` needs a sign here.
   public init(_ node: Node) {
     name = node.name
     hasProblem =
@@ -24,18 +24,18 @@ public struct NodeSymptoms: Sendable {
   }
 }
 
-/// All that a survey has gathered about one node.
+/// The data that a scan has gathered about one node.
 struct NodeTally {
   let node: Node
   private(set) var row = Overview.NodeRow()
-  /// Allocations that were lost with it, or whose state is unknown.
+  /// Allocations that were lost with the node, or whose state is unknown.
   private var stranded = 0
-  /// Empty unless the node is ready, since what it has said last may no longer be true.
+  /// Empty unless the node is ready, since its last report may be stale otherwise.
   let unhealthyDrivers: NameMap<DriverReport>
   /// By unhealthy driver: the jobs that need it here, and whether one of them has not been replaced elsewhere.
   private var driverUsers: NameMap<(jobs: Set<String>, isUrgent: Bool)> = [:]
 
-  /// With more verdicts of one kind, they become one.
+  /// Beyond this number, diagnostics of one kind are merged into one.
   private static let alikeMax = 5
 
   init(_ outline: NodeOutline) {
@@ -73,7 +73,8 @@ struct NodeTally {
 
   var takesWork: Bool { row.status == Node.ready && row.isEligible && !row.isDraining }
 
-  /// Notes which of the unhealthy drivers the allocation needs, or needed until it failed. `job` is shown for it.
+  /// Records which of the unhealthy drivers the allocation needs, or needed until it failed. `job` is the name to
+  /// display.
   mutating func recordDrivers(of allocation: Allocation, job: String) {
     guard !allocation.isTerminal || allocation.clientStatus == .failed else { return }
     let isUrgent = allocation.desiredStatus == .run && allocation.nextAllocation == nil
@@ -87,7 +88,7 @@ struct NodeTally {
     }
   }
 
-  /// The verdicts on all nodes of a region, which are sorted by name.
+  /// The diagnostics on all nodes of a region, which are sorted by name.
   static func diagnostics(on nodes: [NodeTally], merging: Bool = true) -> [Diagnostic] {
     guard !nodes.isEmpty else {
       var diagnostic = Diagnostic(.noNodes, .warning, "Cluster", "There is no node yet, so no job can run.")
@@ -96,7 +97,7 @@ struct NodeTally {
         + "command."
       return [diagnostic]
     }
-    // A machine that was set up anew leaves its former self behind.
+    // A reinstalled host leaves its old node record behind, which is not worth reporting.
     let ready = Set(nodes.filter { $0.row.status == Node.ready }.map { [$0.row.name, $0.row.address] })
     let all = nodes.filter { $0.row.status != Node.down || !ready.contains([$0.row.name, $0.row.address]) }
       .flatMap { [$0.diagnostic].compactMap(\.self) + $0.taskProblems }
@@ -125,7 +126,7 @@ struct NodeTally {
     }
   }
 
-  /// What is wrong on a node that is ready.
+  /// The driver, disk and memory diagnostics of a node that is ready.
   private var taskProblems: [Diagnostic] {
     guard row.status == Node.ready else { return [] }
     let pressure = node.attribute(Pressure.attribute).map(Pressure.init)?.diagnostics(on: row.name) ?? []
@@ -137,7 +138,7 @@ struct NodeTally {
     }
   }
 
-  /// One engine serves both `docker` and `podman`, so all drivers share a verdict.
+  /// One engine serves both `docker` and `podman`, so all drivers share a diagnostic.
   private var driverDiagnostic: Diagnostic? {
     guard let first = driverUsers.names.first, let driver = unhealthyDrivers[first] else { return nil }
     let jobs = Set(driverUsers.values.flatMap(\.jobs)).sorted()
@@ -173,7 +174,7 @@ struct NodeTally {
     var diagnostic: Diagnostic
     if row.status == Node.down || row.status == Node.disconnected {
       let isDown = row.status == Node.down
-      // One that was drained first was most likely switched off on purpose.
+      // A node that was drained first was most likely switched off on purpose.
       let severity: Diagnostic.Severity = stranded > 0 ? .error : isDrained ? .notice : .warning
       diagnostic = Diagnostic(.nodeDown, severity, row.name, isDown ? "The node is down." : "The node is disconnected.")
       let were = "\(counted(stranded, "instance")) \(stranded == 1 ? "was" : "were")"
@@ -183,7 +184,7 @@ struct NodeTally {
       diagnostic.remedy = revival
       diagnostic.since = Interval.seconds(max(0, node.statusUpdatedAt)).nanoseconds / 1_000_000
     } else if row.isSilent {
-      // One kind with a node that is down, so that a notification does not call the silence resolved.
+      // The kind is `nodeDown` already, so that the alert is not reported as resolved when the node goes down.
       diagnostic = Diagnostic(.nodeDown, .warning, row.name, "The node does not answer.")
       diagnostic.cause =
         "\(counted(row.allocations, "instance")) on it may be out of reach. It counts as down when its heartbeat "

@@ -3,9 +3,9 @@ import JobRules
 import Wire
 import Workload
 
-/// What a survey needs of a job: from the job itself, or read from Nomad's `JobListStub`, which has no `details`.
+/// The job fields that a scan needs: from the job itself, or read from Nomad's `JobListStub`, which has no `details`.
 public struct JobOutline: Record, Sendable {
-  /// What only the job itself tells.
+  /// The fields that only the full job has.
   struct Details: Sendable {
     let job: Job
     let nextLaunch: WallTime?
@@ -15,7 +15,6 @@ public struct JobOutline: Record, Sendable {
     let stableVersion: UInt64?
   }
 
-  /// Its namespace and ID.
   public internal(set) var key = JobKey()
   var name = "", parentID = ""
   var type = JobType.service
@@ -26,7 +25,7 @@ public struct JobOutline: Record, Sendable {
 
   public init() {}
 
-  /// `versions` are those that are kept, newest first.
+  /// `versions` are the job's stored versions, newest first.
   public init(_ job: Job, versions: [Job], zones: TimeZones, at now: WallTime) {
     key = job.key
     name = job.name
@@ -46,7 +45,7 @@ public struct JobOutline: Record, Sendable {
       next = launch.time
       active = schedule
     }
-    // The version before a rolling restart runs the same, so going back to it would mend nothing.
+    // The version before a rolling restart has the same specification, so reverting to it would fix nothing.
     let stable = job.isRestart ? nil : versions.first { $0.isStable && !$0.isStopped && $0.version < job.version }
     details = Details(job: job, nextLaunch: next, schedule: active, stableVersion: stable?.version)
   }
@@ -69,7 +68,7 @@ public struct JobOutline: Record, Sendable {
   }
 }
 
-/// What a survey needs of a node: from the node itself, or read from Nomad's `NodeListStub`.
+/// The node fields that a scan needs: from the node itself, or read from Nomad's `NodeListStub`.
 public struct NodeOutline: Record, Sendable {
   /// A stub has most of a node's fields, under the same names.
   var node = Node()

@@ -1,7 +1,7 @@
 import Wire
 
 extension Overview {
-  /// How the backups of one server are doing.
+  /// The backup status of one server.
   public struct Backup: Record, Hashable, Sendable {
     /// The server's name, without the region.
     public var server = ""
@@ -28,8 +28,8 @@ extension Overview {
     }
   }
 
-  /// Adds what the servers say about their backups, and a verdict if one of them fails or is old. Failures quote paths
-  /// and the output of a command, so this needs the right to read the agent's log.
+  /// Adds what the servers say about their backups, and a diagnostic if one of them fails or is old. Failures quote
+  /// paths and the output of a command, so this needs the right to read the agent's log.
   public mutating func add(_ backups: [Backup]) {
     guard !grants.agent.isEmpty else { return }
     self.backups = backups

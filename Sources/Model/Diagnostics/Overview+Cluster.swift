@@ -4,10 +4,10 @@ import Wire
 extension Overview {
   /// The servers of the region, as one of them sees them without asking another.
   public struct Cluster: Record, Hashable, Sendable {
-    /// Whether the region can change anything.
+    /// Whether the region can accept writes.
     public enum State: String, WireEnum, Sendable {
       case ready
-      /// It has never had a leader.
+      /// The region has never had a leader.
       case forming
       case leaderless
       /// No server answers this agent.
@@ -18,17 +18,15 @@ extension Overview {
     public struct Server: Record, Hashable, Sendable {
       /// Without the region; the address if only Raft knows it.
       public var name = ""
-      /// Where the server is reached.
       public var address = ""
-      /// That of gossip, or `unknown`.
+      /// The server's gossip status, or `unknown`.
       public var status = ""
-      /// Whether it has a vote in Raft, and whether it leads.
       public var isVoter = false, isLeader = false
       /// Raft often knows this long before gossip does.
       public var isReachable = true
-      /// It answers, but stores no writes.
+      /// The server responds, but persists no writes.
       public var isStalled = false
-      /// What stands in its way; empty for nothing.
+      /// A description of the server's problem; empty for none.
       public var note = ""
 
       public init() {}
@@ -45,9 +43,8 @@ extension Overview {
       }
     }
 
-    /// Its condition as the answering server sees it.
+    /// The cluster's state as the answering server sees it.
     public var state = State.ready
-    /// The name of the region that these servers form.
     public var region = ""
     /// The leader's name; empty for none.
     public var leader = ""
@@ -63,7 +60,7 @@ extension Overview {
     public var copies: [String] = []
     /// The names that two running servers have, each as `s3 (10.0.0.3:4647 and 10.0.0.9:4647)`.
     public var duplicateNames: [String] = []
-    /// The names of the running servers without a vote that do not answer the leader, or store nothing of it.
+    /// The names of the running non-voters that do not respond to the leader, or do not persist its log entries.
     public var stuckNonvoters: [String] = []
     /// The names of the running servers whose disks are nearly full.
     public var fullDisks: [String] = []
@@ -98,9 +95,9 @@ extension Overview {
       gossipName.hasSuffix("." + region) ? String(gossipName.dropLast(region.count + 1)) : gossipName
     }
 
-    /// Only the counts, for a caller who may not know the servers. Nobody has a token while a cluster forms, and
-    /// after a restart without a leader none can be checked. So then the voters stay, by the addresses that
-    /// `/v1/status/peers` tells anybody.
+    /// Only the counts, for a caller who may not know the servers. Nobody has a token while a cluster forms, and after
+    /// a restart without a leader none can be checked. A leaderless cluster therefore still lists its voters, by the
+    /// addresses that `/v1/status/peers` shows to unauthenticated callers.
     public var anonymous: Cluster {
       var copy = self
       copy.leader = ""
@@ -121,7 +118,7 @@ extension Overview {
       return copy
     }
 
-    /// Nil if all is well.
+    /// The diagnostic about the servers; nil if they are healthy.
     var diagnostic: Diagnostic? {
       var diagnostic: Diagnostic
       switch state {
@@ -288,14 +285,14 @@ extension Overview {
     }
   }
 
-  /// What the caller may do, so that the page offers no button that would be refused.
+  /// What the caller may do, so that the web UI offers no button that would be refused.
   public struct Grants: Record, Hashable, Sendable {
     /// `unchecked` without ACLs; else `anonymous`, `token`, `other` for a node or a task, or `unknown`
     /// while no server can tell.
     public var identity = "unknown"
-    /// Of the token.
+    /// The token's name.
     public var name = ""
-    /// When the token ends.
+    /// When the token expires.
     public var expiresAt: Int64 = 0
     /// Whether the caller has management rights, which allow everything.
     public var isManagement = false
@@ -305,10 +302,10 @@ extension Overview {
     /// `variables-write` and `variables-destroy` say what is allowed on some path.
     public var namespaces: NameMap<[String]> = [:]
 
-    /// Nothing.
+    /// Grants nothing.
     public init() {}
 
-    /// Those of `caller` in the namespaces that exist.
+    /// The grants of `caller` in the namespaces that exist.
     public init(of caller: Caller, in existing: [String]) {
       let rights = caller.rights
       switch caller.identity {

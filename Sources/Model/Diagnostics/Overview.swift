@@ -5,11 +5,11 @@ import Workload
 /// What needs attention in a region, and what runs there: the reply of `Nomadd.Overview`, and the JSON of
 /// `/v1/overview`. Times are Unix milliseconds, 0 for none. docs/internals/page.md has an example of each part.
 public struct Overview: Record, Hashable, Sendable {
-  /// How many there are of each, before any list was cut.
+  /// The full counts, before any list was truncated.
   public struct Totals: Record, Hashable, Sendable {
-    /// Counts of verdicts, jobs, nodes, and of the nodes that are ready.
+    /// Counts of diagnostics, jobs, nodes, and of the nodes that are ready.
     public var diagnostics = 0, jobs = 0, nodes = 0, readyNodes = 0
-    /// Those that have not ended.
+    /// The number of non-terminal allocations.
     public var allocations = 0
 
     public init() {}
@@ -37,7 +37,7 @@ public struct Overview: Record, Hashable, Sendable {
   public var backups: [Backup] = []
   /// What the caller's token allows.
   public var grants = Grants()
-  /// The full counts, for lists that were cut.
+  /// The full counts, for lists that were truncated.
   public var totals = Totals()
   /// The worst first.
   public var diagnostics: [Diagnostic] = []
@@ -47,9 +47,9 @@ public struct Overview: Record, Hashable, Sendable {
   public var nodes: [NodeRow] = []
   /// The newest first.
   public var activity: [Activity] = []
-  /// How many records were read to make it. Whoever asks again and again paces itself by this.
+  /// How many records were read to build the overview. Callers that poll derive their interval from this.
   public var effort = 0
-  /// The server lacks records that only Nomad's servers hold, so the caller has to survey their lists.
+  /// The server lacks records that only Nomad's servers hold, so the caller has to scan their lists.
   public var isForeign = false
 
   static let diagnosticsMax = 100
@@ -77,7 +77,7 @@ public struct Overview: Record, Hashable, Sendable {
     field("IsForeign", &isForeign, .hidden)
   }
 
-  /// Replaces what is said about the servers. Their verdict comes first, since it may explain all others.
+  /// Replaces the status of the servers. Their diagnostic comes first, since it may explain all others.
   public mutating func set(_ cluster: Cluster) {
     if diagnostics.first?.kind.isAboutServers == true {
       diagnostics.removeFirst()
@@ -98,19 +98,19 @@ extension Overview {
       case running, starting, deploying, complete, stopped
       /// Some instances run, and others fail or fit nowhere.
       case degraded
-      /// None runs, though some should.
+      /// No instance runs, though some should.
       case failing
       /// A periodic or parameterized job between its runs.
       case waiting
     }
 
-    /// Where one of its services is reached.
+    /// The addresses and health of one of the job's services.
     public struct Service: Record, Hashable, Sendable {
       /// The service's name, which all its instances share.
       public var name = ""
-      /// With the port, of an instance without a failing check. Empty if there is none.
+      /// The address and port of an instance without a failing check. Empty if there is none.
       public var address = ""
-      /// The same for the first few such instances.
+      /// The addresses of the first few such instances.
       public var addresses: [String] = []
       /// How many instances have no failing check, and how many have one, whether they are still listed or not.
       public var passing = 0, failing = 0
@@ -130,9 +130,8 @@ extension Overview {
     public struct Run: Record, Hashable, Sendable {
       /// The job's ID, without its namespace.
       public var jobID = ""
-      /// When it was launched.
+      /// When the child was launched.
       public var at: Int64 = 0
-      /// The condition of this child.
       public var state = State.starting
 
       public init() {}
@@ -152,7 +151,6 @@ extension Overview {
     public var type = JobType.service
     /// Whether the job launches children on a schedule, or when dispatched.
     public var isPeriodic = false, isParameterized = false
-    /// The job's condition in one word.
     public var state = State.starting
     /// Numbers of instances. Each is in one of the counts after `wanted`.
     public var wanted = 0, running = 0, starting = 0, failing = 0, unplaced = 0, complete = 0
@@ -164,10 +162,10 @@ extension Overview {
     public var runs: [Run] = []
     /// The next periodic launch.
     public var nextAt: Int64 = 0
-    /// Of the last change to the job, a child, or one of their allocations, evaluations and deployments.
+    /// The Raft index of the last change to the job, a child, or one of their allocations, evaluations and deployments.
     public var index: UInt64 = 0
 
-    /// As in the page's addresses: `web@default`.
+    /// The job's key as in the web UI's URLs: `web@default`.
     public var key: String { id + "@" + namespace }
 
     public init() {}
@@ -201,7 +199,7 @@ extension Overview {
 
   /// MHz, and MB of memory and of disk.
   public struct Amounts: Record, Hashable, Sendable {
-    /// Processor in MHz; memory and disk in MiB.
+    /// CPU in MHz; memory and disk in MiB.
     public var cpu: Int64 = 0, memoryMB: Int64 = 0, diskMB: Int64 = 0
 
     public init() {}
@@ -217,7 +215,7 @@ extension Overview {
       field("DiskMB", &diskMB)
     }
 
-    /// What is left after `taken`, and never less than nothing.
+    /// Subtracts `taken`, clamping at zero.
     func less(_ taken: Amounts) -> Amounts {
       func left(_ all: Int64, _ part: Int64) -> Int64 { max(0, max(0, all) - max(0, part)) }
       return Amounts(
@@ -239,17 +237,17 @@ extension Overview {
     public var status = ""
     /// Whether a drain is under way, and whether the node takes new allocations.
     public var isDraining = false, isEligible = true
-    /// It is ready and has allocations, but does not answer the leader's pings.
+    /// The node is ready and has allocations, but does not answer the leader's pings.
     public var isSilent = false
     /// How much of `total.cpu` one core is, in MHz; 0 if the node does not say.
     public var coreMHz: Int64 = 0
-    /// Those that have not ended.
+    /// The number of non-terminal allocations.
     public var allocations = 0
-    /// What it offers to jobs, and what its allocations hold of that.
+    /// The node's allocatable resources, and the part that its allocations hold.
     public var total = Amounts(), reserved = Amounts()
-    /// Measured on the whole machine. Servers do not know it; the agent that serves the overview asks the node.
+    /// Measured on the whole host. Servers do not know it; the agent that serves the overview asks the node.
     public var used: Amounts?
-    /// Of the last change to the node or one of its allocations.
+    /// The Raft index of the last change to the node or one of its allocations.
     public var index: UInt64 = 0
 
     public init() {}
@@ -278,13 +276,13 @@ extension Overview {
 
   /// Something that happened. Subject and text make a sentence: `web[1]` `moved from pi2 to pi1: drain`.
   public struct Activity: Record, Hashable, Sendable {
-    /// When it happened, in Unix milliseconds.
+    /// In Unix milliseconds.
     public var at: Int64 = 0
-    /// Nil if it is nothing to worry about.
+    /// Nil for a routine event.
     public var severity: Diagnostic.Severity?
     /// The two halves of the sentence.
     public var subject = "", text = ""
-    /// What it is about; empty if it is not.
+    /// The objects that the event is about; each is empty if it does not apply.
     public var namespace = "", jobID = "", allocationID = "", nodeID = ""
 
     public init() {}

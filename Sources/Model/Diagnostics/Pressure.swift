@@ -1,15 +1,16 @@
 import Base
 
-/// What is nearly full on a node. Its agent announces this in a node attribute, which changes only with a level.
+/// The resources that are nearly exhausted on a node. The client advertises them in a node attribute, which changes
+/// only when a level does.
 public struct Pressure: Hashable, Sendable {
-  /// What can run out.
+  /// A resource that can run out.
   public enum Resource: String, CaseIterable, Sendable {
-    /// Of the file system that holds the allocations' directories.
+    /// The space and inodes of the file system that holds the allocations' directories.
     case disk, inodes
     case memory
     /// The space or the inodes of the fullest host volume.
     case volume
-    /// The same for the file system that holds Docker's images and containers.
+    /// The space or the inodes of the file system that holds Docker's images and containers.
     case engine
     /// Counts as full while the file system of the allocations is read-only.
     case writes
@@ -19,7 +20,8 @@ public struct Pressure: Hashable, Sendable {
   enum Level: String, Sendable {
     case high, full
 
-    /// In percent. A level ends `margin` below, so that a figure that wavers does not write each time.
+    /// In percent. A level is left only `margin` below its threshold, so that fluctuating usage does not cause repeated
+    /// writes.
     var threshold: Double { self == .high ? 90 : 99 }
     static let margin = 2.0
   }
@@ -38,7 +40,7 @@ public struct Pressure: Hashable, Sendable {
   /// Nothing is nearly full.
   public init() {}
 
-  /// From the attribute's value. What cannot be read, as from a later version, is left out.
+  /// Parses the attribute's value, ignoring unknown parts such as those of a later version.
   init(_ text: String) {
     for pair in text.split(separator: ",").prefix(16).map({ $0.split(separator: "=").map(String.init) }) {
       if pair.count == 2, pair[0] == "name" { volumeName = pair[1].asClause }
@@ -57,7 +59,7 @@ public struct Pressure: Hashable, Sendable {
     return pairs.joined(separator: ",")
   }
 
-  /// Takes how much of each host volume is in use, in percent.
+  /// Records how much of each host volume is in use, in percent.
   public mutating func note(volumes: [(name: String, percent: Double)]) {
     let fullest = volumes.max { $0.percent < $1.percent }
     note(.volume, percent: fullest?.percent ?? 0)
@@ -66,7 +68,7 @@ public struct Pressure: Hashable, Sendable {
     volumeName = volumes.first { $0.percent >= level.threshold - Level.margin }?.name ?? ""
   }
 
-  /// Takes a measurement of how much is in use.
+  /// Records how much of a resource is in use.
   public mutating func note(_ resource: Resource, percent: Double) {
     let before = levels[resource]
     var level: Level?
@@ -80,7 +82,7 @@ public struct Pressure: Hashable, Sendable {
     levels[resource] = level
   }
 
-  /// One for the disk and one for memory at most. They name no node yet.
+  /// At most one diagnostic for disks and one for memory. The caller sets their `nodeID`.
   func diagnostics(on name: String) -> [Diagnostic] {
     var found: [Diagnostic] = []
     func addReadOnly(_ subject: String, effect: String) {
@@ -112,7 +114,7 @@ public struct Pressure: Hashable, Sendable {
     }
     let pruning = "Delete unused images, as with 'docker image prune -a', or enlarge that file system."
     addFull(.engine, "Docker's disk", remedy: pruning) { "Its data root has used \($0) of its space or its inodes." }
-    // All of these are often one file system, so the first of the gravest stands for them.
+    // These are often the same file system, so only the first of the most severe diagnostics is kept.
     if let gravest = found.min(by: { $0.severity.rank < $1.severity.rank }) { found = [gravest] }
     if levels[.memory] != nil {
       var diagnostic = Diagnostic(.memoryFull, .warning, name, "The node's memory is nearly full.")

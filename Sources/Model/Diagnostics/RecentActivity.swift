@@ -2,8 +2,8 @@ import Base
 import Wire
 import Workload
 
-/// What has happened lately, as far as the present state still shows it. Nothing is recorded for this, so it is the
-/// same on every server and after a restart.
+/// Recent events, derived from the current state. Nothing is recorded for this, so it is the same on every server and
+/// after a restart.
 struct RecentActivity {
   typealias Entry = Overview.Activity
 
@@ -12,7 +12,7 @@ struct RecentActivity {
 
   func entries(jobs: [JobTally], nodes: [NodeTally]) -> [Entry] {
     let limit = Overview.activityMax
-    // Only those that changed last are put into words.
+    // Only the most recently changed jobs and nodes are described.
     let all =
       jobs.sorted { $0.index > $1.index }.prefix(limit).flatMap(entries)
       + nodes.sorted { $0.node.modifyIndex > $1.node.modifyIndex }.prefix(limit).flatMap(entries)

@@ -1,10 +1,10 @@
 import Base
 import Workload
 
-/// The time at which a job is surveyed. It notes every age that is compared with a limit, and so knows how long the
-/// same records will lead to the same verdicts.
+/// The time at which a job is scanned. The clock records every age that is compared with a limit, and so knows how long
+/// the same records will lead to the same diagnostics.
 final class ScanClock {
-  /// The time since an event. It can only be compared, so that no verdict depends on it unnoticed.
+  /// The time since an event. It can only be compared, so that no diagnostic depends on it unnoticed.
   struct Age {
     fileprivate let clock: ScanClock
     fileprivate let length: Interval
@@ -20,9 +20,9 @@ final class ScanClock {
     }
   }
 
-  /// Whoever lets the kind or the severity of a verdict depend on this must call `expectChange`.
+  /// Code that lets the kind or the severity of a diagnostic depend on this must call `expectChange`.
   let wall: WallTime
-  /// No comparison so far has another result before this much time has passed; nil if none ever has.
+  /// How long all comparisons so far keep their results; nil if they never change.
   private(set) var steadyFor: Interval?
 
   init(_ wall: WallTime) { self.wall = wall }

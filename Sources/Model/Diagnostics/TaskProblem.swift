@@ -2,20 +2,20 @@ import Base
 import Wire
 import Workload
 
-/// Why a task does not run as it should, read from its events. Nomad's clients write the same ones.
-/// It is a class because a survey passes it around for each allocation, which it would otherwise copy.
+/// Why a task does not run as it should, read from its events. Nomad's clients write the same events. This is a class
+/// because a scan passes it around for each allocation, which it would otherwise copy.
 final class TaskProblem {
   enum Problem {
     /// A `Terminated` event.
     case exit(TaskEvent)
-    /// It was killed for a failing check, or for another reason that the client gives.
+    /// The task was killed for a failing check, or for another reason that the client gives.
     case killed(String)
     case cannotStart(String, Step)
-    /// It has not started, and nothing has failed. Empty if the client has not said why.
+    /// The task has not started, and nothing has failed. Empty if the client has not said why.
     case waiting(String)
-    /// It is a prestart task, and the main tasks still wait for its end.
+    /// The task is a prestart task, and the main tasks are still waiting for it to finish.
     case blocking
-    /// Its `max_run_duration` or else a drain's deadline has ended it.
+    /// The task was stopped by `max_run_duration` (`isExpired`) or by a drain deadline.
     case cutShort(isExpired: Bool)
     /// A template lacks these data. Only a nomadd client tells why.
     case template(String, TemplateDependency?)
@@ -27,7 +27,7 @@ final class TaskProblem {
   }
 
   enum Phase {
-    /// It runs again, but not for long enough to tell.
+    /// The task is running again, but not yet for long enough to count as recovered.
     case probation
     case restarting(at: WallTime?)
     /// The allocation has failed.
@@ -42,15 +42,15 @@ final class TaskProblem {
   let restarts: UInt64
   /// The first failure that the client remembers, and the last.
   let since: WallTime, lastAt: WallTime
-  /// When its last run ended; nil if it could not start.
+  /// When the task's last run ended; nil if it could not start.
   let ranAt: WallTime?
 
-  /// A task that has failed must run this long, or twice as long as the last time, to count as well again.
+  /// A task that has failed must run this long, or twice as long as the last time, to count as recovered.
   static let probation = Interval.seconds(10)
-  /// The same for a task with checks, which tell from then on whether it works.
+  /// The shorter probation of a task with checks, which show from then on whether it works.
   private static let checkedProbation = Interval.seconds(3)
   static let longestProbation = Interval.minutes(5)
-  /// Pulling an image may take this long without being worth a word. A template lacks its data at once.
+  /// How long a start may take before it is reported. Image pulls are slow, but missing template data shows at once.
   private static let patience = Interval.seconds(45), templatePatience = Interval.seconds(3)
 
   private static let startFailures: [String: Step] = [
@@ -59,7 +59,7 @@ final class TaskProblem {
     TaskEventType.taskHookFailed: .preparation, TaskEventType.failedArtifactDownload: .artifact,
   ]
 
-  /// The trouble of each task that has one. Tasks that were only stopped because another failed have none.
+  /// The problem of each task that has one. Tasks that were only stopped because another failed have none.
   static func all(in allocation: Allocation, at now: ScanClock) -> [TaskProblem] {
     let states = allocation.taskStates()
     if allocation.wasCutShort {
@@ -76,7 +76,7 @@ final class TaskProblem {
     return allocation.isTerminal ? [] : wait(in: allocation, states, at: now).map { [$0] } ?? []
   }
 
-  /// The last failure of any task, even if that is well again.
+  /// The last failure of any task, even if the task has recovered.
   static func last(in allocation: Allocation) -> TaskProblem? {
     allocation.taskStates().compactMap { name, state in
       guard state.hasFailed || state.restarts > 0 else { return nil }
@@ -86,7 +86,7 @@ final class TaskProblem {
     }.max { $0.lastAt < $1.lastAt }
   }
 
-  /// A kill for memory within `longestProbation`, even if the task is well again.
+  /// An OOM kill within `longestProbation`, even if the task has recovered.
   static func recentMemoryKill(in allocation: Allocation, at now: ScanClock) -> TaskProblem? {
     guard now - allocation.modifyTime <= longestProbation, let taskProblem = last(in: allocation),
       case .exit(let event) = taskProblem.problem, event.details["oom_killed"] == "true"
@@ -147,10 +147,10 @@ final class TaskProblem {
     if case .cannotStart = last.problem { ranAt = nil } else { ranAt = last.time }
   }
 
-  /// `position` is that of the event among the task's.
+  /// `position` is the index into the task's events.
   private typealias Failure = (problem: Problem, time: WallTime, ran: Interval, position: Int)
 
-  /// An end that somebody asked for is no failure, unless a check did.
+  /// A requested stop or restart is not a failure, unless a failing check caused it.
   private static func failures(in events: [TaskEvent], hasFailed: Bool) -> [Failure] {
     var found: [Failure] = []
     var startedAt: WallTime?
@@ -170,9 +170,10 @@ final class TaskProblem {
         guard event.details["fails_task"] == "true" else { continue }
         add(startedAt == nil ? .cannotStart(event.message, .preparation) : .killed(event.message), ran: ran)
       case TaskEventType.terminated where !isAsked:
-        // What followed tells, not the code: a service fails even with 0, and a task may declare others a success.
+        // The next event decides, not the exit code: a service fails even with 0, and a task may declare other codes a
+        // success.
         let following = events.dropFirst(position + 1).first
-        // A restart of all tasks also runs those again that had finished, without the reason that a policy gives.
+        // A restart of all tasks also reruns finished tasks; unlike a restart by policy, it has no `restart_reason`.
         let isRerun = following?.details["restart_reason"] == "" && event.details["exit_code"] == "0"
         let isRepeated =
           (following?.type == TaskEventType.restarting && !isRerun) || following?.type == TaskEventType.notRestarting
@@ -264,7 +265,7 @@ final class TaskProblem {
     return "\(who) \(predicate(isOngoing: isOngoing))\(place)."
   }
 
-  /// What the client says, or what the exit code commonly means; may be empty.
+  /// The client's message, or what the exit code commonly means; may be empty.
   var detail: String {
     switch problem {
     case .killed(let text), .cannotStart(let text, _): return text.withoutEngineNoise.asSentence
@@ -340,7 +341,7 @@ final class TaskProblem {
       + "-namespace=\(allocation.jobKey.namespace.forShell) -job=\(job.forShell) \(String(name))-\(mark) -"
   }
 
-  /// Makes this task the one that the verdict's actions and lines are about, and adds the action that shows more.
+  /// Makes this task the one that the diagnostic's actions and lines are about, and adds the action that shows more.
   func name(in diagnostic: inout Diagnostic) {
     diagnostic.name(allocation)
     diagnostic.task = task

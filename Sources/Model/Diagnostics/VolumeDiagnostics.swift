@@ -31,10 +31,10 @@ struct VolumeUse {
   }
 }
 
-/// The verdicts on a job's host volumes.
+/// The diagnostics on a job's host volumes.
 extension JobDiagnostics {
-  /// Dynamic volumes of one name on two nodes hold different data. The verdict lasts until the group is back or the
-  /// first volume is deleted, because garbage collection spares an allocation that has used it.
+  /// Dynamic volumes with the same name on two nodes hold different data. The diagnostic lasts until the group is back
+  /// or the first volume is deleted, because garbage collection spares an allocation that has used it.
   func changedVolume(of group: JobTally.Group) -> Diagnostic? {
     for (name, stays) in group.volumeUse?.stays ?? [:] where stays.count > 1 {
       let ordered = stays.sorted { ($0.value.firstIndex, $0.key) < ($1.value.firstIndex, $1.key) }

@@ -14,11 +14,11 @@ func listed(_ names: [String], with word: String = "and") -> String {
   return shown.dropLast().joined(separator: ", ") + " \(word) " + last
 }
 
-/// Joins those that are not empty.
+/// Joins the sentences that are not empty.
 func sentences(_ all: String...) -> String { all.filter { !$0.isEmpty }.joined(separator: " ") }
 
 extension Unicode.Scalar {
-  /// Whether it steers a terminal, ends a line or turns the direction of the text.
+  /// Whether the scalar controls a terminal, ends a line or changes the text direction.
   var isControl: Bool {
     [.control, .lineSeparator, .paragraphSeparator].contains(properties.generalCategory) || properties.isBidiControl
   }
@@ -33,7 +33,7 @@ extension String {
     return line.count > 300 ? line.prefix(300) + "…" : line
   }
 
-  /// The same with a capital and a full stop; empty stays empty.
+  /// `asClause` with a capital and a full stop; empty stays empty.
   var asSentence: String {
     let line = asClause
     guard let last = line.last else { return "" }
@@ -68,7 +68,7 @@ extension String {
     return escaped.joined()
   }
 
-  /// Of a UUID, as the command shows and takes it.
+  /// The prefix of a UUID that the CLI shows and accepts.
   var shortID: String { String(prefix(8)) }
 
   /// The text after the first `mark`; nil without one.

@@ -49,7 +49,7 @@ extension Admission {
     }
   }
 
-  /// What a `sidecar_task` block sets.
+  /// The task fields that a `sidecar_task` block sets.
   private static func overrides(_ block: JSONValue) -> JobTask {
     var task = JobTask(block.object ?? JSONObject())
     // The other fields of a task were not checked here.

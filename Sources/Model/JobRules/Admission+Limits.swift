@@ -3,12 +3,14 @@ import JobSchema
 
 /// Limits on what a job can make servers and clients hold or compute.
 extension Admission {
-  /// A log entry has room for a job, an older version and an allocation, and a reply for all versions.
+  /// Small enough that a log entry can hold a job, an older version and an allocation, and a reply can hold all
+  /// versions.
   static let jobBytesMax = 8 << 20
-  /// What a port or a task adds to each allocation, about.
+  /// The approximate size that a port or a task adds to each allocation.
   private static let partBytes = 256
 
-  /// The limits that a stored job exceeds. For whoever changes its counts or its size after `verdict(on:)`.
+  /// The limits that a stored job exceeds. Call this after changing the counts or size of a job that has passed
+  /// `validationResult(on:in:)`.
   public func exceededLimits(of job: JobDefinition) -> [String] {
     let bytes = job.byteCount
     var (count, canaries, total): (Int128, Int128, Int128) = (0, 0, 0)
@@ -58,8 +60,8 @@ extension Admission {
     return conditions.filter { $0.operand == "regexp" }.map { $0.right }.filter { seen.insert($0).inserted }
   }
 
-  /// Checks a job from outside: the type of each field, and the limits that must hold before names and outer blocks are
-  /// copied into inner ones. Names may be in any case. What is null is unset.
+  /// Checks an untrusted job: the type of each field, and the limits that must hold before names and outer blocks are
+  /// copied into inner ones. Names may be in any case. Null fields count as unset.
   public static func read(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
     let job = try JobFields.schema.read(posted)
     var shape = ShapeLimits()

@@ -5,7 +5,7 @@ import JobSchema
 /// Outer blocks are merged into inner ones, then defaults fill what is left. The inner value wins field by field. All
 /// of this works on the output of `BlockSchema.read`, where absent means unset.
 extension Admission {
-  /// With the defaults of the job's own fields, some of which are settings of the leader.
+  /// Applies the defaults of the job's own fields, some of which are settings of the leader.
   func named(_ given: JobDefinition) -> JobDefinition {
     var job = given
     job.fill(\.name, given.id)

@@ -2,7 +2,7 @@ import JSON
 import JobSchema
 import Records
 
-/// What is added when the API's form becomes the stored one.
+/// The fields that are added when the API's form becomes the stored one.
 extension Admission {
   /// A draft omits what only the leader sets: service names, service namespaces and identities.
   func prepared(_ merged: JobDefinition, isDraft: Bool = false) -> JobDefinition {

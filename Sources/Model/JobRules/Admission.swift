@@ -1,12 +1,11 @@
 import JSON
 import JobSchema
 
-/// What a server does with a submitted job before it stores it. A pure function of the job and the settings.
+/// Canonicalizes and validates a submitted job before it is stored. A pure function of the job and the settings.
 ///
-/// The agent that gets a job reads it (`read`) and sends `submitted` to the leader. That reads it
-/// too, since it trusts no caller, and stores `admitted` if `verdict(on:in:)` has no errors.
+/// The agent that gets a job reads it (`read`) and sends `submitted` to the leader. The leader reads the job again,
+/// since it trusts no caller, and stores `admitted` if `validationResult(on:in:)` has no errors.
 public struct Admission: Sendable {
-  /// The operator's defaults and limits for submitted jobs.
   public var settings: AdmissionSettings
 
   public init(settings: AdmissionSettings = AdmissionSettings()) { self.settings = settings }
@@ -32,7 +31,8 @@ public struct Admission: Sendable {
   }
 
   /// The job as it is stored and as `GET /v1/job/:id` returns it, except for what only the state knows: indexes,
-  /// version, status and times. `isMerged` says that it was submitted or stored before, which saves merging its blocks.
+  /// version, status and times. `isMerged` says that the job was submitted or stored before, which saves merging its
+  /// blocks.
   ///
   /// Idempotent, so it may also be used for jobs that other servers have already prepared.
   public func admitted(_ given: JobDefinition, isMerged: Bool = false) -> JobDefinition {
@@ -44,7 +44,7 @@ public struct Admission: Sendable {
     return job
   }
 
-  /// Reads and admits a job in one step, for those who check one without a server.
+  /// Reads and admits a job in one step, for callers that check a job without a server.
   public func canonicalize(_ posted: JSONObject) throws(JobShapeError) -> JobDefinition {
     admitted(try Self.read(posted))
   }

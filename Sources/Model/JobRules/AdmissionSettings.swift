@@ -6,11 +6,11 @@ public struct AdmissionSettings: Sendable {
   public struct DefaultIdentity: Sendable {
     /// The token's `aud` claim. While it is empty, no identity is added.
     public var audience: [String] = []
-    /// 0: it does not expire.
+    /// The identity's TTL; 0 means that it does not expire.
     public var lifetime = Interval.zero
-    /// Whether the task gets it too: in a variable, in a file.
+    /// Whether the JWT is also exposed to the task in an environment variable, and in a file.
     public var isInEnvironment = false, isInFile = false
-    /// That file; empty for the usual one.
+    /// The path of the JWT file; empty for the default.
     public var path = ""
     /// Signed into every identity for Vault, with variables such as `${job.id}` replaced.
     public var extraClaims: [(name: String, value: String)] = []

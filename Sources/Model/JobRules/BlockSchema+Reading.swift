@@ -3,7 +3,6 @@ import JobSchema
 
 /// Why a posted object cannot be decoded as a job. Worded as in Go's decoder, since clients show it.
 public struct JobShapeError: Error, Hashable, Sendable {
-  /// The message as the caller reads it.
   public let text: String
 
   public init(text: String) { self.text = text }
@@ -101,7 +100,7 @@ extension FieldDeclaration.Kind {
     }
   }
 
-  /// The same value with the declared spelling of its names. Callers may write them in any case, but those who read the
+  /// The same value with the declared spelling of its names. Callers may write them in any case, but readers of the
   /// stored job match them exactly.
   fileprivate func respelled(_ value: JSONValue) -> JSONValue {
     mapBlocks(in: value) { schema, block in

@@ -43,7 +43,8 @@ enum JobDefaults: String, Sendable {
     }
   }
 
-  /// Not with the fields, because the job's own block is stored with zeros in their place.
+  /// These defaults are not declared with the fields, because the job-level `update` block is stored with zeros
+  /// instead.
   static let update = UpdateStrategy {
     $0.maxParallel = 1
     $0.stagger = .seconds(30)

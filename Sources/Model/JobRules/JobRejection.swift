@@ -1,6 +1,5 @@
 /// Why a job operation is rejected.
 public struct JobRejection: Error, Hashable, Sendable {
-  /// The message as the caller reads it.
   public let text: String
   /// The HTTP status that clients expect with this message.
   public let status: Int

@@ -4,8 +4,8 @@ import JobSchema
 import Records
 
 extension StoredJob {
-  /// What a revert registers: a copy of an earlier version. The caller looks it up and passes `nil` if it is not
-  /// stored. `wanted` is the version that the client expects to be current.
+  /// The job that a revert registers: a copy of an earlier version. The caller looks it up and passes `nil` if it is
+  /// not stored. `wanted` is the version that the client expects to be current.
   public func reverted(to number: UInt64, _ version: JobDefinition?, enforcing wanted: UInt64?) throws(JobRejection)
     -> JobDefinition
   {
@@ -56,7 +56,7 @@ public struct ScalingRequest: Record, Sendable {
   public var isError = false
   /// Anything that the caller wants recorded.
   public var meta: JSONValue = nil
-  /// The job must have `modifyIndex`. nomadd demands that of any index above 0.
+  /// Whether the job must have `modifyIndex`. nomadd enforces any index above 0 regardless of this flag.
   public var enforcesIndex = false
   /// The `JobModifyIndex` that the job must have; 0 for any.
   public var modifyIndex: UInt64 = 0
@@ -80,7 +80,7 @@ public struct ScalingRequest: Record, Sendable {
   /// The group's name.
   public var group: String { target["Group"] ?? "" }
 
-  /// Throws unless it makes sense as a request about the job `id`.
+  /// Throws unless this is a valid request for the job `id`.
   public func check(job id: String) throws(JobRejection) {
     func refusal(_ text: String) -> JobRejection { JobRejection(text, status: 400) }
     guard ["", id].contains(target["Job"] ?? "") else { throw refusal("job ID in payload did not match URL") }

@@ -19,7 +19,7 @@ public struct DispatchRequest: Record, Sendable {
   /// A child with the same token is not started again.
   public var idempotencyToken = ""
 
-  /// Before it is compressed.
+  /// The maximum payload size, before compression.
   static let payloadBytesMax = 16_384
   static let nameBytesMax = 1024
 

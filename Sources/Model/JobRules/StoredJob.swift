@@ -25,8 +25,8 @@ public struct StoredJob: Sendable {
     return job.isDispatched != new.isDispatched ? "field 'Dispatched' is read-only" : nil
   }
 
-  /// Why a registration that enforces a `JobModifyIndex` is rejected; 0 requires that the job does not exist. The
-  /// `nomad` command parses these messages.
+  /// Why a registration that enforces a `JobModifyIndex` is rejected; 0 requires that the job does not exist. The CLI
+  /// parses these messages.
   public static func refusal(of wanted: UInt64, stored: UInt64?) -> String? {
     let start = "Enforcing job modify index \(wanted): job "
     guard let stored else { return wanted == 0 ? nil : start + "does not exist" }

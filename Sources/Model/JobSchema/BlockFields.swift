@@ -3,7 +3,7 @@ import JSON
 import Records
 
 /// The declaration of one kind of block: a class with a stored `JobField` for each field, in the order in which a job
-/// file's errors are reported. `JobBlock` makes these properties its own.
+/// file's errors are reported. `JobBlock` exposes these properties by dynamic member lookup.
 public protocol BlockFields: AnyObject, Sendable {
   static var declaration: BlockDeclaration<Self> { get }
 }
@@ -138,7 +138,7 @@ extension JSONValue {
 
   /// The members of an object by name; empty for other values.
   public func named<Element>(_ read: (JSONValue) -> Element) -> NameMap<Element> {
-    // Sorted first: a job decides how many there are, and in which order.
+    // Sorted first, because an untrusted job controls the number and order of the members.
     NameMap((object?.members ?? []).sorted { $0.name < $1.name }.map { (name: $0.name, value: read($0.value)) })
   }
 }

@@ -5,7 +5,7 @@ extension JobBlock {
   /// others.
   public func replaces(_ old: JobBlock) -> Bool { Declared.schema.replaces(old.tree, by: tree) }
 
-  /// Whether two blocks say the same, however each peer wrote them: null, zero, empty and absent are alike.
+  /// Whether two blocks are equivalent, however each peer encoded them: null, zero, empty and absent are alike.
   public func isEquivalent(to other: JobBlock) -> Bool {
     JSONValue.object(tree).isEquivalent(to: .object(other.tree), isFreeForm: false)
   }
@@ -16,7 +16,7 @@ extension BlockSchema {
     fields.contains { $0.effect != .inPlace && $0.replaces(old.field($0.name), by: new.field($0.name)) }
   }
 
-  /// Whether the block sets anything that a change could replace an allocation for.
+  /// Whether the block sets any field whose change could replace an allocation.
   fileprivate func matters(_ block: JSONObject) -> Bool {
     fields.contains { $0.effect != .inPlace && !block.field($0.name).isNull }
   }
@@ -52,7 +52,7 @@ extension JSONValue {
     case (.object(let a), .object(let b)): return a.isEquivalent(to: b, isFreeForm: isFreeForm)
     case (.array(let a), .array(let b)):
       return a.count == b.count && zip(a, b).allSatisfy { $0.isEquivalent(to: $1, isFreeForm: isFreeForm) }
-    // As bytes: a task can tell apart what Unicode calls equal.
+    // Compared as bytes, because a task can tell canonically equivalent Unicode strings apart.
     case (.string(let a), .string(let b)): return a.utf8.elementsEqual(b.utf8)
     case (.bool(let a), .bool(let b)): return a == b
     default:
@@ -89,7 +89,7 @@ extension JSONObject {
     if members.elementsEqual(other.members, by: { $0.name == $1.name }) {
       return zip(members, other.members).allSatisfy { $0.value.isEquivalent(to: $1.value, isFreeForm: isFreeForm) }
     }
-    // A job decides how many keys a map has, so none is searched for.
+    // A dictionary avoids a quadratic search, since an untrusted job controls the number of keys.
     var others = Dictionary(other.members.map { ($0.name, $0.value) }) { _, last in last }
     for member in members {
       let value = others.removeValue(forKey: member.name)

@@ -4,7 +4,7 @@ import JSON
 ///
 /// A member that is not in the table passes through unchanged: newer peers send fields that we do not know.
 public final class BlockSchema: Sendable {
-  /// What is unusual about a block.
+  /// Options that apply to a block as a whole.
   public struct Traits: OptionSet, Sendable {
     public let rawValue: UInt8
     public init(rawValue: UInt8) { self.rawValue = rawValue }
@@ -13,13 +13,12 @@ public final class BlockSchema: Sendable {
     public static let omitsEmpty = Traits(rawValue: 1)
     /// A diff shows only the fields that changed, without the others beside them.
     public static let briefInDiffs = Traits(rawValue: 2)
-    /// A job file gives it a label. Implied by a field that is the label.
+    /// A job file gives the block a label. Implied by a field that is the label.
     public static let labelled = Traits(rawValue: 4)
   }
 
   /// The name of Nomad's Go type, which error messages use.
   public let name: String
-  /// What holds for the block as a whole.
   public let traits: Traits
   /// All fields, in the order of their declarations.
   public let declared: [FieldDeclaration]
@@ -47,7 +46,7 @@ public final class BlockSchema: Sendable {
   /// The index in `fields` for a posted member: an exact match, or else a case-insensitive one.
   public func index(of name: String) -> Int? { places[name] ?? places[name.lowercased()] }
 
-  /// The field for a posted member, found in the same way.
+  /// The field for a posted member, found as in `index(of:)`.
   public func field(_ name: String) -> FieldDeclaration? { index(of: name).map { fields[$0] } }
 
   /// Whether there is a field with exactly this name.

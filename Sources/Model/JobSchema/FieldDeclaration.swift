@@ -1,7 +1,7 @@
 import JSON
 
-/// All that is known about one field of a job. Reading job files and JSON, defaults, diffs, updates and the reference
-/// page work from it. It is made by the functions of `BlockFields` and the modifiers of `JobField`.
+/// Describes one field of a job. Parsing, defaults, diffs, updates and the reference page are all driven by these
+/// declarations, which are made by the functions of `BlockFields` and the modifiers of `JobField`.
 public struct FieldDeclaration: Sendable {
   /// The type of the value.
   public enum Kind: Sendable {
@@ -45,7 +45,7 @@ public struct FieldDeclaration: Sendable {
     case always
     /// Filled in when the job is stored; left unchanged in a posted job.
     case late
-    /// The same, but empty until the job has reached the leader.
+    /// Like `late`, but empty until the job has reached the leader.
     case leader
     /// Only in job files: it is shorthand for other fields.
     case file
@@ -57,7 +57,7 @@ public struct FieldDeclaration: Sendable {
     case obsolete
   }
 
-  /// What the command posts for a field that the job file does not set. It follows the types of Nomad's Go API.
+  /// The value that the CLI posts for a field that the job file does not set. This follows the types of Nomad's Go API.
   public enum Unset: Sendable {
     case null
     /// An empty string, 0 or false.
@@ -65,7 +65,7 @@ public struct FieldDeclaration: Sendable {
     case omitted
   }
 
-  /// What a job file's second block of a kind means where there is room for one.
+  /// How a repeated block in a job file is handled where only one is allowed.
   public enum Duplicates: Sendable {
     case rejected
     /// Also an error, with a different message.
@@ -85,7 +85,7 @@ public struct FieldDeclaration: Sendable {
   public struct Display: Sendable {
     /// Whether diffs leave the field out.
     public var isHidden = false
-    /// Of a block or a list: its position among those of its owner. Those without one follow, sorted by name.
+    /// The position of a block or list within its parent's diff. Fields without a rank follow, sorted by name.
     public var rank: Int?
     /// Replaces the field's name.
     public var name: String?
@@ -93,37 +93,37 @@ public struct FieldDeclaration: Sendable {
     public var key: String?
   }
 
-  /// In JSON and MessagePack.
+  /// The field's name in JSON and MessagePack.
   public let name: String
-  /// In job files; nil if only the API has it, or if it is the label.
+  /// The field's name in job files; nil if only the API has it, or if it is the label.
   public let fileName: String?
   /// The type of the field's value.
   public let kind: Kind
-  /// What the command posts it as: `name`, unless Nomad's API and its servers disagree about the case.
+  /// The name under which the CLI posts the field: `name`, unless Nomad's API and its servers disagree about the case.
   public internal(set) var postedName: String
   /// The stored value when the field is unset.
   public internal(set) var initial: JSONValue
   /// An empty string or a 0 counts as unset.
   public internal(set) var replacesEmpty = false
-  /// What a job file that does not set it posts. It does not apply to JSON for the API.
+  /// The value that is posted if a job file does not set the field. It does not apply to JSON jobs.
   public internal(set) var preset: JSONValue?
-  /// Nomad does not have it, so a job that does not set it is stored without it.
+  /// The field exists only in nomadd, so it is omitted from stored jobs that do not set it.
   public internal(set) var isOwn = false
   /// When the field is filled in, or that only job files have it.
   public internal(set) var stage = Stage.always
-  /// What is stored if the job does not set the field.
+  /// How the CLI posts the field if the job file does not set it.
   public internal(set) var unset = Unset.null
   /// What a second block of this kind in a job file means.
   public internal(set) var duplicates = Duplicates.rejected
-  /// The safe answer, unless the declaration gives another.
+  /// Defaults to replacing the allocations, which is always safe.
   public internal(set) var effect = Effect.replaces
   /// How diffs show the field.
   public internal(set) var display = Display()
-  /// A job file writes it as the label of the block.
+  /// A job file writes the field as the label of the block.
   public internal(set) var isLabel = false
-  /// A job file must set it.
+  /// A job file must set the field.
   public internal(set) var isRequired = false
-  /// Servers check its types and correct the case of its names, but fill in nothing.
+  /// Servers check the value's types and correct the case of its names, but fill in nothing.
   public internal(set) var isPassedOn = false
 
   init(_ name: String, _ fileName: String?, _ kind: Kind) {
@@ -134,7 +134,7 @@ public struct FieldDeclaration: Sendable {
     initial = kind.zero
   }
 
-  /// What the command posts when nothing sets the field; nil if it omits the member.
+  /// The value that the CLI posts when nothing sets the field; nil if it omits the member.
   public var unsetValue: JSONValue? {
     switch unset {
     case .null: .some(.null)
@@ -145,7 +145,7 @@ public struct FieldDeclaration: Sendable {
 }
 
 extension FieldDeclaration.Kind {
-  /// As in Go.
+  /// The zero value of the corresponding Go type.
   public var zero: JSONValue {
     switch self {
     case .text: ""

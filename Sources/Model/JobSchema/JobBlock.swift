@@ -2,11 +2,11 @@ import JSON
 
 /// A job or one of its blocks, with the fields of `Declared` as properties: `task.killTimeout`.
 ///
-/// It holds the members as they were posted or stored, so unknown ones survive, "unset" differs from zero, and nothing
-/// is converted on the way between the API, the rules, the state and the client. A field that is unset reads as Go's
-/// zero value; a stored job has its defaults written out. Reading a field is a search among a few dozen names, and
-/// reading a list or a map builds it: take what a hot loop needs before the loop. Such a loop also uses closures:
-/// a key path to a field, as in `flatMap(\.tasks)`, is put together at run time, which takes microseconds.
+/// A block holds the members as they were posted or stored, so unknown ones survive, "unset" differs from zero, and
+/// nothing is converted on the way between the API, the rules, the state and the client. A field that is unset reads as
+/// Go's zero value; a stored job has its defaults written out. Reading a field is a search among a few dozen names, and
+/// reading a list or a map builds it: take what a hot loop needs before the loop. Such a loop also uses closures: a key
+/// path to a field, as in `flatMap(\.tasks)`, is put together at run time, which takes microseconds.
 @dynamicMemberLookup @frozen
 public struct JobBlock<Declared: BlockFields>: Hashable, Sendable {
   /// The members under their names in the API.
@@ -47,7 +47,7 @@ public struct JobBlock<Declared: BlockFields>: Hashable, Sendable {
     set { tree.put(Declared.declaration.fields[keyPath: path].name, newValue) }
   }
 
-  /// A number with all its 64 bits, for the rules that refuse what is too large.
+  /// A number with all its 64 bits, for validation rules that reject values that are too large.
   public subscript(exact path: KeyPath<Declared, JobField<Int>>) -> Int64 { self[json: path].integer ?? 0 }
 
   /// Whether the field is neither absent nor null.

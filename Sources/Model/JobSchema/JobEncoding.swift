@@ -18,7 +18,7 @@ extension JSONObject {
     packMembers(into: &out, depth: 0, mayHavePayload: true)
   }
 
-  /// The same without the map header.
+  /// Like `packJob(into:)`, but without the map header.
   public func packJobMembers(into out: inout [UInt8]) { packMembers(into: &out, depth: 0, mayHavePayload: true) }
 
   fileprivate init(_ reader: inout MessagePackReader, depth: Int, mayHavePayload: Bool) throws(WireError) {
@@ -73,7 +73,7 @@ extension JobBlock: WireValue {
 }
 
 extension Record {
-  /// Reads a part of a job, or something that the rules about jobs have made. Names must be spelled exactly.
+  /// Reads a part of a job, or an object that `JobRules` has built. Names must be spelled exactly.
   public init(json: JSONObject) throws(WireError) {
     var bytes: [UInt8] = []
     json.packJob(into: &bytes)
@@ -105,7 +105,8 @@ extension JSONValue: WireValue {
       self = .array(elements)
     case .map: self = .object(try JSONObject(&reader, depth: depth, mayHavePayload: mayHavePayload))
     case .ext:
-      // No declared field has one. A newer server's job must still be applied, and its bytes keep the value.
+      // No declared field uses a MessagePack extension type. A newer server's job must still be applied, and its bytes
+      // keep the value.
       try reader.skip()
       self = .null
     }

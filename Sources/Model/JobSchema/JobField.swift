@@ -7,10 +7,10 @@ protocol DeclaredField: Sendable {
 
 /// One field of a job, and the Swift type that code reads it as. Each modifier returns a changed copy.
 public final class JobField<Value>: DeclaredField {
-  /// In JSON and MessagePack.
+  /// The field's name in JSON and MessagePack.
   public let name: String
   let declaration: FieldDeclaration
-  /// What is null or of another type reads as Go's zero value.
+  /// A value that is null or of another type reads as Go's zero value.
   @usableFromInline let read: @Sendable (JSONValue) -> Value
   let write: @Sendable (Value) -> JSONValue
 
@@ -32,16 +32,16 @@ public final class JobField<Value>: DeclaredField {
 
   // MARK: Defaults
 
-  /// What is stored when the field is unset, instead of zero.
+  /// Sets the value that is stored when the field is unset, instead of zero.
   func or(_ value: Value) -> JobField { with { $0.initial = write(value) } }
 
-  /// What is stored when the field is unset, an empty string or 0.
+  /// Sets the value that is stored when the field is unset, an empty string or 0.
   func orIfEmpty(_ value: Value) -> JobField { or(value).with { $0.replacesEmpty = true } }
 
   /// Null is stored when the field is unset.
   var orNull: JobField { with { $0.initial = .null } }
 
-  /// The same, and code reads it as nil.
+  /// Like `orNull`, and code reads the unset field as nil.
   var optional: JobField<Value?> {
     JobField<Value?>(
       orNull.declaration, read: { [read] in $0.isNull ? .none : read($0) }, write: { [write] in $0.map(write) ?? .null }
@@ -58,13 +58,13 @@ public final class JobField<Value>: DeclaredField {
 
   // MARK: Job files
 
-  /// The command posts an empty string, 0 or false when the field is unset, instead of null.
+  /// The CLI posts an empty string, 0 or false when the field is unset, instead of null.
   var zero: JobField { with { $0.unset = .zero } }
 
-  /// The command omits the member when the field is unset.
+  /// The CLI omits the member when the field is unset.
   var omitted: JobField { with { $0.unset = .omitted } }
 
-  /// What a job file that does not set the field posts.
+  /// Sets the value that is posted if a job file does not set the field.
   func preset(_ value: Value) -> JobField { with { $0.preset = write(value) } }
 
   var required: JobField { with { $0.isRequired = true } }
@@ -79,7 +79,8 @@ public final class JobField<Value>: DeclaredField {
   /// The fields of the block say whether a change replaces the allocations.
   var byField: JobField { with { $0.effect = .byField } }
 
-  /// See `FieldDeclaration.Display`. The ranks give Nomad's order.
+  /// See `FieldDeclaration.Display`. The ranks give the order of Nomad's recorded diffs
+  /// (Tests/JobRules/Corpus/differences.jsonl).
   func diff(_ rank: Int, as name: String? = nil, by key: String? = nil) -> JobField {
     with { $0.display = FieldDeclaration.Display(rank: rank, name: name, key: key) }
   }

@@ -1,3 +1,3 @@
-// Every message of this module is a record in MessagePack, so its users need all three.
+// Every message of this module is a record in MessagePack, so its users need these two modules too.
 @_exported import MessagePack
 @_exported import Records

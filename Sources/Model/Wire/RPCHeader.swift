@@ -34,7 +34,7 @@ public struct RPCRequestHeader: Hashable, Sendable {
 
 /// The first object of a response: `{Error, Seq, ServiceMethod}`. An empty error means success; a body always follows.
 public struct RPCResponseHeader: Hashable, Sendable {
-  /// `Seq` of the request that it answers.
+  /// `Seq` of the request that this response answers.
   public var sequence: UInt64 = 0
   /// Range of the error text in the decoded bytes; empty on success.
   public var error: Range<Int> = 0..<0
@@ -80,7 +80,7 @@ public struct RPCResponseHeader: Hashable, Sendable {
   }
 }
 
-/// The two objects that open a streaming RPC: `{Method}` from the caller, `{Error}` as the answer.
+/// The two objects that open a streaming RPC: `{Method}` from the caller, `{Error}` as the response.
 public enum StreamingHeader {
   /// Appends the caller's object, `{Method}`.
   public static func encode(method: String, into bytes: inout [UInt8]) {

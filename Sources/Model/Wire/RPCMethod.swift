@@ -198,7 +198,7 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case clientAllocationsStats = "ClientAllocations.Stats"
   case clientAllocationsRestart = "ClientAllocations.Restart"
   case clientAllocationsSignal = "ClientAllocations.Signal"
-  /// What a server calls on a client for the methods above.
+  /// The methods that a server calls on a client to serve the `ClientAllocations` methods above.
   case allocationsChecks = "Allocations.Checks"
   case allocationsStats = "Allocations.Stats"
   case allocationsRestart = "Allocations.Restart"
@@ -211,7 +211,8 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   /// A nomadd extension: a server tells a nomadd client, over the client's own session, that the server list has
   /// changed.
   case clientServersChanged = "Client.ServersChanged"
-  /// A nomadd extension: a server asks a client, the same way, to come and see whether the cluster's CA has changed.
+  /// A nomadd extension: a server asks a client, over the client's own session, to check whether the cluster's CA has
+  /// changed.
   case clientCheckCertificate = "Client.CheckCertificate"
 
   /// A nomadd extension: nomadd servers agree on the first Raft configuration.
@@ -220,10 +221,10 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case nomaddUseJoinToken = "Nomadd.UseJoinToken"
   /// A nomadd extension: what needs attention in the region.
   case nomaddOverview = "Nomadd.Overview"
-  /// A nomadd extension: an operator has a server take a backup, and servers tell each other how theirs are doing.
+  /// A nomadd extension: an operator requests a backup, and servers exchange their backup status.
   case nomaddBackup = "Nomadd.Backup"
   case nomaddBackupStatus = "Nomadd.BackupStatus"
-  /// A nomadd extension: what a rolling restart of a job would do, and the restart.
+  /// A nomadd extension: the dry run of a job's rolling restart, and the restart itself.
   case nomaddPlanRestart = "Nomadd.PlanRestart"
   case nomaddRestartJob = "Nomadd.RestartJob"
 

@@ -12,7 +12,7 @@ public struct QueryOptions: Record, Hashable, Sendable {
   public var maxQueryTime = Interval.zero
   /// Any server may answer from its own state.
   public var allowStale = false
-  /// Lists only what has an ID that begins with this; empty for all.
+  /// Lists only the objects whose ID begins with this; empty for all.
   public var prefix = ""
   /// The caller's secret, usually that of an ACL token; empty for an anonymous caller.
   public var authToken = ""
@@ -22,9 +22,9 @@ public struct QueryOptions: Record, Hashable, Sendable {
   public var nextToken = ""
   /// Set by a server that forwards the request; informational.
   public var forwarded = false
-  /// Sent only when not empty, because older peers do not know it.
+  /// Sent only when not empty, because older peers do not know this field.
   public var filter = ""
-  /// Sent only when true, because older peers do not know it.
+  /// Sent only when true, because older peers do not know this field.
   public var reverse = false
 
   public init() {}
@@ -60,7 +60,7 @@ public struct WriteRequest: Record, Hashable, Sendable {
   public var authToken = ""
   /// Set by a server that forwards the request.
   public var forwarded = false
-  /// Sent only when not empty, because older peers do not know it.
+  /// Sent only when not empty, because older peers do not know this field.
   public var idempotencyToken = ""
 
   public init() {}
@@ -83,7 +83,7 @@ public struct QueryMeta: Record, Hashable, Sendable {
   public var lastContact = Interval.zero
   /// Whether the responding server knows of a leader.
   public var knownLeader = false
-  /// Sent only when not empty, because older peers do not know it.
+  /// Sent only when not empty, because older peers do not know this field.
   public var nextToken = ""
 
   public init() {}

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Where an evaluation stands, as its word on the wire.
+/// The status of an evaluation, spelled as on the wire.
 public enum EvaluationStatus: String, WireEnum, Sendable {
   /// Waiting to be processed, possibly after a delay.
   case pending
@@ -50,7 +50,6 @@ public enum Trigger {
 public struct Evaluation: Record, Hashable, Sendable {
   /// A UUID, unique in the region.
   public var id = EvaluationID.zero
-  /// The namespace and ID of the job that it is about.
   public var jobKey = JobKey(id: "")
   /// The job's type, which selects the scheduler.
   public var type = JobType.service
@@ -58,27 +57,26 @@ public struct Evaluation: Record, Hashable, Sendable {
   public var priority = 50
   /// One of `Trigger`.
   public var triggeredBy = ""
-  /// Whether it waits, is blocked or has ended.
   public var status = EvaluationStatus.pending
-  /// Explains the status to people; may be empty.
+  /// A human-readable explanation of the status; may be empty.
   public var statusDescription = ""
-  /// The Raft index of the job's change that caused it; 0 if none is recorded.
+  /// The Raft index of the job's change that triggered the evaluation; 0 if none is recorded.
   public var jobModifyIndex: UInt64 = 0
-  /// The node whose change caused it or that it is about; nil for none.
+  /// The node that triggered the evaluation, or to which it is limited; nil for none.
   public var nodeID: RecordID<NodeProfile>?
-  /// The Raft index of the node's change that caused it; 0 if none is recorded.
+  /// The Raft index of the node's change that triggered the evaluation; 0 if none is recorded.
   public var nodeModifyIndex: UInt64 = 0
-  /// The deployment that it belongs to; nil for none.
+  /// The deployment that the evaluation belongs to; nil for none.
   public var deploymentID: DeploymentID?
-  /// `Wait`: a delay before it is processed; zero for none.
+  /// `Wait`: a delay before the evaluation is processed; zero for none.
   public var wait = Interval.zero
   /// Do not process before this time; zero means no delay.
   public var waitUntil = GoTime.zero
   /// The evaluation that follows up on this one, if any. Nomad's `NextEval`.
   public var nextEvaluation: EvaluationID?
-  /// The evaluation that created it; nil for none.
+  /// The evaluation that created this one; nil for none.
   public var previousEvaluation: EvaluationID?
-  /// The evaluation that waits for what this one could not place; nil for none.
+  /// The evaluation that waits for capacity for the allocations that this one could not place; nil for none.
   public var blockedEvaluation: EvaluationID?
   /// By group: why its allocations could not be placed.
   public var failedGroups: NameMap<PlacementMetric> = [:]
@@ -90,17 +88,17 @@ public struct Evaluation: Record, Hashable, Sendable {
   public var classEligibility: NameMap<Bool> = [:]
   /// The job's constraints tell nodes of one class apart.
   public var escapesClasses = false
-  /// Only in a reply that was asked for them: the evaluations that led to it and followed from it.
+  /// The evaluations that led to this one or followed from it. Set only in a reply, on request.
   public var related: [EvaluationStub] = []
-  /// The log index of the state on which it was planned.
+  /// The log index of the state on which the evaluation was planned.
   public var snapshotIndex: UInt64 = 0
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
-  /// The Raft index of the entry that last changed it.
+  /// The Raft index of the entry that last changed the record.
   public var modifyIndex: UInt64 = 0
-  /// When it was created, by the wall clock of the server that did so.
+  /// Taken from the wall clock of the server that created the record.
   public var createTime = WallTime(unixNanoseconds: 0)
-  /// When it last changed, by the wall clock of the server that changed it.
+  /// Taken from the wall clock of the server that last changed the record.
   public var modifyTime = WallTime(unixNanoseconds: 0)
   private var rest = EncodedFields()
 
@@ -163,7 +161,7 @@ public struct PlanAnnotations: Record, Hashable, Sendable {
   }
 }
 
-/// What an evaluation shows of those that are related to it. Nomad's `EvaluationStub`, in the reply of `Eval.GetEval`.
+/// A summary of a related evaluation. Nomad's `EvaluationStub`, in the reply of `Eval.GetEval`.
 public struct EvaluationStub: Record, Hashable, Sendable {
   private var whole = Evaluation()
 

@@ -1,4 +1,4 @@
-// Records are made of its types, so whoever uses them needs it too.
+// Re-exported, because the records of this module are built from the types of `Records`.
 @_exported import Records
 
 /// The UUID of an allocation, which cannot be mixed up with that of another kind of record.

@@ -38,7 +38,7 @@ public struct SchedulerConfiguration: Record, Hashable, Sendable {
   public var pausesScheduling = false
   /// `RejectJobRegistration`: requests that register jobs are refused.
   public var rejectsRegistrations = false
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
   /// For a check-and-set the index that the stored configuration must have.
   public var modifyIndex: UInt64 = 0

@@ -3,9 +3,8 @@ import Configuration
 import Glibc
 import Reactor
 
-/// For an agent that started before its machine had an address, and for a server whose address is replaced. Listeners,
-/// gossip tags and the node all derive from the address, so the program simply starts again. Tasks outlive that like
-/// any other restart.
+/// Detects that the host has got its first address, or that a server's address has been replaced. Listeners, gossip
+/// tags and the node all derive from the address, so the agent then restarts itself. Tasks survive the restart.
 final class AddressWatch {
   private let successor: () -> IPAddress?
   private let found: (IPAddress) -> Void
@@ -21,7 +20,7 @@ final class AddressWatch {
     } else if configuration.isServer, !configuration.developmentMode,
       case .address(let own) = configuration.advertise.serf, !own.host.isLoopback, Self.isAssigned(own.host)
     {
-      // A link that is down usually comes back with the same address, so only another one counts.
+      // A link that is down usually comes back with the same address, so only a different address triggers a restart.
       successor = {
         guard !Self.isAssigned(own.host), case .run(let fresh, _) = reread(),
           case .address(let new) = fresh.advertise.serf, !new.host.isLoopback, Self.isAssigned(new.host)

@@ -8,10 +8,10 @@ import Joining
 struct AgentCertificates {
   let context: TLSContext
   let certificate: Certificate
-  /// Of the intermediates and the CA that vouch for the certificate, the one that ends first; nil if none is known.
+  /// The intermediate or root CA certificate in the chain that expires first; nil if none is known.
   let authority: Certificate?
-  /// Why other agents will refuse this one, as a sentence. It is no reason not to start: a clock may be set soon, and
-  /// a client has tasks to look after.
+  /// A message that explains why other agents will reject the certificate. The agent starts anyway, because the clock
+  /// may be corrected soon, and a client has tasks to manage.
   let flaw: String?
 
   /// Nil if the configuration asks for no TLS.
@@ -57,7 +57,7 @@ struct AgentCertificates {
     }
   }
 
-  /// The end of a sentence about a damaged file, if `nomadd init` or `nomadd join` has written it.
+  /// Advice to append to the error about a damaged file; empty unless `nomadd init` or `nomadd join` wrote the file.
   private static func repair(of path: String) -> String {
     SmallFile.exists(path.parentDirectory.parentDirectory + "/" + SetUpDirectory.optionsName)
       ? ", or let `nomadd join` with a new token write it again (`nomadd init` on the only server)" : ""
@@ -71,7 +71,7 @@ struct AgentCertificates {
     let role: PeerIdentity.Role = configuration.isServer ? .server : .client
     let command = "`nomad tls cert create -\(role.rawValue) -region \(region)`"
     do throws(CryptoError) {
-      // For HTTPS alone it may be of any CA.
+      // A certificate that is used only for HTTPS may be issued by any CA.
       try chain[0].verify(against: tls.rpc ? authorities : [chain[0]], through: Array(chain.dropFirst()), at: now)
     } catch {
       if chain[0].isRenewable, now.unixSeconds > chain[0].notAfter {

@@ -13,13 +13,13 @@ public func runTaskFetcher() -> Int32 { runFetcher() }
 /// The agent starts itself with this command for each ephemeral disk that another node fetches.
 public func runTaskArchiver(arguments: ArraySlice<String>) -> Int32 { runArchiver(arguments: Array(arguments)) }
 
-/// Tasks of other users must reach their directories. Everything else in there is closed by itself.
+/// Lets tasks of other users traverse `directory` to reach their own. Its other contents have restrictive modes.
 func letTasksPass(through directory: String) {
   var status = stat()
   if getuid() == 0, unsafe stat(directory, &status) == 0 { unsafe chmod(directory, status.st_mode & 0o7777 | 0o011) }
 }
 
-/// What the `client` block means for this machine.
+/// Applies the `client` block to this host.
 extension AgentConfiguration {
   /// Corrects and completes the fingerprint.
   func describe(_ description: inout NodeDescription, on host: HostFacts, _ effects: inout Effects) throws(StartFailure)
@@ -52,7 +52,8 @@ extension AgentConfiguration {
     }
   }
 
-  /// An interface without an address is no reason to stop: the tasks must also come back while the network is down.
+  /// Sets the node's networks. An interface without an address is not an error, because tasks must be restored even
+  /// while the network is down.
   func applyNetworks(to description: inout NodeDescription, on host: HostFacts, _ effects: inout Effects)
     throws(StartFailure)
   {
@@ -93,7 +94,7 @@ extension AgentConfiguration {
     description.network = network
   }
 
-  /// `client.options`, with those of the plugins' blocks.
+  /// `client.options`, merged with the options of the `plugin` blocks.
   var options: NameMap<String> { NameMap(driverOptions.map { (name: $0.key, value: $0.value) }) }
 
   /// The agent's environment without the variables of `env.denylist`.
@@ -103,14 +104,14 @@ extension AgentConfiguration {
     return environment
   }
 
-  /// By the name of a driver, what `denied_envvars` keeps from its tasks of `environmentForTasks`.
+  /// For each driver, the variables of `environmentForTasks` that `denied_envvars` hides from its tasks.
   func withheldVariables() throws(StartFailure) -> [String: Set<String>] {
     var restrictions = TaskRestrictions()
     do throws(TaskFailure) { try restrictions.apply(options) } catch { throw StartFailure(sentence: error.text) }
     return restrictions.withheldVariables(among: Array(environmentForTasks.names))
   }
 
-  /// Throws for a value of a driver's option with which the client would not start.
+  /// Throws if a driver option has a value that would keep the client from starting.
   func checkDriverValues() throws(StartFailure) {
     var restrictions = TaskRestrictions()
     var docker = DockerSettings()
@@ -123,7 +124,7 @@ extension AgentConfiguration {
     }
   }
 
-  /// What a download gets besides the variables of `set_environment_variables`.
+  /// The environment variables that an artifact download gets in addition to `set_environment_variables`.
   private static let fetcherVariables = [
     "PATH", "HOME", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy",
   ]

@@ -3,12 +3,12 @@ import Audit
 import Base
 import Reactor
 
-/// Carries the audit log's lines to its thread.
+/// Passes audit log lines to the thread that writes them.
 extension AgentShell {
-  /// How long an agent that stops waits for its last lines.
+  /// How long a stopping agent waits for its last audit lines to be written.
   private static let lastAuditLinesWithin = Interval.seconds(5)
 
-  /// Starts the next batch, if the machine has one.
+  /// Starts writing the next batch, if the state machine has one.
   func startAuditWork() {
     guard let (file, thread) = auditLog, let batch = agent.takeAuditBatch(at: loop.moment) else { return }
     thread.submit {
@@ -21,14 +21,14 @@ extension AgentShell {
     }
   }
 
-  /// Writes what is left once the agent has ended, or says that it is lost.
+  /// Writes the remaining lines after the agent has stopped, or logs that they are lost.
   func closeAuditLog() {
     guard auditLog != nil else { return }
     agent.flushAudit(at: loop.moment)
     startAuditWork()
     let end = Loop.monotonicNow() + Self.lastAuditLinesWithin
     var isSettled: Bool { !agent.auditProgress.isPending || agent.auditProgress.hasFailed }
-    // Every turn of an agent that has ended stops the loop.
+    // Once the agent has stopped, the loop returns after every turn, so it has to be run repeatedly.
     while !isSettled, Loop.monotonicNow() < end {
       _ = loop.run(self, within: end - Loop.monotonicNow()) { isSettled }
     }

@@ -10,9 +10,8 @@ private struct DirectoryFindings: Sendable {
   let allocationsDisk: HostStatistics.Disk?
 }
 
-/// Data directories that vanish under a running agent: removed, moved away, or their file system gone. Files that are
-/// open take writes all the same, so nothing else would notice before the next start, when a server would have
-/// forgotten its vote.
+/// Detects a data directory that is removed, moved or unmounted under a running agent. Writes to open files still
+/// succeed, so the loss would otherwise go unnoticed until the next start, when a server would have forgotten its vote.
 extension AgentShell {
   static let directoryCheckInterval = Interval.seconds(3)
 

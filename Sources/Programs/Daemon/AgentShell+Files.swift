@@ -9,7 +9,7 @@ import Region
 import Server
 import Wire
 
-/// The files of an agent. Raft's are written by a thread of their own, the small ones here.
+/// Writes the agent's small state files. The Raft log and snapshots are written by the storage thread.
 extension AgentShell {
   // MARK: The server's files
 
@@ -39,7 +39,7 @@ extension AgentShell {
     }
   }
 
-  /// Writes `raft/peers.info`, one at a time; what changes meanwhile follows.
+  /// Writes `raft/peers.info`. One write runs at a time; a change that arrives meanwhile is written afterwards.
   func keepPeersFileCurrent() {
     guard !isWritingPeers, let file = serverStorage?.currentPeersFile, let committed = committedConfiguration
     else { return }
@@ -62,8 +62,9 @@ extension AgentShell {
     }
   }
 
-  /// Written on the loop, before the answers of this turn leave, so that no `kill -9` comes between the two. A mark
-  /// only names entries that are durable, so a disk that hangs gets no further marks to block the loop with.
+  /// Writes the commit mark on the loop, before this turn's responses are sent, so that `kill -9` cannot lose the mark
+  /// of an acknowledged write. A mark only names durable entries, so a hanging disk produces no further marks that
+  /// could block the loop.
   func store(_ mark: CommitMark) {
     guard let file = serverStorage?.commitMarkFile else { return }
     do throws(DurableError) {
@@ -75,7 +76,7 @@ extension AgentShell {
     synchronizeCommitMark()
   }
 
-  /// Not on Raft's thread, where it would delay the next write to the log.
+  /// Syncs the commit mark on the thread pool. On Raft's storage thread the sync would delay the next log write.
   func synchronizeCommitMark() {
     guard let due = commitMarkSync.deadline, due <= loop.now, let file = serverStorage?.commitMarkFile else { return }
     commitMarkSync = CommitMarkSync(allowedAt: nil)
@@ -102,7 +103,7 @@ extension AgentShell {
     writeGossip()
   }
 
-  /// Off the loop, because a server announces by gossip that its disk hangs, and that too adds lines.
+  /// Writes the gossip snapshot off the loop: a server announces a hanging disk by gossip, which itself adds lines.
   private func writeGossip() {
     guard !isWritingGossip, let write = serverStorage?.takeGossipWrite() else { return }
     isWritingGossip = true
@@ -142,11 +143,11 @@ extension AgentShell {
 
 /// When the commit mark is next made durable.
 struct CommitMarkSync {
-  /// A power cut takes the marks of at most this long.
+  /// The pause between syncs, which bounds how far a power cut can set the commit mark back.
   static let pause = Interval.milliseconds(500)
 
   var isNeeded = false
-  /// Nil while the disk is at work on it.
+  /// The earliest time of the next sync; nil while a sync is in progress.
   var allowedAt: Instant?
 
   var deadline: Instant? { isNeeded ? allowedAt : nil }

@@ -4,7 +4,7 @@ import Configuration
 import Wire
 import Workload
 
-/// Keeps the node's name and addresses true while interfaces come late and leases, tunnels and host names change.
+/// Keeps the node's name and addresses current when interfaces appear late, or leases, tunnels and host names change.
 extension AgentShell {
   func checkHost() {
     guard var node = agent.client?.configuration.node else { return }
@@ -13,13 +13,13 @@ extension AgentShell {
     present.interfaces.removeAll { !HostDescription.isLasting($0.address) }
     guard present.hostName != describedHost?.hostName || present.interfaces != describedHost?.interfaces else { return }
     describedHost = present
-    // What there is to say about the configuration was said at the start.
+    // Discard the warnings about the configuration; they were logged at startup.
     var quiet = Effects(seed: 0)
     let host = HostFacts.forClient(in: configuration.clientDirectory, &quiet)
     let formerName = node.attributes.first { $0.name == "unique.hostname" }?.value
     guard var advertised = SocketAddress(node.httpAddress) else { return }
     let isRenamed = formerName != host.hostName && node.name == formerName
-    // Only the configuration knows whether name and address were derived from the machine, and how.
+    // Only the configuration knows whether name and address were derived from the host, and how.
     if isRenamed || !host.interfaces.contains(where: { $0.address == advertised.host }),
       case .run(let fresh, _) = reread()
     {

@@ -4,7 +4,7 @@ import Durable
 import Reactor
 import Server
 
-/// What a server wants to know from outside the cluster.
+/// Performs a server's lookups outside the cluster: the ACL bootstrap reset file, and documents at a URL.
 extension AgentShell {
   func lookUp(_ lookup: Lookup) {
     let directory = configuration.serverDirectory
@@ -20,8 +20,9 @@ extension AgentShell {
     }
   }
 
-  /// By `curl`, like artifacts: it knows proxies and redirects, and the agent does not load its libraries.
-  /// The URL may hold a password or a signature, and any user can read a command line, so it goes to standard input.
+  /// Fetches with `curl`, as for artifacts: it handles proxies and redirects, and the agent need not link its
+  /// libraries. The URL may hold a password or a signature, and any user can read a command line, so the URL goes to
+  /// standard input.
   private static func fetch(_ url: String, trusting authorities: String) -> Lookup.Answer {
     guard url.utf8.allSatisfy({ $0 >= 0x20 }) else {
       return .failure(RPCErrorMessage("the URL has a control character"))
@@ -35,7 +36,7 @@ extension AgentShell {
       "curl", "--disable", "--silent", "--show-error", "--fail", "--globoff", "--location", "--max-redirs", "5",
       "--proto", "=http,https", "--proto-redir", "=https", "--max-time", "8", "--config", "-",
     ]
-    // Only these count, and so the system's directory is replaced by one without certificates.
+    // Trust only the given CAs, by replacing the system's CA directory with a path that has no certificates.
     if !authorities.isEmpty { words += ["--cacert", file.path, "--capath", "/dev/null"] }
     let call = ProgramCall(words, input: request.bytes, within: .seconds(10))
     return call.isSuccess ? .success(call.output) : .failure(RPCErrorMessage(String(call.errors.prefix { $0 != "\n" })))

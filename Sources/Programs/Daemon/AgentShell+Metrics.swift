@@ -34,7 +34,7 @@ extension AgentShell {
     }
   }
 
-  /// Raft runs on the loop's thread, which is the one that asks here.
+  /// Must be called on the loop's thread: Raft runs there, and saturation is the CPU time of the calling thread.
   private func reportServer(into metrics: inout Metrics) {
     var used = timespec()
     unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used)
@@ -44,7 +44,7 @@ extension AgentShell {
   }
 
   private static var openDescriptors: Int? {
-    // Since Linux 6.2 this is their number, which spares a server with many clients the listing.
+    // Since Linux 6.2 the directory's size is the number of open descriptors, which saves listing them.
     var status = stat()
     if unsafe stat("/proc/self/fd", &status) == 0, status.st_size > 0 { return status.st_size }
     guard let listing = unsafe opendir("/proc/self/fd") else { return nil }
@@ -55,7 +55,7 @@ extension AgentShell {
     return count - 3
   }
 
-  /// The names of Go's runtime get the nearest thing that this process has.
+  /// Reports process metrics. Nomad's Go runtime metrics are filled with this process's closest equivalents.
   private static func reportProcess(into metrics: inout Metrics) {
     let status = HostStatistics.read("/proc/self/status").split(separator: "\n")
     let sources: [(name: String, field: String, unit: Double)] = [

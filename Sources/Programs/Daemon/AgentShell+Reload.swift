@@ -6,10 +6,10 @@ import Runner
 
 /// SIGHUP and `/v1/agent/reload`.
 extension AgentShell {
-  /// Reading the configuration holds the loop up for milliseconds; a storm of signals must not stop the agent.
+  /// The minimum time between reloads. Each blocks the loop for milliseconds, so a signal storm could stall the agent.
   private static let reloadInterval = Interval.seconds(1)
 
-  /// Reloads for whoever has asked since the last time, by signal or by request.
+  /// Reloads once for all signals and API requests received since the last reload.
   func reload() {
     let failure = readAgain()
     findVolumePlugins()

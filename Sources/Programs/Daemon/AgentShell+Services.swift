@@ -47,18 +47,18 @@ extension AgentShell {
     guard agent.client != nil else { return }
     runner?.watchFailures { [unowned self] in agent.effects.log.log(.warn, "client", $0) }
     names = NameServer(on: loop, seed: agent.effects.random.next()) { [unowned self] service, namespace in
-      // With ACLs, a node's signed identity may read the catalogue.
+      // With ACLs, a node's signed identity may read the catalog.
       let token = agent.client?.ownToken ?? ""
       let body = DNSQuery.request(for: service, namespace: namespace, region: configuration.region, token: token)
       return agent.call(.serviceRegistrationGetService, body, at: loop.moment)
     }
-    // A query has no token, so with ACLs other machines get the catalogue only if the operator says so.
+    // A DNS query carries no token, so with ACLs other hosts can query the catalog only if `dns_addresses` allows it.
     let staysLocal = host.isUnspecified || (configuration.acl.isEnabled && !host.isLoopback)
     let usual = SocketAddress(staysLocal ? .loopback : host, port: AgentConfiguration.defaultDNSPort)
     for address in configuration.dnsAddresses ?? [usual] {
       do throws(LoopError) { try names?.listen(at: address) } catch {
         guard configuration.dnsAddresses == nil else { throw StartFailure(sentence: "dns_addresses: \(error)") }
-        // Several clients may share a machine, and their files were written for an agent without this port.
+        // Not fatal: several clients may share a host, with configurations that do not account for the DNS port.
         agent.effects.log.log(.info, "client", "not answering DNS queries", ["reason": "\(error)"])
       }
     }
@@ -66,11 +66,11 @@ extension AgentShell {
 }
 
 extension AgentConfiguration {
-  /// The Consul and the Vault on this machine that the operator has named. The agent sends them secrets.
+  /// The configured Consul and Vault endpoints that are on this host. The agent sends secrets to them.
   fileprivate var localNeighbours: [PortHolder] {
     var found: [PortHolder] = []
     if client.rules.consul.isNamed, let consul = client.rules.consul.address, let port = consul.port {
-      // Consul's agent belongs on every machine, so a name stands for one of this machine's addresses.
+      // A Consul agent runs on every host, so a DNS name is assumed to resolve to one of this host's addresses.
       let host = consul.host == "localhost" ? IPAddress.loopback : IPAddress(consul.host) ?? .any4
       found.append(PortHolder(SocketAddress(host, port: port), name: "the agent's Consul"))
     }

@@ -15,7 +15,7 @@ extension AgentShell {
   @discardableResult
   func reloadCertificates() -> String? { applyTLS(configuration.tls) }
 
-  /// The same with all of another `tls` block.
+  /// Like `reloadCertificates`, but applies all settings of the given `tls` block.
   func applyTLS(_ tls: TLSSettings) -> String? {
     var wanted = configuration
     wanted.adopt(tls)
@@ -38,7 +38,7 @@ extension AgentShell {
     return nil
   }
 
-  /// Says which certificate is in use, and what is weak about the way it is used.
+  /// Logs the certificate in use, starts watching its expiry, and warns about weak TLS settings.
   func announce(_ certificates: AgentCertificates) {
     let tls = configuration.tls
     let certificate = certificates.certificate
@@ -65,7 +65,7 @@ extension AgentShell {
 extension AgentConfiguration {
   var nodeCredentials: NodeCredentials? {
     guard tls.rpc || tls.http else { return nil }
-    // The fetcher works in another directory.
+    // The paths must be absolute, because the fetcher has a different working directory.
     let absolute = { (path: String) in path.isEmpty || path.hasPrefix("/") ? path : "/proc/\(getpid())/cwd/" + path }
     let roles = [PeerIdentity.Role.client, .server].map { $0.name(in: region) }
     return NodeCredentials(

@@ -10,15 +10,15 @@ import Workload
 /// The agent starts itself with this command as the parent of all plain processes, so that exit codes outlive it.
 public func runTaskSupervisor() -> Int32 { runSupervisor() }
 
-/// The supervisor starts the agent's program with this command in front of the runtime of an `exec` task.
+/// The supervisor runs this subcommand to prepare the mounts of an `exec` task before the task's runtime starts.
 public func runMountPreparation(arguments: ArraySlice<String>) -> Int32 { runTaskMounts(arguments: Array(arguments)) }
 
 /// The agent starts itself with this command to copy the logs of containers while it is down.
 public func runStandbyLogger(arguments: ArraySlice<String>) -> Int32 { StandbyLogger.run(Array(arguments)) }
 
-/// Tasks of the client: the machine decides, `TaskRunner` executes.
+/// The client's tasks: the state machine decides, and `TaskRunner` executes.
 extension AgentShell {
-  /// Makes the runner. What the machine has restored is looked for in the first turn.
+  /// Creates the task runner. The tasks that the state machine has restored are looked up in the loop's first turn.
   func runTasks(_ storage: ClientStorage) throws(StartFailure) {
     var settings = RunnerSettings(
       allocations: configuration.allocationsDirectory(storage), records: storage.taskRecords)
@@ -60,7 +60,7 @@ extension AgentShell {
     }
   }
 
-  /// At the start and at every reload.
+  /// Fingerprints the host volume plugins. Called at startup and on every reload.
   func findVolumePlugins() {
     volumes?.fingerprint { [unowned self] in
       agent.setVolumePlugins($0, at: loop.moment)
@@ -82,7 +82,7 @@ extension AgentShell {
     }
   }
 
-  /// As in Nomad, a task also runs without its socket. Returns how to close it.
+  /// Serves the Task API on the socket, and returns a closure that stops it. If that fails, the task runs without it.
   private func serveAPI(to task: TaskID, at socket: Result<Int32, TaskFailure>) -> () -> Void {
     taskSocketCount += 1
     let peer = SocketAddress.taskSocket(taskSocketCount)
@@ -108,8 +108,8 @@ extension AgentShell: FileReceiver {
 }
 
 extension AgentConfiguration {
-  /// Holds a directory for each allocation; beside the client's own, as people expect it. The path has no links,
-  /// because `runc` refuses a root with one, and the kernel lists mounts without them.
+  /// The parent of the allocation directories, by default `alloc` in the data directory. Symbolic links are resolved,
+  /// because `runc` rejects a root path that contains one, and the kernel lists mounts by their resolved paths.
   func allocationsDirectory(_ storage: ClientStorage) -> String {
     let home = (storage.keepsTasks ? dataDirectory : nil) ?? storage.taskDirectory
     return Self.resolvingLinks(in: allocationDirectory ?? home + "/alloc")
@@ -136,12 +136,12 @@ extension ClientStorage {
     keepsTasks ? MemoryDirectory.path(forNode: state.firstSecret) : nil
   }
 
-  /// Gives the client what the agent's last run has left.
+  /// Restores the allocations of the agent's previous run into the client.
   func restore(
     _ client: inout ClientMachine, _ configuration: AgentConfiguration, at now: Moment, _ effects: inout Effects
   ) {
     var places = [allocationRecords, taskRecords]
-    // A directory alone is proof only if nobody else can have made it: another agent, or Nomad before this one.
+    // An allocation directory counts as this client's only if neither another agent nor Nomad can have created it.
     if configuration.allocationDirectory == nil, unsafe access(taskDirectory + "/state.db", F_OK) != 0 {
       places.append(configuration.allocationsDirectory(self))
     }

@@ -4,15 +4,15 @@ import Reactor
 
 /// The snapshots that are on their way between a connection and the disk.
 struct SpoolTransfers {
-  /// With the offset of the next piece, which waits until the connection has room.
+  /// Outgoing snapshots, each with the offset of its next chunk, which is sent when the connection has room.
   fileprivate var sending: [ConnectionID: (spool: Spool, offset: Int)] = [:]
   /// Connections whose bytes are being written, and whether they are paused for that.
   fileprivate var storing: [ConnectionID: Bool] = [:]
 }
 
-/// Carries out `Outbox.transfers`, with the disk on the pool.
+/// Executes `Outbox.transfers`. Disk IO runs on the thread pool.
 extension AgentShell {
-  /// So much is written at a time, and the connection is paused when as much again has arrived meanwhile.
+  /// Received bytes are written in batches of this size. Reading pauses if another batch fills up during a write.
   private static let spillBytes = 8 << 20
 
   func moveSpools() {

@@ -13,17 +13,17 @@ import Server
 import Wire
 import Workload
 
-/// The shell of one agent: carries what the loop reports to the machine, and what the machine wants to the network, the
-/// disk and the log. Everything runs on the loop's thread; only blocking work leaves it.
+/// The IO shell of an agent: passes the loop's events to the state machine, and executes the state machine's effects on
+/// the network, the disk and the log. Everything runs on the loop's thread, except for blocking work.
 final class AgentShell: LoopDelegate {
   var configuration: AgentConfiguration
-  /// The same command line again, with what its files say now.
+  /// Resolves the same command line again, with the current content of the configuration files.
   let reread: () -> CommandLineOutcome
   let loop: Loop
   let network: NetworkShell
   var agent: AgentMachine
   let serverStorage: ServerStorage?
-  /// Where `serverStorage` is written.
+  /// The thread that writes `serverStorage`.
   let disk: WorkThread?
   let clientStorage: ClientStorage?
   /// Runs the client's tasks.
@@ -32,7 +32,7 @@ final class AgentShell: LoopDelegate {
   var files: AllocationFiles?
   var volumes: VolumePlugins?
   var names: NameServer?
-  /// The machine as the client's node last described it.
+  /// The host facts from which the client's node description was last computed.
   var describedHost: HostFacts?
   var printer: LogPrinter
   /// The audit log, and the thread that writes it; nil while it is off.
@@ -43,7 +43,7 @@ final class AgentShell: LoopDelegate {
   var transfers = SpoolTransfers()
   var isDiskBusy = false
   var bootstrapWrites: [[UInt8]] = []
-  /// Waits to be written as the recovery file.
+  /// A committed Raft configuration that has yet to be written to `raft/peers.info`.
   var committedConfiguration: RaftConfiguration?
   var isWritingPeers = false
   var isWritingGossip = false
@@ -56,9 +56,9 @@ final class AgentShell: LoopDelegate {
   var exitStatus: Int32?
   /// Printed to standard error when the loop has ended.
   var exitMessage: String?
-  /// When the data directories are looked for again; nil while that is being done.
+  /// When the data directories are next checked; nil while a check is in progress.
   var directoriesCheckedNext: Instant?
-  /// A signal asked for a reload that waits for its time.
+  /// When the pending reload runs; nil if none was requested.
   var reloadDue: Instant?
   var reloadAllowedNext: Instant
   /// Requests that the next reload answers.
@@ -127,14 +127,14 @@ final class AgentShell: LoopDelegate {
     trimmer.handleTimeout(at: now.instant)
   }
 
-  /// Measures the machine, and registers the node again if something has become nearly full or no longer is.
+  /// Samples the host's resource usage, and registers the node again if its resource pressure has changed.
   private func sampleHost(at now: Moment) {
     let before = host.pressure.text
     host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
     announcePressure(after: before, at: now)
   }
 
-  /// Takes a measurement of the allocations' file system, and begins one of the host volumes and of Docker's.
+  /// Records the usage of the allocations' file system, and starts measuring the host volumes and Docker's directory.
   func recordFreeSpace(_ disk: HostStatistics.Disk?) {
     guard exitStatus == nil, let volumes = agent.client?.writableVolumes else { return }
     let before = host.pressure.text
@@ -195,7 +195,7 @@ final class AgentShell: LoopDelegate {
       agent.endTurn(at: loop.moment)
       let events = agent.takeEvents()
       if events.isEmpty { break }
-      // What is answered immediately may lead to more.
+      // An event that completes synchronously may produce further events.
       for event in events { carryOut(event) }
     }
     // Network first: a write takes longer to reach a peer's disk than ours.
@@ -210,7 +210,7 @@ final class AgentShell: LoopDelegate {
     loop.setDeadline(earliest(deadline, earliest(commitMarkSync.deadline, trimmer.deadline)))
     agent.beginTurn()
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
-    // What must be sent before the end (answers, the leave message) was handed to the network above.
+    // The last responses and the gossip leave message were handed to the network above.
     if exitStatus != nil, !isDiskBusy, !isWritingGossip { loop.stop() }
   }
 
@@ -231,7 +231,7 @@ final class AgentShell: LoopDelegate {
     }
   }
 
-  /// Something given to the network has not left yet.
+  /// Whether an HTTP connection still has bytes queued for sending.
   var hasUnsentBytes: Bool { agent.httpConnections.contains { network.queuedBytes(of: $0) > 0 } }
 
   private func feedFollowers() {
@@ -240,7 +240,7 @@ final class AgentShell: LoopDelegate {
     if agent.feedFollowers(at: loop.moment) { network.perform(&agent.effects.outbox) }
   }
 
-  // MARK: What the agent wants done
+  // MARK: Events of the state machine
 
   private func carryOut(_ event: AgentEvent) {
     switch event {
@@ -290,7 +290,7 @@ final class AgentShell: LoopDelegate {
       isReady = true
     case .stopping(let text):
       notify { notifier throws(ServiceNotifier.Failure) in try notifier.stopping(status: text) }
-      // A drain may take much longer than the unit's TimeoutStopSec, and so may what follows it.
+      // A drain, and the shutdown after it, may take much longer than the unit's TimeoutStopSec.
       if let time = agent.client?.drainTimeMax {
         notify { notifier throws(ServiceNotifier.Failure) in try notifier.extendTimeout(time) }
       }
@@ -300,8 +300,8 @@ final class AgentShell: LoopDelegate {
     }
   }
 
-  /// A cluster may have no leader for long, as while its servers are being set up. That is no failure of a client, and
-  /// the service manager must not restart it, or keep `nomadd join` waiting.
+  /// Reports an unregistered client as ready. A cluster may lack a leader for a long time, for example while its
+  /// servers are set up, and the service manager must neither restart the client nor keep `nomadd join` waiting.
   func reportWaiting() {
     if !isReady, !configuration.isServer { carryOut(.status("client waiting for a server that has a leader")) }
   }

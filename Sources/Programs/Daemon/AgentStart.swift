@@ -19,8 +19,8 @@ import Wire
 
 /// Runs an agent from its command line until it ends; returns the exit status.
 ///
-/// Order: configuration, data directory, listening sockets, disk, machines. A failure is reported on standard error
-/// with status 1, and nothing is left half-started. `announcement` is printed once the agent listens.
+/// Order: configuration, data directory, listening sockets, disk, state machines. A failure is reported on standard
+/// error with status 1, and nothing is left half-started. `announcement` is printed once the agent listens.
 public func runAgent(arguments: [String], announcing announcement: String? = nil) -> Int32 {
   let resolve = { resolveCommandLine(arguments, host: .forAgent(arguments), version: ProgramVersion.text) }
   var outcome = resolve()
@@ -48,7 +48,7 @@ struct StartFailure: Error, CustomStringConvertible {
   var description: String { sentence }
 }
 
-/// Other machines choose some of the names and errors in `text`, and must not steer the terminal.
+/// Prints `text` with control characters replaced, because it may quote names and errors that remote hosts chose.
 func printText(_ text: String, to descriptor: Int32) {
   let scalars = text.unicodeScalars.map { scalar -> Unicode.Scalar in
     scalar.properties.generalCategory != .control || scalar == "\n" || scalar == "\t" ? scalar : "?"
@@ -66,11 +66,11 @@ struct AgentStart {
   let arguments: [String]
   let announcement: String?
   let reread: () -> CommandLineOutcome
-  /// How long answers that are in progress may take when the agent exits.
+  /// How long an exiting agent waits for responses that are still being sent.
   static let lastAnswersWithin = Interval.milliseconds(500)
-  /// A client that has not registered by then counts as started all the same.
+  /// After this time a client is reported as ready even if it has not registered.
   static let clientReadyWithin = Interval.seconds(5)
-  /// In place of an exit status.
+  /// A pseudo exit status that makes the agent re-execute itself.
   static let startAgain: Int32 = -1
 
   mutating func run() throws(StartFailure) -> Int32 {
@@ -80,7 +80,7 @@ struct AgentStart {
       try loop.watchSignals()
       return try NetworkShell(loop: loop)
     }
-    // Its endpoints refer to it until the loop has closed them all, and nothing below keeps it for so long.
+    // Keep `network` alive until the loop has closed all endpoints, which refer to it.
     defer {
       loop.shutDown()
       withExtendedLifetime(network) {}
@@ -94,11 +94,12 @@ struct AgentStart {
 
   private mutating func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
     HostSystem.returnLargeBlocks()
-    // A snapshot, a backup and two long lists may hold five for a minute. Plans, signatures and files get the others.
+    // A snapshot, a backup and two long lists may occupy five threads for a minute. The other three remain for plans,
+    // signatures and files.
     loop.startPool(threads: 8)
     network.streamsMax = HostSystem.raiseDescriptorLimit()
     let resolved = try ResolvedAddresses(configuration)
-    // Before the ports: the same command typed twice has both in use, and other ports would not help.
+    // Lock the directory before binding ports. If the same agent is started twice, a port conflict would mislead.
     let directory = try DataDirectory(configuration)
     defer { withExtendedLifetime(directory) {} }
     let cleared = try StartFailure.reporting { () throws(DurableError) in
@@ -127,7 +128,7 @@ struct AgentStart {
     }
     if let snapshots = storage?.snapshots { effects.makeSpool = { snapshots.makeSpool() } }
     var server: ServerMachine?
-    // Taken, because this function runs as long as the agent, and must not keep the restored state alive.
+    // Use `take()`, because this function runs as long as the agent and must not keep the restored state alive.
     if let opened = opened.take() { server = try makeServer(opened, resolved, at: loop.moment, &effects) }
     let client = try clientStorage.map { storage throws(StartFailure) in
       try makeClient(storage, resolved, at: loop.moment, &effects)
@@ -294,13 +295,13 @@ struct AgentStart {
       keepingFailed: restored.region.raft == RaftRestoredState())
     result.hostReport = configuration.hostReport
     result.timeZones = TimeZones { name in
-      // A zone whose file cannot be read does not exist for the job that names it, and the answer says so.
+      // An unreadable zone file counts as an unknown time zone, which is reported in the response to the job.
       try? SmallFile(name == "Local" ? "/etc/localtime" : "/usr/share/zoneinfo/\(name)").read()
     }
     return result
   }
 
-  /// From the environment, the configuration or the client's directory, in Nomad's order.
+  /// The client introduction token: from the environment, else the configuration, else the client's directory.
   private func introductionToken() throws(StartFailure) -> String {
     let given = [ProcessEnvironment.all["NOMAD_CLIENT_INTRO_TOKEN"] ?? "", configuration.introduction.token]
     if let token = given.first(where: { !$0.isEmpty }) { return token }
@@ -329,7 +330,7 @@ struct AgentStart {
       &node, on: host, directory: configuration.allocationsDirectory(storage),
       advertising: resolved.advertiseHTTP)
     try configuration.describe(&node, on: host, &effects)
-    // A client that was told of a Consul takes no services for it until it has answered.
+    // A client with a configured Consul accepts no Consul services until Consul has responded.
     let consul = configuration.client.rules.consul.isNamed ? ConsulMachine.unavailable : ConsulMachine.substitute
     node.attributes += configuration.groupNetworks.attributes + [consul, VolumePlugins.builtIn]
     node.attributes += ["nomad", "vault"].map { NodeAttribute("plugins.secrets.\($0).version", "1.0.0") }
@@ -359,7 +360,7 @@ struct AgentStart {
       case .endpoint(.address(let address)): result.servers.append(address)
       case .endpoint(let name): result.serverNames.append(name.description)
       case .service, .program, .file:
-        // Asked like a name, whenever no server is left.
+        // These entries are resolved like DNS names, whenever the client has no server left.
         if !result.serverNames.contains(entry.text) { result.serverNames.append(entry.text) }
       }
     }
@@ -406,7 +407,7 @@ struct AgentStart {
 }
 
 extension ServerStorage.RecoveryIdentity {
-  /// As `RegionConfiguration` makes them of the same values.
+  /// Derives the Raft ID and address in the same way as `RegionConfiguration`.
   init(_ raftProtocol: Int, id: String, _ resolved: ResolvedAddresses) {
     let address = "\(SocketAddress(resolved.advertiseSerf.host, port: resolved.advertiseRPC.port))"
     self.init(id: id, raftID: raftProtocol >= 3 ? id : address, address: address)

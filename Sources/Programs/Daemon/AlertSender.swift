@@ -15,7 +15,7 @@ final class AlertSender: AlertReceiver {
     self.settings = settings
   }
 
-  /// The agent is stopping, and does not wait for a delivery. The next leader repeats it.
+  /// Cancels a delivery in progress because the agent is stopping. The next leader sends the alert again.
   func close() { isClosed.store(true, ordering: .relaxed) }
 
   func deliver(_ message: AlertMessage) -> Result<String, RPCErrorMessage> {
@@ -39,7 +39,7 @@ final class AlertSender: AlertReceiver {
     for header in message.headers(as: settings.format) { request.add("header", header) }
     if !settings.authorization.isEmpty { request.add("header", "Authorization: " + settings.authorization) }
     request.add("data-raw", message.body(as: settings.format))
-    // What curl and the receiver say may quote the URL, so only their codes are read.
+    // curl's errors and the response body may quote the secret URL, so only the exit code and HTTP status are read.
     let words = [
       "curl", "--disable", "--silent", "--globoff", "--proto", "=http,https", "--output", "/dev/null",
       "--write-out", "%{http_code}", "--config", "-",

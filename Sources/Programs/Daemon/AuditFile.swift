@@ -4,13 +4,14 @@ import Descriptors
 import Glibc
 import Logging
 
-/// Appends the audit log's lines to its files, and rotates them. Every call blocks, so it runs on a thread of its own.
+/// Appends lines to the audit log, and rotates it. Every call blocks, so the agent uses a dedicated thread.
 ///
-/// The files are opened for each batch, so they may be moved or deleted at any time. Only the line of a change rotates
-/// the log. Attempts have a share of each file, and beyond it go to the overflow file, which rotates by itself.
+/// The files are opened for each batch, so they may be moved or deleted at any time. Only a line of priority `.change`
+/// rotates the log. The other priorities have a quota in each file; lines beyond it go to the overflow file, which
+/// rotates separately.
 struct AuditFile: Sendable {
   let settings: AuditSettings
-  /// What the lines of each priority have taken of the current file since this agent started.
+  /// The bytes that each priority has written to the current file since this agent started.
   private var usedBytes: [AuditPriority: Int] = [:]
   /// When this agent wrote its first change to the current file.
   private var began: WallTime?
@@ -19,7 +20,7 @@ struct AuditFile: Sendable {
 
   private var sizeMax: Int { settings.rotateBytes > 0 ? settings.rotateBytes : AuditSettings.defaultRotateBytes }
 
-  /// Returns how many lines need not be tried again, and the first thing that went wrong.
+  /// Returns the number of lines that need no retry, and the error if there was one.
   mutating func write(_ batch: AuditBatch) -> (count: Int, failure: String?) {
     var count = 0
     var failure: String?
@@ -29,7 +30,7 @@ struct AuditFile: Sendable {
       if file.size == 0 { beginFile() }
       for line in batch.lines {
         if line.priority == .change, isDue(file, adding: line.bytes.count, at: batch.time) {
-          // A file that is too large is better than a change without a line.
+          // If rotation fails, keep writing: an oversized file is better than an unaudited change.
           do throws(AppendedFile.Failure) {
             file = try file.rotated(keeping: settings.rotateFiles)
             beginFile()
@@ -40,7 +41,7 @@ struct AuditFile: Sendable {
           usedBytes[line.priority, default: 0] += line.bytes.count
           if line.priority == .change { began = min(began ?? batch.time, batch.time) }
         } else {
-          // The lines of changes must not wait behind this one.
+          // A failed overflow write is not retried, because it would hold up the `.change` lines behind it.
           do throws(AppendedFile.Failure) { try append(line, to: &overflow) } catch { failure = failure ?? error.text }
         }
         count += 1
@@ -93,11 +94,11 @@ private final class AppendedFile {
 
   /// Creates the file and its directories if they are missing.
   init(_ path: String, mode: UInt32) throws(Failure) {
-    // A pipe that nobody reads must be an error, and not a thread that never returns.
+    // O_NONBLOCK makes a pipe without a reader fail instead of blocking the thread forever.
     let flags = O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK
     var descriptor = unsafe open(path, flags, mode)
     if descriptor < 0, errno == ENOENT {
-      // If one of them cannot be made, opening the file says so.
+      // If a directory cannot be created, the second `open` reports the error.
       for slash in path.indices.dropFirst() where path[slash] == "/" { _ = unsafe mkdir(String(path[..<slash]), 0o700) }
       descriptor = unsafe open(path, flags, mode)
     }
@@ -107,7 +108,7 @@ private final class AppendedFile {
     self.descriptor = descriptor
     size = Int(max(0, lseek(descriptor, 0, SEEK_END)))
     var last: UInt8 = 0x0A
-    // A line that a crash has cut must not swallow the next one.
+    // Terminate a line that a crash has truncated, so that the next line does not merge with it.
     if size > 0, unsafe pread(descriptor, &last, 1, off_t(size - 1)) == 1, last != 0x0A { try append([0x0A]) }
   }
 
@@ -118,7 +119,7 @@ private final class AppendedFile {
     let written = Descriptor.writeUntilFailure(bytes, to: descriptor)
     guard written == bytes.count else {
       let failure = Self.failure("write to", path)
-      // If this fails too, the next batch ends the cut line.
+      // If truncating fails too, the next batch terminates the partial line.
       if written > 0 { _ = ftruncate(descriptor, off_t(size)) }
       throw failure
     }
@@ -132,10 +133,10 @@ private final class AppendedFile {
     throw Self.failure("write to", path)
   }
 
-  /// Moves this file away, deletes all but `count` of the old ones, and returns the new file of its name.
+  /// Renames this file, deletes all but `count` rotated files, and returns a new file at the original path.
   func rotated(keeping count: Int) throws(Failure) -> AppendedFile {
     try synchronize()
-    // Not the time of the batch, which may fill several files.
+    // Use the current time rather than the batch's, because one batch may rotate several times.
     var time = timespec()
     unsafe clock_gettime(CLOCK_REALTIME, &time)
     let wall = WallTime(unixNanoseconds: Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec))

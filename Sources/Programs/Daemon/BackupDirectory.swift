@@ -12,7 +12,7 @@ final class BackupDirectory: BackupStore {
   private let readAuthority: @Sendable () throws -> String?
   private let isClosed = Atomic(false)
 
-  /// What a backup must leave free, because the log may be on the same disk, and a full disk stops the server.
+  /// The space that a backup must leave free. The Raft log may be on the same disk, and a full disk stops the server.
   private static let reservedBytes = 32 << 20
 
   /// Nil if the agent keeps no backups. Does nothing on the disk yet. `hasAuthority`: the server has the CA's key.
@@ -23,7 +23,7 @@ final class BackupDirectory: BackupStore {
     readAuthority = { hasAuthority ? try ServerSecrets(configuration).checkedAuthorityText() : nil }
   }
 
-  /// The agent is stopping, and does not wait for a backup or its command. The next start repeats them.
+  /// Cancels a backup or its copy command because the agent is stopping. The next start repeats them.
   func close() { isClosed.store(true, ordering: .relaxed) }
 
   func path(of name: String) -> String { files.path + "/" + name }
@@ -63,15 +63,15 @@ final class BackupDirectory: BackupStore {
     throw SpoolError("the command \(command[0]) has failed: \(call.failure(of: settings.command))")
   }
 
-  /// The store's own remedies are those for Raft's files, such as a restart, which a backup does not need.
+  /// Strips the remedy from a storage error. That advice, such as a restart, is for Raft's files and not for backups.
   private func explained<Value>(_ body: () throws -> Value) throws -> Value {
     do { return try body() } catch let error as DurableError { throw SpoolError(error.cause) }
   }
 }
 
 extension ProgramCall {
-  /// Why an operator's command has failed: its exit status, and the end of what it has printed. That is without
-  /// the values of its arguments, which may be secrets.
+  /// Describes the failure of an operator's command by its exit status and the end of its output. The values of the
+  /// command's arguments are redacted, because they may be secrets.
   func failure(of command: [String]) -> String {
     // Cutting the text short first could leave a part of a secret.
     let printed = errors.redacting(argumentsOf: command)

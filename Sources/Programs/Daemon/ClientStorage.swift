@@ -9,12 +9,12 @@ import Wire
 final class ClientStorage {
   private let file: SmallFile?
   private let lock: DirectoryLock?
-  /// In development mode: everything that tasks leave behind goes with the agent.
+  /// In development mode, the temporary directory for tasks, which is removed when the agent exits.
   private let ephemeral: EphemeralDirectory?
   /// Where tasks run and their records are stored.
   let taskDirectory: String
 
-  /// `directory` nil: nothing is kept.
+  /// If `directory` is nil, nothing is persisted.
   init(directory: String?) throws(DurableError) {
     lock = try directory.map { path throws(DurableError) in try DirectoryLock(path) }
     file = directory.map { SmallFile($0 + "/client-state") }
@@ -41,7 +41,7 @@ final class ClientStorage {
     return state
   }
 
-  /// A sentence for the log if an earlier run has left files here, but not its identity. Ask before `load`.
+  /// A warning if an earlier run has left files here but the identity file is missing. Read it before calling `load`.
   var lostIdentity: String? {
     guard let file, !SmallFile.exists(file.path),
       ["addresses", "allocations", "tasks"].contains(where: { SmallFile.exists(taskDirectory + "/" + $0) })
@@ -57,7 +57,7 @@ final class ClientStorage {
     }
   }
 
-  /// For the thread pool. Nil: nothing is missing.
+  /// Returns a check for the thread pool. The check returns the state file's path if the directory is gone, else nil.
   func makeCheck() -> (@Sendable () -> String?)? {
     guard let lock, let file else { return nil }
     return { lock.isInPlace ? nil : file.path }

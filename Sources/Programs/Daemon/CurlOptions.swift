@@ -8,7 +8,7 @@ struct CurlOptions {
       switch byte {
       case UInt8(ascii: "\""), UInt8(ascii: "\\"): bytes += [UInt8(ascii: "\\"), byte]
       case UInt8(ascii: "\n"): bytes += "\\n".utf8
-      // The format has no escape for most of these, and a zero would end the line.
+      // The format has no escape for most control characters, and a NUL would end the line.
       case ..<0x20: bytes.append(UInt8(ascii: " "))
       default: bytes.append(byte)
       }

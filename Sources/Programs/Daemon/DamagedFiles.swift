@@ -16,7 +16,7 @@ struct DamagedFiles {
     try FileDirectory(directory + "/damaged").names().compactMap { UInt32($0) }.sorted()
   }
 
-  /// Moves those of the names that exist, in this order, and returns the path of their new folder.
+  /// Moves the named files that exist into a new numbered folder, in the given order, and returns the folder's path.
   func setAside(_ names: [String]) throws(DurableError) -> String {
     let folder = "damaged/\(UInt64(try numbers().last ?? 0) + 1)"
     for name in names where SmallFile.exists(directory + "/" + name) {
@@ -25,8 +25,8 @@ struct DamagedFiles {
     return directory + "/" + folder
   }
 
-  /// Sets aside every directory, pipe or device in the place of one of an agent's files, and every file in the place of
-  /// one of its directories. From then on they count as missing. Returns a sentence for each.
+  /// Quarantines entries of the wrong file type: a directory, pipe or device where the agent expects a file, and a file
+  /// where it expects a directory. The agent then treats them as missing. Returns a warning for each.
   static func clearPlaces(of configuration: AgentConfiguration) throws(DurableError) -> [String] {
     var warnings: [String] = []
     if configuration.isServer, let path = configuration.serverDirectory {
@@ -44,7 +44,7 @@ struct DamagedFiles {
     return warnings
   }
 
-  /// The records of runs end with their number. Pipes and directories of other names belong beside them.
+  /// The task run records, whose names end with the run's number. The directory also holds pipes and subdirectories.
   private static func taskRecords(in directory: String) throws(DurableError) -> [String] {
     guard SmallFile.directoryExists(directory + "/tasks") else { return [] }
     let names = try FileDirectory(directory + "/tasks").names()
@@ -56,7 +56,7 @@ struct DamagedFiles {
     func isDirectory(_ name: String) -> Bool { SmallFile.directoryExists(directory + "/" + name) }
     var candidates = files + files.map { $0 + ".tmp" }
     for name in flat where isDirectory(name) {
-      // A file system of its own may be mounted there.
+      // Skip `lost+found`, because the directory may be a mount point.
       candidates += try FileDirectory(directory + "/" + name).names().filter { $0 != "lost+found" }.map {
         name + "/" + $0
       }
@@ -75,13 +75,13 @@ struct DamagedFiles {
   }
 }
 
-/// LMDB reads the log through a memory map. If the file is cut while the server runs, or the disk cannot deliver a page
-/// of it, the kernel reports that by SIGBUS, which would end the process without a word.
+/// LMDB reads the log through a memory map. If the file is truncated while the server runs, or a page cannot be read
+/// from disk, the kernel sends SIGBUS, which would kill the process without a message.
 enum MappedFileFault {
   /// The address of a C string that is never freed, because a signal handler must not allocate.
   private static let message = Atomic<Int>(0)
 
-  /// From now on that signal prints the path and the remedy, and ends the process with status 1.
+  /// Installs a SIGBUS handler that prints the path and the remedy, and exits with status 1.
   static func report(for path: String) {
     let text = "nomadd: a mapped file cannot be read; \(path) was probably cut, or its disk fails; "
     message.store(unsafe Int(bitPattern: strdup(text + DurableError.remedyForDamage + "\n")), ordering: .releasing)

@@ -7,7 +7,6 @@ import Glibc
 /// its own; this one also keeps a client out of the directory of a running server.
 final class DataDirectory {
   private var descriptor: Int32 = -1
-  /// Sentences for the log.
   private(set) var warnings: [String] = []
 
   init(_ configuration: AgentConfiguration) throws(StartFailure) {
@@ -26,7 +25,7 @@ final class DataDirectory {
     try Self.makeParents(of: path + "/in-use", mode: 0o700)
     descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard descriptor >= 0 else { throw Self.failure("open", path) }
-    // A file system that cannot lock directories is left to the locks of the roles.
+    // If the file system cannot lock directories, the server's and the client's own locks still apply.
     if Self.isRefusedLock(descriptor) {
       throw StartFailure(
         sentence: "another agent is already running on \(path); one agent can be both --server and --client, and a "
@@ -48,7 +47,7 @@ final class DataDirectory {
     }
   }
 
-  /// Takes the lock if it can. `isInUse` holds it for an instant, which must not pass for another agent.
+  /// Takes the lock, or returns true if another agent holds it. Retries, because `isInUse` also holds the lock briefly.
   private static func isRefusedLock(_ descriptor: Int32) -> Bool {
     for _ in 0..<20 {
       guard flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK else { return false }
@@ -67,7 +66,8 @@ final class DataDirectory {
 
   deinit { if descriptor >= 0 { close(descriptor) } }
 
-  /// A server would take the ID of Nomad's without its log, and a client would remove the directories of its tasks.
+  /// Rejects a directory of HashiCorp Nomad. A server would take over Nomad's server ID without its log, and a client
+  /// would remove the directories of Nomad's tasks.
   private static func refuseNomad(in directory: String?, theirs: String, ours: String) throws(StartFailure) {
     guard let directory, SmallFile.exists(directory + "/" + theirs), !SmallFile.exists(directory + "/" + ours) else {
       return

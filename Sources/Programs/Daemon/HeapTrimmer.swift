@@ -4,9 +4,9 @@ import Reactor
 
 /// Returns freed memory to the system when a burst of work has ended. By itself, glibc only shortens a heap at its end.
 struct HeapTrimmer {
-  /// When the agent counts as resting; nil if it has not worked since the last time.
+  /// When the agent counts as idle; nil if it has done no work since the last check.
   private(set) var deadline: Instant?
-  /// The least memory that was seen since the last trim.
+  /// The lowest memory usage seen since the last trim.
   private var restingBytes = 0
 
   private static let rest = Interval.milliseconds(500)
@@ -27,7 +27,7 @@ struct HeapTrimmer {
     restingBytes = Self.anonymousBytes ?? bytes
   }
 
-  /// The resident pages without those of files; nil without `/proc`.
+  /// Resident memory that is not backed by files; nil without `/proc`.
   private static var anonymousBytes: Int? {
     let pages = HostStatistics.read("/proc/self/statm").split(separator: " ").compactMap { Int($0) }
     return pages.count > 2 ? (pages[1] - pages[2]) * Int(getpagesize()) : nil

@@ -49,7 +49,7 @@ enum HostDescription {
     return Int64(present).flatMap { $0 > 0 ? $0 : nil } ?? 1000
   }()
 
-  /// Of the first processor.
+  /// The `/proc/cpuinfo` fields of the first processor.
   private static var processorFields: [String: String] {
     fields(of: HostStatistics.read("/proc/cpuinfo").split(separator: "\n", maxSplits: 64), separator: ":")
   }
@@ -128,7 +128,7 @@ enum HostDescription {
     String(HostStatistics.read(path).prefix { $0 != "\n" })
   }
 
-  /// `name separator value` of each line; of several with one name the first.
+  /// Parses lines of the form `name separator value`. If a name repeats, its first value wins.
   private static func fields(of lines: [Substring], separator: Character) -> [String: String] {
     var result: [String: String] = [:]
     for line in lines {

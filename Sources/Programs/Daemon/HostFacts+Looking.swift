@@ -14,7 +14,7 @@ extension HostFacts {
       })
   }
 
-  /// The environment comes first, and the user database is only asked without it: that may need the network.
+  /// The user's default data directory. The user database is only a fallback, because a lookup may need the network.
   private static var ownDataDirectory: String? {
     let environment = ProcessEnvironment.all
     return dataDirectory(
@@ -27,8 +27,8 @@ extension HostFacts {
     return unsafe String(cString: home)
   }
 
-  /// The facts for an agent that starts. Only its configuration knows where `withSavedAddresses` must look, and that needs some
-  /// address to be read at all.
+  /// The host facts for a starting agent. Without a default route the saved addresses are used. Their location is in
+  /// the configuration, which cannot be resolved without an address, so it is first resolved with a placeholder.
   static func forAgent(_ arguments: [String]) -> HostFacts {
     var facts = current
     facts.dataDirectory = ownDataDirectory
@@ -42,7 +42,7 @@ extension HostFacts {
     return facts.withSavedAddresses(from: configuration.clientDirectory)
   }
 
-  /// A client whose link is down must still start its tasks, so it counts on getting its last addresses back.
+  /// Adds the addresses saved by the last run if there is no default route, so that a client can still start its tasks.
   func withSavedAddresses(from directory: String?) -> HostFacts {
     guard let directory, !interfaces.contains(where: \.hasDefaultRoute) else { return self }
     var facts = self
@@ -58,7 +58,7 @@ extension HostFacts {
     return facts
   }
 
-  /// Writes what `withSavedAddresses` reads, and returns what it gives.
+  /// Saves the current addresses for later runs, and returns the host facts with `withSavedAddresses` applied.
   static func forClient(in directory: String?, _ effects: inout Effects) -> HostFacts {
     let present = current
     let text = present.interfaces.filter(\.hasDefaultRoute).map { "\($0.name) \($0.address) \($0.prefixLength)\n" }

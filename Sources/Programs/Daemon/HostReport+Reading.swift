@@ -4,7 +4,7 @@ import Reactor
 import Wire
 
 extension AgentConfiguration {
-  /// Nil without `enable_debug`.
+  /// Nil unless `enable_debug` is set or ACLs are enabled.
   var hostReport: HostReport? {
     guard agent.api.enableDebug || acl.isEnabled else { return nil }
     return HostReport { [dataDirectory] in HostReport.read(directories: Set(["/", dataDirectory ?? "/"]).sorted()) }

@@ -6,8 +6,8 @@ import Metrics
 import Reactor
 import Wire
 
-/// What this machine is doing, in the fields of Nomad's `HostStats`: read from `/proc` when asked, and every
-/// few seconds for its history.
+/// The host's resource usage, in the fields of Nomad's `HostStats`. It is read from `/proc` on request, and every few
+/// seconds for the usage history.
 struct HostStatistics {
   /// Minimum interval between CPU samples; earlier requests get the previous sample.
   private static let spacing = Interval.seconds(1)
@@ -80,14 +80,14 @@ struct HostStatistics {
     pressure.note(.memory, percent: 100 - Double(bytes("Available")) * 100 / Double(bytes("Total")))
   }
 
-  /// Takes a measurement of the file system that holds the allocations.
+  /// Records a measurement of the file system that holds the allocations.
   mutating func note(_ disk: Disk?) {
     pressure.note(.disk, percent: disk?.usedPercent ?? 0)
     pressure.note(.inodes, percent: disk?.inodesUsedPercent ?? 0)
     pressure.note(.writes, percent: disk?.isReadOnly == true ? 100 : 0)
   }
 
-  /// What all processors together have used.
+  /// The combined usage of all processors.
   private var megahertz: Double { shares.reduce(0) { $0 + $1.megahertz } }
 
   /// Appends the reply of `ClientStats.Stats`. `directory` is where the agent's data is stored, if anywhere.
@@ -140,7 +140,7 @@ struct HostStatistics {
     shares = takeShares()
   }
 
-  /// The share of each processor since the last time, or since the machine started.
+  /// The utilization of each processor since the previous call, or since boot.
   private mutating func takeShares() -> [Share] {
     var result: [Share] = []
     for line in Self.read("/proc/stat").split(separator: "\n") {
@@ -180,7 +180,7 @@ struct HostStatistics {
     ]
   }
 
-  /// File systems of this many devices at most.
+  /// The maximum number of devices whose file systems are reported.
   private static let disksMax = 64
 
   /// Mounted block devices, each once.

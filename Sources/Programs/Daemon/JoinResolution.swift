@@ -76,7 +76,7 @@ final class JoinResolution {
     return found
   }
 
-  /// Without comments; nil when there is no such file.
+  /// The file's text without `#` comments; nil if the file is missing or unreadable.
   private static func content(of path: String) -> String? {
     do throws(DurableError) {
       guard let bytes = try SmallFile(path).read() else { return nil }
@@ -100,7 +100,7 @@ final class JoinResolution {
     }
   }
 
-  /// Words of a program or a file: addresses, and names to look up.
+  /// Resolves the addresses and DNS names in a program's output or a file.
   private func settleWords(_ text: String, _ port: UInt16, _ position: Int, source: String) {
     var found: [SocketAddress] = []
     var names: [(host: String, port: UInt16)] = []
@@ -129,7 +129,7 @@ final class JoinResolution {
     }
   }
 
-  /// Of one program or file.
+  /// The maximum number of addresses and names taken from one program or file.
   static let wordsMax = 1024
 
   private func settle(_ position: Int, _ found: [SocketAddress], failure: String? = nil) {

@@ -7,7 +7,7 @@ enum KeyringFile {
     Array(JSONValue.array(keys.map { .string(Base64.encode($0.bytes)) }).text().utf8)
   }
 
-  /// Nil when it is not such a list.
+  /// Nil if `bytes` is not JSON, or an element is not a base64 string.
   static func decode(_ bytes: [UInt8]) -> [[UInt8]]? {
     var keys: [[UInt8]] = []
     do throws(JSONError) {

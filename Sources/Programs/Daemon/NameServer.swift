@@ -3,8 +3,8 @@ import Client
 import Reactor
 import Region
 
-/// Answers DNS queries for services from the catalogue, and passes others on to the host's name server, so that a task
-/// needs no second one.
+/// Answers DNS queries for services from the catalog, and forwards other queries to the host's name server, so that a
+/// task needs only one resolver.
 final class NameServer {
   private struct Requester {
     let question: DNSQuery
@@ -17,7 +17,7 @@ final class NameServer {
   /// A call to the servers that is under way.
   private struct Lookup {
     let key: [String]
-    /// Nil once it has been answered from `lastReplies`.
+    /// Nil once the query has been answered from `lastReplies`.
     var requester: Requester?
     let timer: DelayedCall
   }
@@ -28,13 +28,13 @@ final class NameServer {
   private var waiting: [LocalCallID: Lookup] = [:]
   /// The last reply for each service and namespace. As in RFC 8767, it is used only while no server answers.
   private var lastReplies: [[String]: [UInt8]] = [:]
-  /// Only orders the instances of an answer.
+  /// Shuffles the instances in an answer and picks cache entries to evict; not used for security.
   private var random: RandomSource
   private var relays: [ObjectIdentifier: (socket: DatagramSocket, timer: DelayedCall)] = [:]
-  /// Moves on when a name server of the host stays silent.
+  /// The upstream name server in use; advances when a forwarded query times out.
   private var upstreamIndex = 0
 
-  /// For each of the two kinds of queries.
+  /// The limit on pending queries, applied separately to service lookups and to forwarded queries.
   private static let waitingCountMax = 128
   private static let relayTimeout = Interval.seconds(4)
   private static let serverPatience = Interval.milliseconds(500)

@@ -27,7 +27,7 @@ enum ProcessEnvironment {
 /// Replaces this process by the same program; returns only when that fails.
 func replaceProcess(arguments: [String]) -> StartFailure {
   let words = unsafe arguments.map { unsafe strdup($0) } + [nil]
-  // By its own name, which is what `ps` shows afterwards.
+  // Execute the resolved path rather than `/proc/self/exe`, so that `ps` still shows the program's name.
   var path = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
   if unsafe readlink("/proc/self/exe", &path, Int(PATH_MAX)) > 0 { unsafe execv(path, words) }
   return StartFailure(sentence: "cannot start the agent: \(unsafe String(cString: strerror(errno)))")

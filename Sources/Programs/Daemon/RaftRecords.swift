@@ -51,7 +51,7 @@ final class StoredLogReader: LogReader {
         from: range.lowerBound.value, through: range.upperBound.value, byteCountMax: byteCountMax
       ).map { LogEntry($0) }
     } catch {
-      // The contract of `LogReader`: unreadable is empty, and Raft then falls back to a snapshot.
+      // `LogReader` requires an empty result for unreadable entries; Raft then falls back to a snapshot.
       return []
     }
   }

@@ -57,7 +57,7 @@ public func runRecover(arguments: some Sequence<String>) -> Int32 {
 /// The current and the proposed configuration.
 struct RecoverPlan {
   let directory: String
-  /// Under the ID that the server will start with.
+  /// This server, with the ID that it will start with.
   let own: RaftServer
   let summary: RaftSummary
   let after: RaftConfiguration
@@ -67,7 +67,7 @@ struct RecoverPlan {
 
   private enum Store {
     case intact(RaftRestoredState, RaftSummary)
-    /// With the sentence that says how.
+    /// A description of the damage, and the state that can be salvaged.
     case damaged(String, Salvage)
   }
 
@@ -79,7 +79,7 @@ struct RecoverPlan {
         sentence: "the server of \(directory) is running; stop it first. While it has a leader, use "
           + "'nomad operator raft remove-peer' instead")
     }
-    // A start does without a mark that is unreadable, too.
+    // An unreadable high-water mark is ignored, as it is at server startup.
     let mark = try? ServerStorage.mark(in: directory)
     let stored = try ServerStorage.storedID(in: directory)
     var ids = [stored, mark?.owner].compactMap { $0 }
@@ -112,7 +112,7 @@ struct RecoverPlan {
       if server.id != own.id { others.append(server) }
     }
     let kept = before.servers.filter { $0 == listed || others.contains($0) }.map { $0 == listed ? own : $0 }
-    // The last one left must be able to lead.
+    // If only non-voters remain, promote them so that they can elect a leader.
     let voters = kept.contains { $0.isVoter } ? kept : kept.map { RaftServer(id: $0.id, address: $0.address) }
     after = RaftConfiguration(voters)
     isLegacy = after.servers.allSatisfy { $0.id == $0.address }
@@ -124,14 +124,15 @@ struct RecoverPlan {
     throw StartFailure(sentence: "\(path) holds no server data (\(path)/server/raft); check -data-dir")
   }
 
-  /// Reading the store makes its missing lock files and directories, which a service could not open as root's.
+  /// Restores file ownership. Opening the store as root creates lock files and directories that the service cannot
+  /// open.
   private static func returnFilesToOwner(of directory: String) throws(StartFailure) {
     var status = stat()
     guard geteuid() == 0, unsafe stat(directory, &status) == 0, status.st_uid != 0 else { return }
     try SetUpWriter(service: (status.st_uid, status.st_gid)).handOver(directory)
   }
 
-  /// Judges the store as the start will.
+  /// Opens the store and checks it for damage in the same way as server startup.
   private static func read(_ directory: String, id: String?, mark: HighWaterMark.Content?, _ flags: Flags) throws
     -> Store
   {

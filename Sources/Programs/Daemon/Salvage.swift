@@ -9,11 +9,11 @@ import Wire
 /// The newest state that can be put together from what is left of a damaged store: an intact snapshot or one of the
 /// cluster's backups, and the entries that follow it without a gap. Changes nothing on the disk.
 struct Salvage {
-  /// The state with all those entries applied.
+  /// The state after applying the salvaged entries.
   private(set) var state = StateStore()
-  /// The last entry in it, and the configuration at that entry.
+  /// The last salvaged entry, and the Raft configuration at that entry.
   let summary: RaftSummary
-  /// What the entries were applied to, for people.
+  /// Describes the source of the state in messages to the operator.
   private(set) var origin = "the log"
   /// The highest index that the store is known to have held.
   let formerIndex: LogIndex
@@ -21,7 +21,7 @@ struct Salvage {
   let formerTerm: Term
   /// The IDs that this server has had.
   let ids: Set<String>
-  /// Without a mark that has followed the store, nobody knows where its log ended.
+  /// Whether the high-water mark has a log index. Without one, the former end of the log is unknown.
   private let hasMark: Bool
 
   /// `directory` is that of the server, and `mark` its high-water mark. A backup counts if it lists this server.
@@ -76,7 +76,7 @@ struct Salvage {
   /// command may see backups which the server cannot, since it runs as another user and without the configuration.
   static func agreementFile(in directory: String) -> SmallFile { SmallFile(directory + "/raft/peers.index") }
 
-  /// Throws if this state has less than the one that the operator has agreed to.
+  /// Throws if the salvaged state ends at a lower index than the operator has agreed to.
   func requireAgreedState(in directory: String, backups: String?) throws {
     let file = Self.agreementFile(in: directory)
     guard let text = try file.text(), let agreed = UInt64(text), summary.lastIndex.value < agreed else { return }
@@ -87,7 +87,7 @@ struct Salvage {
     )
   }
 
-  /// What is lost, as a sentence.
+  /// A message that says which changes are lost.
   var loss: String {
     guard hasMark else { return "All changes after index \(summary.lastIndex) are lost; how many is not known." }
     return summary.lastIndex < formerIndex
@@ -111,8 +111,8 @@ struct Salvage {
     return metadata
   }
 
-  /// Files that are no backups, or damaged ones, are passed over. So are backups from before the last recovery: the
-  /// servers that it gave up may have reached a higher index, with other entries.
+  /// Finds the newest usable backup, skipping damaged and unrelated files. Backups from before the last recovery are
+  /// skipped too: the servers that the recovery removed may have reached a higher index with different entries.
   private static func newestBackup(
     in directory: String, since generation: RecoveryGeneration, listing ids: Set<String>
   ) throws -> (path: String, metadata: SnapshotMetadata, state: StateStore)? {

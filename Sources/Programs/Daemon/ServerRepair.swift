@@ -6,21 +6,20 @@ import Raft
 import Reactor
 import Server
 
-/// Opens a server's directory, and deals with whatever is damaged in it before Raft sees any of it.
+/// Opens a server's directory, and repairs any damage before Raft reads it.
 ///
-/// A server that has lost a vote or an entry which it acknowledged must not take part as the server that it was. If
-/// the cluster has other voters, it sets its store aside and returns under a new ID, and their leader sends it the
-/// state. Alone it refuses to start, because only an operator can accept a loss; `raft/peers.json` is that consent.
-/// The CA's key, the gossip keys and the backups are never touched. Each repair can be interrupted and repeated.
+/// A server that has lost a vote or an acknowledged entry must not take part under its old ID. If the cluster has other
+/// voters, the server moves its store aside, rejoins under a new ID and receives the state from the leader. A sole
+/// voter refuses to start, because only an operator can accept data loss, by providing `raft/peers.json`. The CA's key,
+/// the gossip keys and the backups are never touched. Each repair can be interrupted and repeated.
 struct ServerRepair {
   /// A directory that is ready for Raft.
   struct Opened {
     let storage: ServerStorage
     let id: String
     let restored: ServerRestoredState
-    /// It has given up its store, and must not found a cluster in the place of the one that it belongs to.
+    /// The server has discarded its store, and must rejoin its cluster rather than bootstrap a new one.
     var isRejoining = false
-    /// Sentences for the log.
     var warnings: [String] = []
   }
 
@@ -102,7 +101,7 @@ struct ServerRepair {
     return Opened(storage: storage, id: id, restored: restored, isRejoining: isRejoining, warnings: skipped)
   }
 
-  /// Makes `node-id` and the mark agree, by what the log says. A mark of another server is dropped.
+  /// Reconciles `node-id` and the high-water mark with the log's Raft configuration. Another server's mark is dropped.
   private mutating func reconcileIdentity() throws {
     let stored = try ServerStorage.storedID(in: directory)
     guard stored == nil || stored != mark?.owner, SmallFile.exists(directory + "/raft") else {
@@ -125,7 +124,7 @@ struct ServerRepair {
     let marked = mark.flatMap { members.server(id: $0.owner) }
     if let stored, members.server(id: stored) != nil, marked == nil { return stored }
     if let mark {
-      // With another address and another ID as well, this is a copy, and the original may be running.
+      // If the address differs as well as the ID, the directory is a copy, and the original server may be running.
       if members.servers.count == 1 || marked?.address ?? address == address { return mark.owner }
     } else if members.servers.count == 1, let only = members.servers.first, stored == nil || only.address == address {
       return only.id
@@ -169,7 +168,7 @@ struct ServerRepair {
         + "leader of the other servers sends it the state. Remove that folder once it is a voter again")
   }
 
-  /// The mark of a store whose log begins anew. The highest term and index stay, for a later `Salvage`.
+  /// Resets the high-water mark for a new log. The highest term and index are kept for a later `Salvage`.
   private mutating func restart(_ former: HighWaterMark.Content, snapshotIndex: UInt64) throws(DurableError) {
     var content = former
     content.log.sequence = 0
@@ -183,7 +182,7 @@ struct ServerRepair {
   /// Returns the folder that has the former store.
   private mutating func finishDiscarding() throws(DurableError) -> String {
     guard var content = mark else { return "" }
-    // The promise for the first quorum names the former ID, and would found the cluster a second time.
+    // The bootstrap record names the former ID, and would bootstrap the cluster a second time.
     var names = ["bootstrap", "raft"]
     if try ServerStorage.storedID(in: directory) != content.owner { names.insert("node-id", at: 0) }
     let folder = try DamagedFiles(directory: directory).setAside(names)
@@ -210,16 +209,16 @@ struct ServerRepair {
     return !isAlone && peers.contains { $0.isVoter && $0.id != id && $0.address != identity("").address }
   }
 
-  /// The content of `peers.json`, if it names one server. A damaged store must not take part in a recovery together
-  /// with others, whose intact ones it could outrank.
+  /// The content of `peers.json`, if it names exactly one server. A damaged store must not be recovered together with
+  /// other servers, because its log could win an election against their intact logs.
   private func soleRecoveryFile() throws -> [UInt8]? {
     let file = ServerStorage.recoveryFile(in: directory)
     guard let bytes = try file.read() else { return nil }
     return try RecoveryPeers.parse(bytes, path: file.path).count == 1 ? bytes : nil
   }
 
-  /// Replaces the store by one snapshot of what is left. It lies above all that the store has ever held, so that no
-  /// index or term is used twice.
+  /// Replaces the store by one snapshot of the salvaged state. The snapshot's index and term exceed any that the store
+  /// has held, so that none is reused.
   private mutating func salvage(as known: String?, peers: [UInt8], after damage: String) throws {
     let file = ServerStorage.recoveryFile(in: directory)
     let id = try known ?? ServerStorage.newID()

@@ -4,17 +4,17 @@ import Durable
 import Joining
 
 extension ServerSecrets {
-  /// The text of `ca-key.pem`. Throws if the file is missing or damaged, even so that it can still be decoded.
+  /// The text of `ca-key.pem`. Throws if the file is missing, cannot be decoded, or its key fails a test signature.
   func checkedAuthorityText() throws(StartFailure) -> String {
     let text = try authorityFile.text()
     let probe = Array("the key belongs to the certificate".utf8)
-    // Whatever the decoder objects to, the remedy is the same.
+    // The decoding error is dropped, because the remedy is the same for every error.
     if let text, let signer = (try? authority())?.authority, let signature = try? signer.key.sign(probe),
       signer.certificate.publicKey.hasSigned(probe, with: signature)
     {
       return text
     }
-    // With the key alone, `nomadd init` would found an empty cluster.
+    // Do not advise restoring only the key: `nomadd init` would then bootstrap an empty cluster.
     if text == nil, origin == nil, !hasCommitted {
       throw StartFailure(
         sentence: "\(authorityFile.path) is missing, and so is the server's state; name the right data_dir, or run "
@@ -28,7 +28,7 @@ extension ServerSecrets {
 
   /// Throws if this is a server whose certificate `nomadd init` or `nomadd join` has made, and it lacks the CA's key.
   static func checkAuthority(of configuration: AgentConfiguration) throws(StartFailure) {
-    // Whatever is wrong with the certificate is reported when it is loaded for TLS.
+    // Certificate errors are reported when the certificate is loaded for TLS.
     guard configuration.isServer, configuration.serverDirectory != nil, configuration.tls.rpc,
       (try? SmallFile(configuration.tls.certFile).certificate())?.isRenewable == true
     else { return }

@@ -11,8 +11,9 @@ import Wire
 
 /// Recovery of a server that lost its quorum: `raft/peers.json`, in Nomad's form.
 ///
-/// Deviations: Nomad honours the file only when `peers.info` exists and deletes it otherwise; here it always counts,
-/// and `peers.info` is not a help text but a ready `peers.json` of the last committed configuration.
+/// Deviations (docs/reference/compatibility.md): Nomad honours the file only when `peers.info` exists and deletes it
+/// otherwise; here it always counts, and `peers.info` is not a help text but a ready `peers.json` of the last committed
+/// configuration.
 extension ServerStorage {
   /// Read at the start and then removed.
   static func recoveryFile(in directory: String) -> SmallFile { SmallFile(directory + "/raft/peers.json") }
@@ -27,7 +28,7 @@ extension ServerStorage {
     var after: RaftConfiguration
   }
 
-  /// Who is recovered, and under which identity the file must name it.
+  /// The identity under which `peers.json` must list this server.
   struct RecoveryIdentity {
     var id: String
     var raftID: String
@@ -39,7 +40,7 @@ extension ServerStorage {
   }
 
   /// Executes `raft/peers.json` if there is one. Nothing is changed before everything is checked, and each step may be
-  /// interrupted: the file goes last, and with it there the next start does the same again.
+  /// interrupted: the file is removed last, so the next start repeats an unfinished recovery.
   ///
   /// The entire log is applied, even entries not known to be committed, since a majority may have had them.
   func recover(
@@ -55,8 +56,8 @@ extension ServerStorage {
           + "file and let the server join, or put it on a server that has the data")
     }
     let cluster: String? = if let named { named } else { try summary.cluster(recoveredAs: after) }
-    // The lost servers may have launched what this one knows nothing of. Several survivors must arrive at the same
-    // state, so they cannot each go by their clock.
+    // The lost servers may have launched periodic jobs that this log does not show, so missed launches are skipped.
+    // Several survivors must reach the same state, so only a sole survivor may use its clock.
     let now = after.servers.count == 1 ? Loop.wallNow() : nil
     let state = try replay(restored, through: summary.lastIndex) { state in
       if summary.configuration.voterCount > 1 { state.skipLaunches(until: now) }
@@ -77,7 +78,7 @@ extension ServerStorage {
     return Recovery(index: metadata.index, term: metadata.term, before: summary.configuration, after: after)
   }
 
-  /// What a `peers.json` says. Throws unless it is valid and lists this server at its address.
+  /// Parses a `peers.json`. Throws unless it is valid and lists this server at its address.
   static func readPeers(
     _ bytes: [UInt8], _ path: String, _ identity: RecoveryIdentity
   ) throws(StartFailure) -> (servers: RaftConfiguration, cluster: String?) {
@@ -102,7 +103,7 @@ extension ServerStorage {
     return (configuration, peers.first?.cluster)
   }
 
-  /// The state with the whole log applied, encoded, and as it will be read at the next start.
+  /// Applies the whole log. Returns the encoded snapshot, and the state decoded from it as at the next start.
   private func replay(
     _ restored: ServerRestoredState, through last: LogIndex, adjust: (inout StateStore) -> Void
   ) throws(StartFailure) -> (bytes: Spool, store: StateStore) {
@@ -146,7 +147,7 @@ extension StartFailure {
   }
 }
 
-/// What a stored log amounts to, without a node.
+/// The last entry, Raft configuration and cluster ID of a stored log.
 struct RaftSummary {
   var lastIndex: LogIndex
   var lastTerm: Term
@@ -154,7 +155,7 @@ struct RaftSummary {
   var configurationIndex: LogIndex
   var cluster: String?
 
-  /// `place` is named when the log contradicts itself.
+  /// `place` is the path that the error names if the log is inconsistent.
   init(_ state: RaftRestoredState, _ reader: any LogReader, _ place: String) throws(StartFailure) {
     do throws(RaftError) {
       var effects = Effects(seed: 1)
@@ -172,11 +173,11 @@ struct RaftSummary {
     }
   }
 
-  /// The ID of the cluster once it has only these servers.
+  /// The Raft cluster ID to use after recovering to the configuration `after`.
   ///
-  /// Servers that are left out may only be cut off, and have gone on as a majority. Under the same ID the recovered
-  /// server would depose their leader and overwrite what they have acknowledged; under a new one both sides stay as
-  /// they are. Several survivors cannot decide that each for itself; see `sharedCluster(recoveredAs:)`.
+  /// The removed servers may only be partitioned, and may have continued as a majority. Under the same ID the recovered
+  /// server would depose their leader and overwrite acknowledged writes; a new ID keeps the two sides apart. Several
+  /// survivors must agree on the ID; see `sharedCluster(recoveredAs:)`.
   func cluster(recoveredAs after: RaftConfiguration) throws(StartFailure) -> String? {
     guard let cluster else { return nil }
     guard after.servers.count == 1, configuration.voterCount > configuration.quorum else { return cluster }
@@ -184,8 +185,9 @@ struct RaftSummary {
     return RecoveryGeneration.raftCluster(id, succeeding: cluster, at: Loop.wallNow())
   }
 
-  /// The new ID that `peers.json` names for several survivors; nil unless a majority is left out. Their logs may differ
-  /// on that, so the file decides it. The ID is not random, so that a file made on another survivor has the same one.
+  /// The new cluster ID that `peers.json` names for several survivors; nil unless a majority is removed. The survivors'
+  /// logs may disagree about the old configuration, so the file decides. The ID is deterministic, so that a file
+  /// generated on another survivor names the same ID.
   func sharedCluster(recoveredAs after: RaftConfiguration) throws(StartFailure) -> String? {
     let leftOut = configuration.servers.count { $0.isVoter && after.server(id: $0.id) == nil }
     guard let cluster, after.servers.count > 1, leftOut >= configuration.quorum else { return nil }
@@ -202,7 +204,7 @@ extension RaftConfiguration {
     self.init(peers.map { RaftServer(id: $0.id, address: $0.address, suffrage: $0.isVoter ? .voter : .nonvoter) })
   }
 
-  /// As `peers.json` has it; `legacy` for servers of Raft protocol 2.
+  /// The configuration in the format of `peers.json`; `legacy` selects the format of Raft protocol 2.
   func recoveryText(legacy: Bool, cluster: String? = nil) -> [UInt8] {
     let peers = servers.map { RecoveryPeer(id: $0.id, address: $0.address, isVoter: $0.isVoter, cluster: cluster) }
     return RecoveryPeers.text(peers, legacy: legacy)

@@ -30,8 +30,9 @@ final class ServerStorage {
   private let lock: DirectoryLock
   private let markedSnapshot: UInt64
 
-  /// Creates what is missing. `directory` nil: state that ends with the process. `lock` is the directory's, if the
-  /// caller holds it. Throws `.damaged`, here or in `load`, if the store falls short of `mark`; see `ServerRepair`.
+  /// Opens the storage and creates missing files. If `directory` is nil, the state is temporary. Pass `lock` if the
+  /// caller already holds the directory's lock. Throws `.damaged`, here or in `load`, if the store ends before `mark`;
+  /// see `ServerRepair`.
   init(directory: String?, lock: DirectoryLock? = nil, reaching mark: HighWaterMark.Content? = nil) throws(DurableError)
   {
     if let directory {
@@ -54,7 +55,8 @@ final class ServerStorage {
     currentPeersFile = Self.currentPeersFile(in: self.directory)
   }
 
-  /// For the thread pool: a disk that hangs must not stop the loop. Nil: nothing is missing.
+  /// Returns a check that yields the path of a removed or replaced file, or nil. Run it on the thread pool, so that a
+  /// hanging disk does not block the loop.
   func makeCheck() -> @Sendable () -> String? {
     let lock = lock
     let directory = directory
@@ -106,7 +108,7 @@ final class ServerStorage {
     return (GossipKeyring(keys: [configured]), nil)
   }
 
-  /// What the disk holds, and a warning for each snapshot file that had to be skipped.
+  /// Returns the stored state, and warnings about damage that was tolerated, such as a skipped snapshot.
   func load() throws(DurableError) -> (state: ServerRestoredState, warnings: [String]) {
     var restored = ServerRestoredState()
     var state = StateStore()
@@ -154,9 +156,9 @@ final class ServerStorage {
     }
   }
 
-  /// Raft's part of the directory, and newer snapshots that cannot be used. An older one stands in for them when the
-  /// log continues from there and reaches as far: what this server has confirmed to a leader must still be there.
-  /// `marked` is the index of the last snapshot that is known to have been saved.
+  /// Reads Raft's stored state, and returns an error for each unusable snapshot that was skipped. An older snapshot is
+  /// accepted only if the log continues from it up to the skipped index, because entries acknowledged to a leader must
+  /// not be lost. `marked` is the index of the last snapshot that is known to have been saved.
   static func readRaft(
     _ log: LogStore, _ snapshots: SnapshotStore, _ directory: String, reaching marked: UInt64 = 0,
     defect: (StoredSnapshot) -> String? = { _ in nil }
@@ -209,7 +211,7 @@ final class ServerStorage {
     var results: [StorageResult] = []
     var steps: [StoreOperation] = []
     var lostSnapshot: DurableError?
-    /// As one transaction, of the directives that have no result yet up to `end`.
+    /// Commits the collected log steps in one transaction, and marks the directives before `end` as done.
     func finishSteps(before end: Int) throws(DurableError) {
       if !steps.isEmpty { try log.perform(steps) }
       steps.removeAll()
@@ -248,7 +250,7 @@ final class ServerStorage {
     replacesGossip = true
   }
 
-  /// For the thread pool: writes what is queued. Nil if that is nothing.
+  /// Returns a closure for the thread pool that writes the queued lines; nil if none are queued.
   func takeGossipWrite() -> (@Sendable () -> DurableError?)? {
     guard !unwrittenGossip.isEmpty else { return nil }
     defer {
@@ -267,7 +269,7 @@ final class ServerStorage {
 }
 
 extension SnapshotStore {
-  /// The same for a server that runs, whose log keeps the high-water mark.
+  /// Saves a snapshot, and records its index in the high-water mark that `log` maintains.
   func save(_ metadata: SnapshotMetadata, _ state: Spool, beside log: LogStore) throws(DurableError) {
     try log.saveSnapshot(metadata.index.value) { () throws(DurableError) in try save(metadata, state) }
   }

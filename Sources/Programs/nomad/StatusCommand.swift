@@ -20,7 +20,7 @@ enum StatusCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
     guard let id = call.arguments.last else {
-      // The list would only fail, after waiting for a leader.
+      // Without a leader, skip the job list, whose request would only wait and fail.
       if !call.wantsData, !DiagnosticReport.print(client, call) { return 1 }
       return JobStatusCommand.list(client, call)
     }
@@ -47,7 +47,7 @@ enum StatusCommand {
     if exact.isEmpty {
       let named = try namedNodes(id, client)
       if !named.isEmpty {
-        // A whole name wins over the beginning of a job's name, but not over the beginning of another node's ID.
+        // An exact node name wins over a prefix of a job's name, but not over a prefix of another node's ID.
         let ids = named + (matches.first { $0.context == "nodes" }?.ids ?? []).filter { !named.contains($0) }
         matches = [("nodes", ids)]
       }
@@ -62,7 +62,7 @@ enum StatusCommand {
     return nil
   }
 
-  /// A search knows nodes only by their IDs. A token that may not read nodes finds none, as in a search.
+  /// Finds nodes by name, since `/v1/search` matches only their IDs. A token that may not read nodes finds none.
   private static func namedNodes(_ name: String, _ client: APIClient) throws(ClientError) -> [String] {
     do throws(ClientError) {
       return try NodeLookup.named(name, client).map { $0.id }

@@ -51,8 +51,9 @@ enum WebUI {
     return 0
   }
 
-  /// Every local user can read the arguments of a browser, so it gets a private file that redirects to the URL.
-  /// The file stays, because nothing tells when the browser has read it; the next run replaces it.
+  /// Opens a URL that holds a secret. Any local user can read the browser's arguments, so the browser gets a private
+  /// file that redirects to the URL. There is no telling when the file has been read, so it stays until the next run
+  /// replaces it.
   private static func open(secret url: String, _ call: Invocation) -> Int32 {
     let remedy = "run 'nomad ui -authenticate -show-url', and paste the link into the browser."
     guard let invitation = Invitation.file(in: call.environment), let slash = invitation.lastIndex(of: "/") else {
@@ -103,7 +104,7 @@ extension Invocation {
     guard let configuration = (try? agent.get("/v1/agent/self", as: AgentView.self))?.config, configuration.ui.enabled,
       configuration.ui.showCLIHints
     else { return }
-    // The link is for people, and scripts that use nomadd have never had to skip it. Only nomadd has this setting.
+    // With nomadd agents, the hint is for terminals only unless requested. Only nomadd reports `TrustedNetworks`.
     let isNomadd = configuration.trustedNetworks != .none
     guard !isNomadd || console.isTerminal || environment("NOMAD_CLI_SHOW_HINTS") != nil else { return }
     let head = console.styled("==> \(text) in the Web UI:", .bold, .magenta)

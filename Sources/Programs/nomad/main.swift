@@ -4,7 +4,7 @@ let words = Array(CommandLine.arguments.dropFirst())
 for command in Dispatcher.everything where command.run == nil && words.starts(with: command.words) {
   replaceProcess(withSibling: "nomadd", arguments: words)
 }
-// The URL of `operator api` names an agent as `-address` does, and that may be another one.
+// A URL given to `operator api` may name another agent, which must not get the local agent's token.
 let namesURL = words.contains("api") && words.contains { $0.contains("://") }
 let local = namesURL ? [:] : variablesOfLocalAgent(for: words)
 let dispatcher = Dispatcher(

@@ -16,7 +16,6 @@ import JSON
 public struct ClusterBackup: Sendable {
   /// Where a backup comes from. It holds no secret, and can be read without the rest of the file.
   public struct Manifest: Hashable, Sendable {
-    /// The name of the region.
     public var region: String
     /// The ID that the cluster got with its first entry; empty if it has none.
     public var cluster: String
@@ -43,7 +42,6 @@ public struct ClusterBackup: Sendable {
     init(_ description: String) { self.description = description }
   }
 
-  /// Where the backup comes from.
   public var manifest: Manifest
   /// The text of `server/ca-key.pem`; nil for a cluster that `nomadd init` did not make.
   public var authority: String?

@@ -38,7 +38,7 @@ public enum Gzip {
     // Go reads the whole ten-byte header before it checks it.
     guard file.count >= GzipWriter.header.count else { throw Failure.truncated }
     guard try file.piece(at: 0).starts(with: GzipWriter.header.prefix(3)) else { throw Failure.invalidHeader }
-    // zlib keeps a pointer to it.
+    // The stream needs a stable address, because zlib keeps a pointer to it.
     let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
     unsafe stream.initialize(to: z_stream())
     defer { unsafe stream.deallocate() }
@@ -81,10 +81,10 @@ public struct GzipWriter: Sendable {
   private var checksum: UInt = 0
   private var count = 0
 
-  /// Fast is three times as fast, and the result about a quarter larger.
+  /// With `isFast`, compression is three times as fast, and the result is about a quarter larger.
   public init(isFast: Bool = true) { level = isFast ? 1 : 6 }
 
-  /// Appends the piece, compressed. False when zlib runs out of memory. Precondition: it has less than 2 GiB.
+  /// Appends the piece, compressed. False when zlib runs out of memory. Precondition: the piece has less than 2 GiB.
   public mutating func compress(_ piece: RawSpan, into out: inout [UInt8]) -> Bool {
     guard piece.byteCount > 0 else { return true }
     var stream = unsafe z_stream()

@@ -10,7 +10,7 @@ public enum SnapshotArchive {
   public static let expansionMax = 400
   /// Below this size any expansion is harmless.
   static let expansionFreeBytes = 16 << 20
-  /// Of the two files besides the state.
+  /// The size limit of `meta.json` and of `SHA256SUMS`.
   private static let smallBytesMax = 1 << 20
 
   /// Why an archive cannot be used.
@@ -58,7 +58,7 @@ public enum SnapshotArchive {
       var archive = archive
       var whole = GzipWriter()
       metadata.size = size
-      // What comes before the state names its size, so it is made last.
+      // The metadata and the tar header precede the state but contain its size, so they are made last.
       let description = metadata.encoded
       let sums =
         try "\(hexadecimal(Digest.sha256.of(description)))  \(metadataName)\n"
@@ -86,7 +86,7 @@ public enum SnapshotArchive {
     return try digest(sum)
   }
 
-  /// The same of the bytes that `sum` has seen.
+  /// The digest of the bytes that were added to `sum`, in the form of `digest(of:)`.
   public static func digest(_ sum: RunningSHA256) throws(Failure) -> String {
     guard let digest = sum.finish() else { throw .unusable("SHA-256 is not available") }
     return "sha-256=" + Base64.encode(digest.bytes)

@@ -16,7 +16,7 @@ public enum SnapshotState {
     }
   }
 
-  /// By record type.
+  /// The table name of each record type.
   static let names: [UInt8: String] = [
     0: "Nodes", 1: "Jobs", 2: "Indexes", 3: "Evals", 4: "Allocs", 5: "TimeTable", 6: "PeriodicLaunches",
     7: "JobSummaries", 8: "VaultAccessors", 9: "JobVersions", 10: "Deployments", 11: "ACLPolicies", 12: "ACLTokens",
@@ -102,7 +102,7 @@ public enum SnapshotState {
     ]
   }
 
-  /// The header, which has no type, and then the records.
+  /// Calls `body` with the header, whose type is nil, and then with each record.
   private static func forEachRecord(
     in archive: Spool, _ body: (_ type: UInt8?, inout MessagePackReader) throws -> Void
   ) throws {

@@ -24,7 +24,7 @@ enum Tar {
 
   // MARK: Writing
 
-  /// What follows the last file.
+  /// The two zero blocks that end an archive.
   static let end = [UInt8](repeating: 0, count: 2 * blockBytes)
 
   /// A whole file. `unixSeconds` becomes its modification time.
@@ -117,10 +117,10 @@ enum Tar {
 
 /// Reads the files of a tar archive from pieces of any size.
 struct TarReader {
-  /// Of the files so far, in their order.
+  /// The names of the files read so far, in order.
   private(set) var names: [String] = []
   private var header: [UInt8] = []
-  /// What is left of the current entry, and whether it is a file.
+  /// The remaining content and padding bytes of the current entry, and whether the entry is a file.
   private var (content, padding, isFile) = (0, 0, false)
   private var hasEnded = false
 

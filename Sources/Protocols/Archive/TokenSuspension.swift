@@ -1,6 +1,6 @@
-/// What a server and `snapshot restore` agree on. A restored region refuses global tokens until it has copied the ACLs
-/// again, and the command waits for that. An error has nothing but its text on the wire.
+/// The error by which `snapshot restore` recognises suspended tokens. A restored region rejects global tokens until it
+/// has replicated the ACLs again, and the CLI waits for that. Only an error's text crosses the wire.
 public enum TokenSuspension {
-  /// The words with which such a refusal begins.
+  /// The beginning of the error message.
   public static let reason = "global tokens and logins are suspended"
 }

@@ -5,7 +5,7 @@ import MessagePack
 public struct BroadcastQueue: Sendable {
   /// Listed in `finished` once its message was sent often enough or was replaced.
   public struct Token: Hashable, Sendable {
-    /// Only tells one from another; the value has no other meaning.
+    /// An opaque value that only distinguishes this identifier from others.
     public let number: UInt64
     public init(number: UInt64) { self.number = number }
   }

@@ -1,10 +1,11 @@
 import Base
 
-/// What listens at an address that was taken for a gossip port, recognised by its answer to a state exchange.
+/// The service that listens at an address that was taken for a gossip port, recognised by its response to a state
+/// exchange.
 public enum ForeignPort: Hashable, Sendable {
   case rpc, http, tls, ssh
 
-  /// Nil if gossip may begin like this.
+  /// Returns nil if the bytes could be the beginning of a gossip message.
   init?(answer bytes: RawSpan) {
     guard bytes.byteCount >= 4 else { return nil }
     switch (bytes.byte(at: 0), bytes.byte(at: 1)) {

@@ -32,8 +32,9 @@ public struct GossipConfiguration: Sendable {
   /// Number of independent confirmations, besides the first accuser, that end a suspicion soonest; nil means
   /// `suspicionMultiplier` minus two.
   public var suspicionConfirmations: Int?
-  /// Whether a suspicion that we learn from a state exchange counts as confirmed by us, as in memberlist. That is
-  /// hearsay: with it, a single accusation that spreads soon collects all the confirmations it needs.
+  /// Whether a suspicion that we learn from a state exchange counts as confirmed by us, as in memberlist
+  /// (docs/internals/protocol/gossip.md, "Timing"). That is hearsay: with it, a single accusation that spreads soon
+  /// collects all the confirmations it needs.
   public var hearsayConfirms = false
   /// Time between state exchanges in a pool of up to `pushPullScaleThreshold` nodes.
   public var pushPullInterval: Interval = .seconds(60)
@@ -54,7 +55,7 @@ public struct GossipConfiguration: Sendable {
   public var tellsSuspects = true
   /// Tells a node that we consider dead about it when it pings us, so that it comes back at once.
   public var tellsDead = true
-  /// While we know nobody, asks whoever probes us by name for the members of its pool.
+  /// While we know no other member, joins the pool of any node that probes us by name.
   public var asksProbers = true
   /// In a large pool, another member's report that a node is dead only starts a suspicion if we had none, so that one
   /// member with packet loss cannot remove a healthy node everywhere. Peers do the same with the lists they exchange.
@@ -144,7 +145,8 @@ public struct GossipConfiguration: Sendable {
     self.bindPort = address.port
   }
 
-  /// Timing for servers in regions that are far apart. Nomad uses it everywhere.
+  /// Timing for servers in regions that are far apart. Nomad uses it everywhere (docs/internals/protocol/gossip.md,
+  /// "Timing").
   public static func wan(name: String, address: SocketAddress) -> GossipConfiguration {
     GossipConfiguration(name: name, address: address)
   }
@@ -165,7 +167,8 @@ public struct GossipConfiguration: Sendable {
   }
 }
 
-/// Failure detection among neighbours: as fast as in one local network, even if the rest of the pool is far away.
+/// Failure detection among neighbours (the nomadd servers of one region): as fast as in one local network, even if the
+/// rest of the pool is far away.
 public struct NearTiming: Hashable, Sendable {
   /// The time from one probe of a neighbour to the next.
   public var probeInterval: Interval = .seconds(1)

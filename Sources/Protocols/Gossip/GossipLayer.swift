@@ -1,15 +1,15 @@
 import Base
 import MessagePack
 
-/// What the gossip machine asks and tells the layer above it (Serf). The calls happen inside the machine's `handle...`
-/// methods; the layer must not call back.
+/// The callbacks from the gossip machine to the layer above it (Serf). The calls happen inside the machine's
+/// `handle...` methods; the layer must not call back.
 public protocol GossipLayer {
   /// Decides whether this node may be in the pool. Called for every alive message with news, our own included. Returns
   /// `nil` to admit it, otherwise the reason, for the log.
   func refusal(of node: AliveMessage) -> String?
   /// True for a node that is not admitted and must not take us for a member of its pool either: we do not answer it.
   func shuns(_ node: AliveMessage) -> Bool
-  /// How close the node with these tags is; called when tags are new.
+  /// Classifies a node by its encoded tags. Called whenever the tags are new.
   func compatibility(of metadata: RawSpan) -> PeerCompatibility
   /// Decides whether an explicit join may bring in this entry. Returns `nil` to admit it; a reason rejects the whole
   /// exchange.
@@ -45,7 +45,7 @@ public protocol GossipLayer {
 
   /// True while the layer has messages to add to packets.
   var hasBroadcasts: Bool { get }
-  /// True while one of them was never sent.
+  /// True while one of the layer's messages was never sent.
   var hasFreshBroadcasts: Bool { get }
   /// Appends complete user messages (type byte included) that fit into `budget` bytes, counting two more bytes for
   /// each.
@@ -55,7 +55,7 @@ public protocol GossipLayer {
 extension GossipLayer {
   /// By default, no claim counts as a return.
   public func isReturn(of record: NodeRecord, _ claim: AliveMessage) -> Bool { false }
-  /// By default, every node is a stranger.
+  /// By default, every node follows memberlist's rules.
   public func compatibility(of metadata: RawSpan) -> PeerCompatibility { .stranger }
   /// By default, no node is shunned.
   public func shuns(_ node: AliveMessage) -> Bool { false }
@@ -69,15 +69,15 @@ extension GossipLayer {
 public enum PeerCompatibility: Hashable, Sendable {
   /// Follows memberlist's rules.
   case stranger
-  /// Follows our rules, in another network.
+  /// A nomadd server of another region.
   case kin
-  /// Follows our rules, in the same local network.
+  /// A nomadd server of our region, which is assumed to be in the same local network.
   case neighbour
 }
 
 /// Identifies one outbound state exchange between the machine and the layer above.
 public struct ExchangeToken: Hashable, Sendable {
-  /// Only tells one from another; the value has no other meaning.
+  /// An opaque value that only distinguishes this identifier from others.
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
 }

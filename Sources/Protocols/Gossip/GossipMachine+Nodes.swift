@@ -66,10 +66,11 @@ extension GossipMachine {
     shun(address)
   }
 
-  /// Starts answering all shunned addresses again; each node is then judged anew.
+  /// Starts answering all shunned addresses again; each node is then checked for admission again.
   public mutating func pardonAll() { shunned.removeAll() }
 
-  /// Compares only the host, because its agent may connect from any port.
+  /// Whether the host has a shunned address and no admitted node. The port is ignored, because an agent may connect
+  /// from any port.
   func isShunned(_ host: IPAddress) -> Bool {
     shunned.contains { $0.host == host } && !hasNode(where: { $0.host == host })
   }
@@ -170,8 +171,8 @@ extension GossipMachine {
     }
   }
 
-  /// True for a member that has used up its incarnation numbers. It is believed about itself, whatever others said with
-  /// the same number.
+  /// True if the message changes the record of a member that has used up its incarnation numbers. Such a member's own
+  /// message overrides what others have said with the same number.
   private func isLastWord(_ alive: AliveMessage, about id: Int) -> Bool {
     alive.incarnation == .max && (nodes[id].state != .alive || !alive.metadata.equals(nodes[id].metadata))
   }

@@ -34,7 +34,7 @@ extension GossipMachine {
   mutating func endProbations(at now: Instant, above: inout some GossipLayer, effects: inout Effects) {
     for id in probationers {
       guard let end = nodes[id].probationEnd, now >= end else { continue }
-      // A node that is suspected at this moment has not stayed yet.
+      // A node that is suspected at this moment has not passed its probation yet.
       guard nodes[id].state == .alive else {
         nodes[id].probationEnd = now + configuration.probeInterval
         continue

@@ -287,8 +287,8 @@ extension GossipMachine {
     }
   }
 
-  /// Whoever probes us by name while we know nobody takes us for a member: we have started again without our data,
-  /// faster than the others noticed. They would not introduce themselves until the next exchange of state.
+  /// Joins the pool of a peer that probes us by name while we know no other member. This happens when we restart
+  /// without our data before the others notice. They would not introduce themselves until the next state exchange.
   private mutating func rejoin(_ peer: SocketAddress, at now: Instant, effects: inout Effects) {
     guard configuration.asksProbers, poolSize == 1, !hasLeft, !paused.contains(.exchanging), now >= nextRejoin,
       !isShunned(peer.host)

@@ -52,7 +52,8 @@ extension GossipMachine {
     sendMessage(message, on: id, isDialer: isDialer, effects: &effects)
   }
 
-  /// Why a peer that asks for an exchange does not even get our state: it would take us for a member of its pool.
+  /// The reason to reject a peer's exchange without sending our state, or nil. A shunned peer that received our state
+  /// would take us for a member of its pool.
   func refusal(
     of header: PushPullHeader, nodes list: RawSpan, from peer: SocketAddress, above: some GossipLayer
   ) -> String? {

@@ -27,7 +27,7 @@ extension GossipMachine {
     _ id: ConnectionID, from peer: SocketAddress, at now: Instant, effects: inout Effects
   ) {
     let perHost = streams.reduce(0) { $0 + ($1.role == .inbound && $1.peer.host == peer.host ? 1 : 0) }
-    // All servers of a test pool on one machine share the loopback address.
+    // All servers of a test pool on one host share the loopback address.
     let isHostFull = perHost >= configuration.streamsPerHostMax && !peer.host.isLoopback
     let isOften = !peer.host.isLoopback && !streamLimiter.take(1, from: peer.host, at: now)
     // A host whose streams have expanded to more than its share must wait too.

@@ -8,7 +8,6 @@ import Metrics
 /// `handleTimeout` at `deadline`. Bytes leave through the outbox. The layer above hears of changes through
 /// `GossipLayer`, which is passed to every call that may cause one.
 public struct GossipMachine {
-  /// The settings that it was made with.
   public let configuration: GossipConfiguration
   /// Running totals since the start.
   public private(set) var statistics = GossipStatistics()
@@ -73,7 +72,7 @@ public struct GossipMachine {
   var nextCorrection: Instant
   /// When a probe may again make us ask its sender for the pool.
   var nextRejoin: Instant
-  /// A non-member has already got its one answer to this packet.
+  /// Whether the current packet has already caused the one response that a non-member may get.
   var hasAnsweredStranger = false
   var streamLimiter: SourceLimiter
   var expansionLimiter: SourceLimiter

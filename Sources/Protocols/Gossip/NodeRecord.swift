@@ -10,7 +10,7 @@ public struct NodeRecord: NameTableRecord, Sendable {
   public internal(set) var metadata: [UInt8]
   /// The protocol versions that the member announced.
   public internal(set) var versions: ProtocolVersions
-  /// The node's own counter that orders the claims about it; it raises it to refute one.
+  /// The counter that orders the claims about a node. The node raises it to refute a claim.
   public internal(set) var incarnation: UInt32
   /// Whether the node is believed alive, suspect or gone.
   public internal(set) var state: NodeState

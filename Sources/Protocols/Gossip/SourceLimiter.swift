@@ -52,7 +52,8 @@ struct SourceLimiter: Sendable {
     return oldest
   }
 
-  /// Capped at what fills the deepest debt: after weeks without contact the product would overflow.
+  /// The tokens earned in `time`, capped at twice the burst, which refills any bucket. Without the cap, the product
+  /// would overflow after weeks without contact.
   private func earned(in time: Interval) -> Int {
     let (product, isTooLarge) = Int(time.nanoseconds / 1000).multipliedReportingOverflow(by: perSecond)
     return isTooLarge ? 2 * burst : min(2 * burst, product / 1_000_000)

@@ -4,7 +4,7 @@ import Base
 struct Suspicion: Sendable {
   let start: Instant
   private(set) var deadline: Instant
-  /// It has expired and is waiting for others that are about to expire.
+  /// Whether the suspicion has expired and is waiting for other suspicions that are about to expire.
   private(set) var isHeld = false
   /// The duration once all confirmations have arrived.
   let minimum: Interval

@@ -1,16 +1,16 @@
 import Base
 
-/// One server-side connection: its parser, bytes waiting to be parsed, and the answers in order.
+/// One server-side connection: its parser, bytes waiting to be parsed, and the responses in order.
 struct HTTPConnection {
   let id: ConnectionID
   let remote: SocketAddress
 
   private var parser: HTTPMessageParser
-  /// Bytes after a request that must wait for earlier answers.
+  /// Bytes after a request that must wait for earlier responses.
   private var waiting: [UInt8] = []
   /// How many bytes of `waiting` were already used; they are dropped together.
   private var waitingOffset = 0
-  /// A complete request that must wait for earlier answers.
+  /// A complete request that must wait for earlier responses.
   private var held: HTTPRequest?
   private var exchanges: [Exchange] = []
   private var nextSequence: UInt64 = 0
@@ -22,44 +22,44 @@ struct HTTPConnection {
   private var upgraded: Upgraded?
   /// The partial request whose body the parser is reading.
   private var partial: UInt64?
-  /// The end of such a body, until it is taken.
+  /// The last piece of a partial request's body, kept until `takeBody` returns it.
   private var lastPiece: (sequence: UInt64, bytes: [UInt8])?
   private(set) var isClosed = false
   /// What we are waiting for the peer to send.
   private(set) var awaited = Awaited.head
   private var awaitedSince: Instant
-  /// Bytes sent since the connection last had no answer in progress; the peer may still be reading them.
+  /// Bytes sent since the connection last had no response in progress; the peer may still be reading them.
   private var sentBytes = 0
-  /// The bytes counted in the machine's total.
+  /// This connection's share of `HTTPMachine.heldBytes`.
   var counted = 0
-  /// Those of them that are counted in its total for strangers.
+  /// This connection's share of `HTTPMachine.strangerBytes`, the total for unauthenticated callers.
   var countedAsStranger = 0
   var trust = Trust.unknown
 
-  /// What is known about the sender of the request that is arriving.
+  /// Whether the sender of the incoming request has been authenticated.
   enum Trust {
-    /// -> offered
+    /// The sender has not been checked. Next: `offered`.
     case unknown
-    /// The owner has been shown the head. -> vouched, unknown
+    /// The owner has been given the request's head to authenticate. Next: `vouched` or `unknown`.
     case offered
-    /// -> unknown
+    /// The owner has authenticated the sender. Next: `unknown`, when the request is complete.
     case vouched
   }
 
-  /// From this size of its body on, it is worth asking who sends a request.
+  /// Once a body reaches this size, the owner is asked to authenticate the sender.
   private static let largeBodyBytes = 64 << 10
 
   enum Awaited: Hashable {
     /// The first byte of this handshake.
     case hello(TLSHandshake)
-    /// The rest of the handshake, which the shell times.
+    /// The rest of the handshake, whose timeout the shell enforces.
     case handshake
     /// The rest of a request's head; for the first request also its first byte.
     case head
     case body
     /// The next request on a connection that has had one.
     case request
-    /// Nothing: it is our turn.
+    /// The peer is waiting for our response.
     case nothing
   }
 
@@ -69,7 +69,8 @@ struct HTTPConnection {
   /// stream, so this is more than well-behaved clients pipeline.
   static let waitingBytesMax = 256 << 10
 
-  /// A snapshot of more bytes is dispatched as a partial request, and reading is paused while as many wait.
+  /// A snapshot upload of this size is dispatched as a partial request. Reading pauses while this many bytes of the
+  /// body are buffered.
   static let partialBytes = 1 << 20
 
   private enum Input {
@@ -96,9 +97,9 @@ struct HTTPConnection {
   }
 
   private enum Reply {
-    /// -> complete, streaming
+    /// The response has not begun. Next: `complete` or `streaming`.
     case awaited
-    /// All bytes of the answer. -> removed
+    /// The whole response. The exchange is removed once it is sent.
     case complete(head: [UInt8], body: [UInt8])
     /// Bytes not sent yet; `ended` is true if no more will follow.
     case streaming([UInt8], ended: Bool)
@@ -124,20 +125,20 @@ struct HTTPConnection {
     }
   }
 
-  /// Memory used by an unfinished request that nobody has vouched for.
+  /// Memory used by an unfinished request of an unauthenticated caller.
   var strangerBytes: Int { trust == .vouched ? 0 : parser.message.heldBytes }
 
-  /// The head of the request that is arriving, once, when its body has become large.
+  /// Returns the head of the incoming request when its body has become large, at most once per request.
   mutating func offerHead() -> HTTPRequest? {
     guard trust == .unknown, parser.message.body.count >= Self.largeBodyBytes else { return nil }
     trust = .offered
-    // Nobody vouches for a malformed target, which is refused when the request is complete.
+    // A request with a malformed target stays unauthenticated, and is rejected when it is complete.
     return try? HTTPRequest(
       method: HTTPMethod(name: parser.message.methodName), target: String(decoding: parser.message.url, as: UTF8.self),
       headers: parser.message.headers, body: [], remote: remote)
   }
 
-  /// Memory used by the peer's input and by queued answers.
+  /// Memory used by the peer's input and by queued responses.
   var heldBytes: Int {
     let input = parser.message.heldBytes + waiting.count + (held?.body.count ?? 0) + (upgraded?.frames.heldBytes ?? 0)
     return exchanges.reduce(input) { sum, exchange in
@@ -151,7 +152,7 @@ struct HTTPConnection {
 
   // MARK: TLS
 
-  /// Whether received bytes are those of requests.
+  /// Whether received bytes can be parsed as HTTP, because no TLS handshake is pending.
   var isReadable: Bool {
     switch awaited {
     case .hello, .handshake: false
@@ -159,7 +160,8 @@ struct HTTPConnection {
     }
   }
 
-  /// Passes the first bytes back to the shell, unless they are plain HTTP, which gets the answer of Go's server.
+  /// Passes the first bytes back to the shell for the TLS handshake. Plain HTTP gets the same 400 response as from Go's
+  /// server.
   mutating func beginHandshake(_ bytes: RawSpan, within limit: Interval, at now: Instant, effects: inout Effects) {
     guard bytes.byteCount > 0 else { return }
     guard case .hello(let handshake) = awaited else {
@@ -241,7 +243,7 @@ struct HTTPConnection {
     advance(events: &events, effects: &effects)
   }
 
-  /// Sends everything that is ready, and continues reading as far as the order of the answers allows.
+  /// Sends everything that is ready, and continues reading as far as the order of the responses allows.
   mutating func advance(events: inout [HTTPEvent], effects: inout Effects) {
     while true {
       flush(effects: &effects)
@@ -271,7 +273,8 @@ struct HTTPConnection {
     sendContinue(effects: &effects)
   }
 
-  /// Dispatches a large snapshot before its end, or drops what follows its answer. True if enough of it waits.
+  /// Dispatches a large snapshot upload before its body is complete, or discards the rest of the body once the request
+  /// is answered. Returns true if so much of the body is buffered that reading must pause.
   private mutating func handOnBody(events: inout [HTTPEvent]) -> Bool {
     guard parser.message.isSnapshot, input == .open else { return false }
     if let partial {
@@ -314,7 +317,7 @@ struct HTTPConnection {
       switch parser.parse(bytes, from: &offset) {
       case .needMore: return offset
       case .complete: complete(parser.takeMessage(), events: &events)
-      // Its answer would wait for the rest of the body, and be sent first.
+      // The partial request is abandoned: its response would wait for the rest of the body and block the error.
       case .failed where partial != nil && !exchanges.isEmpty:
         events += openRequests.map { .abandoned(HTTPRequestID(connection: id, sequence: $0)) }
         exchanges = []
@@ -374,8 +377,8 @@ struct HTTPConnection {
     nextSequence += 1
   }
 
-  /// Queues an answer from the machine itself after the others and ends the input. As in Go, the body repeats the
-  /// status line; `isReason` puts the long text into the status line too.
+  /// Queues an error response from the machine itself after the others and ends the input. As in Go, the body repeats
+  /// the status line; `isReason` puts the long text into the status line too.
   private mutating func refuse(status: Int, _ text: String, isReason: Bool = false) {
     var bytes: [UInt8] = []
     bytes.appendHead(
@@ -486,7 +489,7 @@ struct HTTPConnection {
     } catch {
       end = .protocolError
     }
-    // Section 5.5.3 allows answering only the latest.
+    // RFC 6455, section 5.5.3, allows answering only the latest ping.
     if let ping { send(.pong(ping)) }
     guard let end else { return }
     closeWebSocket(end, reason: "")
@@ -508,7 +511,7 @@ struct HTTPConnection {
     body(&exchanges[index])
   }
 
-  /// Sends all complete answers at the front of the queue.
+  /// Sends all complete responses at the front of the queue.
   private mutating func flush(effects: inout Effects) {
     while let first = exchanges.first {
       switch first.reply {

@@ -2,11 +2,11 @@ import Base
 
 /// Events for the owner of an `HTTPMachine`.
 public enum HTTPEvent: Hashable, Sendable {
-  /// Answer it with `respond` (or `beginStreaming`, or `upgrade`), now or later, in any order.
+  /// A request has arrived. Answer it with `respond` (or `beginStreaming`, or `upgrade`), now or later, in any order.
   case request(HTTPRequestID, HTTPRequest)
   /// A message on the WebSocket that this request was upgraded to.
   case message(HTTPRequestID, [UInt8])
-  /// The peer disconnected before its answer was complete: stop working on it. Answers to it are now ignored.
+  /// The peer disconnected before the response was complete. Stop working on the request; a response is now ignored.
   case abandoned(HTTPRequestID)
 }
 
@@ -19,11 +19,11 @@ public struct HTTPLimits: Hashable, Sendable {
   public var connectionsPerAddress = 2048
   /// Maximum number of connections in total; further ones are closed immediately.
   public var connections = 32_768
-  /// Total size of bodies and queued answers on all connections. Above it, the address using the most loses its largest
-  /// connection.
+  /// Total size of bodies and queued responses on all connections. Above it, the address using the most loses its
+  /// largest connection.
   public var heldBytes = 512 << 20
-  /// The part of `heldBytes` for unfinished requests that the owner has not vouched for, which is enforced in the same
-  /// way. Nil: there is no such limit, and no head is offered.
+  /// The part of `heldBytes` that unfinished requests of unauthenticated callers may use, enforced in the same way. If
+  /// nil, there is no such limit, and `takeLargeHeads` returns nothing.
   public var strangerBytes: Int?
   /// Time for a complete request head after its first byte; for the first request, after the connection was accepted.
   public var headerTimeout = Interval.seconds(60)
@@ -32,7 +32,7 @@ public struct HTTPLimits: Hashable, Sendable {
   public var handshakeTimeout = Interval.seconds(5)
   /// Time between requests. Go's client keeps connections for 90 seconds, and retries if one has been closed.
   public var idleTimeout = Interval.minutes(2)
-  /// A peer that reads a long answer slowly is not idle; it gets the time needed to read at this rate.
+  /// A peer that reads a long response slowly is not idle; it gets the time needed to read at this rate.
   public var answerBytesPerSecond = 16 << 10
   /// After this time, a body must keep arriving at `bodyBytesPerSecond`.
   public var bodyGrace = Interval.seconds(10)
@@ -44,12 +44,12 @@ public struct HTTPLimits: Hashable, Sendable {
   var handshakeLimit: Interval { handshakeTimeout > .zero ? handshakeTimeout : headerTimeout }
 }
 
-/// The HTTP/1.1 server on top of byte streams: reads requests and sends the answers in the order of the requests.
+/// The HTTP/1.1 server on top of byte streams: reads requests and sends the responses in the order of the requests.
 ///
 /// Call `handleAccepted` once for each connection, then `handleReceived` for its bytes in chunks of any size, and drain
 /// `takeEvents()` after each call. Every request must be answered exactly once unless `.abandoned` was emitted.
 /// Requests of one connection are dispatched concurrently only while all of them are `GET`. Any other request waits for
-/// the answers before it, so that a pipelined read sees the write before it.
+/// the responses before it, so that a pipelined read sees the write before it.
 public struct HTTPMachine {
   private var connections: [ConnectionID: HTTPConnection] = [:]
   private var perAddress: [IPAddress: Int] = [:]
@@ -68,7 +68,7 @@ public struct HTTPMachine {
   /// Open connections.
   public var connectionCount: Int { connections.count }
 
-  /// In no particular order.
+  /// The IDs of the open connections, in no particular order.
   public var openConnections: [ConnectionID] { Array(connections.keys) }
 
   /// Whether the connection was accepted and the machine has not dropped it since.
@@ -79,7 +79,7 @@ public struct HTTPMachine {
     connections[id]?.openRequests.map { HTTPRequestID(connection: id, sequence: $0) } ?? []
   }
 
-  /// The body of the answer when an address has too many connections, beginning as in newer versions of Nomad.
+  /// The body of the response when an address has too many connections, beginning as in newer versions of Nomad.
   private var tooManyConnections: String {
     "Your IP is issuing too many concurrent connections, please rate limit your calls: "
       + "limits.http_max_conns_per_client is \(limits.connectionsPerAddress)\n"
@@ -92,8 +92,8 @@ public struct HTTPMachine {
     return events
   }
 
-  /// The heads of the requests since the last call whose large bodies are still arriving. Call `vouch` for those whose
-  /// senders are known.
+  /// The heads of the requests since the last call whose large bodies are still arriving. Call `vouch` for each request
+  /// whose sender is authenticated.
   public mutating func takeLargeHeads() -> [(connection: ConnectionID, head: HTTPRequest)] {
     guard !largeHeads.isEmpty else { return [] }
     defer { largeHeads = [] }
@@ -110,7 +110,7 @@ public struct HTTPMachine {
 
   // MARK: External events
 
-  /// With a handshake, the connection is one of HTTPS: no request is read before `handleSecured`.
+  /// Registers an accepted connection. With a `handshake` it uses HTTPS, and no request is read before `handleSecured`.
   public mutating func handleAccepted(
     _ id: ConnectionID, from remote: SocketAddress, securing handshake: TLSHandshake? = nil, at now: Instant,
     effects: inout Effects
@@ -123,7 +123,7 @@ public struct HTTPMachine {
       guard networks[remote.host] < networks.share(of: limits.connections, atLeast: 1) else {
         return effects.outbox.abort(id)
       }
-      // The address with the most connections makes room, unless that is the new one's.
+      // The address with the most connections loses one, unless the new connection comes from that address.
       var counts = connections.values.map { (id: $0.id, host: $0.remote.host, amount: 1) }
       counts.append((id, remote.host, 1))
       guard let heaviest = AddressTally.heaviest(of: counts), heaviest != id else { return effects.outbox.abort(id) }
@@ -198,8 +198,8 @@ public struct HTTPMachine {
     change(id, at: now, effects: &effects) { $0.respond(id.sequence, response) }
   }
 
-  /// What has arrived of the body of a partial request since the last call. The connection is paused while much waits.
-  /// Nil if the request is answered or abandoned, and after the last piece.
+  /// Returns the body bytes of a partial request that have arrived since the last call. Reading pauses while too many
+  /// are buffered. Returns nil if the request is answered or abandoned, and after the last piece.
   public mutating func takeBody(
     _ id: HTTPRequestID, at now: Instant, effects: inout Effects
   ) -> (bytes: [UInt8], isLast: Bool)? {
@@ -208,7 +208,7 @@ public struct HTTPMachine {
     return piece
   }
 
-  /// Starts an answer whose body is sent in pieces; follow with `stream` and `endStreaming`. The head is sent
+  /// Starts a response whose body is sent in pieces; follow with `stream` and `endStreaming`. The head is sent
   /// immediately.
   public mutating func beginStreaming(
     _ id: HTTPRequestID, status: Int, headers: [HTTPHeader], at now: Instant, effects: inout Effects
@@ -218,7 +218,7 @@ public struct HTTPMachine {
 
   /// Turns the connection into a WebSocket; `acceptance` is from `WebSocket.acceptance`. Then `.message` events arrive,
   /// `stream` sends one message, and `closeWebSocket` or `.abandoned` ends it. With `awaitsMessage`, the first message
-  /// must arrive within the time that a request's head has.
+  /// must arrive within `HTTPLimits.headerTimeout`.
   public mutating func upgrade(
     _ id: HTTPRequestID, acceptance: String, awaitsMessage: Bool, at now: Instant, effects: inout Effects
   ) {
@@ -240,7 +240,7 @@ public struct HTTPMachine {
     change(id, at: now, effects: &effects) { $0.stream(id.sequence, bytes) }
   }
 
-  /// Completes a streamed answer.
+  /// Completes a streamed response.
   public mutating func endStreaming(_ id: HTTPRequestID, at now: Instant, effects: inout Effects) {
     change(id, at: now, effects: &effects) { $0.endStreaming(id.sequence) }
   }

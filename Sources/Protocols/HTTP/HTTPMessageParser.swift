@@ -104,7 +104,8 @@ import CHTTPParser
     }
     unsafe settings.on_headers_complete = { parser in
       guard let parser = unsafe parser else { return 0 }
-      // We never accept an upgrade, so treat it as an ordinary message, as RFC 9110 section 7.8 allows.
+      // The parser treats an upgrade request as an ordinary message, as RFC 9110 section 7.8 allows. The owner can
+      // still call `HTTPMachine.upgrade`.
       unsafe parser.pointee.upgrade = 0
       let length =
         unsafe parser.pointee.flags & UInt32(F_CONTENTLENGTH.rawValue) != 0 ? parser.pointee.content_length : 0

@@ -40,7 +40,7 @@ extension Array where Element == HTTPHeader {
 
 /// Identifies one request on one connection, so that it can be answered.
 public struct HTTPRequestID: Hashable, Comparable, Sendable {
-  /// The connection that the request came on, and that takes the answer.
+  /// The connection that carries the request and its response.
   public let connection: ConnectionID
   /// Counts the requests of the connection, starting at 0.
   public let sequence: UInt64
@@ -59,7 +59,6 @@ public struct HTTPRequestID: Hashable, Comparable, Sendable {
 public struct HTTPRequest: Hashable, Sendable {
   /// `body` is only the beginning of a large snapshot; `HTTPMachine.takeBody` gives the rest.
   public var isPartial = false
-  /// The verb of the request line.
   public var method: HTTPMethod
   /// The request target as sent, for the access log: `/v1/nodes?prefix=ab`.
   public var target: String

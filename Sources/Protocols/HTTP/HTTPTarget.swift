@@ -41,7 +41,7 @@ public struct HTTPQuery: Hashable, Sendable {
 
   /// In the order sent; a name may occur more than once.
   public private(set) var items: [Item] = []
-  /// As sent, without the question mark.
+  /// The query string as sent, without the question mark.
   public let text: String
 
   /// Parameters beyond this number are ignored.

@@ -7,7 +7,7 @@ public struct WebSocket: Sendable {
     case client, server
   }
 
-  /// What one end tells the other.
+  /// A data or control message.
   public enum Message: Hashable, Sendable {
     /// Text or binary; sent as text.
     case data([UInt8])
@@ -133,7 +133,7 @@ public struct WebSocket: Sendable {
     (0..<count).reversed().map { UInt8(truncatingIfNeeded: number >> ($0 * 8)) }
   }
 
-  /// Cut between characters: peers refuse a reason that is not UTF-8.
+  /// Truncates the reason at a character boundary, because peers reject a reason that is not valid UTF-8.
   private static func shortened(_ reason: String) -> [UInt8] {
     let bytes = Array(reason.utf8.prefix(124))
     guard bytes.count == 124 else { return bytes }

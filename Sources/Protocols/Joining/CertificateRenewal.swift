@@ -2,12 +2,13 @@ import Base
 import Crypto
 
 /// Keeps an agent's certificate fresh. When half of its life has passed, a server signs itself a new one, and a client
-/// asks a server; both also do that after it has expired. The key stays. A rotation of the CA takes the same way.
+/// asks a server; both also do that after it has expired. The private key does not change. A CA rotation uses the same
+/// mechanism.
 ///
 /// Calling order: `handleTimeout` at `deadline`, `drive` with the events of connections that it `owns`, and
-/// after each of them and of the commands `takeUpdate()`.
+/// `takeUpdate()` after each of these calls and after each command.
 public struct CertificateRenewal: Sendable {
-  /// Who signs.
+  /// The source of new certificates.
   public enum Signer: Sendable {
     /// This agent is a server, and is reached by these names and addresses.
     case own(ClusterAuthority, hosts: [String], addresses: [IPAddress])
@@ -15,14 +16,15 @@ public struct CertificateRenewal: Sendable {
     case servers([Certificate], name: String, region: String)
   }
 
-  /// The wall clock may jump, so it is looked at regularly instead of computing the moment.
+  /// How often expiry is checked. The wall clock may jump, so the time of renewal cannot be computed in advance.
   static let checkInterval = Interval.minutes(1)
-  /// A step of the wall clock beyond this ends every pause, since it may have made the certificate invalid.
+  /// A larger jump of the wall clock triggers a check at once, since it may have made the certificate invalid.
   private static let clockStepMax = Interval.minutes(1)
-  /// The pause after a failure doubles between these.
+  /// The retry delay starts here and doubles after each failure, up to `retryMax`.
   static let retryMin = Interval.seconds(2)
   static let retryMax = Interval.minutes(5)
-  /// A client that trusts several CAs asks this often whether it still should. It may have missed the last step.
+  /// A client that trusts several CAs asks this often whether it still should. The client may have missed the last step
+  /// of a rotation.
   static let rotationCheckInterval = Interval.minutes(15)
   /// The attribute of a node whose agent renews its certificate, and answers `Client.CheckCertificate`.
   public static let attribute = "nomadd.ca_rotation"
@@ -54,7 +56,7 @@ public struct CertificateRenewal: Sendable {
   /// When `handleTimeout` must be called next.
   public var deadline: Instant { dialer?.deadline ?? checksAt }
 
-  /// What the shell has to store and to use. Answered by `handleStored`, in the same turn.
+  /// Returns the update that the shell must store and use. Call `handleStored` with the result in the same turn.
   public mutating func takeUpdate() -> CertificateUpdate? { update.take() }
 
   /// Whether the certificate is due, and the last attempt to renew it has failed.
@@ -70,8 +72,8 @@ public struct CertificateRenewal: Sendable {
 
   // MARK: Inputs
 
-  /// `servers` are the RPC addresses that a client knows. A call before `deadline` only looks whether the clock was
-  /// set.
+  /// Starts a renewal if one is due. `servers` are the RPC addresses that a client knows. A call before `deadline` only
+  /// checks whether the wall clock has jumped.
   public mutating func handleTimeout(servers: [SocketAddress], at now: Moment, effects: inout Effects) {
     recordClock(now)
     guard deadline <= now.instant else { return }
@@ -116,7 +118,7 @@ public struct CertificateRenewal: Sendable {
     }
   }
 
-  /// `failure`: why the update is not on disk and in use.
+  /// Takes the result of storing an update. `failure` is nil if the update is on disk and in use.
   public mutating func handleStored(
     _ stored: CertificateUpdate, failure reason: String?, at now: Instant, effects: inout Effects
   ) {
@@ -139,8 +141,9 @@ public struct CertificateRenewal: Sendable {
 
   // MARK: Commands
 
-  /// Makes a server sign itself a certificate with this authority, and keep that from then on. With `keptKeys` the
-  /// connections that other CAs have vouched for end, except those of these keys. Does nothing on a client.
+  /// Makes a server issue its own certificate with this authority, and use the authority from then on. With `keptKeys`,
+  /// connections that were authenticated by a dropped CA are closed, unless the peer has one of these keys. Does
+  /// nothing on a client.
   public mutating func adopt(_ authority: ClusterAuthority, keptKeys: Set<[UInt8]>?, at now: WallTime)
     throws(CryptoError)
   {
@@ -151,8 +154,9 @@ public struct CertificateRenewal: Sendable {
     update?.isOrdered = true
   }
 
-  /// Makes a client ask this server now, which has sent `Client.CheckCertificate`. Servers repeat that until they have
-  /// seen the outcome, so it is ignored during an exchange and just after a failure. Does nothing on a server.
+  /// Makes a client request a renewal from the server that has sent `Client.CheckCertificate`. Servers repeat the call
+  /// until they have seen the outcome, so it is ignored during an exchange and just after a failure. Does nothing on a
+  /// server.
   public mutating func check(with server: SocketAddress, at now: Moment, effects: inout Effects) {
     guard case .servers(let trusted, _, _) = signer, dialer == nil, update == nil else { return }
     if let failure, now.instant < failure.at + Self.retryMin { return }

@@ -17,17 +17,17 @@ public struct CertificateUpdate: Sendable {
   public let certificate: Certificate
   /// The cluster's CAs, oldest first.
   public let trusted: [Certificate]
-  /// What a server signs with once the update is stored; nil on a client.
+  /// The CA that a server signs with once the update is stored; nil on a client.
   public let authority: ClusterAuthority?
   /// Whether `authority` differs from what the server has stored.
   private let changesAuthority: Bool
-  /// Set when former CAs are dropped: the fingerprints of the keys of the machines that have taken part.
+  /// Set when former CAs are dropped: the fingerprints of the keys of the hosts that have taken part.
   let keptKeys: Set<[UInt8]>?
   /// Whether an order of `nomadd rotate-ca` waits for this update.
   var isOrdered = false
 
-  /// A server's update, which it signs itself with `authority`, after giving that new dates if it needs them. `stored`
-  /// is what its file holds.
+  /// Makes the update of a server, which signs its own certificate with `authority`. The CA's validity period is
+  /// renewed first if necessary. `stored` is the authority in the server's `ca-key.pem`.
   public init(
     signedBy authority: ClusterAuthority, stored: ClusterAuthority, key: PublicKey, hosts: [String],
     addresses: [IPAddress], keptKeys: Set<[UInt8]>? = nil, at now: WallTime
@@ -73,7 +73,8 @@ public struct CertificateUpdate: Sendable {
   }
 
   /// The files to replace and their texts. In this order an agent can start after any of them: the CA of its
-  /// certificate is always trusted, and a server always has a key that is. `known` is what `tls.ca_file` holds.
+  /// certificate is always trusted, and a server always has the key of a trusted CA. `known` is what `tls.ca_file`
+  /// holds.
   public func files(trusting known: [Certificate]) -> [(file: File, text: String)] {
     var files: [(file: File, text: String)] = []
     let all = trustFile(from: known)
@@ -82,18 +83,18 @@ public struct CertificateUpdate: Sendable {
     return files + [(.certificate, certificate.pem)]
   }
 
-  /// Says which open connections must end once the update is in use; nil if none must.
+  /// Returns a predicate for the open connections that must be closed once the update is in use; nil if there are none.
   ///
-  /// These are the ones that a dropped CA has vouched for, except with machines that have taken part in the rotation.
-  /// Such a peer has proved the very key that the new CA now vouches for, so ending its connection would only fail the
-  /// requests that are under way.
+  /// A connection is closed if a dropped CA issued the peer's certificate, unless the peer has taken part in the
+  /// rotation. Such a peer has proved that it holds the key which the new CA now certifies, so closing its connection
+  /// would only fail the requests in progress.
   public func endedConnections(trusting known: [Certificate]) -> ((TLSPeer) -> Bool)? {
     guard let keptKeys else { return nil }
     let pins = trustFile(from: known).map(\.pin)
     return { !pins.contains($0.authorityFingerprint) && !keptKeys.contains($0.keyFingerprint) }
   }
 
-  /// CAs that the operator has added to the file stay in it.
+  /// The new content of `tls.ca_file`. CAs that the operator has added to the file are kept.
   private func trustFile(from known: [Certificate]) -> [Certificate] {
     trusted
       + known.filter { own in

@@ -3,9 +3,10 @@ import Crypto
 
 /// The file in which a server keeps its authority, the three steps of a rotation, and new dates for the same CA.
 extension ClusterAuthority {
-  /// A rotation that is abandoned leaves its CA trusted until a later one finishes. All of them must fit into a grant.
+  /// The most CAs that can be trusted at once, since all must fit into a grant. An abandoned rotation leaves its CA
+  /// trusted until a later rotation finishes.
   static let trustedMax = 6
-  /// How long a server extends a CA that has ended.
+  /// How long a server extends a CA that has expired.
   static let gracePeriod = Interval.hours(30 * 24)
 
   // MARK: The file
@@ -43,8 +44,8 @@ extension ClusterAuthority {
     if !trusted.contains(where: { $0.pin == certificate.pin }) { trusted.append(certificate) }
   }
 
-  /// The second step: this CA, which is trusted already, signs from now on. The former key is forgotten, and with it
-  /// end all join tokens.
+  /// The second step: this CA, which is trusted already, signs from now on. The former key is forgotten, which
+  /// invalidates all join tokens.
   mutating func sign(with next: CertificateAuthority) {
     if next.certificate.pin != pin { authority = next }
   }
@@ -54,8 +55,8 @@ extension ClusterAuthority {
 
   // MARK: Dates
 
-  /// Whether the signing CA's certificate has ended, or was made under a clock that was far ahead. Never under a clock
-  /// that is certainly wrong itself.
+  /// Whether the signing CA's certificate has expired, or was issued under a clock that was far ahead. Always false if
+  /// `now` is before `earliestTime`, because our own clock is wrong then.
   func needsNewDates(at now: WallTime) -> Bool {
     guard now.unixSeconds >= Self.earliestTime else { return false }
     let latestEnd = now.unixSeconds + Int64((Self.life + Self.gracePeriod).seconds)
@@ -63,8 +64,8 @@ extension ClusterAuthority {
   }
 
   /// Signs the CA's certificate anew with the same key and name, so that it is valid now and for `gracePeriod` at
-  /// least. Agents know their CA by its key, so all certificates stay valid, and a cluster whose CA has ended comes
-  /// back by itself. The period is short enough for the warning about the CA's end to stay.
+  /// least. Agents know their CA by its key, so all certificates stay valid, and a cluster whose CA has expired
+  /// recovers by itself. The period is short enough for the warning about the CA's expiry to stay.
   mutating func renewDates(at now: WallTime) throws(CryptoError) {
     let old = authority.certificate
     let first = max(0, min(old.notBefore, Self.start(at: now).unixSeconds))

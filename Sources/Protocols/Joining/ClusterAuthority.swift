@@ -2,26 +2,26 @@ import Base
 import Crypto
 import Records
 
-/// The CA of a cluster that `nomadd init` made, and all that follows from its key. Every server has it.
+/// The CA of a cluster that `nomadd init` made, and the secrets derived from its key. Every server has a copy.
 public struct ClusterAuthority: Hashable, Sendable {
   /// The certificate and private key of the CA that signs certificates and tokens.
   public internal(set) var authority: CertificateAuthority
   /// The CAs whose certificates are accepted, oldest first. Except during a rotation, that is the signing one alone.
   public internal(set) var trusted: [Certificate]
-  /// The region for which it acts here. Tokens of one region mean nothing in another, which counts its own uses.
+  /// The region of this server. A join token is valid in one region only, because each region counts uses separately.
   public let region: String
 
   /// How long the CA's own certificate is valid: ten years.
   public static let life = Interval.hours(10 * 365 * 24)
   /// How long an agent's certificate is valid: two weeks.
   public static let certificateLife = Interval.hours(14 * 24)
-  /// Certificates begin this much earlier, for machines whose clocks are behind.
+  /// Certificates are backdated by this much, for hosts whose clocks are behind.
   public static let clockTolerance = Interval.hours(1)
-  /// How long after its end a client's certificate can still be renewed.
+  /// How long after its expiry a client's certificate can still be renewed.
   public static let latenessMax = Interval.hours(90 * 24)
   /// A clock that shows an earlier time, in seconds since 1970, is wrong: this program did not exist before 2026.
   static let earliestTime: Int64 = 1_767_225_600
-  /// The name of such a CA begins with this. It tells a client that its servers renew certificates.
+  /// The prefix of a cluster CA's common name. The prefix tells a client that its servers renew certificates.
   static let namePrefix = "nomadd cluster CA "
 
   /// An authority that signs with this CA, and trusts no other.
@@ -31,18 +31,18 @@ public struct ClusterAuthority: Hashable, Sendable {
     trusted = [authority.certificate]
   }
 
-  /// A new cluster's.
+  /// Creates the CA of a new cluster.
   public static func create(region: String, at now: WallTime) throws(CryptoError) -> ClusterAuthority {
     let name = DistinguishedName([.init("CN", namePrefix + (try random(8).hexadecimal))])
     return ClusterAuthority(try .create(subject: name, from: start(at: now), for: life), region: region)
   }
 
   /// The secret of the first management token, a UUID. Since all servers know it from the start, there is no moment at
-  /// which a stranger could bootstrap the ACLs.
+  /// which an unauthenticated caller could bootstrap the ACLs.
   public func managementSecret() throws(CryptoError) -> String { try secret(for: "management token") }
 
   /// The one-time token that the first leader gives to that management token, so that `init` can print a link to the
-  /// web page before there is a leader.
+  /// web UI before there is a leader.
   public func signInSecret() throws(CryptoError) -> String { try secret(for: "first sign-in") }
 
   private func secret(for purpose: String) throws(CryptoError) -> String {
@@ -50,8 +50,8 @@ public struct ClusterAuthority: Hashable, Sendable {
     return RecordID<Self>(high: bytes.bytes.uint64(at: 0), low: bytes.bytes.uint64(at: 8)).description
   }
 
-  /// Makes a token. `beforeQuorum`: the cluster has not formed yet. With the ID of a `server`, only that one accepts
-  /// the token. It counts the uses by itself, and so needs no leader.
+  /// Makes a join token. `beforeQuorum` means that the cluster has not formed yet. A token that is bound to a `server`
+  /// ID is accepted only by that server, which counts the uses itself and so needs no leader.
   public func token(
     for role: PeerIdentity.Role, uses: UInt8, until expiry: WallTime, beforeQuorum: Bool, addresses: [String],
     boundTo server: String? = nil
@@ -65,8 +65,8 @@ public struct ClusterAuthority: Hashable, Sendable {
       addresses: addresses)
   }
 
-  /// Signs an agent's certificate, for its role, for this machine by its loopback names, and for `hosts` and
-  /// `addresses`. Hosts that are no DNS names, or could pass for a role, are left out.
+  /// Issues an agent's certificate for its role, the loopback names, `hosts` and `addresses`. Host names that are not
+  /// valid DNS names, or could be mistaken for a role name, are left out.
   public func certificate(
     for key: PublicKey, as role: PeerIdentity.Role, hosts: [String] = [], addresses: [IPAddress], at now: WallTime
   ) throws(CryptoError) -> Certificate {
@@ -109,36 +109,38 @@ func code(of message: [UInt8], key: [UInt8]) throws(CryptoError) -> [UInt8] {
 }
 
 extension Certificate {
-  /// Whether a CA of `nomadd init` has signed it, by its own account.
+  /// Whether the issuer's name is that of a CA made by `nomadd init`. The signature is not checked.
   public var isRenewable: Bool { issuer.commonName?.hasPrefix(ClusterAuthority.namePrefix) ?? false }
 
-  /// Whether an agent's certificate must be renewed: half of its life has passed, or it has not begun, or it would
+  /// Whether an agent's certificate must be renewed: half of its life has passed, or it is not valid yet, or it would
   /// last much longer than one that is signed now.
   public func isDue(at now: WallTime) -> Bool {
     now.unixSeconds >= notBefore + (notAfter - notBefore) / 2 || now.unixSeconds < notBefore
       || notAfter - now.unixSeconds > 2 * Int64(ClusterAuthority.certificateLife.seconds)
   }
 
-  /// Whether the time lies between its first and its last second.
+  /// Whether `now` is within the certificate's validity period.
   public func isCurrent(at now: WallTime) -> Bool { notBefore <= now.unixSeconds && now.unixSeconds <= notAfter }
 
-  /// Whether it is itself a CA of `nomadd init` or `nomadd rotate-ca`, by its own account.
+  /// Whether the certificate claims to be a CA made by `nomadd init` or `nomadd rotate-ca`. The signature is not
+  /// checked.
   public var isClusterAuthority: Bool { isAuthority && isRenewable && subject == issuer }
 
-  /// The fingerprint of its key. A CA is known by this, because its dates may be written anew.
+  /// The fingerprint of the public key. It identifies a CA, whose certificate may be reissued with other dates.
   var pin: [UInt8] { publicKey.fingerprint }
 
-  /// `2027-01-09T08:00:00Z`
+  /// The expiry time as text, such as `2027-01-09T08:00:00Z`.
   public var end: String { CalendarTime(clamping: notAfter).text + "Z" }
 }
 
 extension PublicKey {
-  /// Sixteen hexadecimal digits. An agent keeps its key when its certificate is renewed, so they name the agent.
+  /// The first sixteen hexadecimal digits of the fingerprint. They identify an agent, which keeps its key across
+  /// renewals.
   public var name: String { fingerprint.prefix(8).hexadecimal }
 }
 
 extension Array where Element: Hashable {
-  /// In the same order, without repetitions.
+  /// The elements in the same order, without duplicates.
   var distinct: [Element] {
     var seen: Set<Element> = []
     return filter { seen.insert($0).inserted }

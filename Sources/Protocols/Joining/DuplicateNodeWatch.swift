@@ -3,17 +3,17 @@ import Crypto
 
 /// Asks at the former address of a cluster's only server whether that server is still there.
 ///
-/// While the original is off, its copy cannot be told from a machine that has moved, so it starts. If the original
+/// While the original is off, its copy cannot be told from a host that has moved, so the copy starts. If the original
 /// returns, the two lead separate clusters and never gossip. Each may have acknowledged writes by then, and only a
-/// person knows which one was meant, so this stops neither of them.
+/// person knows which one was meant, so the watch stops neither of them.
 ///
 /// Calling order: `handleTimeout` at `deadline`, and `drive` with the events of connections that it `owns`.
 public struct DuplicateNodeWatch: Sendable {
-  /// The pause between questions is a tenth of the time since the start, within these limits.
+  /// The pause between probes is a tenth of the time since the start, within these limits.
   static let pauseMin = Interval.seconds(5)
   static let pauseMax = Interval.minutes(5)
 
-  /// Whether the last question was answered by a server with this one's ID.
+  /// Whether the last probe was answered by a server with this one's ID.
   public private(set) var isOriginalRunning = false
   private let address: SocketAddress
   private let serverID: String
@@ -23,7 +23,7 @@ public struct DuplicateNodeWatch: Sendable {
   private var dialer: JoinDialer?
   private var asksAt: Instant
 
-  /// `address` is the former one. The ID, the name and the key are this server's.
+  /// `address` is the server's former address. The ID, the name and the key are this server's.
   public init(at address: SocketAddress, serverID: String, name: String, key: PrivateKey, since now: Instant) {
     self.address = address
     self.serverID = serverID
@@ -33,13 +33,14 @@ public struct DuplicateNodeWatch: Sendable {
     asksAt = now + Self.pauseMin
   }
 
-  /// Whether the connection belongs to a question that is under way.
+  /// Whether the connection belongs to a probe that is under way.
   public func owns(_ id: ConnectionID) -> Bool { dialer?.owns(id) ?? false }
 
   /// When `handleTimeout` must be called next.
   public var deadline: Instant { dialer?.deadline ?? asksAt }
 
-  /// `acceptor` is this server's. Its CA signs the token that the question is asked with.
+  /// Probes the former address when a probe is due. The CA of `acceptor`, which belongs to this server, signs the token
+  /// for the probe.
   public mutating func handleTimeout(beside acceptor: JoinAcceptor, at now: Moment, effects: inout Effects) {
     guard deadline <= now.instant else { return }
     guard dialer == nil else { return drive(at: now, &effects) { $0.handleTimeout(at: now.instant, effects: &$1) } }
@@ -76,7 +77,8 @@ public struct DuplicateNodeWatch: Sendable {
 }
 
 extension ClusterAuthority {
-  /// What a server proves itself with to the others. With `uses` 0 nothing is counted, so it needs no leader.
+  /// The credential with which a server authenticates to the other servers. With `uses` 0 no use is counted, so no
+  /// leader is needed.
   public func ownCredential(uses: UInt8 = 0, at now: WallTime) throws(CryptoError) -> JoinDialer.Credential {
     let end = WallTime(unixNanoseconds: now.unixNanoseconds + 2 * Self.clockTolerance.nanoseconds)
     return .token(try token(for: .server, uses: uses, until: end, beforeQuorum: false, addresses: []))

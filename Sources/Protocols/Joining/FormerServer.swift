@@ -1,33 +1,32 @@
-/// What the data directory of a machine that joins as a server holds from before, and whether it may keep that.
+/// The existing data of a host that joins as a server, and whether the host may keep it.
 ///
-/// The CA does not decide it: a cluster keeps its log when its CA is replaced, and a cluster that was rebuilt from a
-/// backup has the old CA and another log.
+/// The CA alone cannot decide this: a cluster keeps its log when its CA is replaced, and a cluster that was rebuilt
+/// from a backup has the old CA and another log.
 public struct FormerServer: Hashable, Sendable {
-  /// What Raft has stored.
+  /// The state of the Raft log on disk.
   public enum Log: Hashable, Sendable {
     case empty
-    /// With the reason.
+    /// The log cannot be read, for this reason.
     case unreadable(String)
-    /// With the ID of its cluster; empty if the log names none.
+    /// The log exists. `cluster` is its cluster ID, or empty if the log names none.
     case present(cluster: String)
   }
 
   /// What becomes of the data.
   public enum Disposition: Hashable, Sendable {
     case keep
-    /// The machine joins as a new server. The reason completes "because".
+    /// The host joins as a new server. The reason completes "because".
     case setAside(String)
-    /// The machine cannot join, for this reason.
+    /// The host cannot join, for this reason.
     case refuse(String)
   }
 
   /// The server's ID in Raft; nil if it has never started.
   public var id: String?
-  /// What Raft has stored.
   public var log: Log
   /// Whether the directory holds the key of another CA than the grant's.
   public var hasOtherAuthority = false
-  /// Whether a server with the same ID has answered from another machine.
+  /// Whether a server with the same ID has answered from another host.
   public var isCopy = false
 
   public init(id: String?, log: Log) {
@@ -35,7 +34,8 @@ public struct FormerServer: Hashable, Sendable {
     self.log = log
   }
 
-  /// Decides by what a server of the cluster has said; `region` is nil if it has said nothing.
+  /// Decides whether the data is kept. `region` comes from a server of the cluster, and is nil if that server sent no
+  /// details.
   public func disposition(in region: RegionDetails?) -> Disposition {
     let foreign = Disposition.setAside("it belongs to another cluster")
     if isCopy { return .setAside("it is a copy of a server that is running") }

@@ -2,18 +2,18 @@ import Base
 import Crypto
 import Records
 
-/// A server's side of joining: admits machines that hold a token, renews the certificates of clients, and takes the
-/// orders of `nomadd rotate-ca`.
+/// A server's side of joining: admits hosts that hold a token, renews the certificates of clients, and takes the orders
+/// of `nomadd rotate-ca`.
 ///
 /// Calling order: `handleAccepted` when a connection that began with byte 4a has finished its handshake, then the other
 /// `handle...` methods for connections that it `owns`. Afterwards answer each of `takeEvents()`, and call
 /// `handleTimeout` at `deadline`.
 public struct JoinAcceptor: Sendable {
-  /// What must be done before a connection is answered.
+  /// Work that the owner must do before a connection gets its response.
   public enum Event: Hashable, Sendable {
-    /// Have the leader record the use. Answered by `handleRecorded`.
+    /// Have the leader record this use of a token, then call `handleRecorded`.
     case record(ConnectionID, TokenUse)
-    /// Replace the file of the uses that this server counts by these. Answered by `handleRecorded`.
+    /// Overwrite the file of locally counted token uses with this list, then call `handleRecorded`.
     case store(ConnectionID, [TokenUse])
     /// Store this authority and use it; see `CertificateRenewal.adopt`. Answered by `handleStored`.
     case adopt(ClusterAuthority, keptKeys: Set<[UInt8]>?)
@@ -21,26 +21,26 @@ public struct JoinAcceptor: Sendable {
     case report(ConnectionID, ServerReport.Query)
   }
 
-  /// What became of a use.
+  /// The result of recording a use of a token.
   public enum Outcome: Hashable, Sendable {
     case recorded
-    /// Other machines have taken all uses.
+    /// Other hosts have taken all uses.
     case usedUp
-    /// It is not known, for this reason.
+    /// The outcome is unknown, for this reason.
     case failed(String)
   }
 
   /// What a server knows of its region at the moment.
   public struct Cluster {
-    /// The ID of the server that admits the machine.
+    /// The ID of the server that admits the host.
     public var serverID = ""
-    /// The datacenter of the server that admits the machine.
+    /// The datacenter of the server that admits the host.
     public var datacenter = ""
     /// 0 once the cluster has formed.
     public var bootstrapExpect = 0
     /// Empty if gossip is not encrypted.
     public var gossipKey: [UInt8] = []
-    /// Of the servers that are alive, this one first.
+    /// The gossip addresses of the live servers, this server first.
     public var gossipAddresses: [SocketAddress] = []
     /// Where the region's servers take RPCs.
     public var rpcAddresses: [SocketAddress] = []
@@ -59,12 +59,12 @@ public struct JoinAcceptor: Sendable {
 
   struct Connection {
     enum State {
-      /// -> recording, awaitingOrder
+      /// The request is arriving. Next: `recording` or `awaitingOrder`.
       case reading(JoinFrame)
       case recording(JoinToken.Terms, PublicKey, TokenUse)
-      /// The peer holds the key of the CA with this fingerprint. -> adopting, reporting
+      /// The peer holds the key of the CA with this fingerprint. Next: `adopting` or `reporting`.
       case awaitingOrder(JoinFrame, from: [UInt8])
-      /// -> reporting
+      /// The owner is storing the changed authority. Next: `reporting`.
       case adopting(RotationOrder)
       case reporting
     }
@@ -79,9 +79,9 @@ public struct JoinAcceptor: Sendable {
   public static let connectionsMax = 1024
   /// The same limit for one address, where an IPv6 /64 counts as one.
   public static let connectionsPerAddressMax = 16
-  /// From the handshake to the end of the request.
+  /// The timeout from the end of the handshake to the end of the request.
   public static let requestTime = Interval.seconds(5)
-  /// A server without a leader holds a call for five seconds.
+  /// The timeout for recording a token's use. It exceeds the five seconds for which a call waits for a leader.
   static let recordingTime = Interval.seconds(8)
   private static let invalidToken =
     "the token is not valid: it was changed, made in another region or for another server, or made before `nomadd "
@@ -99,7 +99,8 @@ public struct JoinAcceptor: Sendable {
   private var tally = AddressTally()
   var events: [Event] = []
 
-  /// `founderUses` is what the first server's file holds; nil on all other servers. `boundUses` is what those hold.
+  /// `founderUses` are the token uses stored by the cluster's first server, and nil on all other servers. `boundUses`
+  /// are the uses stored by any other server, of tokens that are bound to it.
   public init(_ authority: ClusterAuthority, founderUses: [TokenUse]?, boundUses: [TokenUse] = []) {
     self.authority = authority
     isFounder = founderUses != nil
@@ -155,7 +156,7 @@ public struct JoinAcceptor: Sendable {
     }
   }
 
-  /// The answer to an event.
+  /// Takes the result of a `record` or `store` event, and responds to the joining host.
   public mutating func handleRecorded(
     _ id: ConnectionID, _ outcome: Outcome, in cluster: Cluster, at now: Moment, effects: inout Effects
   ) {
@@ -249,7 +250,7 @@ public struct JoinAcceptor: Sendable {
       let earlier = localUses.filter { $0.token == use.token }
       if !earlier.contains(where: { $0.key == use.key }) {
         guard earlier.count < use.uses else { throw JoinFailure(Self.usedUp(terms)) }
-        // It counts from now on, so that a second machine cannot take the same use while the file is written.
+        // The use counts from now on, so that a second host cannot take it while the file is written.
         localUses.append(use)
       }
       events.append(.store(id, localUses))
@@ -288,7 +289,8 @@ public struct JoinAcceptor: Sendable {
       return postpone(id, Self.absent, in: cluster, &effects)
     }
     rotation.record(request, of: old, issuer: issuer)
-    // Whoever has stolen the former CA's key can show any certificate of it, so such a certificate alone earns nothing.
+    // An attacker with the former CA's key can forge certificates, so a certificate of that CA alone is not enough for
+    // a renewal.
     guard issuer.pin == authority.pin || rotation.approves(old.publicKey, for: authority) else {
       if !request.trusted.isEmpty {
         // The client keeps its certificate, but must learn of a further CA if the last rotation was abandoned.
@@ -314,8 +316,9 @@ public struct JoinAcceptor: Sendable {
       ["name": Self.printable(request.name), "from": "\(connection.from.host)", "key": old.publicKey.name])
   }
 
-  /// A client's certificate names its role and the address that it came from, and nothing that it has asked for. That
-  /// address proves nothing, since a relay may run on any machine, so it is left out if it is a server's.
+  /// Makes the grant for an admitted host. A client's certificate names only the client's role and source address,
+  /// never a name that the client has requested. A relay may run on any host, so the source address proves nothing and
+  /// is left out if it belongs to a server.
   private func grant(
     for key: PublicKey, as role: PeerIdentity.Role, from host: IPAddress, in cluster: Cluster, at now: WallTime
   ) throws(CryptoError) -> JoinGrant {
@@ -329,7 +332,7 @@ public struct JoinAcceptor: Sendable {
     if role == .server {
       grant.authorityKey = authority.pem
       grant.gossipKey = cluster.gossipKey
-      // A server with 1 would found a cluster of its own.
+      // A server with `bootstrap_expect = 1` would bootstrap a cluster of its own.
       grant.bootstrapExpect = cluster.bootstrapExpect > 1 ? cluster.bootstrapExpect : 0
     } else {
       let addresses = cluster.isServerHost(host) ? [] : [host]
@@ -347,7 +350,7 @@ public struct JoinAcceptor: Sendable {
     finish(id, JoinReply(refusal: sentence), &effects)
   }
 
-  /// Only for peers that have proved themselves, since it names the servers.
+  /// Sends a temporary rejection. Use it only for authenticated peers, because the response lists the other servers.
   private mutating func postpone(_ id: ConnectionID, _ sentence: String, in cluster: Cluster, _ effects: inout Effects)
   {
     let others = cluster.rpcAddresses.dropFirst().prefix(Self.serversMax).map(\.description)
@@ -374,7 +377,7 @@ public struct JoinAcceptor: Sendable {
 
   private static func text(_ seconds: Int64) -> String { CalendarTime(clamping: seconds).text + "Z" }
 
-  /// The start of another machine's text, without control characters.
+  /// The start of another host's text, without control characters.
   static func printable(_ text: String, limit: Int = 128) -> String {
     let plain = text.unicodeScalars.filter { $0.value >= 32 && !(127..<160).contains($0.value) }
     return String(String.UnicodeScalarView(plain.prefix(limit)))

@@ -1,20 +1,20 @@
 import Base
 import Crypto
 
-/// The joining machine's side: asks one server after the other until one admits it or refuses for good.
+/// The joining host's side: asks one server after the other until one admits it or rejects it permanently.
 ///
-/// It sends nothing until the shell has checked that the peer holds a server's certificate of the pinned CA.
+/// The dialer sends nothing until the shell has checked that the peer holds a server's certificate of the pinned CA.
 ///
-/// Calling order: the `handle...` methods for connections that it `owns` and `handleTimeout` at
-/// `deadline`, until there is an `outcome`.
+/// Calling order: the `handle...` methods for connections that it `owns` and `handleTimeout` at `deadline`, until there
+/// is an `outcome`.
 public struct JoinDialer: Sendable {
-  /// What the machine proves itself with.
+  /// The credential with which the host authenticates.
   public enum Credential: Sendable {
     case token(JoinToken)
     /// A client's certificate, expired or not, and the CAs that the client trusts.
     case certificate(Certificate, trusting: [Certificate])
-    /// The same after a server has prompted the client, which then also says whom it trusts, and why its last renewal
-    /// has failed.
+    /// Like `certificate`, after a server has sent `Client.CheckCertificate`. The client then also reports the CAs that
+    /// it trusts, and why its last renewal failed.
     case prompted(Certificate, trusting: [Certificate], failure: String)
 
     /// A client's certificate, and the one CA that is to answer.
@@ -23,21 +23,22 @@ public struct JoinDialer: Sendable {
     }
   }
 
-  /// What the machine asks for. Each is answered by a grant.
+  /// The kind of request. Each kind is answered with a grant.
   public enum Purpose: Sendable {
     case admission
     /// The grant comes only from a server that sees this agent in the cluster.
     case confirmation(of: AgentIdentity)
-    /// The grant comes when the region has made the replication token. It takes a token that the leader counts.
+    /// The grant comes when the region has made the replication token. This requires a join token whose uses the leader
+    /// counts.
     case federation(NewRegion)
   }
 
   private enum State {
-    /// -> dialing, done
+    /// Waiting between two rounds over the servers. Next: `dialing` or `done`.
     case pausing(until: Instant)
-    /// -> asking, dialing, pausing, done
+    /// Connecting to a server. Next: `asking`, `dialing`, `pausing` or `done`.
     case dialing(ConnectionID, until: Instant)
-    /// -> dialing, pausing, done
+    /// Waiting for the response. Next: `dialing`, `pausing` or `done`.
     case asking(ConnectionID, JoinFrame, until: Instant)
     case done(Result<JoinGrant, JoinFailure>)
   }
@@ -56,19 +57,19 @@ public struct JoinDialer: Sendable {
   private let region: String?
   private var servers: [SocketAddress]
   private var position = 0
-  /// What went wrong in this round, and whether another round could end otherwise.
+  /// The errors of this round. `hasHope` is true if a retry could succeed.
   private var failures: [String] = []
   private var hasHope = false
   private var state: State
   private let givesUp: Instant
   /// Whether a request has been sent to a server of the cluster, which may therefore have counted a use of the token.
   public private(set) var hasAsked = false
-  /// Whether a server has refused for good, so that asking again with the same credential is pointless.
+  /// Whether a server has rejected the request permanently, so that a retry with the same credential is pointless.
   public private(set) var isRefused = false
-  /// Whether a peer has shown a certificate that is not trusted, or is not valid by this machine's clock.
+  /// Whether a peer has shown a certificate that is not trusted, or is not valid by this host's clock.
   public private(set) var hasMetUntrustedPeer = false
 
-  /// Dials the first server. `region`: what the machine is configured for; nil if it takes the cluster's.
+  /// Dials the first server. `region` is the host's configured region, or nil to adopt the cluster's region.
   public init(
     with credential: Credential, key: PrivateKey, name: String, region: String?, servers: [SocketAddress],
     for purpose: Purpose = .admission, patience: Interval = Self.patience, at now: Instant, effects: inout Effects
@@ -253,7 +254,8 @@ public struct JoinDialer: Sendable {
     return request
   }
 
-  /// What is written to disk must be what the token has pinned, even if a server's own key was stolen.
+  /// Checks the grant against the pinned CA, so that no other CA is written to disk even if a server's own key was
+  /// stolen.
   private func check(_ grant: JoinGrant) throws(JoinFailure) {
     do throws(CryptoError) {
       let authority = try Certificate(der: grant.authority)

@@ -6,7 +6,8 @@ import Records
 // The exchange is one request and one reply inside TLS 1.3, each a length of four bytes and a MessagePack map.
 // docs/internals/protocol/joining.md has the reasons.
 
-/// One of `terms`, `certificate` and `authority` is present.
+/// A request to join, to renew a certificate or to rotate the CA. Accordingly, one of `terms`, `certificate` and
+/// `authority` is present.
 struct JoinRequest: Record {
   /// `JoinToken.Terms.bytes`
   var terms: [UInt8] = []
@@ -17,11 +18,12 @@ struct JoinRequest: Record {
   /// From `nomadd rotate-ca`: the fingerprint of the CA whose key it holds. A `RotationOrder` follows the reply.
   var authority: [UInt8] = []
   /// From a client that a server has prompted: the fingerprints of the CAs that it trusts. Older servers leave fields
-  /// that they do not know out of the challenge, so an ordinary renewal must not have this one, or the next.
+  /// that they do not know out of the challenge, so an ordinary renewal must not set `trusted` or `failure`.
   var trusted: [[UInt8]] = []
-  /// From such a client too: why its last renewal has failed.
+  /// From a client that a server has prompted: why its last renewal failed.
   var failure = ""
-  /// Of `challenge`: with a token its HMAC under the secret, otherwise a signature by the key that is named.
+  /// The HMAC of `challenge` under the token's secret. Without a token, a signature of `challenge` by the key of
+  /// `certificate` or `authority`.
   var proof: [UInt8] = []
   /// The agent's name, for logs alone.
   var name = ""
@@ -44,8 +46,8 @@ struct JoinRequest: Record {
     field("Trusted", &trusted, .omitEmpty)
   }
 
-  /// What the proof covers. `sessionSecret` is known to the two ends of one TLS session alone, so a proof is worthless
-  /// in any other.
+  /// The bytes that the proof covers. `sessionSecret` is known to the two ends of one TLS session alone, so a proof is
+  /// worthless in any other.
   func challenge(in sessionSecret: [UInt8]) -> [UInt8] {
     var unsigned = self
     unsigned.proof = []
@@ -53,7 +55,7 @@ struct JoinRequest: Record {
   }
 }
 
-/// What a machine gets when it is admitted.
+/// The credentials and settings that an admitted host receives.
 public struct JoinGrant: Record, Sendable {
   /// The CA's certificate in DER.
   public var authority: [UInt8] = []
@@ -65,9 +67,9 @@ public struct JoinGrant: Record, Sendable {
   public var gossipKey: [UInt8] = []
   /// For a server: its `bootstrap_expect`.
   public var bootstrapExpect = 0
-  /// The region that the machine becomes part of.
+  /// The region that the host becomes part of.
   public var region = ""
-  /// The datacenter of the server that admits the machine.
+  /// The datacenter of the server that admits the host.
   public var datacenter = ""
   /// `ip:port` of the servers: their gossip ports for a server, their RPC ports for a client.
   public var servers: [String] = []
@@ -105,7 +107,7 @@ public struct JoinGrant: Record, Sendable {
 struct JoinReply: Record {
   var grant: JoinGrant?
   var refusal = ""
-  /// Another server, or this one later, may answer otherwise.
+  /// Whether a retry may succeed, later or at another server.
   var isTemporary = false
   /// Further servers to ask, as `ip:port`.
   var others: [String] = []
@@ -120,13 +122,13 @@ struct JoinReply: Record {
 
 /// Collects the one message of a connection.
 struct JoinFrame {
-  /// Of a message, its length included.
+  /// The size limit of a message, including its length prefix.
   static let bytesMax = 8 << 10
 
   private let limit: Int
   private var bytes: [UInt8] = []
 
-  /// A larger `limit` is only for a peer that has proved itself.
+  /// A larger `limit` is only for an authenticated peer.
   init(limit: Int = bytesMax) { self.limit = limit }
 
   static func wrapping(_ message: some Record) -> [UInt8] {
@@ -149,21 +151,22 @@ struct JoinFrame {
   }
 }
 
-/// One machine's use of a token: the request of `Nomadd.UseJoinToken`, and a line of the first server's file.
+/// One host's use of a token: the request of `Nomadd.UseJoinToken`, and a line of the first server's file.
 public struct TokenUse: Record, Hashable, Sendable {
   /// `JoinToken.Terms.name`
   public var token = ""
-  /// How many the token admits.
+  /// The number of hosts that the token admits.
   public var uses = 0
   /// `server` or `client`.
   public var role = ""
-  /// `PublicKey.name` of the joiner. The same key again is the same use: its first answer may have been lost.
+  /// `PublicKey.name` of the joiner. A retry with the same key counts as the same use, because the first response may
+  /// have been lost.
   public var key = ""
-  /// What the joiner calls itself.
+  /// The name that the joining agent reports.
   public var name = ""
-  /// Where it came from.
+  /// The source IP address of the request.
   public var address = ""
-  /// Set if the leader is to make the token with which this region copies the ACLs.
+  /// Set if the leader is to make the token with which this region replicates the ACLs.
   public var newRegion: NewRegion?
 
   public init() {}

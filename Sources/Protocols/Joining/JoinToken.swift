@@ -1,20 +1,20 @@
 import Base
 
-/// What lets a machine into a cluster: `nj1.<s or c>.<82 characters>@<addresses>`.
+/// The credential that admits a host to a cluster: `nj1.<s or c>.<82 characters>@<addresses>`.
 ///
 /// The middle is base64url of: ID (8 bytes), expiry (4, seconds since 1970), uses (1), the fingerprint of the CA's
-/// public key (32), and a secret (16). The secret is a code of the other terms under a key that follows from the CA's,
-/// so every server can make and check tokens without having stored them. It never travels.
+/// public key (32), and a secret (16). The secret is an HMAC of the other terms under a key derived from the CA's, so
+/// every server can make and check tokens without having stored them. The secret is never sent to a server.
 public struct JoinToken: Hashable, Sendable {
-  /// What a token allows. A joiner says it openly; changing any of it voids the secret.
+  /// The conditions of a token. A joining host sends them to the server; changing any of them invalidates the secret.
   public struct Terms: Hashable, Sendable {
     /// `server` or `client`.
     public var role: PeerIdentity.Role
     /// Random, except for the highest bit: `isCountedByFounder`.
     public var id: UInt64
-    /// The first second at which it is refused, counted from 1970.
+    /// The Unix time in seconds from which the token is rejected.
     public var expiry: UInt32
-    /// How many machines it admits.
+    /// The number of hosts that the token admits.
     public var uses: UInt8
 
     static let founderBit: UInt64 = 1 << 63
@@ -39,7 +39,7 @@ public struct JoinToken: Hashable, Sendable {
     }
   }
 
-  /// The conditions under which the token admits a machine.
+  /// The conditions under which the token admits a host.
   public var terms: Terms
   /// The SHA-256 of the CA's public key.
   public var pin: [UInt8]
@@ -48,7 +48,7 @@ public struct JoinToken: Hashable, Sendable {
   public var addresses: [String]
 
   static let secretBytes = 16
-  /// More would only make a joiner dial for longer.
+  /// The most addresses in a token. More would only make a joining host dial for longer.
   public static let addressesMax = 16
 
   /// The token itself. Treat it like a password.
@@ -59,7 +59,8 @@ public struct JoinToken: Hashable, Sendable {
 }
 
 extension JoinToken {
-  /// Reads the form alone: only a server can tell whether a token is genuine. Errors never repeat the text.
+  /// Parses a token and checks its format; only a server can tell whether a token is genuine. Errors never repeat the
+  /// text.
   public init(_ text: String) throws(JoinFailure) {
     let halves = text.split(separator: "@", omittingEmptySubsequences: false)
     let parts = halves[0].split(separator: ".", omittingEmptySubsequences: false)
@@ -93,7 +94,7 @@ extension JoinToken.Terms {
   }
 }
 
-/// Why a machine was not admitted: one sentence for its operator, with the remedy.
+/// Why a host was not admitted: one sentence for its operator, with the remedy.
 public struct JoinFailure: Error, Hashable, Sendable, CustomStringConvertible {
   public let description: String
 

@@ -1,7 +1,7 @@
 import Base
 import Records
 
-/// What a grant says about the region, so that a machine that was set up before can decide what it may keep.
+/// The description of the region in a grant. A host that was set up before uses it to decide which data it may keep.
 public struct RegionDetails: Record, Hashable, Sendable {
   /// Whether the answering server follows a leader and is up to date, so that the other fields are current.
   public var hasLeader = false
@@ -11,24 +11,24 @@ public struct RegionDetails: Record, Hashable, Sendable {
   public var raftCluster = ""
   /// For a server: the ID of the server that answers.
   public var serverID = ""
-  /// For a server: its name, without the region.
+  /// For a server: the name of the server that answers, without the region.
   public var serverName = ""
   /// For a server: the Raft configuration; empty before the first quorum.
   public var members: [AgentIdentity] = []
   /// For a server: the Raft addresses of the servers that gossip shows alive, by their names without the region.
   public var addressesByName: [String: String] = [:]
-  /// For a server: how many servers the region is meant to have; 0 or 1 if nobody has said.
+  /// For a server: how many servers the region is meant to have; 0 or 1 if that is not configured.
   public var expectedServers = 0
   /// For a server: `ServerConfiguration.clientsAwaitedUntil` in seconds since 1970; 0 for none.
   public var clientsAwaitedUntil: Int64 = 0
   /// For a server: the region that owns the ACLs; empty if that is this one.
   public var authoritativeRegion = ""
-  /// For a server: the secret with which the region copies them.
+  /// For a server: the secret with which the region replicates the ACLs.
   public var replicationToken = ""
-  /// For a server: valid management tokens, the fittest first. The server will get them with the state anyway.
+  /// For a server: valid management tokens, the most suitable first. The server will get them with the state anyway.
   public var managementTokens: [ManagementToken] = []
 
-  /// A grant must fit into one message.
+  /// The limit on `managementTokens`, since a grant must fit into one message.
   public static let tokensMax = 16
 
   public init() {}
@@ -64,8 +64,8 @@ public struct AgentIdentity: Record, Hashable, Sendable {
   public var id = ""
   /// A server's Raft address as `ip:port`; empty for a client.
   public var address = ""
-  /// A client's HTTP address as `ip:port`, and the ID of its machine's boot, which tell it from a copy with the same
-  /// node ID. Empty if they are not to be compared.
+  /// A client's HTTP address as `ip:port`, and the ID of its host's boot, which tell it from a copy with the same node
+  /// ID. Empty if they are not to be compared.
   public var httpAddress = "", bootID = ""
 
   public init() {}
@@ -85,9 +85,9 @@ public struct AgentIdentity: Record, Hashable, Sendable {
 
 /// An ACL token that may do everything and does not expire.
 public struct ManagementToken: Record, Hashable, Sendable {
-  /// Its `SecretID`.
+  /// The token's `SecretID`.
   public var secret = ""
-  /// Whether it is valid in all regions.
+  /// Whether the token is valid in all regions.
   public var isGlobal = false
 
   public init() {}
@@ -105,7 +105,6 @@ public struct ManagementToken: Record, Hashable, Sendable {
 
 /// A region that is being founded beside the authoritative one.
 public struct NewRegion: Record, Hashable, Sendable {
-  /// The name of the region.
   public var name = ""
   /// The secret that its replication token is to have, a UUID.
   public var replicationToken = ""

@@ -12,14 +12,14 @@ public struct Detachments: Hashable, Sendable {
     var isDetached: Bool
   }
 
-  /// A pool has few regions, so a flood of region names achieves nothing.
+  /// The most regions that are recorded. A real pool has few, and the limit stops a flood of region names.
   static let regionsMax = 256
 
   public init() {}
 
   /// Whether no region is detached now; records of earlier commands may remain.
   public var isEmpty: Bool { !states.values.contains { $0.isDetached } }
-  /// Sorted.
+  /// The names of the detached regions, sorted.
   public var regions: [String] { states.filter { $0.value.isDetached }.keys.sorted() }
 
   /// Whether the latest command for this region detached it.

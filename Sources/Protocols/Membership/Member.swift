@@ -30,7 +30,7 @@ public struct Member: Hashable, Sendable {
   public var address: SocketAddress
   /// What the member announces about itself, such as its role and region.
   public var tags: SerfTags
-  /// Whether it is alive, leaving or gone, as gossip has it.
+  /// Whether the member is alive, leaving or gone, according to gossip.
   public var status: MemberStatus
   /// The protocol versions that the member announced.
   public var versions: ProtocolVersions

@@ -51,8 +51,8 @@ public struct MembershipConfiguration: Sendable {
   public var entriesPerSlotMax = 64
   /// The most messages that a broadcast queue holds.
   public var queuedBroadcastsMax = 4096
-  /// Members in any status. More than memberlist's nodes, because failed members and those that left are remembered for
-  /// days.
+  /// The limit on members in any status. More than memberlist's nodes, because failed members and those that left are
+  /// remembered for days.
   public var membersMax = 20_000
   /// Total size of the names and payloads of all remembered user events.
   public var rememberedEventBytesMax = 8 << 20

@@ -3,7 +3,7 @@ import Gossip
 
 /// Identifies one `join` command.
 public struct JoinID: Hashable, Sendable {
-  /// Only tells one from another; the value has no other meaning.
+  /// An opaque value that only distinguishes this identifier from others.
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
 }
@@ -24,9 +24,7 @@ public struct JoinOutcome: Hashable, Sendable {
     case failed(StreamEnd)
   }
 
-  /// The address that was contacted.
   public let address: SocketAddress
-  /// How the attempt ended.
   public let result: Result
 
   public init(address: SocketAddress, result: Result) {
@@ -80,7 +78,7 @@ public enum MembershipEvent: Hashable, Sendable {
 
 /// Identifies one of our queries.
 public struct QueryID: Hashable, Sendable {
-  /// Only tells one from another; the value has no other meaning.
+  /// An opaque value that only distinguishes this identifier from others.
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
 }

@@ -121,7 +121,7 @@ extension MembershipMachine {
   /// reached or has joined by itself. Peers that restart at the same moment must not miss each other for good.
   mutating func advanceRejoin(at now: Instant, effects: inout Effects) {
     guard let due = rejoin.due, now >= due else { return }
-    // A machine that was replaced under its address never comes back under its name.
+    // A server that was replaced by another at the same address never comes back under its old name.
     let taken = Set(members.filter { $0.status == .alive }.map(\.address))
     rejoin.members.removeAll { entry in
       if taken.contains(entry.address) { return true }

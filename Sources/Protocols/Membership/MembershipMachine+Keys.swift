@@ -83,7 +83,7 @@ extension MembershipMachine {
     afterCall(at: now, effects: &effects)
   }
 
-  /// The most that can fit into one response of 1024 bytes, with 25 bytes for each key.
+  /// The most keys that can fit into one response of 1024 bytes, with 25 bytes for each key.
   static let listedKeysMax = 40
 
   private static func perform(

@@ -7,7 +7,6 @@ import MessagePack
 /// `init` announces us. Then call `handle...` for external events, commands at any time, and `handleTimeout` at
 /// `deadline`. Network directives go to the outbox; the owner drains `events` after each call.
 public struct MembershipMachine {
-  /// The settings that it was made with.
   public let configuration: MembershipConfiguration
   /// The layer below; public for telemetry.
   public private(set) var gossip: GossipMachine
@@ -197,7 +196,7 @@ public struct MembershipMachine {
 
   // MARK: Internals
 
-  /// Does what the layer could only record while the gossip machine was calling it.
+  /// Carries out the work that the Serf layer had to defer while the gossip machine was calling it.
   mutating func afterCall(at now: Instant, effects: inout Effects) {
     if !serf.keyOperations.isEmpty { performKeyOperations(effects: &effects) }
     if !serf.outgoing.isEmpty {
@@ -221,8 +220,8 @@ public struct MembershipMachine {
     gossip.recordFreshBroadcasts(at: now, above: serf)
   }
 
-  /// A member that was pruned before gossip took it for dead is no newcomer to gossip when it returns, so only its join
-  /// intent announces it.
+  /// Adds back members that were pruned before memberlist declared them dead. memberlist reports no join when such a
+  /// member returns, so only its join intent announces it.
   private mutating func readmitPrunedMembers(at now: Instant, effects: inout Effects) {
     let names = serf.returning
     serf.returning = []

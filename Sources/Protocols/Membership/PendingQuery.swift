@@ -59,7 +59,7 @@ extension SerfLayer {
       PendingQuery(
         purpose: purpose, id: id, lamportTime: time, wireID: wireID, deadline: now + timeout,
         result: KeyringResult(members: alive)))
-    // Treat it like a query from another member: remember, queue and answer it.
+    // Treat our query like one from another member: remember, queue and answer it.
     handleUserMessage(message.bytes, at: now, effects: &effects)
     return id
   }

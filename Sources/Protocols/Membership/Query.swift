@@ -2,11 +2,11 @@ import Base
 import Gossip
 import MessagePack
 
-/// A question to the members of the pool.
+/// A query to the members of the pool.
 public struct Query: Sendable {
-  /// Tells receivers what is asked.
+  /// The kind of query, such as `_serf_conflict`.
   public var name: String
-  /// The question's argument, opaque to Serf; may be empty.
+  /// The query's argument, opaque to Serf; may be empty.
   public var payload: [UInt8]
   /// If not empty, only these members respond.
   public var nodes: [String] = []
@@ -47,9 +47,9 @@ public struct Query: Sendable {
 
 /// A query from a member; pass it to `MembershipMachine.respond` to answer it.
 public struct ReceivedQuery: Hashable, Sendable {
-  /// Tells receivers what is asked.
+  /// The kind of query, such as `_serf_conflict`.
   public let name: String
-  /// The question's argument, opaque to Serf; may be empty.
+  /// The query's argument, opaque to Serf; may be empty.
   public let payload: [UInt8]
   /// Responses after this time are not sent.
   public let deadline: Instant
@@ -58,7 +58,7 @@ public struct ReceivedQuery: Hashable, Sendable {
 
 /// The result of one of our queries.
 public struct QueryResult: Hashable, Sendable {
-  /// Number of members that received it, if acknowledgements were requested.
+  /// Number of members that received the query, if acknowledgements were requested.
   public var acknowledgements: Int
   /// Number of responses, not counting acknowledgements.
   public var answers: Int

@@ -13,7 +13,7 @@ public struct NameConflictResult: Hashable, Sendable {
 
   /// True if at least one member responded.
   public var isDecided: Bool { answers > 0 }
-  /// Serf's rule: the name belongs to whoever gets the majority of the responses.
+  /// Serf's rule: the name is ours if a majority of the responses know it under our address.
   public var isOurs: Bool { agreeing * 2 > answers }
 
   public init(claimant: SocketAddress, answers: Int, agreeing: Int) {

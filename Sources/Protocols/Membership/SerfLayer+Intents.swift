@@ -77,7 +77,7 @@ extension SerfLayer {
   }
 
   /// Moves a member between `alive` and `leaving`. Serf has no event for that, but an owner that keeps its own list of
-  /// the members would otherwise take one that has returned for leaving, for good.
+  /// the members would otherwise list a member that has returned as leaving forever.
   private mutating func changeStatus(of id: Int, to status: MemberStatus) {
     members[id].member.status = status
     if status == .alive { members[id].pruneTime = nil }

@@ -40,7 +40,8 @@ extension SerfLayer {
     let clock = queryClock.time
     guard clock <= queryRing.capacity || time >= clock - queryRing.capacity else { return }
     guard queryRing.insert(query.id, at: time) else { return }
-    // A query with malformed filters is not passed on.
+    // If the list of filters is malformed, this throws and the query is not passed on. If only the body of a filter is
+    // malformed, the query is passed on but not answered.
     var isForUs = true
     let ownName = localName
     var isWellFormed = true
@@ -52,7 +53,8 @@ extension SerfLayer {
         case SerfFilter.nodeKind: if !(try SerfFilter.names(body, contain: ownName.bytes)) { isForUs = false }
         case SerfFilter.tagKind:
           let (tag, pattern) = try SerfFilter.tag(body)
-          // Anyone who can gossip has them compiled on the loop, so the limit of one also holds for all together.
+          // Any gossip peer can make us compile patterns on the event loop, so the size limit of one pattern also
+          // applies to their sum.
           patternBytes += pattern.utf8.count
           isForUs = isForUs && patternBytes <= SerfLimits.patternBytesMax && matches(tag, pattern)
         default: isForUs = false

@@ -10,7 +10,7 @@ struct SerfLayer {
 
   var members = NameTable<MemberRecord>()
   var intents = IntentBuffer()
-  /// Names that are no members and whose join intent has just arrived. The machine looks them up after the call.
+  /// The names of non-members whose join intent has just arrived. The machine looks them up after the call.
   var returning: [[UInt8]] = []
   var clock = LamportClock()
   var eventClock = LamportClock()
@@ -95,8 +95,8 @@ extension SerfLayer: GossipLayer {
     isOwn(node) ? nil : refusal(of: node.node, metadata: node.metadata)
   }
 
-  /// A record with our name and address is of a server that ran here before. Whatever cluster it names, we have to
-  /// refute it, or the other regions would keep its tags.
+  /// Whether the record has our name and address, as that of a server that ran here before. We must refute such a
+  /// record whatever cluster it names, or the other regions would keep its tags.
   private func isOwn(_ node: AliveMessage) -> Bool {
     let own = configuration.gossip.address
     return node.node.equals(localName) && node.port == own.port && IPAddress(network: node.address) == own.host
@@ -248,7 +248,7 @@ extension SerfLayer: GossipLayer {
     guard payload.byteCount > 0, roundTrip >= .zero, roundTrip <= CoordinateTracker.longestRoundTrip,
       let id = members.find(node.name.bytes)
     else { return }
-    // An invalid coordinate is the peer's problem.
+    // An invalid coordinate is ignored.
     guard let other = try? NetworkCoordinate(payload: payload) else { return }
     members[id].coordinate = other
     members[id].roundTrips.append(roundTrip.seconds)

@@ -3,19 +3,20 @@ import Base
 /// A nomadd extension that keeps a client with its cluster. Registrations, heartbeats and their replies carry the
 /// cluster's IDs in `field` and `raftField`, and a leader refuses a request that names another cluster with this error.
 public struct ClusterMismatch: Hashable, Sendable {
-  /// The ID of the cluster that refuses.
+  /// The ID of the cluster that rejects the request.
   public var cluster: String
-  /// The ID that its Raft compares; empty if it has none. After `raft recover` or `init --from-backup` this is a new
+  /// That cluster's Raft cluster ID; empty if it has none. After `raft recover` or `init --from-backup` this is a new
   /// one, while `cluster` stays.
   public var raftCluster: String
-  /// The RPC addresses that its servers advertise.
+  /// The RPC addresses that that cluster's servers advertise.
   public var servers: [SocketAddress]
-  /// Those of `servers` that do not follow the leader that refuses. Nil from earlier versions, which do not say it.
+  /// The members of `servers` that do not follow the rejecting leader. Nil from earlier versions, which do not send the
+  /// list.
   public var absent: [SocketAddress]?
 
   /// The key in the MessagePack map of a request or reply.
   public static let field: StaticString = "ClusterID"
-  /// The key of `raftCluster` there.
+  /// The key of `raftCluster` in the same map.
   public static let raftField: StaticString = "RaftClusterID"
   private static let prefix = "the node belongs to another cluster than this one:"
   private static let raftPrefix = "raft="
@@ -28,7 +29,8 @@ public struct ClusterMismatch: Hashable, Sendable {
     self.absent = absent
   }
 
-  /// Reads `text`, with whatever relaying servers have put before it. Nil for any other error.
+  /// Parses an error in the form of `text`, ignoring prefixes that forwarding servers have added. Nil for any other
+  /// error.
   public init?(error: String) {
     guard let start = error.firstRange(of: Self.prefix)?.upperBound else { return nil }
     let words = error[start...].split(separator: " ").map(String.init)

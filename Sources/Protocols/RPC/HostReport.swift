@@ -1,13 +1,13 @@
 import Wire
 
-/// The answer to `Agent.Host`, with which `nomad operator debug` describes a machine.
+/// The response to `Agent.Host`, with which `nomad operator debug` describes a host.
 public struct HostReport: Sendable {
   /// Encodes a `HostData`. Given by the shell, and only with `enable_debug`.
   public let data: @Sendable () -> [UInt8]
 
   public init(data: @escaping @Sendable () -> [UInt8]) { self.data = data }
 
-  /// `{AgentID, HostData}`
+  /// Encodes the response, `{AgentID, HostData}`.
   public func reply(agentID: String) -> [UInt8] {
     EncodedFields { field in
       field.derived("AgentID", agentID)

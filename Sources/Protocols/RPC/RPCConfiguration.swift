@@ -8,16 +8,17 @@ public struct RPCConfiguration: Hashable, Sendable {
   public var dialTimeout = Interval.seconds(10)
   /// Maximum number of accepted connections from one address; 0 turns the limit off.
   public var connectionsPerAddress = 100
-  /// Of these, the maximum number that carry one streaming RPC (first byte 05).
+  /// The part of `connectionsPerAddress` that may carry a single streaming RPC (first byte 05).
   public var streamingConnectionsPerAddress = 80
-  /// Accepted and dialed connections together.
+  /// The limit on accepted and dialed connections together.
   public var connectionsMax = 100_000
   /// Size of one request or response, header and body together.
   public var messageBytesMax = 64 << 20
   /// Bytes of one connection that were received and not yet handed out, or written and not yet allowed by the peer's
   /// window.
   public var bufferedBytesMax = 80 << 20
-  /// The same for all connections together. Above it, the address that holds most loses its largest connection.
+  /// The limit on buffered bytes for all connections together. Above it, the address that holds most loses its largest
+  /// connection.
   public var totalBufferedBytesMax = 512 << 20
   /// Time for a message to arrive completely after its first byte.
   public var messageTimeout = Interval.seconds(30)
@@ -29,11 +30,11 @@ public struct RPCConfiguration: Hashable, Sendable {
   public var idleStreams = 64
   /// Streams that may exist at once in one session.
   public var streamsPerSession = RPCConfiguration.callsPerSession + 2 * StreamLimits().total
-  /// Of these, the ones that streaming RPCs never take, so that heartbeats and reports always have room.
+  /// The part of `streamsPerSession` that streaming RPCs never take, so that heartbeats and reports always have room.
   public static let callsPerSession = 4096
-  /// Setting it recomputes `streamsPerSession`.
+  /// The limits on streaming RPCs. Setting them recomputes `streamsPerSession`.
   public var streams = StreamLimits() {
-    // Both ends of a session open them.
+    // The total counts twice, because both ends of a session open streaming RPCs.
     didSet { streamsPerSession = Self.callsPerSession + 2 * streams.total }
   }
   /// Unanswered calls on all connections together.

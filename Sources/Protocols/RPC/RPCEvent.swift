@@ -6,14 +6,14 @@ public struct SessionID: Hashable, Sendable {
   let slot: SlotName
 }
 
-/// Identifies a request that is waiting for our answer.
+/// Identifies a request that is waiting for our response.
 public struct RequestID: Hashable, Sendable {
   let slot: SlotName
   /// Counts the requests of one stream.
   let number: UInt32
 }
 
-/// Identifies a call that is waiting for its answer.
+/// Identifies a call that is waiting for its response.
 public struct CallID: Hashable, Sendable {
   let slot: SlotName
 }
@@ -38,7 +38,7 @@ public enum RPCEvent: Hashable, Sendable {
   /// The peer chose the Raft transport, so the connection no longer belongs to this machine. The leftover bytes arrived
   /// after the first byte.
   case raftConnection(ConnectionID, from: SocketAddress, leftover: Range<Int>)
-  /// A machine without a certificate wants to join, and its handshake is done. The connection no longer belongs to this
+  /// A host without a certificate wants to join, and its handshake is done. The connection no longer belongs to this
   /// machine; bytes follow through the shell.
   indirect case joinConnection(ConnectionID, from: SocketAddress, TLSPeer)
 

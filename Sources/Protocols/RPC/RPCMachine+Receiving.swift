@@ -110,7 +110,7 @@ extension RPCMachine {
       pending.events.append(.streamBytes(StreamHandle(slot: streams.name(stream)), range))
       pauseIfFull(stream, effects: &effects)
     case .idle:
-      // An answer without a request: the stream is out of sync.
+      // A response without a request: the stream is out of sync.
       resetStream(stream, failure: .malformed, effects: &effects)
     case .finishing: break
     }
@@ -229,7 +229,8 @@ extension RPCMachine {
     return .complete(reader.offset)
   }
 
-  /// Remembers what the answer must repeat. Returns false if the bytes do not start with a whole request header.
+  /// Stores the method and sequence number, which the response must repeat. Returns false if the bytes do not start
+  /// with a whole request header.
   mutating func identify(_ stream: Int, _ bytes: RawSpan) -> Bool {
     guard streams[stream].phase == .request else { return false }
     var reader = MessagePackReader(bytes)

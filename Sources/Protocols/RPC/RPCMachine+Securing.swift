@@ -3,13 +3,13 @@ import Wire
 
 /// What `tls { rpc = true }` means for the RPC port and for our dials.
 public struct RPCSecurity: Hashable, Sendable {
-  /// Our own.
+  /// This agent's region.
   public var region: String
   /// `verify_server_hostname`. Without it every certificate of the CA is good for every role.
   public var verifiesNames: Bool
   /// `rpc_upgrade_mode`: plain connections are accepted, and made to peers that do not have TLS yet.
   public var isUpgrading: Bool
-  /// Whether machines without a certificate may ask for one.
+  /// Whether hosts without a certificate may ask for one.
   public var acceptsJoiners = false
 
   public init(region: String, verifiesNames: Bool = true, isUpgrading: Bool = false) {
@@ -18,26 +18,26 @@ public struct RPCSecurity: Hashable, Sendable {
     self.isUpgrading = isUpgrading
   }
 
-  /// For dialing a server of our region, or of the other one.
+  /// The handshake for dialing a server of the region `other`, or of our own region if that is nil.
   public func dial(into other: String? = nil) -> TLSHandshake {
     .dialServer(region: verifiesNames ? other ?? region : nil, orPlain: isUpgrading)
   }
 }
 
-/// TLS is the shell's work. This machine says when, and keeps what it has proved.
+/// The shell performs TLS. This machine decides when a handshake starts, and keeps the peer's verified identity.
 extension RPCMachine {
-  /// `.other` if the session is over and roles are checked.
+  /// The role in the peer's certificate. It is `.other` if the session has ended and roles are checked.
   public func certificateRole(of session: SessionID) -> CertificateRole {
     guard configuration.tls?.verifiesNames == true else { return .unchecked }
     return connections.find(session.slot).map { connections[$0].certificateRole } ?? .other
   }
 
-  /// Nil if the session is plain or over.
+  /// The peer's TLS identity; nil if the session does not use TLS or has ended.
   public func certificate(of session: SessionID) -> TLSPeer? {
     connections.find(session.slot).flatMap { connections[$0].certificate }
   }
 
-  /// Applies to the handshakes that begin from now on, and to the standing of every session.
+  /// Changes the TLS settings for future handshakes, and recomputes the certificate role of every session.
   public mutating func setSecurity(_ security: RPCSecurity?) {
     configuration.tls = security
     for slot in 0..<connections.capacity where connections.isUsed(slot) { judge(slot) }
@@ -45,7 +45,7 @@ extension RPCMachine {
 
   /// Tells which addresses belong to servers of other regions, because their certificates have other names.
   public mutating func setOtherRegions(_ regions: [SocketAddress: String]) {
-    // Cheap as long as the owner passes the same storage.
+    // The comparison is cheap as long as the owner passes the same storage.
     guard configuration.tls != nil, regions != otherRegions else { return }
     // A connection must not be used for a region that its certificate was not checked for.
     let moved = pool.filter { regions[$0.key] != otherRegions[$0.key] }.values.sorted()
@@ -67,7 +67,7 @@ extension RPCMachine {
     awaitFirstByte(slot, at: now)
   }
 
-  /// Stored, because every request asks.
+  /// Computes the connection's certificate role and caches it, because every request needs it.
   mutating func judge(_ slot: Int) {
     connections[slot].certificateRole = certificateRole(of: connections[slot].certificate?.identity)
   }
@@ -80,8 +80,8 @@ extension RPCMachine {
     return identity.isNamed(.client, of: tls.region) ? .client : .other
   }
 
-  /// Looks at a first byte as far as TLS is concerned. Returns false if that has used it up: a handshake has begun, or
-  /// the connection is closed.
+  /// Applies the TLS rules to a connection's first byte. Returns false if the byte needs no further handling, because a
+  /// handshake has begun or the connection was closed.
   mutating func admit(_ slot: Int, _ bytes: RawSpan, at now: Instant, effects: inout Effects) -> Bool {
     let peer = connections[slot].peer
     let certificate = connections[slot].certificate
@@ -92,7 +92,7 @@ extension RPCMachine {
     }
     func secure(_ handshake: TLSHandshake, _ stage: RPCConnection.Stage) -> Bool {
       connections[slot].stage = stage
-      // Unlike the wait for a first byte, a handshake is never without a limit.
+      // Unlike the wait for a first byte, a handshake always has a timeout.
       let limit = configuration.handshakeTimeout > .zero ? configuration.handshakeTimeout : configuration.messageTimeout
       let rest = bytes.extracting(1..<bytes.byteCount)
       effects.outbox.secure(connections[slot].id, handshake, received: rest, within: limit)

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Requests from peers and our answers.
+/// Requests from peers and our responses.
 extension RPCMachine {
   /// Answers a request; `body` appends exactly one encoded value. Does nothing if the request is gone.
   public mutating func respond(
@@ -53,7 +53,7 @@ extension RPCMachine {
     find(request).map { streams[$0].nameBytes.bytes.text() }
   }
 
-  /// False once it is answered or abandoned.
+  /// False once the request is answered or abandoned.
   public func isWaiting(_ request: RequestID) -> Bool { find(request) != nil }
 
   func find(_ request: RequestID) -> Int? {

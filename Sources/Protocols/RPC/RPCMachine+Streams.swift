@@ -70,7 +70,7 @@ extension RPCMachine {
     release(stream)
   }
 
-  /// Reports to whoever waits on the stream that nothing more will come, and drops its buffers.
+  /// Reports the end of the stream's request, call or streaming RPC, and drops the stream's buffers.
   private mutating func detach(_ stream: Int, failure: RPCFailure) {
     let slot = Int(streams[stream].connection)
     let name = streams.name(stream)

@@ -28,8 +28,9 @@ extension RPCMachine {
     timers.set(.connection(Int32(slot)), at: due)
   }
 
-  /// The same for a call. A slot keeps its entry when its call ends: the next call in the slot usually has a later
-  /// deadline and uses the same entry, so the heap stays as small as the number of simultaneous calls.
+  /// Makes sure that the timer heap checks a call no later than its deadline. A slot keeps its entry when its call
+  /// ends: the next call in the slot usually has a later deadline and uses the same entry, so the heap stays as small
+  /// as the number of simultaneous calls.
   mutating func armCall(_ call: Int) {
     let due = calls[call].deadline
     while callTimers.count <= call { callTimers.append(.distantFuture) }
@@ -49,7 +50,7 @@ extension RPCMachine {
   private mutating func connectionTimer(
     _ slot: Int, at now: Instant, effects: inout Effects
   ) {
-    // An entry of a previous user of the slot.
+    // The timer may have been set for a previous user of the slot.
     guard connections.isUsed(slot), connections[slot].armedAt != nil else { return }
     connections[slot].armedAt = nil
     let name = connections.name(slot)

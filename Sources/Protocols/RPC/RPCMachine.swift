@@ -10,7 +10,6 @@ import Wire
 /// Requests of one stream are handed out one at a time, so that answers keep their order, as peers require. Requests of
 /// different streams are independent.
 public struct RPCMachine: Sendable {
-  /// Limits and timeouts of the RPC connections.
   public internal(set) var configuration: RPCConfiguration
 
   var connections = SlotMap(vacant: RPCConnection.vacant)
@@ -109,7 +108,8 @@ public struct RPCMachine: Sendable {
   ) {
     guard let slot = slots[id] else { return }
     var isDial = connections[slot].stage == .dialing
-    // It comes after the handshake, but the peer has read nothing.
+    // A TLS rejection arrives after our side of the handshake, but counts as a failed dial because the peer has read no
+    // request.
     if case .tls(.refused, _) = end { isDial = connections[slot].isDialer }
     remove(slot, failure: isDial ? .dial(end) : .ended)
   }
@@ -232,7 +232,7 @@ public struct RPCMachine: Sendable {
   // MARK: Memory
 
   /// Updates the total after work on a connection. If all connections together hold too much, the address that holds
-  /// most loses its largest connection, whoever sent last.
+  /// most loses its largest connection, regardless of which connection sent last.
   mutating func recount(_ slot: Int, at now: Instant, effects: inout Effects) {
     let held = connections[slot].buffered + connections[slot].session.pendingCount
     guard held != connections[slot].counted else { return }

@@ -9,7 +9,8 @@ public struct StreamLimits: Hashable, Sendable {
 
   public init() {}
 
-  /// Why one more stream is refused while `open` exist, `ofAddress` of them for the same caller; nil if it has room.
+  /// The reason to reject a new stream, or nil if the limits allow it. `open` is the number of open streams, and
+  /// `ofAddress` the number from the caller's address.
   public func refusal(open: Int, ofAddress: Int = 0) -> String? {
     if perAddress > 0, ofAddress >= perAddress {
       return "too many streams from this address: limits.max_streams_per_client is \(perAddress)"

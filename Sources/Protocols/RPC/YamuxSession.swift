@@ -8,7 +8,8 @@ import Wire
 /// `consume` at any time, and `handleTimeout` when `deadline` has passed. After a thrown failure the session is over:
 /// the output already contains the go-away, and the caller must close the connection.
 public struct YamuxSession: Sendable {
-  /// Bytes that each side may send on a new stream. Both ends use this value; nothing is negotiated.
+  /// Bytes that each side may send on a new stream. Both ends use this value; nothing is negotiated
+  /// (docs/internals/protocol/rpc.md, "yamux").
   public static let initialWindow = 262_144
   /// Maximum number of our streams that the peer has not acknowledged; the same as in Go.
   public static let unacknowledgedMax = 256
@@ -52,7 +53,7 @@ public struct YamuxSession: Sendable {
   public var streamCount: Int { streams.count }
   /// When to call `handleTimeout`.
   public var deadline: Instant { pingDeadline ?? keepaliveAt }
-  /// False while the peer has not acknowledged too many of our streams, and permanently after its go-away.
+  /// False while too many of our streams are unacknowledged, and permanently after the peer's go-away.
   public var canOpen: Bool {
     !peerRefusesStreams && unacknowledged < Self.unacknowledgedMax && streams.count < streamsMax
       && nextStream < UInt32.max - 2

@@ -49,21 +49,21 @@ package enum PlantedFlaw: String, CaseIterable, Hashable, Sendable {
   /// A server that installed a restored state confirms entries which that state replaced, and which it does not have.
   case restoreHidesGap
 
-  // Bugs of the server around it.
+  // Bugs of the server around Raft.
 
   /// Saves a snapshot under the last delivered index although the state does not contain all of that yet.
   case snapshotClaimsMore
   /// A new leader waits for an entry that is rejected while too many others wait to be committed.
   case barrierRefused
-  /// A machine replaced under its old address is added and removed again forever.
+  /// A host replaced under its old address is added and removed again forever.
   case replacedServerFlaps
   /// A client behind NAT sends only its heartbeats to the address that works, and stays ready.
   case detourForgotten
   /// The heap of heartbeat timers grows with many of the heartbeats.
   case heartbeatTimersGrow
-  /// A newcomer founds a cluster without looking around, and nothing asks which cluster a server belongs to.
+  /// A new server bootstraps a cluster without looking for an existing one, and cluster IDs are not compared.
   case clustersMix
-  /// Each address of a name counts as a machine that might form another first quorum.
+  /// Each address of a name counts as a host that might form another first quorum.
   case addressesCountAsMachines
 
   // Bugs in running jobs, one of each kind.
@@ -81,11 +81,11 @@ package enum PlantedFlaw: String, CaseIterable, Hashable, Sendable {
   /// The record of a task's exit is removed before the agent has stored it.
   case exitForgotten
 
-  /// Those found by the simulation of failing tasks.
+  /// The bugs found by the simulation of failing tasks.
   package static let ofTasks: [PlantedFlaw] = [
     .nestingUnchecked, .writesDoNotWait, .parentsLaunch, .restartsDoNotPause, .restartAnsweredEarly, .exitForgotten,
   ]
-  /// Those found by the simulation of whole agents; the others are found with Raft alone.
+  /// The bugs found by the simulation of whole agents; the others are found with Raft alone.
   package static let ofAgents: [PlantedFlaw] = [
     .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow, .clustersMix,
     .addressesCountAsMachines, .detourForgotten,

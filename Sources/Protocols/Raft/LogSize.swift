@@ -1,12 +1,12 @@
 import MessagePack
 
-/// How many bytes of entries lie after an index, to within `step`. It knows the entries that were delivered since the
-/// start or since a snapshot replaced the state; older ones go when those alone fill the limit.
+/// Tracks how many bytes of log entries follow an index, to within `step`. Only entries delivered since the start, or
+/// since a snapshot replaced the state, are counted. Older entries are compacted once the counted ones reach the limit.
 struct LogSize {
   /// The size of the newest snapshot; 0 until one is written or received.
   var snapshotBytes = 0
   private var total = 0
-  /// Ascending: an index, and the total including its entry.
+  /// Samples in ascending order: an index, and the total bytes up to and including its entry.
   private var totals: [(index: LogIndex, bytes: Int)] = []
   /// The total before the first of `totals`.
   private var compacted = 0

@@ -9,7 +9,7 @@ struct RaftActivity {
 }
 
 extension RaftNode {
-  /// Under Nomad's names. The times of a peer start over with each connection to it.
+  /// Reports Raft's metrics under Nomad's names. A peer's latency samples start over with each new connection to it.
   public func report(into metrics: inout Metrics) {
     metrics.counter("nomad.raft.state.follower", machine.activity.becameFollower)
     metrics.counter("nomad.raft.state.candidate", machine.activity.becameCandidate)

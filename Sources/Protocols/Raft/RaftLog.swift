@@ -46,7 +46,7 @@ struct RaftLog {
 
   var isEmpty: Bool { firstIndex > lastIndex }
 
-  /// `nil` if the entry was compacted away, is beyond the end, or cannot be read.
+  /// The term of an entry; `nil` if the entry was compacted away, is beyond the end, or cannot be read.
   func term(at index: LogIndex) -> Term? {
     if index == lastIndex { return lastTerm }
     if index == snapshotIndex { return snapshotTerm }

@@ -61,7 +61,7 @@ extension RaftMachine {
     }
     namedCommit = max(namedCommit ?? 0, request.commitIndex)
     probeIdleDisk(at: now)
-    // Whatever is acknowledged now would be dropped with the log a moment later.
+    // During a rollback, entries acknowledged now would be dropped with the log a moment later.
     guard incoming?.isRollback != true else { return answerAppend(false, lastIndex, token) }
     if hasLedAlone {
       let reason = "this server has led alone, from a data directory that is older than its cluster's other servers"
@@ -75,7 +75,8 @@ extension RaftMachine {
       return dispute(index, reason, token, effects: &effects)
     }
     if isUnproven(request) {
-      // The snapshot's own sender has it. Its older requests may still arrive on a connection that it has given up.
+      // The leader that sent the snapshot has it, so this is no conflict: that leader's older requests may still arrive
+      // on a connection that it has abandoned.
       guard request.term > snapshotSenderTerm else { return answerAppend(false, lastIndex, token) }
       let reason = "the leader's log does not contain this server's snapshot \(log.snapshotIndex)"
       return dispute(log.snapshotIndex, reason, token, effects: &effects)
@@ -153,7 +154,7 @@ extension RaftMachine {
       if !history.items.allSatisfy({ $0.index < start }) { events.append(.configurationChanged) }
       log.truncate(from: start)
       history.truncate(from: start)
-      // Lower what earlier writes make durable, before the new entries count.
+      // Issue the truncation first, so that pending writes of the old entries do not mark the new ones as durable.
       write(LogWrite(truncateFrom: start), through: log.lastIndex)
       change.truncateFrom = nil
     }

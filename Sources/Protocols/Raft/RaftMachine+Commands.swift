@@ -123,8 +123,8 @@ extension RaftMachine {
 }
 
 extension LogEntry {
-  /// The ID that its founders gave a cluster. It is in the extensions of the first entry, which leaders of every
-  /// implementation pass on unchanged.
+  /// The cluster ID that was chosen at bootstrap. It is in the extensions of the first entry, which leaders of every
+  /// implementation pass on unchanged (docs/internals/protocol/raft.md).
   var foundedCluster: String? {
     index == 1 && (1...RaftWire.nameBytesMax).contains(extensions.count)
       ? String(decoding: extensions, as: UTF8.self) : nil

@@ -171,8 +171,8 @@ extension RaftMachine {
   /// Commits an entry of our own term once a majority of voters stores it, together with all entries before it. An
   /// older entry is never committed by counting copies alone.
   ///
-  /// The leader has to be among those that store it, although Raft does not need that. Otherwise it could acknowledge
-  /// the deletion of a token, be killed, and honour that token when it starts again without the others.
+  /// The leader has to be among the servers that store the entry, although Raft does not need that. Otherwise it could
+  /// acknowledge the deletion of a token, be killed, and honour that token when it starts again without the others.
   mutating func commitByCounting(at now: Instant, effects: inout Effects) {
     guard role == .leader else { return }
     let agreed = min(log.durableIndex, quorumValue(own: log.durableIndex, none: 0) { $0.matchIndex })
@@ -220,7 +220,7 @@ extension RaftMachine {
   mutating func deliver(effects: inout Effects) {
     guard deliveredIndex < commitIndex, !isHalted else { return }
     var budget = configuration.limits.entriesPerDelivery
-    // The owner applies them in one turn of its loop.
+    // The bytes are limited too, because the owner applies the entries in one turn of its event loop.
     var bytes = 1 << 20
     while deliveredIndex < commitIndex, budget > 0, bytes > 0 {
       let entries = log.entries(from: deliveredIndex.next, through: commitIndex, count: budget, bytes: bytes)
@@ -238,7 +238,8 @@ extension RaftMachine {
     askForSnapshotWhenLogHasGrown()
   }
 
-  /// A large state is not written again for a log that is smaller than it.
+  /// The log size that triggers a snapshot. It is at least the size of the last snapshot, so that a large state is not
+  /// rewritten to compact a small log.
   var snapshotThresholdBytes: Int { max(configuration.limits.snapshotThresholdBytes, logSize.snapshotBytes) }
 
   /// Whether the entries after `index` are `quarters` fourths of a snapshot threshold, by count or by size.

@@ -25,7 +25,7 @@ struct VoteTally {
   var votes: [Vote] = []
 
   var granted: Int { votes.reduce(0) { $0 + ($1.answer == .granted ? 1 : 0) } }
-  /// Also correct without voters: nobody wins then.
+  /// Whether a majority has granted its vote. False if there are no voters.
   var isWon: Bool { granted >= votes.count / 2 + 1 }
 
   mutating func record(_ answer: Answer, from id: String) {
@@ -35,7 +35,8 @@ struct VoteTally {
 }
 
 extension RaftMachine {
-  /// True for a voter, and for one that an uncommitted entry would remove, because that entry may need it to commit.
+  /// Whether this server may start an election. A voter may, even if an uncommitted entry would remove it, because
+  /// committing that entry may need this server.
   var mayCampaign: Bool {
     guard log.lastTerm >= voteFloor, !isOutgrown else { return false }
     if isVoter { return true }
@@ -91,7 +92,7 @@ extension RaftMachine {
     if role == .follower {
       activity.heartbeatTimeouts.add(at: now)
       effects.log.log(
-        // An only voter has nobody to hear from.
+        // A sole voter expects no heartbeats, so its timeout is not worth a warning.
         history.latest.voterCount > 1 ? .warn : .debug, "nomad.raft", "heartbeat timeout reached, starting election",
         ["last-leader-addr": leader?.address ?? "", "last-leader-id": leader?.id ?? ""])
     } else {
@@ -232,7 +233,7 @@ extension RaftMachine {
   /// any more, so we can get its vote in the next one. Otherwise it would keep failing every second or two, and each
   /// time its higher term would interrupt us.
   mutating func recordPeerWithoutLeader(_ address: String, at now: Instant, effects: inout Effects) {
-    // With a leader, this is the winner's own request, which its first entries have overtaken.
+    // If we have a leader, this is the winner's own vote request, which its first entries have overtaken.
     guard leader == nil, withoutPreVote.contains(address), mayCampaign else { return }
     withoutLeader.insert(address)
     guard !standsLast else { return }
@@ -242,7 +243,7 @@ extension RaftMachine {
   // MARK: Requesting and counting votes
 
   var ballotRetryDeadline: Instant? {
-    // Not before our own vote is durable.
+    // Votes are not requested before our own vote is durable.
     guard role == .preCandidate || (role == .candidate && hardTicket == nil) else { return nil }
     var result: Instant?
     for vote in ballot.votes {

@@ -22,7 +22,7 @@ extension RaftMachine {
   /// using the heartbeats that are sent anyway.
   ///
   /// This assumes that `now` was read after the request had arrived, from a clock that keeps running while the process
-  /// or the machine is suspended (CLOCK_BOOTTIME). A hypervisor that stops a machine and hides it breaks this.
+  /// or the host is suspended (CLOCK_BOOTTIME). A hypervisor that stops a host and hides it breaks this.
   ///
   /// The promise has two exceptions. A leadership transfer overrides it, so TimeoutNow ends the lease for the term. And
   /// a server that finds nothing listening at the leader's address assumes at once that it is dead. So the lease could

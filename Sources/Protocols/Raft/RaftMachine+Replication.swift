@@ -63,7 +63,7 @@ extension RaftMachine {
     let knowsCommit = told == commitIndex && leadership.peers[position].confirmedCommit >= commitIndex
     let pace = knowsCommit ? timings.heartbeatTimeout : timings.commitTimeout
     // A link that drops large packets has to show as a stall before a write or a restart depends on it, also while
-    // small writes pass. A request that is stuck outlasts the interval, so its repetition is padded too.
+    // small writes pass. A request that is stuck outlasts the padding interval, so its retry is padded too.
     request.isPadded = leadership.peers[position].takePadding(at: now, every: timings.heartbeatTimeout)
     leadership.peers[position].refreshAt = now + effects.random.interval(pace, pace * 2)
     let exchange = RaftExchange.append(
@@ -104,7 +104,7 @@ extension RaftMachine {
     let isNew = index > leadership.peers[position].matchIndex
     if isNew { leadership.peers[position].matchIndex = index }
     if let held = leadership.peers[position].heldAfter, index > held {
-      // Keep the entries it still lacks while it catches up.
+      // Keep the entries that the peer still lacks while it catches up.
       let isNear = log.lastIndex - index <= configuration.limits.trailingEntries
       leadership.peers[position].heldAfter = isNear ? nil : index
     }

@@ -30,10 +30,11 @@ extension RaftMachine {
     }
   }
 
-  /// Whether another server has answered at the address of the one that was asked. A machine with a new disk knows
-  /// nothing of its predecessor's entries and votes, so with its vote a server that lacks committed entries could win.
+  /// Whether another server has answered at the address of the one that was asked. A host with a new disk knows nothing
+  /// of its predecessor's entries and votes, so with its vote a server that lacks committed entries could win.
   ///
-  /// Of two voters, each has every committed entry, and the one that is left could never admit the replacement alone.
+  /// A cluster of two voters is exempt: each has every committed entry, and the remaining voter could never admit the
+  /// replacement alone.
   private func isFromReplacement(_ reply: RaftReply, of id: String) -> Bool {
     guard let sender = reply.response?.header.identity, sender.id != id else { return false }
     // A relay to another server must not earn a vote with that server's replies.
@@ -68,7 +69,7 @@ extension RaftMachine {
       peersWithIdentity.count < RaftWire.serversMax
     else { return }
     peersWithIdentity.insert(id)
-    // It was upgraded, or it had closed the connection for another reason than not supporting pre-votes.
+    // The peer was upgraded, or had closed the connection for another reason than not supporting pre-votes.
     if let address = header?.identity?.address { withoutPreVote.remove(address) }
   }
 }

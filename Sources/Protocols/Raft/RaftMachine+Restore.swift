@@ -12,7 +12,8 @@ extension RaftMachine {
     log.reset(toSnapshot: index, term: log.snapshotTerm)
   }
 
-  /// Takes the entries up to the mark as committed again. An entry with its index and term proves all before it.
+  /// Restores the commit index from the stored mark. If the log has an entry with the mark's index and term, all
+  /// earlier entries match too (Raft's Log Matching property).
   mutating func resume(from mark: CommitMark?) {
     defer { markedIndex = commitIndex }
     guard let mark, mark.index < log.snapshotIndex || log.term(at: mark.index) == mark.term else { return }

@@ -21,7 +21,7 @@ extension RaftMachine {
   mutating func yieldToGrownCluster(at now: Instant, effects: inout Effects) {
     guard hasLedAlone, !isOutgrown, !isHalted else { return }
     isOutgrown = true
-    // The other leader may have our term, and only one of a later term can roll us back.
+    // The other leader may have our term, and only a leader of a later term can roll us back.
     becomeFollower(term: term.next, at: now, effects: &effects)
   }
 
@@ -44,9 +44,10 @@ extension RaftMachine {
       && !request.entries.contains { $0.index == index } && flaw != .restoreHidesGap
   }
 
-  /// Whether the current leader may replace a state that it contradicts at `index`. What this server has seen committed
-  /// since its start is never given up: then two clusters are running, and only the operator knows which is right.
-  /// The exception is what it has committed alone, because the leader speaks for a majority of the grown cluster.
+  /// Whether the current leader may replace a state that it contradicts at `index`. Entries that this server has seen
+  /// committed since its start are never rolled back: then two clusters are running, and only the operator knows which
+  /// is right. The exception is entries that it has committed as the sole voter, because the leader speaks for a
+  /// majority of the grown cluster.
   func mayRollBack(_ index: LogIndex) -> Bool {
     guard term > log.lastTerm else { return false }
     return hasLedAlone || hasUnconfirmedSnapshot || commitIndex == resumedCommit && index > log.snapshotIndex

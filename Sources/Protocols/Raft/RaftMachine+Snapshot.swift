@@ -6,14 +6,15 @@ struct IncomingSnapshot {
   var metadata: SnapshotMetadata
   var state: Spool
   var token: ReplyToken
-  /// It replaces a state that the leader contradicts, although it may be older.
+  /// Whether the snapshot replaces a state that the leader contradicts. Such a snapshot may be older than that state.
   var isRollback: Bool
 }
 
 extension RaftMachine {
   // MARK: Sending
 
-  /// Asks the owner for a snapshot for this peer, unless it does not answer: then encoding the state is not worth it.
+  /// Asks the owner for a snapshot for this peer, unless the peer is unresponsive: then encoding the state is not worth
+  /// it.
   mutating func wantSnapshot(for position: Int, at now: Instant) {
     guard restoreTicket == nil, now - leadership.peers[position].lastContact < timings.leaderLeaseTimeout else {
       leadership.peers[position].retryAt = now + timings.retryDelayMax
@@ -244,7 +245,8 @@ extension RaftMachine {
     compactLog()
   }
 
-  /// Keeps the log: the entries after the snapshot are delivered again.
+  /// Replaces a diverged state with the snapshot, and keeps the log: the entries after the snapshot are delivered
+  /// again.
   private mutating func replaceState(_ snapshot: IncomingSnapshot, effects: inout Effects) {
     log.setSnapshot(index: snapshot.metadata.index, term: snapshot.metadata.term)
     history.compact(through: snapshot.metadata.index)

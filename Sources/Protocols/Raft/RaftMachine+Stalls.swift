@@ -2,7 +2,7 @@ import Base
 import MessagePack
 
 // Heartbeats touch no disk and fit into one packet, so they go on while a disk hangs or a link drops large packets.
-// What shows health is progress: completed writes, and entries that peers have stored.
+// Health is therefore measured by progress: completed writes, and entries that peers have stored.
 
 /// Since when the disk has had work without completing any.
 struct DiskProgress {
@@ -45,7 +45,7 @@ extension RaftNode {
 }
 
 extension RaftMachine {
-  /// For every so many bytes of a snapshot that it is writing, a leader waits once more for its disk.
+  /// A leader that is writing a snapshot extends its disk timeout by one period for each multiple of this size.
   private static let snapshotBytesPerStall = 64 << 20
 
   func diskStall(at now: Instant) -> Interval { diskProgress.busySince.map { now - $0 } ?? .zero }
@@ -62,19 +62,20 @@ extension RaftMachine {
     return stalled
   }
 
-  /// Writes the unchanged term and vote. Replies to the leader wait for that write, so it sees a hang too.
+  /// Writes the unchanged term and vote. Replies to the leader wait for that write, so the leader sees a hang too.
   mutating func probeIdleDisk(at now: Instant) {
     guard !isHalted, lastWriteTicket == nil, now - diskProgress.completedAt >= timings.stallTimeout else { return }
     persist(hardState)
-    // Without new entries nothing else would try again, and the failure would be reported after its cause is gone.
+    // Retry a failed snapshot here. Without new entries nothing else would, and the failure would still be reported
+    // after its cause is gone.
     if hasFailedSnapshot { events.append(.snapshotWanted) }
   }
 
-  /// Why another server would lead better than this one; nil if none would.
+  /// The reason to step down because replication or the local disk has stalled; nil if this server should keep leading.
   func reasonToGiveWay(at now: Instant) -> String? {
     let limit = timings.stallTimeout * 2
     let working = leadership.peers.count { peer in
-      // A snapshot takes as long as it takes, and its transfer has a deadline of its own.
+      // A peer that is receiving a snapshot does not count as stalled, because the transfer has its own timeout.
       peer.server.isVoter && peer.departsAt == nil && (peer.stall(at: now) < limit || peer.isReceivingSnapshot)
     }
     let quorum = history.latest.quorum
@@ -90,8 +91,8 @@ extension RaftMachine {
     effects.log.log(.error, "nomad.raft", reason)
     yieldsUntil = now + .minutes(1)
     becomeFollower(term: term, at: now, effects: &effects)
-    // All others may stand last too, as a witness does beside a server that gave way a moment ago. So this one wait
-    // begins only where the longest of theirs has ended, and a round after it.
+    // All other voters may delay their elections too, such as a witness and a server that stepped down a moment ago. So
+    // this election timeout ends at least one round after the longest of theirs.
     let wait = pace.heartbeatTimeout * (2 * Self.lastFactor + 2)
     electionDeadline = now + effects.random.interval(wait, wait + pace.heartbeatTimeout)
   }

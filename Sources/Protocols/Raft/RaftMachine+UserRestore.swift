@@ -30,7 +30,8 @@ extension RaftMachine {
     let ticket = makeTicket(.restoredSnapshot)
     restoreTicket = ticket
     storage.append(.saveSnapshot(ticket, metadata, state))
-    // Needed even if the log is empty: it tells the disk to write nothing that follows without the snapshot.
+    // The truncation is needed even if the log is empty: it tells the disk to write nothing that follows without the
+    // snapshot.
     hasFailedCompaction = false
     write(LogWrite(truncateFrom: 1), through: index)
     log.reset(toSnapshot: index, term: term)
@@ -51,7 +52,7 @@ extension RaftMachine {
     restoreTicket = nil
     if case .failed(let reason) = result { return halt(reason, effects: &effects) }
     guard role == .leader else { return }
-    // The peers had to wait for this.
+    // Replication had to wait until the snapshot was durable.
     for position in leadership.peers.indices { leadership.peers[position].retryAt = now }
     replicateToAll(at: now, effects: &effects)
   }

@@ -1,7 +1,7 @@
 import Base
 import MessagePack
 
-// Answers to candidates. The order of the checks is that of HashiCorp's library.
+// Responses to candidates. The order of the checks is that of HashiCorp's library.
 
 extension RaftMachine {
   mutating func handleRequestVote(
@@ -44,7 +44,7 @@ extension RaftMachine {
     grantVote(token)
   }
 
-  /// Changes nothing, so asking has no side effects.
+  /// Answers a pre-vote request without changing any state.
   mutating func handleRequestPreVote(_ request: RequestPreVoteRequest, _ token: ReplyToken, at now: Instant) {
     let candidate = address(of: request.header, or: "")
     let candidateSuffrage = candidateSuffrage(
@@ -73,9 +73,9 @@ extension RaftMachine {
 
   // MARK: Helpers
 
-  /// The leader for whose sake other candidates are refused. A follower forgets a silent leader when it stands for
-  /// election itself. One that stands last does that late, and must not keep the others from winning until then, so it
-  /// refuses them only for the `heartbeatTimeout` that it has promised.
+  /// The leader that this server still follows, which makes it reject other candidates. A follower normally forgets a
+  /// silent leader when it starts an election itself. A follower with a delayed election timer must not block the
+  /// others for that long, so it rejects them only for the `heartbeatTimeout` that it has promised.
   private func followedLeader(at now: Instant) -> RaftLeader? {
     guard role == .follower, isElectionDelayed, let lastContact else { return leader }
     return now - lastContact < pace.heartbeatTimeout ? leader : nil

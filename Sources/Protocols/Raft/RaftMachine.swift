@@ -13,7 +13,7 @@ struct RaftMachine {
   var history: ConfigurationHistory
   /// See `RaftNode.cluster`. Once known it never changes.
   var cluster: String?
-  /// The state as issued; durable once `hardTicket` is nil.
+  /// The term and vote as last sent to the disk; durable once `hardTicket` is nil.
   var hardState: HardState
   var role = RaftRole.follower
   var activity = RaftActivity()
@@ -48,7 +48,7 @@ struct RaftMachine {
   /// When our own timer would have expired if we had not found the leader gone. Until then, servers without pre-votes
   /// count as rejecting.
   var assentFrom: Instant?
-  /// Those of them that stood for election since we last heard from a leader, so they have no leader.
+  /// The servers in `withoutPreVote` that stood for election since we last heard from a leader, so they have no leader.
   var withoutLeader: Set<String> = []
   /// IDs of servers that send their ID in headers, as newer versions do.
   var peersWithIdentity: Set<String> = []
@@ -69,9 +69,9 @@ struct RaftMachine {
   var snapshotAskedAt: LogIndex?
   var logSize = LogSize()
   var diskProgress: DiskProgress
-  /// What the leader's last heartbeat said.
+  /// The IDs of the stalled servers in the leader's last heartbeat.
   var stalledAccordingToLeader: [String] = []
-  /// This server gave up leadership because it could not write or replicate, and stands last until this time.
+  /// This server gave up leadership because it could not write or replicate, and delays its elections until this time.
   var yieldsUntil = Instant.start
   var isSavingSnapshot = false
   /// The disk holds entries from before the start of `log`.
@@ -123,7 +123,7 @@ struct RaftMachine {
     // The log cannot have a higher term than the stored one, because the term is written first.
     if log.lastTerm > hardState.term { hardState = HardState(term: log.lastTerm) }
     restartElectionTimer(at: now, effects: &effects)
-    // An only voter has no leader to wait for.
+    // A sole voter has no leader to wait for.
     if isVoter, history.latest.voterCount == 1, !standsLast { electionDeadline = now }
     if !isPristine { promisedUntil = now + timings.leaderLeaseTimeout }
   }
@@ -210,7 +210,8 @@ struct RaftMachine {
     events.append(.leaderChanged(new))
   }
 
-  /// How many times longer a server waits that stands last, so that the others get two rounds first.
+  /// The factor by which a delayed election timeout (see `standsLast`) is longer, so that the other servers get two
+  /// rounds first.
   static let lastFactor = 4
 
   mutating func restartElectionTimer(at now: Instant, effects: inout Effects) {

@@ -16,7 +16,7 @@ extension RaftNode {
     for item in machine.history.items {
       hosts += item.configuration.servers.compactMap { SocketAddress($0.address)?.host }
     }
-    // A machine may connect from any of its loopback addresses.
+    // A host may connect from any of its loopback addresses.
     return hosts.contains { $0 == host || ($0.isLoopback && host.isLoopback) }
   }
 
@@ -36,13 +36,15 @@ extension RaftNode {
     return isKnown ? nil : "\(claimed.prefix(64)) is not a server of this cluster"
   }
 
-  /// What shows that the sender has another history. Terms and indexes cannot: every young cluster has the same ones.
+  /// Why the sender seems to belong to another cluster, or nil. Terms and indexes cannot show this, because all young
+  /// clusters have the same ones.
   private func clusterFault(of request: RaftRequest, from claimed: String) -> String? {
     let other = request.header.cluster
     if let other, let own = machine.cluster {
       return other == own ? nil : "belongs to cluster \(other.prefix(64)), and this server to \(own)"
     }
-    // One of the two names no cluster, so only a sender from our own configurations is above suspicion.
+    // The sender or this server has no cluster ID, so only our leader and the servers of our own configurations are
+    // accepted without further checks.
     guard members != nil, !claimed.isEmpty, claimed != machine.leader?.address, !isConfigured(claimed),
       machine.history.latest.server(id: request.header.identity?.id ?? "") == nil
     else { return nil }

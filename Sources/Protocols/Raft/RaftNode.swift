@@ -19,7 +19,7 @@ public struct RaftNode {
   public var members: Set<SocketAddress>?
   /// The cluster ID in the owner's replicated state, which stands in where `cluster` is nil.
   public var stateCluster: String?
-  /// Rejected requests that are not in the log yet, and until when none are logged.
+  /// The number of rejected requests since the last warning. No warning is logged before `refusalsQuietUntil`.
   var refusals = 0
   var refusalsQuietUntil = Instant.start
 
@@ -176,7 +176,7 @@ public struct RaftNode {
     set { machine.isUnfit = newValue }
   }
 
-  /// As leader, sends its state to a server that asked for it.
+  /// On a leader, sends a snapshot to a server that has asked for one.
   public mutating func sendState(to id: String, at now: Instant, effects: inout Effects) {
     machine.sendState(to: id, at: now)
     settle(at: now, effects: &effects)
@@ -211,8 +211,8 @@ public struct RaftNode {
   /// acknowledged. It need not be durable: an older mark is safe, and only shows less after a restart.
   public mutating func takeCommitMark() -> CommitMark? { machine.takeCommitMark() }
 
-  /// Puts the next committed entries into `events`; false if there are none. After the start, call it until then, so
-  /// that the state is as new as the commit mark before any request sees it.
+  /// Puts the next committed entries into `events`; false if there are none. After the start, call it until it returns
+  /// false, so that the state is as new as the commit mark before any request sees it.
   public mutating func deliverCommitted(effects: inout Effects) -> Bool {
     guard machine.deliveredIndex < machine.commitIndex, !machine.isHalted else { return false }
     machine.deliver(effects: &effects)
@@ -234,7 +234,7 @@ public struct RaftNode {
 
   // MARK: Getters
 
-  /// For the checkers of the simulations.
+  /// The term of the entry at `index`, for the checkers of the simulations.
   package func storedTerm(at index: LogIndex) -> Term? { machine.log.term(at: index) }
   /// The configurations in the log and the one before them, oldest first.
   package var configurations: [(index: LogIndex, configuration: RaftConfiguration)] {
@@ -246,7 +246,7 @@ public struct RaftNode {
   /// ID of the cluster that this log belongs to, from its first entry on; servers of another one are refused. Nil for
   /// an empty log, and for a cluster that Nomad or an earlier nomadd founded.
   public var cluster: String? { machine.cluster }
-  /// What this server is in the current term.
+  /// This server's role in the current term.
   public var role: RaftRole { machine.role }
   /// The latest term that this server has seen; 0 before any.
   public var term: Term { machine.term }
@@ -300,7 +300,7 @@ public struct RaftNode {
   public var configurationIndex: LogIndex { machine.history.latestIndex }
   /// The configuration in force at `commitIndex`; a later one may be in the log already.
   public var committedConfiguration: RaftConfiguration { machine.history.item(at: machine.commitIndex).configuration }
-  /// No term, no log, no snapshot.
+  /// True if this server has no term, no log and no snapshot.
   public var isPristine: Bool { machine.isPristine }
   /// True if this server is a voter in the current configuration.
   public var isVoter: Bool { machine.isVoter }
@@ -309,7 +309,7 @@ public struct RaftNode {
 
   /// The timeouts currently in effect, which may be longer than the configured ones.
   public var heartbeatTimeout: Interval { machine.pace.heartbeatTimeout }
-  /// The current value, which grows if peers or the disk are slow; see `AdaptiveTiming`.
+  /// The current election timeout, which grows if peers or the disk are slow; see `AdaptiveTiming`.
   public var electionTimeout: Interval { machine.pace.electionTimeout }
 
   /// Time since we last heard from the leader; zero on the leader itself, `nil` if there never was one.
@@ -318,7 +318,7 @@ public struct RaftNode {
     return machine.lastContact.map { now - $0 }
   }
 
-  /// In the order of the configuration; empty on servers that do not lead.
+  /// The replication progress of each peer, in the order of the configuration; empty on servers that do not lead.
   public func peers(at now: Instant) -> [RaftPeerProgress] {
     machine.leadership.peers.map { peer in
       RaftPeerProgress(

@@ -59,15 +59,15 @@ public struct RaftTimings: Hashable, Sendable {
   public var votePatience: Interval?
   /// A leader steps down if no majority has answered for this long.
   public var leaderLeaseTimeout = Interval.milliseconds(500)
-  /// How long a new commit index waits for entries to travel with before it is sent alone. Under load it never is, and
-  /// with one write after another the peers are not woken twice for each.
+  /// How long a new commit index waits for entries to travel with before it is sent alone. Under load it is never sent
+  /// alone, and with one write after another the peers are not woken twice for each.
   public var commitNotice = Interval.milliseconds(2)
   /// A peer that has not confirmed the commit index is told again after a random one to two times this long.
   public var commitTimeout = Interval.milliseconds(50)
   /// Time limit for one exchange on a replication connection.
   public var ioTimeout = Interval.seconds(10)
   /// A disk or a peer that has work and completes none of it for this long is unhealthy. After twice this long a leader
-  /// gives way. An idle disk is tried this often.
+  /// steps down. An idle disk is probed this often.
   public var stallTimeout = Interval.seconds(5)
 
   /// First delay after a failed exchange; doubles up to `retryDelayMax`.

@@ -26,7 +26,7 @@ struct DialledChannel {
   /// Requests that were sent and not answered, oldest first.
   var open: [Exchange] = []
   var decoder = RaftReplyDecoder()
-  /// From sending AppendEntries to its reply.
+  /// The times from sending AppendEntries to its reply.
   var appendTimes = Series()
 
   var deadline: Instant? { open.first?.deadline }
@@ -99,7 +99,8 @@ extension RaftTransport {
     _ position: Int, _ request: RaftRequest, _ exchange: RaftExchange, _ within: Interval, at now: Instant,
     effects: inout Effects
   ) {
-    // Nothing may get between the pieces of a snapshot. The connection ends with its reply, and this request fails.
+    // No request may be sent between the pieces of a snapshot. The connection is closed after the snapshot's reply, and
+    // this request then fails.
     guard channels[position].open.last?.kind != .installSnapshot else {
       return channels[position].waiting.append(.init(request: request, exchange: exchange, within: within))
     }
@@ -157,7 +158,7 @@ extension RaftTransport {
     for item in channel.waiting { arrivals.append(.failure(item.exchange, with: channel.server.id, closed: false)) }
   }
 
-  /// The server is no longer one of ours.
+  /// Closes the connections to a server that is no longer a peer.
   mutating func forget(_ id: String, effects: inout Effects) {
     while let position = channels.firstIndex(where: { $0.server.id == id }) {
       fail(position, closed: false, effects: &effects)

@@ -17,7 +17,7 @@ struct RaftTransport {
   }
 
   let timings: RaftTimings
-  /// The timeout currently in effect.
+  /// The election timeout currently in effect.
   var electionTimeout: Interval
   let limits: RaftLimits
   var channels: [DialledChannel] = []

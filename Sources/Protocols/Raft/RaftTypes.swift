@@ -72,7 +72,6 @@ public struct SnapshotMetadata: Hashable, Sendable {
 /// The last entry that a server has applied and has on its own disk. Raft learns only from a leader what is committed,
 /// so without this a server that restarts during an outage would know nothing newer than its last snapshot.
 public struct CommitMark: Hashable, Sendable {
-  /// The index of the entry.
   public var index: LogIndex
   /// The term of the entry. A mark that does not match the log is ignored.
   public var term: Term
@@ -240,7 +239,7 @@ public struct RaftPeerProgress: Hashable, Sendable {
   public var id: String
   /// The Raft address, `ip:port`.
   public var address: String
-  /// Whether it counts in elections and for commits.
+  /// Whether the server counts in elections and for commits.
   public var isVoter: Bool
   /// The highest index known to be replicated on the peer.
   public var matchIndex: LogIndex

@@ -86,7 +86,7 @@ struct PeerProgress {
 
   mutating func madeProgress(at now: Instant) { waitingSince = inFlight > 0 ? now : nil }
 
-  /// Whether the request that is sent now has to be padded, which one is in each `interval`.
+  /// Whether the request that is sent now must be padded. One request in each `interval` is padded.
   mutating func takePadding(at now: Instant, every interval: Interval) -> Bool {
     let isDue = paddingAt.map { $0 <= now } ?? false
     if isDue || paddingAt == nil { paddingAt = now + interval }

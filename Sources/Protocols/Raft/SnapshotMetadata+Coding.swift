@@ -21,7 +21,7 @@ extension SnapshotMetadata {
     }
     out.pack("VoteFloor", voteFloor)
     out.pack("Padding" as StaticString)
-    // From 32 bytes on, a string has a header of three.
+    // A MessagePack string of 32 bytes or more has a three-byte header.
     out.pack(raw: [UInt8](repeating: 0, count: max(32, size - out.count - 3)))
     return out
   }

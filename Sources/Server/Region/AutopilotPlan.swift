@@ -4,7 +4,7 @@ import Wire
 
 /// One server of the Raft configuration as the leader sees it.
 public struct ServerHealth: Hashable, Sendable {
-  /// Its entry in the configuration: ID, address and suffrage.
+  /// The server's entry in the configuration: ID, address and suffrage.
   public var server: RaftServer
   /// What the server has said about itself over TLS, or else what gossip says; nil if neither is known.
   public var entry: ServerEntry?
@@ -12,14 +12,14 @@ public struct ServerHealth: Hashable, Sendable {
   public var isLeader: Bool
   /// Time since the server last answered the leader: zero for the leader itself, an hour if unknown.
   public var lastContact: Interval
-  /// The index of its last log entry, as far as the leader knows.
+  /// The index of the server's last log entry, as far as the leader knows.
   public var lastIndex: LogIndex
-  /// Whether it meets autopilot's conditions for a healthy server.
+  /// Whether the server meets autopilot's conditions for a healthy server.
   public var isHealthy: Bool
-  /// When it became healthy.
+  /// When the server became healthy.
   public var stableSince: Instant?
 
-  /// Gossip says that it has failed, or Raft has not heard from it for a while.
+  /// Whether gossip does not show the server as alive, or Raft has not heard from it for `lostAfter`.
   var isLost: Bool { entry?.status != .alive || lastContact > Self.lostAfter }
   static let lostAfter = Interval.seconds(10)
 }
@@ -42,7 +42,7 @@ struct AutopilotPlan {
   /// How long this server has been the leader.
   var leadingFor = Interval.zero
 
-  /// After this time gossip has shown a leader every server that runs. One that is still missing was lost, or was
+  /// After this time gossip has shown a leader every server that runs. A server that is still missing was lost, or was
   /// pruned, while the leader itself was down, and gossip will never report it as failed.
   static let discoveryTime = Interval.minutes(1)
 
@@ -57,7 +57,8 @@ struct AutopilotPlan {
       return .promote(ready.server.id)
     }
     guard settings.cleanupDeadServers else { return nil }
-    // Never below the size that the operator asked for: a dead server is replaced before it is removed.
+    // The cluster never shrinks below the size that the operator asked for: a dead server is replaced before it is
+    // removed.
     let floor = max(Int(clamping: settings.minQuorum), min(expected, zones?.size ?? .max), 2)
     let voters = health.count { $0.server.isVoter }
     let dead = health.first { one in
@@ -121,7 +122,7 @@ extension RegionMachine {
     }
   }
 
-  /// Healthy, and how many servers may fail. Meaningful on the leader.
+  /// Whether all servers are healthy, and how many voters may fail. Meaningful on the leader.
   public var autopilotSummary: (isHealthy: Bool, failureTolerance: Int) {
     let health = serverHealth
     let voters = health.filter(\.server.isVoter)
@@ -135,14 +136,15 @@ extension RegionMachine {
     for position in health.indices {
       let id = health[position].server.id
       health[position].stableSince = health[position].isHealthy ? duties?.healthySince[id] ?? now.instant : nil
-      // Once it votes it may lead, and then nobody would store the identities that it lacks.
+      // A server that cannot sign workload identities is not promoted while allocations have unsigned ones. As a voter
+      // it could become leader, and then no server would store the identities that it lacks.
       let lacksIdentities = facts.hasUnsignedAllocations && health[position].entry?.signsIdentities != true
       if lacksIdentities, !health[position].server.isVoter { health[position].stableSince = nil }
       since[id] = health[position].stableSince
     }
     duties?.healthySince = since
     duties?.healthIndex = raft.lastLogIndex
-    // Where nobody has named a size, three voters stay three: two would tolerate no failure, and could not get the
+    // If no cluster size is configured, three voters are kept: two would tolerate no failure, and could not get the
     // third one back while one of them is away.
     let expected = expectedServers > 1 ? expectedServers : 3
     let plan = AutopilotPlan(
@@ -169,7 +171,7 @@ extension RegionMachine {
       effects.log.log(
         .info, "nomad.autopilot", reason, ["id": id, "name": one.entry?.gossipName ?? "(unknown)"])
     } catch {
-      // Tried again with the next health check.
+      // The next health check retries the change.
       effects.log.log(.debug, "nomad.autopilot", "configuration change not possible now", ["error": error.text])
     }
   }

@@ -4,7 +4,7 @@
 public struct BuildNumber: Hashable, Comparable, Sendable, CustomStringConvertible {
   private var parts: [UInt16]
 
-  /// Clients from this one on answer requests over their own connection.
+  /// Clients from this version on answer requests over their own connection.
   public static let firstWithClientRPC = BuildNumber([0, 8, 0])
 
   private init(_ parts: [UInt16]) { self.parts = parts }

@@ -3,14 +3,14 @@ import Wire
 
 /// How the Raft configuration follows gossip, one change at a time.
 ///
-/// A server is its ID; addresses are only where it is. Nothing is taken from a server that another member shows alive,
-/// and of two that claim one address neither is touched until one of them is gone. So the steps come to an end: what
-/// one step does, no later one undoes.
+/// A server is identified by its ID, not by its address. Nothing is taken from a server that another member shows
+/// alive, and of two servers that claim one address neither is touched until one of them is gone. So the plan
+/// converges: no step undoes an earlier one.
 struct ConfigurationPlan {
   struct Step: Hashable {
     var change: RaftConfigurationChange
     var reason: String
-    /// Must first be confirmed by the servers involved.
+    /// The claims that the servers involved must confirm before the step is taken.
     var claims: [IdentityClaim] = []
   }
 
@@ -21,7 +21,7 @@ struct ConfigurationPlan {
   var members: [ServerEntry]
   /// Servers that left or were forgotten, and that `members` may lack.
   var departed: [ServerEntry] = []
-  /// Servers of another cluster. One that was added while it still had none must go again.
+  /// Servers of another cluster. If such a server was added before it had a cluster, it must be removed again.
   var foreign: [ServerEntry] = []
   /// Where `configuration` is in the log.
   var configurationIndex = LogIndex.none
@@ -44,7 +44,8 @@ struct ConfigurationPlan {
     return nil
   }
 
-  /// May this server be taken into the configuration, or changed there? Not when two claim its ID.
+  /// Whether the server may be added to the configuration or changed there. It must be alive, and no other live member
+  /// may claim its ID.
   func mayAdmit(_ member: ServerEntry) -> Bool {
     guard member.status == .alive else { return false }
     if member.id == "unknown" { return true }
@@ -72,10 +73,11 @@ struct ConfigurationPlan {
         reason: "server \(member.gossipName) moved to \(address)",
         claims: id == own ? [] : claims(of: member, movedFrom: known.address))
     }
-    // Nomad's rule, for servers that cannot say which cluster they belong to.
+    // This is Nomad's rule. A Nomad server cannot say which cluster it belongs to, so it is not added if both it and
+    // another member have the tag `bootstrap`.
     let isRival = { (other: ServerEntry) in other.bootstrapsAlone && other.gossipName != member.gossipName }
     if member.bootstrapsAlone, member.isNomad, members.contains(where: isRival) { return nil }
-    // The autopilot gives it a vote when it has been healthy for a while.
+    // Autopilot promotes the server when it has been healthy for a while.
     var step = Step(
       change: .addNonvoter(RaftServer(id: id, address: address, suffrage: .nonvoter)),
       reason: "adding server \(member.gossipName) as non-voter")
@@ -100,8 +102,9 @@ struct ConfigurationPlan {
   private func mayTakePlace(of holder: RaftServer, _ member: ServerEntry) -> Bool {
     guard holder.id != own else { return false }
     guard !trustsAddresses, let owner = owner(of: holder.id) else { return true }
-    // Alive at the same address: one of them will be found dead. Alive elsewhere: it moves first, and the address is
-    // free; but servers that exchanged their addresses would wait for each other forever.
+    // If both are alive at the same address, gossip will soon declare one of them dead. If the holder is alive
+    // elsewhere, its own move frees the address. Only servers that have swapped addresses would wait for each other
+    // forever.
     return owner.address != member.address && isInCircle(member)
   }
 
@@ -131,7 +134,7 @@ struct ConfigurationPlan {
 
   /// Takes out a server that left. Its address says nothing about it anymore, unless the address is the ID.
   private func removal(of member: ServerEntry) -> Step? {
-    // A server that was taken in under Raft protocol 2 and speaks 3 now.
+    // A server that was added under Raft protocol 2 has its address as its ID, even if it speaks protocol 3 now.
     let address = "\(member.address)"
     let old = trustsAddresses ? configuration.server(address: address) : configuration.server(id: address)
     guard let server = configuration.server(id: member.raftID) ?? old, server.id != own,

@@ -12,7 +12,8 @@ public struct ServerIdentity: Record, Hashable, Sendable {
   var cluster = ""
   /// `RaftNode.committedConfigurationIndex`
   var configurationIndex: UInt64 = 0
-  /// What the server announces in gossip. The three are empty without TLS, and from earlier versions.
+  /// What the server announces in gossip. The name, the address and the tags are empty without TLS, and from earlier
+  /// versions.
   var gossipName = ""
   var gossipAddress = ""
   var tags: NameMap<String> = [:]
@@ -52,11 +53,13 @@ public struct IdentityClaim: Hashable, Sendable {
     /// The server answers, and names this address as its own, which it does not behind a relay.
     case isThere
     /// No server answers, or another one does, or the server itself says that its address is `to` now; a leaving server
-    /// gives none. `isTaken`: gossip shows another server there, so an answer without a name comes from that one.
+    /// gives none. `isTaken` means that gossip shows another server there, so an answer without an ID comes from that
+    /// server.
     case isGone(to: String, isTaken: Bool)
-    /// Its log belongs to this cluster.
+    /// The server's log belongs to this cluster.
     case belongs(to: String)
-    /// It has committed no configuration of this cluster beyond the index. Every true leader's log has them all.
+    /// The server has committed no configuration of this cluster beyond the index. A legitimate leader's log contains
+    /// every committed configuration.
     case isNotAhead(of: LogIndex, cluster: String)
   }
 
@@ -136,8 +139,8 @@ extension RegionMachine {
     return plan.next
   }
 
-  /// True when the change may be made now. Otherwise the servers concerned are being asked, and their answers lead back
-  /// here.
+  /// True when the change may be made now. Otherwise the servers concerned are being asked, and their answers trigger
+  /// another reconciliation.
   private mutating func isProven(_ step: ConfigurationPlan.Step) -> Bool {
     if step.claims.isEmpty || configuration.deviations.flaw == .replacedServerFlaps { return true }
     if let configurationQuery = duties?.configurationQuery, configurationQuery.step == step {
@@ -192,7 +195,8 @@ extension RegionMachine {
       effects.log.log(.error, "nomad", Self.outgrownSummary, ["remedy": Self.outgrownRemedy])
       raft.yieldToGrownCluster(at: now.instant, effects: &effects)
     }
-    // An error names no server, and must not pass for the nameless answer of Nomad.
+    // An error from a nomadd server carries no ID, and must not be mistaken for Nomad's response, which has none
+    // either.
     if case .refused = answer, verifiesServers, SocketAddress(claim.address).flatMap(program(at:)) == .nomadd {
       duties?.configurationQuery?.isRefuted = true
     }

@@ -4,9 +4,9 @@ import Gossip
 
 /// The keys of gossip encryption, primary first, and Nomad's packet form around them.
 public struct GossipKeyring: PacketCipher {
-  /// Keys tried for every packet that cannot be read; a ring of more is a mistake.
+  /// The most keys in the keyring. Every key is tried on a packet that cannot be decrypted.
   public static let keysMax = 16
-  /// What we write: plaintext is not padded.
+  /// The encryption version that we send, in which the plaintext is not padded.
   private static let version: UInt8 = 1
   private static let prefixBytes = 1 + AESGCM.nonceBytes
   /// Version 0 pads to a multiple of this.
@@ -14,7 +14,8 @@ public struct GossipKeyring: PacketCipher {
 
   private var ring: [AESGCM]
 
-  /// Nil when there is no key, too many, or one that has not 16, 24 or 32 bytes. Of equal keys the first counts.
+  /// Returns nil if there is no key, there are too many, or a key is not 16, 24 or 32 bytes long. Duplicates are
+  /// dropped.
   public init?(keys: [[UInt8]]) {
     guard !keys.isEmpty, keys.count <= Self.keysMax else { return nil }
     ring = []

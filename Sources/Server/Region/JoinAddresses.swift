@@ -1,14 +1,15 @@
 import Base
 import Membership
 
-/// What is known about the addresses that a server was told to join, and behind which of them a server may be that it
-/// has not met. Decision 0001 has the reasons.
+/// Tracks the join addresses of a server, and which of them may belong to a server that it has not reached yet.
+/// docs/internals/decisions/0001-first-quorum.md has the reasons.
 struct JoinAddresses: Sendable {
-  /// How long an address must refuse before it counts as a machine without a server: one may be restarting.
+  /// How long an address must refuse connections before it counts as a host without a server. Until then, a server
+  /// there may be restarting.
   static let refusalPatience = Interval.seconds(5)
   /// How long the first dial of an address is waited for; enough for one lost packet.
   static let firstDialPatience = Interval.seconds(3)
-  /// Addresses kept from one round of names.
+  /// The most addresses that are kept from one round of name resolution.
   static let countMax = 256
 
   enum Contact: Hashable {
@@ -18,12 +19,12 @@ struct JoinAddresses: Sendable {
     case reached
     case refusing(since: Instant, until: Instant)
     case wrongPort
-    /// Silent, or a server that does not let us in.
+    /// The address did not respond, or its server rejected the join.
     case failed
   }
 
   private(set) var own: Set<SocketAddress>
-  /// Entries and remembered members, without our own addresses.
+  /// The resolved join entries and remembered members, without our own addresses.
   private(set) var all: [SocketAddress] = []
   /// The addresses that share a name.
   private var names: [[SocketAddress]] = []
@@ -55,7 +56,7 @@ struct JoinAddresses: Sendable {
       }
   }
 
-  /// Whether the address means this server, if with the wrong port.
+  /// Whether the address refers to this server, possibly with the wrong port.
   func isOurs(_ address: SocketAddress) -> Bool {
     own.contains(address) || (contacts[address] == .wrongPort && own.contains { $0.host == address.host })
   }
@@ -66,8 +67,8 @@ struct JoinAddresses: Sendable {
     return now - since < Self.firstDialPatience
   }
 
-  /// One address for each machine that may run a server which we have not met. `known` are the gossip addresses of all
-  /// members. With `isStrict`, two addresses of one family are always two machines.
+  /// One address for each host that may run a server which we have not met. `known` are the gossip addresses of all
+  /// members. With `isStrict`, two addresses of one family are always two hosts.
   func unreached(known: Set<SocketAddress>, isStrict: Bool) -> [SocketAddress] {
     let hosts = Set(known.map(\.host))
     func isOpen(_ address: SocketAddress) -> Bool {
@@ -82,7 +83,8 @@ struct JoinAddresses: Sendable {
     var aliases: Set<SocketAddress> = []
     var needed: Set<SocketAddress> = []
     for name in names {
-      // A machine has an address in each family, so one family lists them all: one that works, or else the longer one.
+      // A host has an address in each IP family, so one family covers all hosts of a name. Use a family that works, or
+      // else the family with more addresses.
       let families = [name.filter(\.isIPv4), name.filter { !$0.isIPv4 }]
       let working = families.filter { !$0.allSatisfy(isOpen) }.map { $0.filter(isOpen) }
       let isOneMachine = !isStrict && !working.isEmpty && name.count(where: known.contains) <= 1
@@ -127,7 +129,7 @@ extension JoinOutcome {
     }
   }
 
-  /// Something answered, so waiting will not help.
+  /// Whether the failure points to a configuration mistake: the address responded, so a retry will not help.
   var isMistake: Bool {
     switch result {
     case .wrongPort, .refused, .failed(.reset), .failed(.finished): true

@@ -19,7 +19,7 @@ public struct JoinLoop: Sendable {
     public var firstRoundIsFatal = false
     /// `retry_interval`: the pause that attempts back off to.
     public var retryInterval = Interval.seconds(30)
-    /// 0: forever. K: the agent exits after K intervals without a success.
+    /// The setting `retry_max`: the agent exits after this many intervals without a success. 0 means no limit.
     public var retryMax = 0
     /// Members of the previous run, from the gossip snapshot.
     public var remembered: [SocketAddress] = []
@@ -51,11 +51,11 @@ public struct JoinLoop: Sendable {
   static let roundLength = Interval.milliseconds(500)
 
   let configuration: Configuration
-  /// `bootstrap_expect` is 1, so a single server that was overlooked is one too many.
+  /// True if `bootstrap_expect` is 1. Overlooking a single server could then create a second cluster.
   private let foundsAlone: Bool
   private(set) var state: State
   private var addresses: JoinAddresses
-  /// What the configured entries stand for now; `remembered` is not in it.
+  /// The addresses that the configured entries currently resolve to, without the `remembered` members.
   private var entries: [SocketAddress] = []
   private var areAllResolved = false
   private var dialing: Set<SocketAddress> = []
@@ -91,9 +91,9 @@ public struct JoinLoop: Sendable {
     }
   }
 
-  /// Whether this server has looked around: it has read a join target's state, or is the only target that runs a
-  /// server. Being joined is not enough: the joiner may never get our reply, and knows only itself (decision 0001,
-  /// theorem 2). `known` are the gossip addresses of all members.
+  /// Whether this server has finished discovering its peers: it has read a join target's state, or is the only target
+  /// that runs a server. Being joined is not enough: the joiner may never get our reply, and knows only itself
+  /// (decision 0001, theorem 2). `known` are the gossip addresses of all members.
   public func hasSynced(known: Set<SocketAddress>, at now: Instant) -> Bool {
     guard configuration.hasEntries else { return true }
     let open = unreached(known: known)
@@ -104,7 +104,7 @@ public struct JoinLoop: Sendable {
       && !others.contains { known.contains($0) || addresses.isAwaited($0, at: now) }
   }
 
-  /// One address for each machine that never answered and may run a server.
+  /// One address for each host that never answered and may run a server.
   public func unreached(known: Set<SocketAddress>) -> [SocketAddress] {
     addresses.unreached(known: known, isStrict: foundsAlone)
   }
@@ -178,7 +178,7 @@ public struct JoinLoop: Sendable {
     if case .waiting = state { state = .waiting(until: now) } else { isCalled = true }
   }
 
-  /// An entry other than ourselves has yet to be met.
+  /// Whether we have yet to complete a state exchange with a join entry other than ourselves.
   private var needsEntry: Bool {
     configuration.hasEntries && !hasMetEntry && !(areAllResolved && entries.allSatisfy(addresses.own.contains))
   }

@@ -4,9 +4,9 @@ import Wire
 
 /// What a leader keeps about the servers of its region, for as long as it leads.
 struct LeaderDuties: Sendable {
-  /// A safety net: whatever changes the members asks for it at once.
+  /// The periodic reconciliation is only a fallback, since every membership change triggers one at once.
   static let reconcileInterval = Interval.seconds(60)
-  /// A configuration change is in progress; try again.
+  /// The retry delay while another configuration change is in progress.
   static let retryInterval = Interval.milliseconds(50)
   static let healthInterval = Interval.seconds(2)
   static let stepAsideMin = Interval.milliseconds(500)
@@ -25,7 +25,8 @@ struct LeaderDuties: Sendable {
   var isStopgap = false
   /// When each server, by Raft ID, became healthy.
   var healthySince: [String: Instant] = [:]
-  /// Length of the log at the last health check: what came since may still be on its way.
+  /// The last log index at the previous health check. Later entries may still be in flight, so they do not count as
+  /// lag.
   var healthIndex = LogIndex.none
   /// The configuration change that is being confirmed.
   var configurationQuery: ConfigurationQuery?

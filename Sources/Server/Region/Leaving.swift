@@ -17,17 +17,17 @@ enum Leaving: Hashable, Sendable {
   static let removalLimit = Interval.seconds(5)
   static let askInterval = Interval.milliseconds(100)
 
-  /// What decides about the next step.
+  /// The facts that determine the next step.
   struct Situation: Hashable {
-    /// Leads a region that has other voters.
+    /// This server leads a region that has other voters.
     var leadsOthers = false
-    /// Is in a Raft configuration of more than one server.
+    /// This server is in a Raft configuration of more than one server.
     var isMember = true
   }
 
   enum Step: Hashable {
     case handOver
-    /// Nobody took over: the leader removes itself, and the others elect one.
+    /// No server took over, so the leader removes itself, and the others elect a new leader.
     case leaveRaft
     case leaveGossip
     case ask
@@ -82,7 +82,7 @@ enum Leaving: Hashable, Sendable {
     if case .gossip = self { self = .removal(until: now + Self.removalLimit, askAt: now, isAsking: false) }
   }
 
-  /// The answer to `.ask`, or nobody could be asked.
+  /// Takes the result of `.ask`. `isRemoved` is also false if there was no leader to ask.
   mutating func answered(isRemoved: Bool) -> [Step] {
     guard case .removal(let until, let askAt, _) = self else { return [] }
     if isRemoved { return finish(clean: true) }

@@ -6,7 +6,7 @@ import Wire
 public struct QuorumReport: Hashable, Sendable {
   /// One server's line in the report.
   public struct Server: Hashable, Sendable {
-    /// The server's name, for people.
+    /// The server's name as shown to operators.
     public var name: String
     /// The server's ID in Raft's configuration.
     public var id: String
@@ -14,15 +14,15 @@ public struct QuorumReport: Hashable, Sendable {
     public var address: String
     /// Gossip status, or `unknown` for a Raft peer that gossip does not show.
     public var status: String
-    /// Whether it counts in elections and for commits.
+    /// Whether the server counts in elections and for commits.
     public var isVoter: Bool
     /// The server's `bootstrap_expect`.
     public var expect: Int
-    /// What stands in the way, if anything.
+    /// Remarks on the server, such as its problems; empty if there are none.
     public var note: String
-    /// Whether it counts as present, by what Raft or else gossip knows.
+    /// Whether the server is reachable according to Raft, or else according to gossip.
     public var isReachable = false
-    /// It answers, but stores nothing: its disk hangs, or the leader's entries do not reach it.
+    /// The server answers, but stores nothing: its disk hangs, or the leader's entries do not reach it.
     public var isStalled = false
   }
 
@@ -40,7 +40,7 @@ public struct QuorumReport: Hashable, Sendable {
   public var needed: Int
   /// One line for each server that the report covers.
   public var servers: [Server]
-  /// One sentence.
+  /// The state of the quorum in words.
   public var summary: String
   /// What the operator can do; empty when nothing is needed.
   public var remedy: String
@@ -120,7 +120,7 @@ extension RegionMachine {
   private func isReachable(_ server: RaftServer) -> Bool {
     if server.id == configuration.raftID { return true }
     if isReplaced(server) || silentServers.contains(server.id) { return false }
-    // A vote waits for the disk, so such a server seems silent in an election.
+    // A vote waits for the disk, so a server with a hanging disk seems silent in an election.
     if serversWithHangingDisks.contains(server.id) { return true }
     let contact = raft.contacts[server.id] ?? RaftContact()
     let answered = contact.answeredAt ?? .start
@@ -130,7 +130,7 @@ extension RegionMachine {
     return directory.localAlive.contains { "\($0.address)" == server.address }
   }
 
-  /// What Raft says against a server that gossip believes alive.
+  /// A note for a server that gossip shows alive but Raft cannot reach; empty otherwise.
   func raftNote(_ id: String) -> String {
     if silentServers.contains(id) { return "does not answer the leader over Raft" }
     guard raft.leader == nil, let contact = raft.contacts[id], let failed = contact.failedAt,
@@ -198,7 +198,8 @@ extension RegionMachine {
     return quorumReport.summary
   }
 
-  /// Making the text costs more than serving a heartbeat, so it is made only when something behind it changed.
+  /// Emits `.status` if the text has changed. Making the text costs more than serving a heartbeat, so it is made only
+  /// when one of its inputs has changed.
   public mutating func reportStatus() {
     let conclusions = membership.gossip.statistics.datagramConclusions
     guard status.isStale || conclusions != status.datagramConclusions else { return }
@@ -211,12 +212,12 @@ extension RegionMachine {
   }
 }
 
-/// What was last said about this server's place in the cluster.
+/// The status that was last reported to the service manager and the log.
 struct Status: Sendable {
   var text = ""
   /// Something that the text depends on has changed.
   var isStale = true
   var bootstrap: BootstrapMachine.BootstrapStatus?
-  /// Count of gossip's verdicts about UDP when the text was made.
+  /// The value of `GossipStatistics.datagramConclusions` when the text was made.
   var datagramConclusions: UInt64 = 0
 }

@@ -1,15 +1,15 @@
 import Base
 
-/// The autopilot's rule for redundancy zones: of the servers of one zone one votes, the others stand by; when the voter
-/// of a zone is lost, one that stands by takes its place. Servers without a zone all vote.
+/// Autopilot's rule for redundancy zones: each zone has one voter, and its other servers are standbys. When a zone's
+/// voter is lost, a standby is promoted. Servers without a zone all vote.
 struct RedundancyZones: Hashable, Sendable {
   struct Server: Hashable, Sendable {
     var id: String
-    /// Empty: in no zone.
+    /// Empty if the server is in no zone.
     var zone: String
     var isVoter: Bool
     var isLeader = false
-    /// Gossip says that it is gone, or Raft has not heard of it for long.
+    /// Gossip reports the server as gone, or Raft has not heard from it for a long time.
     var isLost = false
     var isHealthy = true
     /// A non-voter that may vote and has been healthy for long enough.

@@ -10,7 +10,8 @@ struct RegionActivity {
   fileprivate var updated = Series()
   fileprivate var failed = Series()
   fileprivate var left = Series()
-  /// Comparing Raft's configuration with the members, and changing it for one of them.
+  /// The time taken to reconcile the Raft configuration with the members. `memberChanges` times the runs that attempt a
+  /// change.
   var reconciliations = Series()
   var memberChanges = Series()
 
@@ -26,7 +27,7 @@ struct RegionActivity {
 }
 
 extension RegionMachine {
-  /// Under Nomad's names.
+  /// Reports the metrics of Raft, gossip and reconciliation under Nomad's names.
   public func report(into metrics: inout Metrics) {
     raft.report(into: &metrics)
     metrics.sample("nomad.memberlist.gossip", membership.gossip.roundTimes)

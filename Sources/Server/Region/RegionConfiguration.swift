@@ -10,7 +10,6 @@ public struct RegionConfiguration: Sendable {
   public var name: String
   /// Name of this server; its gossip name is `serverName.name`.
   public var serverName: String
-  /// The datacenter that the server is in.
   public var datacenter: String
   /// Lower-case UUID from the data directory.
   public var id: String
@@ -19,14 +18,14 @@ public struct RegionConfiguration: Sendable {
   /// The source revision of this build; may be empty.
   public var revision: String = ""
 
-  /// What gossip announces; its host with the port of `rpcAdvertise` is the Raft address too.
+  /// The advertised gossip address; its host with the port of `rpcAdvertise` is the Raft address too.
   public var gossipAdvertise: SocketAddress
   /// Further gossip addresses of this server: what the listener is bound to.
   public var ownGossipAddresses: [SocketAddress] = []
-  /// What clients are told.
+  /// The RPC address that is advertised to clients.
   public var rpcAdvertise: SocketAddress
 
-  /// 0: wait to be added by a leader.
+  /// With 0, the server waits to be added by a leader.
   public var bootstrapExpect: Int = 0
   /// Where the value was set (`server.hcl:4:3`, `--bootstrap-expect`), for the error about a mismatch.
   public var bootstrapExpectPlace: String = "bootstrap_expect"
@@ -35,7 +34,7 @@ public struct RegionConfiguration: Sendable {
   public var hasFormed = false
   /// False for a server that receives the log but is not to vote.
   public var isVoter = true
-  /// Votes, and leads only while no other server can.
+  /// A witness votes, and leads only while no other server can.
   public var isWitness = false
   /// The setting `raft_protocol`.
   public var raftProtocol: Int = 3
@@ -80,20 +79,22 @@ public struct RegionConfiguration: Sendable {
 
   /// The name in the gossip pool: `<server>.<region>`.
   public var gossipName: String { serverName + "." + name }
-  /// The host advertised for gossip with the port advertised for RPC, which is how peers derive it.
+  /// The host advertised for gossip with the port advertised for RPC, which is how peers derive it
+  /// (docs/internals/protocol/gossip.md, the tag `port`).
   public var raftAddress: SocketAddress { SocketAddress(gossipAdvertise.host, port: rpcAdvertise.port) }
   /// The server's ID under Raft protocol 3, its address under protocol 2.
   public var raftID: String { raftProtocol >= 3 ? id : "\(raftAddress)" }
 
-  /// False: the gossip tags do not fit into the 512 bytes that other members accept.
+  /// Whether the gossip tags fit into the 512 bytes that other members accept.
   public var tagsFit: Bool {
     // The ID of a cluster is as long as that of a server.
     MembershipMachine.fits(
       ServerEntry.tags(of: self, .init(cluster: id, build: build, isFounder: bootstrapExpect == 1)))
   }
 
-  /// Whether this server founds a cluster alone, which the gossip tag `bootstrap` announces. One that has join
-  /// addresses may yet become a member of another, and Nomad's leaders do not add a second server with that tag.
+  /// Whether this server founds a cluster alone, which the gossip tag `bootstrap` announces. A server that has join
+  /// addresses may yet become a member of another cluster, and Nomad's leaders do not add a second server with that
+  /// tag.
   func isFounder(of raft: RaftConfiguration) -> Bool {
     bootstrapExpect == 1 && (!join.hasEntries || raft.servers.map(\.id) == [raftID])
   }

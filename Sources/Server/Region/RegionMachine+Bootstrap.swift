@@ -5,7 +5,7 @@ import Wire
 /// Connects the bootstrap machine to gossip, the other servers, the disk and Raft.
 extension RegionMachine {
   private var bootstrapView: BootstrapView {
-    // A machine that was renamed is listed twice for a while.
+    // A host that was renamed is listed twice for a while.
     var seen: Set<String> = [configuration.raftID]
     let present = directory.localAlive + directory.local.filter { $0.status == .failed || $0.status == .leaving }
     let peers = present.filter { seen.insert($0.raftID).inserted }.map { entry in
@@ -13,7 +13,8 @@ extension RegionMachine {
         server: BootstrapServer(id: entry.raftID, address: "\(entry.address)"), name: entry.gossipName,
         expect: entry.expect, isAlive: entry.status == .alive, isVoter: entry.isVoter,
         bootstrapsAlone: entry.bootstrapsAlone, speaksBootstrap: entry.nomaddVersion >= 1)
-      // Only a single founder asks Nomad servers; the others leave the first quorum to them anyway.
+      // Only a server with `bootstrap_expect = 1` asks Nomad servers for their voters. With a higher value, bootstrap
+      // is left to the Nomad servers anyway.
       let mayHaveCluster = entry.isNomad && configuration.bootstrapExpect == 1 && nomadVoters[entry.id]?.addresses != []
       peer.isEstablished = !entry.cluster.isEmpty || mayHaveCluster
       return peer
@@ -26,8 +27,8 @@ extension RegionMachine {
     return view
   }
 
-  /// `nomad server bootstrap`: the operator declares that no server runs where nothing answers. Returns why that does
-  /// not help, in which case nothing has changed.
+  /// `nomad server bootstrap`: the operator declares that no server runs at the unreachable addresses. Returns why that
+  /// does not help, in which case nothing has changed.
   public mutating func forceBootstrap(effects: inout Effects) -> String? {
     switch bootstrap.bootstrapStatus {
     case .ready, .notJoined, .tooManyOutside: break
@@ -40,7 +41,7 @@ extension RegionMachine {
     return nil
   }
 
-  /// Gives the bootstrap machine the current view, and logs its standing if that changed.
+  /// Gives the bootstrap machine the current view, and logs its status if that changed.
   public mutating func updateBootstrapView(_ effects: inout Effects) {
     guard !bootstrap.isFinished else { return }
     bootstrap.update(view: bootstrapView, at: now.instant, random: &effects.random)

@@ -90,7 +90,7 @@ extension RegionMachine {
     return true
   }
 
-  /// Servers came or went: everything that depends on the directory looks again.
+  /// Updates everything that depends on the directory, after servers have joined, changed or left.
   mutating func directoryChanged(_ effects: inout Effects) {
     status.isStale = true
     checkIdentities(&effects)
@@ -112,7 +112,7 @@ extension RegionMachine {
     membership.keyringStored(failure: failure, at: now.instant, effects: &effects)
   }
 
-  /// Separates our region from another one, or allows it again. False: it is our own region.
+  /// Separates our region from another one, or allows it again. Returns false for our own region or an invalid name.
   public mutating func detach(_ region: String, undo: Bool, effects: inout Effects) -> Bool {
     membership.detach(region, undo: undo, at: now.instant, effects: &effects)
   }

@@ -3,16 +3,17 @@ import Membership
 import Raft
 import Wire
 
-/// Identity: a server is its ID, wherever it runs; a cluster is its ID, whoever is in it.
+/// Identity checks. A server is identified by its ID whatever its address, and a cluster by its ID whatever its
+/// members.
 extension RegionMachine {
-  /// Conflicts of identity logged in the life of a process.
+  /// The most identity conflicts that are logged in the life of a process.
   static let identityConflictsMax = 64
 
   /// The build that this server announces: see `ServerDirectory.build`.
   public var build: String { announcement.build }
 
-  /// ID of the cluster that this server belongs to, once there is one. Raft's outlasts the restore of another cluster's
-  /// backup; clusters that Nomad or an earlier nomadd founded only have the one in their state.
+  /// ID of the cluster that this server belongs to, once there is one. Raft's cluster ID outlasts the restore of
+  /// another cluster's backup; clusters that Nomad or an earlier nomadd founded only have the ID in their state.
   public var cluster: String? { (mixesClusters ? nil : raft.cluster) ?? facts.cluster }
 
   var mixesClusters: Bool { configuration.deviations.flaw == .clustersMix }
@@ -37,8 +38,8 @@ extension RegionMachine {
     }
   }
 
-  /// Tells the other servers which credentials of this one are about to end, as `ServerEntry.expiries`. Gossip carries
-  /// it, so that it is known without a leader too.
+  /// Tells the other servers which credentials of this server are about to expire, as `ServerEntry.expiries`. Gossip
+  /// carries the list, so that it is known without a leader too.
   public mutating func announce(expiries: String, effects: inout Effects) {
     self.expiries = expiries
     announce(&effects)
@@ -148,9 +149,10 @@ extension RegionMachine {
 
   // MARK: Nomad servers
 
-  /// Who votes in the cluster of a Nomad server. It has no tag that names its cluster, so it is asked.
+  /// The voters in a Nomad server's cluster. They are queried over RPC, because no gossip tag of Nomad names the
+  /// cluster.
   struct NomadVoters: Sendable {
-    /// Nil while the question is open; empty if it has no cluster, or does not say.
+    /// Nil while the query is pending; empty if the server has no cluster or gave no usable response.
     var addresses: [String]?
   }
 
@@ -172,7 +174,7 @@ extension RegionMachine {
     }
     nomadVoters = nomadVoters.filter { id, _ in strangers.contains { $0.id == id } }
     for entry in strangers where nomadVoters[entry.id] == nil {
-      // Each answer leads back here, so the other members get their turn.
+      // Each answer calls this function again, so the other members get their turn.
       guard nomadVoters.values.count(where: { $0.addresses == nil }) < Self.probedStrangersMax else { return }
       nomadVoters[entry.id] = NomadVoters()
       askForConfiguration(at: entry.address, .voters(of: entry.id))
@@ -185,7 +187,7 @@ extension RegionMachine {
     directoryChanged(&effects)
   }
 
-  /// Answered with `PeerAnswer.raftServers`.
+  /// Requests a server's Raft configuration. Read the response with `PeerAnswer.raftServers`.
   mutating func askForConfiguration(at address: SocketAddress, _ purpose: RegionQuery.Purpose) {
     var body: [UInt8] = []
     QueryOptions(region: configuration.name, allowStale: true).pack(into: &body)
@@ -196,7 +198,8 @@ extension RegionMachine {
 
   // MARK: Servers
 
-  /// A machine that was renamed would otherwise be listed under its old name for three days.
+  /// Prunes this server's former gossip names. A host that was renamed would otherwise be listed under its old name for
+  /// three days.
   private mutating func retireFormerNames(_ effects: inout Effects) {
     for entry in directory.local where entry.id == configuration.id && entry.gossipName != configuration.gossipName {
       let isGone =
@@ -227,7 +230,7 @@ extension RegionMachine {
     effects.log.log(.error, "nomad", text)
   }
 
-  /// Servers of the configuration that gossip shows alive at another address, except those whose ID two claim.
+  /// Servers of the configuration that gossip shows alive at another address, except those whose ID two members claim.
   /// Raft sends its requests there, so with TLS the server must have confirmed the address.
   private func movedServers(_ alive: [ServerEntry]) -> [String: String] {
     var moved: [String: String] = [:]

@@ -38,7 +38,8 @@ extension RegionMachine {
     Set(directory.all.filter { $0.status == .alive }.map(\.gossipAddress))
   }
 
-  /// Join addresses behind which a server may be that this one has not met, and rivals for a name.
+  /// The join addresses that may belong to a server not reached yet, and the addresses of servers that claim a name in
+  /// use.
   var unreachedAddresses: [SocketAddress] {
     let known = Set(directory.all.map(\.gossipAddress))
     return rivals.subtracting(known).union(joins.loop.unreached(known: known)).sorted { "\($0)" < "\($1)" }
@@ -49,7 +50,7 @@ extension RegionMachine {
       isRegionComplete: isRegionComplete, present: presentAddresses, missing: missingPeers, at: now.instant,
       random: &effects.random)
     carryOut(directive, &effects)
-    // Waiting for a first answer ends without any event.
+    // The wait for an address's first response expires without an event, so the view is refreshed here.
     updateBootstrapView(&effects)
   }
 
@@ -82,7 +83,7 @@ extension RegionMachine {
     case .resolve: events.append(.resolveJoinEntries)
     case .join(let addresses):
       if joins.loop.attempts == 0 { effects.log.log(.info, "agent.joiner", "starting retry join") }
-      // One by one, so that a silent address delays no other's answer.
+      // Each address gets its own join, so that a silent address does not delay the results of the others.
       for address in addresses { _ = membership.join([address], at: now.instant, effects: &effects) }
     case .giveUp(let text): events.append(.fatal(text))
     }
@@ -125,7 +126,7 @@ extension RegionMachine {
     }
     if joins.failures[outcome.address] != failed { status.isStale = true }
     joins.failures[outcome.address] = failed
-    // Lists often name machines that run no server, which is only worth a line while servers are missing.
+    // Join lists often name hosts that run no server, which is worth a warning only while servers are missing.
     if let failure = failed?.failure, outcome.isMistake || !isRegionComplete {
       warnAboutJoin("join failed", failure, at: outcome.address, &effects)
     }
@@ -141,10 +142,12 @@ extension RegionMachine {
     effects.log.log(.warn, "agent.joiner", message, ["error": failure, "attempts": "\(count)"])
   }
 
-  /// A failure of the join loop that the operator should know about: a mistake, or with `orSilence` any.
+  /// A failure of the join loop that the operator should know about: a configuration mistake or, with `orSilence`, any
+  /// failure.
   func joinFailure(orSilence: Bool) -> String? {
     var failed = unreachedAddresses.compactMap { joins.failures[$0] }
-    // An address that no longer counts as an outsider may still be why this server has not looked around.
+    // An address that no longer counts as an outsider may still be why this server has not finished discovering its
+    // peers.
     if orSilence, failed.isEmpty { failed = joins.failures.values.sorted { "\($0.address)" < "\($1.address)" } }
     return failed.first(where: \.isMistake)?.failure ?? joins.nameFailure ?? (orSilence ? failed.first?.failure : nil)
   }

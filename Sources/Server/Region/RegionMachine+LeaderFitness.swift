@@ -6,12 +6,12 @@ import Wire
 /// better leaders than others: lower-priority servers campaign last, and hand over as soon as a better one can take
 /// over.
 ///
-/// A witness votes so that two sites need only one full server each and a small machine elsewhere; clients are not told
+/// A witness votes so that two sites need only one full server each and a small host elsewhere; clients are not told
 /// about it. And a nomadd server is a lower-priority leader than one of Nomad's own as long as the region holds data
 /// that nomadd does not model.
 extension RegionMachine {
   enum LeaderFitness: Int, Comparable {
-    /// Its state differs from that of the others.
+    /// The server's replicated state has diverged from that of the other servers.
     case doubted
     case witness, nomadd, original
     static func < (a: LeaderFitness, b: LeaderFitness) -> Bool { a.rawValue < b.rawValue }
@@ -35,9 +35,9 @@ extension RegionMachine {
     verifiedEntry(of: server).map { $0.raftID == server.id && $0.status == .alive } ?? false
   }
 
-  /// Raft ID of the voter that should lead after this server: the best that answers, and of those the one with the
-  /// longest log. A leader that stands last hands over at once after an election, and avoids the server that it has
-  /// replaced, which may have given way because it cannot replicate.
+  /// Raft ID of the voter that should lead after this server: among the responsive voters with the highest
+  /// `LeaderFitness`, the one with the longest log. A lower-priority leader hands over at once after an election, and
+  /// avoids the server that it has replaced, which may have stepped down because it cannot replicate.
   var successor: String? { successorProgress?.id }
 
   private var successorProgress: RaftPeerProgress? {
@@ -50,8 +50,8 @@ extension RegionMachine {
     return (preferred.isEmpty ? candidates : preferred).max { $0.matchIndex < $1.matchIndex }
   }
 
-  /// Decides again whether others should lead rather than this server. The last leader does not count: if there is an
-  /// election, it is the one that is missing.
+  /// Decides again whether others should lead rather than this server. The last leader does not count: an election
+  /// means that it is missing.
   public mutating func updateLeaderFitness() {
     raft.standsLast =
       configuration.isWitness
@@ -64,7 +64,8 @@ extension RegionMachine {
     if isLowPriority, duties.stepAsideAt == nil { self.duties?.stepAsideAt = now.instant }
   }
 
-  /// A lower-priority server was elected because no other could be, or no other has everything that is committed.
+  /// Transfers leadership to a higher-priority voter that has caught up. A lower-priority server is elected when no
+  /// other can be, or when no other has all committed entries.
   mutating func stepAside(_ effects: inout Effects) {
     guard !isTransferWanted else { return }
     guard let target = successorProgress, fitness(target.id) > ownFitness else {
@@ -86,12 +87,12 @@ extension RegionMachine {
       try raft.transferLeadership(to: target.id, at: now.instant, effects: &effects)
       effects.log.log(.info, "nomad", "\(reason), transferring leadership", ["id": target.id])
     } catch {
-      // Tried again soon.
+      // The transfer is retried at `stepAsideAt`.
       effects.log.log(.debug, "nomad", "cannot transfer leadership yet", ["error": error.text])
     }
   }
 
-  /// Once, until a better server is there.
+  /// Warns that a lower-priority server leads. The warning is not repeated until a better server has been available.
   private mutating func warnAboutLeading(_ effects: inout Effects) {
     guard duties?.isStopgap == false else { return }
     if configuration.isWitness {

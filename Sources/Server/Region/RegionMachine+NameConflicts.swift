@@ -41,7 +41,8 @@ extension RegionMachine {
       claimant: SocketAddress(host, port: member.address.port), probeAt: now.instant + NameConflict.firstProbeDelay)
   }
 
-  /// Needs no deadline of its own, because gossip's timers call it often enough.
+  /// Pings the claimants that are due. This needs no deadline of its own, because gossip's timers trigger it often
+  /// enough.
   mutating func probeNameClaimants() {
     guard !nameConflicts.isEmpty else { return }
     for (name, conflict) in nameConflicts.sorted(by: { $0.key < $1.key }) where conflict.probeAt <= now.instant {

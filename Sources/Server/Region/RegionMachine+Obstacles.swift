@@ -2,7 +2,7 @@ import Base
 import Membership
 import Raft
 
-/// What one server knows of Raft's troubles and the others cannot see. It travels in gossip tags, which need neither a
+/// Replication problems that only this server can observe. They are announced in gossip tags, which need neither a
 /// leader, nor a disk, nor the RPC port.
 struct ReplicationProblem: Hashable, Sendable {
   var isDiskHanging = false
@@ -13,8 +13,8 @@ struct ReplicationProblem: Hashable, Sendable {
   static let silentServersMax = 7
 }
 
-/// What stands in the way besides missing servers: a disk that hangs, a firewall that drops UDP, a name that two
-/// servers have.
+/// Problems for the quorum report besides missing servers: a disk that hangs, a firewall that drops UDP, a name that
+/// two servers have.
 extension RegionMachine {
   /// The name conflict query repeats every minute while the conflict lasts.
   static let nameConflictRetention = Interval.minutes(3)
@@ -25,7 +25,8 @@ extension RegionMachine {
     return resolution.isDecided && !resolution.isOurs && hasMoved(from: resolution.claimant) ? nil : resolution
   }
 
-  /// A server with a new address loses its name to the old one at first. That is over once Raft has the new one.
+  /// Whether `claimant` is only this server's former address. A server that has moved loses the name conflict to its
+  /// old address at first, which stops mattering once Raft has the new address.
   private func hasMoved(from claimant: SocketAddress) -> Bool {
     raft.configuration.server(id: configuration.raftID)?.address == "\(configuration.raftAddress)"
       && !raft.configuration.servers.contains { SocketAddress($0.address)?.host == claimant.host }
@@ -63,7 +64,7 @@ extension RegionMachine {
     announce(&effects)
   }
 
-  /// The log may grow to half of this between two snapshots.
+  /// With less free space, the disk counts as nearly full. The log may grow to half of this between two snapshots.
   private static let freeBytesMin = 256 << 20
 
   /// Tells the other servers when the disk of the data directory is nearly full, and when it has room again.
@@ -154,7 +155,7 @@ extension RegionMachine {
     }
   }
 
-  /// What stands in the way of one server.
+  /// The note on one server in the quorum report.
   func note(about entry: ServerEntry) -> String {
     if entry.raftID == configuration.raftID {
       guard let resolution = currentNameConflict else { return entry.isWitness ? "witness" : "" }

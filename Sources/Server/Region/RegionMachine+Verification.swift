@@ -58,8 +58,9 @@ struct ServerProbe: Sendable {
   }
 }
 
-/// Whoever holds the gossip key can announce any member, with any tags and status. So with TLS, gossip only prompts a
-/// query to the server, and its answer decides about votes, leadership and the addresses that Raft and clients use.
+/// Any holder of the gossip key can announce any member, with any tags and status. So with TLS, gossip only prompts a
+/// query to the server, and the server's response determines votes, leadership and the addresses that Raft and clients
+/// use.
 extension RegionMachine {
   /// Servers of the Raft configuration are always asked. This bounds the queries about other members.
   static let probedStrangersMax = 16
@@ -87,7 +88,8 @@ extension RegionMachine {
     return probes[address]?.identity.map { $0.id.isEmpty ? .nomad : .nomadd }
   }
 
-  /// What may be believed about a server at its address; nil if it has not confirmed that it is there.
+  /// The entry that a server has confirmed over TLS at its address, or nil if it has not. Without TLS, the entry from
+  /// gossip.
   func verifiedEntry(of server: RaftServer) -> ServerEntry? {
     guard verifiesServers else { return gossipedEntry(of: server) }
     if server.id == configuration.raftID { return directory[configuration.gossipName] }

@@ -3,11 +3,11 @@ import Membership
 import Raft
 import Wire
 
-/// Who is here, and who leads: one server's view of its region, from the first gossip packet to an orderly leave.
+/// Membership and leadership: one server's view of its region, from the first gossip packet to an orderly leave.
 ///
 /// Gossip tells where servers may be; Raft decides who votes and leads. This machine makes Raft follow gossip: it joins
 /// and rejoins, agrees on the first quorum, keeps the Raft configuration in step with the members, promotes, replaces
-/// and removes servers, and leaves in order. It has no RPC endpoints, and of the replicated state it knows only
+/// and removes servers, and leaves gracefully. It has no RPC endpoints, and of the replicated state it knows only
 /// `RegionFacts`.
 ///
 /// Calling order: the owner sets `now` and passes what happened to the `handle...` methods and to `note` (Raft's
@@ -20,9 +20,8 @@ public struct RegionMachine {
   /// stopped a job.
   public static let protocolVersion = 4
 
-  /// The settings that it was made with.
   public let configuration: RegionConfiguration
-  /// The owner sets it before passing anything to the machine.
+  /// The current time. The owner sets it before passing anything to the machine.
   public var now: Moment
   /// The gossip pool, as this server sees it.
   public internal(set) var membership: MembershipMachine
@@ -37,14 +36,14 @@ public struct RegionMachine {
   var bootstrap: BootstrapMachine
   var joins: Joins
   var leaving = Leaving.no
-  /// An operator waits for a transfer of leadership: others have to wait.
+  /// Whether an operator's leadership transfer is pending, which postpones automatic transfers.
   public var isTransferWanted = false
   /// Servers that left or were forgotten, to be removed from the Raft configuration.
   var departed: [String: ServerEntry] = [:]
 
   /// Gossip shows two clusters, and this server belongs to neither yet.
   public internal(set) var isBetweenClusters = false
-  /// What Nomad servers outside of our Raft configuration say about theirs, by server ID.
+  /// The voters reported by each Nomad server outside our Raft configuration, by server ID.
   var nomadVoters: [String: NomadVoters] = [:]
   /// What servers have said about themselves over TLS, by RPC address.
   var probes: [SocketAddress: ServerProbe] = [:]
@@ -57,14 +56,14 @@ public struct RegionMachine {
   var nameClaimants: [String: SocketAddress] = [:]
   /// By the gossip name that is claimed twice, which may be this server's own.
   var nameConflicts: [String: NameConflict] = [:]
-  /// The pool's latest verdict about our own name, which another server claims as well.
+  /// The pool's latest decision on our own name, which another server claims as well.
   var nameConflictResult: (resolution: NameConflictResult, at: Instant)?
   /// Address of the leader that was known last.
   var lastLeader: String?
   /// Address of the other leader that was known before that one.
   var leaderBeforeLast: String?
   var announcement: Announcement
-  /// What `announce(expiries:)` was last given.
+  /// The last argument of `announce(expiries:)`.
   var expiries = ""
   var replicationProblem = ReplicationProblem()
   var throttledWarnings = ThrottledWarnings()
@@ -240,7 +239,7 @@ public struct RegionMachine {
 
   // MARK: Output
 
-  /// Executes what the machines inside have decided. False: there was nothing to do.
+  /// Processes the output of the membership and bootstrap machines. Returns false if there was nothing to do.
   public mutating func settle(_ effects: inout Effects) -> Bool {
     drainMembership(&effects) || drainBootstrap(&effects)
   }
@@ -259,8 +258,9 @@ public struct RegionMachine {
     return queries
   }
 
-  /// Reports each committed configuration once. Not while a later change is in progress, or while it is not yet known
-  /// after a start how far the log is committed: the recovery file must never go back.
+  /// Reports each committed configuration once. Nothing is reported while a later change is in progress, or while it is
+  /// not yet known after a start how far the log is committed: the recovery file must never revert to an older
+  /// configuration.
   mutating func reportConfiguration() {
     let latest = raft.configuration
     guard !latest.isEmpty, raft.configurationIndex <= raft.commitIndex, latest != reportedConfiguration else { return }
@@ -269,9 +269,9 @@ public struct RegionMachine {
   }
 }
 
-/// Messages that would repeat.
+/// State that keeps repeated warnings from flooding the log.
 struct ThrottledWarnings: Sendable {
-  /// By address, and under nil for names that do not resolve.
+  /// Join failures by address, and under nil for names that do not resolve.
   var joins: [SocketAddress?: LogThrottle] = [:]
   var names = LogThrottle()
   var strangers = LogThrottle()

@@ -15,7 +15,7 @@ public struct RegionRestoredState: Sendable {
   public init() {}
 }
 
-/// What the replicated state says that decides who votes and who leads.
+/// The parts of the replicated state that decide which servers vote and lead.
 public struct RegionFacts: Hashable, Sendable {
   /// Nil until the first leader has written it.
   public var autopilot: AutopilotConfiguration?
@@ -35,7 +35,7 @@ public struct RegionFacts: Hashable, Sendable {
 
 /// Identifies a request that the shell makes of its own server, for HTTP or for the client in the same process.
 public struct LocalCallID: Hashable, Sendable {
-  /// Only tells one from another; the value has no other meaning.
+  /// An opaque value that only distinguishes this identifier from others.
   public var number: UInt64
   /// The host at the other end of the HTTP connection.
   public var host: IPAddress
@@ -68,7 +68,7 @@ public enum RegionEvent: Sendable {
   case bootstrapReply(BootstrapRequestToken, BootstrapReply)
   /// The text for the service manager has changed.
   case status(String)
-  /// The server has left and the agent may exit. Not clean: it took too long.
+  /// The server has left and the agent may exit. `clean` is false if its removal from Raft timed out.
   case left(clean: Bool)
   /// The agent must exit with status 1 and this message.
   case fatal(String)
@@ -90,9 +90,8 @@ public struct RegionQuery: Sendable {
     case probe(SocketAddress)
   }
 
-  /// Why it is asked; comes back with the answer.
+  /// Passed back to `handleAnswer` with the response.
   public var purpose: Purpose
-  /// Selects the handler on the server, and with it the shape of request and reply.
   public var method: RPCMethod
   /// Where the other server takes RPCs.
   public var address: SocketAddress

@@ -13,7 +13,7 @@ public struct ServerEntry: Hashable, Sendable {
   public var gossipName: String
   /// Where the member gossips, over UDP and TCP.
   public var gossipAddress: SocketAddress
-  /// Whether it is alive, leaving or gone, as gossip has it.
+  /// Whether the server is alive, leaving or gone, according to gossip.
   public var status: Status
   /// The tag `id`, or `unknown` without one.
   public var id: String
@@ -25,25 +25,26 @@ public struct ServerEntry: Hashable, Sendable {
   public var build: String
   /// The tag `raft_vsn`; 0 without one.
   public var raftVersion: Int
-  /// 0 when not announced.
+  /// The tag `expect`, which is the server's `bootstrap_expect`; 0 without one.
   public var expect: Int
   /// Whether the tag `bootstrap` is present.
   public var bootstrapsAlone: Bool
   /// Whether the tag `nonvoter` is absent. It does not say whether Raft has made the server a voter.
   public var isVoter: Bool
-  /// Tag `witness`: it votes but does not serve clients.
+  /// Tag `witness`: the server votes but does not serve clients.
   public var isWitness: Bool
-  /// Tag `ap_zone`: of the servers of one redundancy zone one votes. Empty: in no zone.
+  /// The tag `ap_zone`: the server's redundancy zone, or empty if it has none.
   public var zone: String
-  /// Gossip IP and the tag `port`: where servers call it, and its Raft address.
+  /// The gossip IP with the tag `port`: the address for Raft and for RPCs between servers.
   public var address: SocketAddress
-  /// Tag `rpc_addr` and the tag `port`: what clients are told.
+  /// The tags `rpc_addr` and `port`: the address that is advertised to clients.
   public var clientAddress: SocketAddress
   /// Speaks nomadd's bootstrap protocol of this version or later; 0 for Nomad servers.
   public var nomaddVersion: Int
-  /// ID of the cluster it belongs to; empty before there is one, and for Nomad servers.
+  /// ID of the cluster that the server belongs to; empty before there is one, and for Nomad servers.
   public var cluster: String
-  /// The tag `expires`: which of its credentials are about to end, in the text form of `Expiry`; mostly empty.
+  /// The tag `expires`: which of the server's credentials are about to expire, in the text form of `Expiry`; mostly
+  /// empty.
   public var expiries: String
   /// Whether the tag `disk_hangs` is present: its disk has not completed a write for some seconds.
   public var isDiskHanging: Bool
@@ -96,12 +97,13 @@ public struct ServerEntry: Hashable, Sendable {
     clientAddress = SocketAddress(tags["rpc_addr"].flatMap { IPAddress($0) } ?? gossipAddress.host, port: port)
   }
 
-  /// A Nomad server. They know jobs and all else that a region may hold.
+  /// Whether this is a HashiCorp Nomad server, which models all the data that a region may hold.
   public var isNomad: Bool { nomaddVersion == 0 }
 
-  /// It signs the default identities of tasks when a client fetches them. Other servers need them in the log.
+  /// Whether the server signs the default identities of tasks when a client fetches them. Other servers need them in
+  /// the log.
   public var signsIdentities: Bool { nomaddVersion >= 3 }
-  /// Whether it stores, in the version that stopping a job makes, who has stopped it.
+  /// Whether the server records who stopped a job, in the job version that the stop creates.
   public var recordsWhoStopped: Bool { nomaddVersion >= 4 }
 
   /// The ID in the Raft configuration: `id` from Raft protocol 3 on, and the address before that.

@@ -6,8 +6,8 @@ public enum Scheduler {
   /// The usual `Plan.work` after which a plan is cut short: about a fifth of a second.
   public static let slice = 200_000_000
 
-  /// `random` generates IDs and picks dynamic ports; the same arguments produce the same plan. What is not placed
-  /// within `slice` is left to a follow-up evaluation.
+  /// `random` generates IDs and picks dynamic ports; the same arguments produce the same plan. Allocations that are not
+  /// placed within `slice` are left to a follow-up evaluation.
   public static func plan(
     _ evaluation: Evaluation, on snapshot: some SchedulerSnapshot, at now: WallTime, slice: Int = slice,
     using random: inout RandomSource

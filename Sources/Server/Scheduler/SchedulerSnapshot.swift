@@ -13,7 +13,7 @@ public protocol SchedulerSnapshot {
   func allocations(of job: JobKey) -> [Allocation]
   /// Only called for preemption, and for volumes with a single writer.
   func allocations(on node: RecordID<NodeProfile>) -> [Allocation]
-  /// The one with the highest create index, finished or not.
+  /// The deployment with the highest create index, finished or not.
   func latestDeployment(of job: JobKey) -> Deployment?
   func evaluation(_ id: EvaluationID) -> Evaluation?
   /// The volumes to which the job's sticky groups are tied.

@@ -7,9 +7,10 @@ import Workload
 /// How one server's backups are doing: the request and the reply of `Nomadd.BackupStatus`, and the reply of
 /// `Nomadd.Backup`. Times are relative to the moment of sending, so the clocks of two servers need not agree.
 struct BackupReport: Record, Hashable, Sendable {
-  /// Without the region. Empty if the sender keeps no backups, or has not looked at its directory yet.
+  /// The server's name without the region. Empty if the sender keeps no backups, or has not looked at its directory
+  /// yet.
   var server = ""
-  /// Of the newest good backup; empty if there is none.
+  /// The path of the newest good backup; empty if there is none.
   var path = ""
   var ageMilliseconds: Int64 = 0
   /// Negative if the backup is old already.
@@ -27,9 +28,9 @@ struct BackupReport: Record, Hashable, Sendable {
   }
 }
 
-/// What each server, this one included, has last said about its backups. The overview is made from it.
+/// The latest backup report of each server, this one included, for the overview.
 struct BackupReports {
-  /// By the name in gossip.
+  /// Keyed by the server's gossip name.
   private var reports: [String: (report: BackupReport, at: Instant)] = [:]
 
   mutating func note(_ report: BackupReport, of server: String, at now: Instant) { reports[server] = (report, now) }
@@ -46,7 +47,7 @@ struct BackupReports {
       row.failure = report.failure
       row.obstacle = report.obstacle
       row.isOld = elapsed > .milliseconds(report.oldInMilliseconds)
-      // Whole seconds, or the page would be sent a change with every overview.
+      // Whole seconds, or the web UI would be sent a change with every overview.
       let takenAt = now.wall - (elapsed + .milliseconds(report.ageMilliseconds))
       if !report.path.isEmpty { row.at = takenAt.unixSeconds * 1000 }
       return row

@@ -5,14 +5,14 @@ import State
 import Wire
 import Workload
 
-/// What a server has done and how long it took. No decision depends on it.
+/// The counters and timings behind a server's metrics. No decision depends on them.
 struct ServerActivity {
   var stopwatch = Stopwatch()
   var calls = CallActivity()
   private var applying = ApplyActivity()
   private var broker = BrokerActivity()
   private var entrySizes = Series()
-  /// By name. The names are constants, so these stay small.
+  /// Keyed by metric name. The names are constants, so these dictionaries stay small.
   private var counters: [String: Series] = [:]
   private var samples: [String: Series] = [:]
   private(set) var lastDispatchCount = 0
@@ -121,7 +121,7 @@ struct ServerActivity {
     broker.began(evaluation, at: now.wall)
   }
 
-  /// All that the plans had to write is applied; that may have been nothing.
+  /// Called when all entries of the current plans, if there were any, have been applied.
   mutating func plannerIdle() {
     planMadeAt = nil
     evaluationsEndedAt = nil

@@ -14,7 +14,7 @@ public struct ServerConfiguration: Sendable {
   public var rpc = RPCConfiguration()
   /// Answers `Agent.Host`; nil refuses it.
   public var hostReport: HostReport?
-  /// Callers in these networks may do what servers may.
+  /// Callers in these networks pass the same address checks as servers.
   public var trustedNetworks: [IPNetwork] = []
   /// With `isEnabled`, tokens decide who may do what, and addresses no longer do.
   public var acl = ACLSettings()
@@ -26,7 +26,7 @@ public struct ServerConfiguration: Sendable {
   public var snapshotInterval = Interval.zero
   /// When this server takes backups, and how many it keeps.
   public var backup = BackupSettings()
-  /// Where they are kept. Nil: it takes none.
+  /// Where backups are stored. Nil if this server takes none.
   public var backupStore: (any BackupStore)?
   /// Who is notified of problems, and when.
   public var alerts = AlertSettings()
@@ -69,10 +69,10 @@ public struct ServerConfiguration: Sendable {
 
   /// The secret of the management token that the first leader makes by itself. Nil: `ACL.Bootstrap` makes one.
   public var initialManagementSecret: String?
-  /// The one-time token that is made with it; nil for none.
+  /// The secret of the one-time token that is created together with the initial management token; nil for none.
   public var initialSignInSecret: String?
-  /// After the servers were rebuilt from a backup: until then, a new leader declares no client down that it has not
-  /// heard from, because an operator has to tell each one where the servers are.
+  /// Set when the servers were rebuilt from a backup. Until this time, a new leader does not mark a client as down
+  /// merely because it has not heard from it, since an operator has to tell each client where the servers are.
   public var clientsAwaitedUntil: WallTime?
   /// How long clients are awaited. A time that lies further ahead was stored under a wrong clock, and is ignored.
   public static let clientsAwaitedFor = Interval.minutes(15)

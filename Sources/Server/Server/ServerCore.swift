@@ -7,12 +7,12 @@ import State
 import Wire
 import Workload
 
-/// What a service wants done when something that it waits for has happened: a call is answered, an entry is applied,
-/// or work off the loop is finished. With these the core needs to know no service.
+/// A service's callback for an event that it waits for: a call is answered, an entry is applied, or work off the event
+/// loop has finished. Continuations keep the core independent of the services.
 typealias Continuation<Result> = @Sendable (inout ServerMachine, Result, inout Effects) -> Void
 
-/// What every service builds on: the region, the replicated state, the connections, and everyone who waits for an
-/// answer. Its own parts are in `Router`, `Access` and `Replica`. A service neither extends it nor keeps state here.
+/// What every service builds on: the region, the replicated state, the connections, and the pending requests. Its own
+/// parts are in `Router`, `Access` and `Replica`. A service neither extends it nor keeps state here.
 ///
 /// The large properties come last. For every use of a property of a noncopyable value, the compiler counts all fields
 /// before it, at any depth; in another order that is half of the time that this module takes to compile.
@@ -26,11 +26,11 @@ struct ServerCore: ~Copyable {
   var longLists = LongLists()
   /// For the sessions of clients: the variable that would ban their key.
   var bans: [SessionID: ScopedName] = [:]
-  /// The entry after which everything that earlier leaders committed is applied, while this new leader waits for it.
+  /// The barrier entry that this new leader waits for. Once it is applied, so is all that earlier leaders committed.
   var barrier: LogIndex?
-  /// Entries of this leader itself that wait for the end of a leadership transfer. If it fails, they are written.
+  /// The leader's own entries, held during a leadership transfer. They are proposed if the transfer fails.
   private var postponed: [[UInt8]] = []
-  /// The server's deadline, remembered while only gossip without news arrives: finding it costs more than a ping.
+  /// The server's deadline, cached while only gossip without changes arrives. Computing it costs more than a ping.
   var quietUntil: Instant?
   /// Since when this server has known no leader; nil while it knows one.
   private(set) var leaderlessSince: Instant?
@@ -57,7 +57,7 @@ struct ServerCore: ~Copyable {
     self.region = region
     self.now = now
     replica = Replica(state)
-    // Only its being different from every earlier value matters, not whether the clock is right.
+    // The epoch only has to differ from all earlier ones, so a wrong clock does no harm.
     replica.epoch = UInt64(truncatingIfNeeded: now.wall.unixNanoseconds)
     rpc = RPCMachine(configuration: configuration.rpc)
     self.region.raft.handshake = configuration.rpc.tls?.dial()
@@ -76,7 +76,7 @@ struct ServerCore: ~Copyable {
 
   var hasPostponed: Bool { !postponed.isEmpty }
 
-  /// Nomad servers check tokens and claim volumes when they place work, which nomadd cannot do for them. So it
+  /// Nomad servers check tokens and claim volumes when they place work, which nomadd cannot do for them. So nomadd
   /// leaves their jobs alone until the last of them has left the region.
   var leavesSchedulingToNomad: Bool {
     replica.state.hasForeignData && !nomadServers.isEmpty
@@ -118,7 +118,7 @@ struct ServerCore: ~Copyable {
     }
   }
 
-  /// For a method that nomadd does not implement.
+  /// Rejects a call of a method that nomadd does not implement.
   mutating func reject(_ caller: CallerID, _ name: String, _ effects: inout Effects) {
     switch caller {
     case .remote(let id, _):
@@ -133,7 +133,8 @@ struct ServerCore: ~Copyable {
       index: 0, lastContact: region.raft.lastContact(at: now.instant) ?? .zero, knownLeader: region.raft.leader != nil)
   }
 
-  /// The host whose share a request counts against. A caller that has hung up has none, and so no rights either.
+  /// The host whose share a request counts against. A caller that has disconnected gets the unspecified address, which
+  /// is never trusted.
   func host(of caller: CallerID) -> IPAddress {
     switch caller {
     case .remote(_, let session): rpc.peer(of: session)?.host ?? .any4
@@ -175,7 +176,8 @@ struct ServerCore: ~Copyable {
     }
   }
 
-  /// Writes an entry of the leader itself. Nobody waits for it and nobody would ask again, so load never refuses it.
+  /// Proposes one of the leader's own entries. No caller would retry the write, so it is never rejected because of
+  /// load.
   mutating func proposeOwn(_ data: [UInt8], _ effects: inout Effects) {
     do throws(RaftError) {
       _ = try region.raft.proposeLater(data, isOwn: true, at: now.instant, effects: &effects)
@@ -218,7 +220,7 @@ struct ServerCore: ~Copyable {
     if let caller { respond(caller, &effects, with: answer) }
   }
 
-  /// A transfer of leadership has failed.
+  /// Proposes the postponed entries after a leadership transfer has failed.
   mutating func proposePostponed(_ effects: inout Effects) {
     let waiting = postponed
     postponed = []

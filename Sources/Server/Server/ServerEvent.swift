@@ -6,13 +6,14 @@ import Wire
 
 /// What the shell must do or announce.
 public indirect enum ServerEvent: Sendable {
-  /// Each event names its answer. `serversChanged` and `bootstrapReply` never get here.
+  /// An event of the region; each case documents how to answer it. `serversChanged` and `bootstrapReply` are handled
+  /// inside the server and never appear here.
   case region(RegionEvent)
   /// The answer to `ServerMachine.call`.
   case answered(LocalCallID, Result<[UInt8], RPCErrorMessage>)
   /// In place of `answered`: the list comes as this stream, in the form of `ChunkedList`.
   case answeredInPieces(LocalCallID, LocalStreamID)
-  /// A machine wants to join, and its handshake is done. The connection is no longer this server's.
+  /// A host wants to join and has finished its TLS handshake. The shell now owns the connection.
   case joiner(ConnectionID, from: SocketAddress, TLSPeer)
   /// Bytes for a stream that the shell opened.
   case streamBytes(LocalStreamID, [UInt8])
@@ -35,14 +36,13 @@ public indirect enum ServerEvent: Sendable {
 
 /// The text of a failed call as a peer or an HTTP client sees it.
 public struct RPCErrorMessage: Error, Hashable, Sendable {
-  /// The message as the caller reads it.
   public var text: String
   public init(_ text: String) { self.text = text }
 }
 
-/// What the disk held at start. An empty data directory gives the default value.
+/// The server's state as read from disk at startup. An empty data directory gives the default value.
 public struct ServerRestoredState: Sendable {
-  /// What Raft and the bootstrap had stored.
+  /// The stored state of Raft and of the bootstrap.
   public var region = RegionRestoredState()
   /// Restored from the snapshot named in `region.raft`, else empty.
   public var state = StateStore()

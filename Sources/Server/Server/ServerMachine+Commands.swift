@@ -8,13 +8,13 @@ import Wire
 
 /// Commands and accessors for the enclosing agent.
 extension ServerMachine {
-  /// Why this server is not healthy although it may know a leader; nil if nothing is known to keep writes from disks.
+  /// The reason why this server is unhealthy even if it knows a leader; nil if no known problem blocks writes to disk.
   public mutating func writeObstacle(at now: Moment) -> String? {
     core.advance(to: now)
     return core.region.writeObstacle
   }
 
-  /// The settings that it was made with.
+  /// The server's settings, fixed at startup.
   public var configuration: ServerConfiguration { core.configuration }
   /// The server's view of members and leader, borrowed and not copied.
   public var region: RegionMachine { _read { yield core.region } }
@@ -24,7 +24,7 @@ extension ServerMachine {
   public var appliedIndex: LogIndex { core.replica.appliedIndex }
   /// The number of RPC connections; gossip is not counted.
   public var connectionCount: Int { core.rpc.connectionCount }
-  /// Clients that the leader watches; 0 on every other server.
+  /// The number of clients whose heartbeats the leader tracks; 0 on every other server.
   public var watchedNodeCount: Int { nodes.watchedCount }
   /// Whether the client is connected to this server, and hears at once when servers come and go.
   public func hasSession(of node: NodeID) -> Bool { core.clients.session(of: node) != nil }
@@ -51,7 +51,7 @@ extension ServerMachine {
 
   // MARK: The region
 
-  /// Passes an answer or a command to the region, and executes what follows.
+  /// Passes an answer or a command to the region, and processes the resulting events.
   public mutating func withRegion<Result>(
     at now: Moment, effects: inout Effects, _ body: (inout RegionMachine, inout Effects) -> Result
   ) -> Result {
@@ -83,7 +83,7 @@ extension ServerMachine {
     settle(&effects)
   }
 
-  /// The shell wants no more of a stream; no event follows.
+  /// Closes a stream that the shell has opened; no event follows.
   public mutating func closeStream(_ id: LocalStreamID, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
     streams.close(id, &core, &effects)
@@ -107,8 +107,8 @@ extension ServerMachine {
     settle(&effects)
   }
 
-  /// A piece of the log for a monitor: whole lines in the form that was asked for; empty as a keepalive. False: the
-  /// reader is too slow, and the lines are lost to it.
+  /// Sends log output to a monitor: whole lines in the requested format, or an empty keepalive. Returns false if the
+  /// reader is too slow and the lines were dropped.
   public mutating func monitored(
     _ monitor: MonitorID, _ payload: [UInt8], at now: Moment, effects: inout Effects
   ) -> Bool {
@@ -118,7 +118,8 @@ extension ServerMachine {
 
   // MARK: For simulations
 
-  /// What the checker reads in every turn. Through `region` each read would copy Raft's machine.
+  /// The Raft state that the simulator's checker reads in every turn. Through `region` each read would copy the Raft
+  /// state machine.
   package var raftPosition: (isLeader: Bool, term: Term, commitIndex: LogIndex) {
     (core.region.raft.role == .leader, core.region.raft.term, core.region.raft.commitIndex)
   }

@@ -4,7 +4,7 @@ import Region
 import State
 import Wire
 
-/// What Raft reports: entries to apply, leaders that come and go, snapshots.
+/// Handles Raft's events: committed entries, changes of leader and snapshots.
 extension ServerMachine {
   mutating func drainRaft(_ effects: inout Effects) -> Bool {
     let raised = core.region.raft.takeEvents()
@@ -43,8 +43,8 @@ extension ServerMachine {
     return true
   }
 
-  /// Replaces the state in the log and in memory in one step, between which no service runs. Precondition: `drainRaft`
-  /// has nothing to do.
+  /// Replaces the state in the log and in memory in one step, so that no service runs in between. Precondition:
+  /// `drainRaft` has nothing to do.
   mutating func installRestore(_ effects: inout Effects) -> Bool {
     guard streams.installRestore(&core, &effects) else { return false }
     _ = drainRaft(&effects)
@@ -75,7 +75,8 @@ extension ServerMachine {
     guard let last = entries.last else { return }
     core.pending.release(through: last.index)
     tellServices(.applied(through: last.index), &effects)
-    // Requests wait while a restored state lacks a majority, which the no-op entry after it proves.
+    // Requests are held until a majority has a restored state. The commit of the no-op entry after the restore proves
+    // that.
     if entries.contains(where: { $0.kind == .noop }) { retryHeld(&effects) }
   }
 
@@ -115,7 +116,7 @@ extension ServerMachine {
   // MARK: Leadership
 
   /// The first entry of our own term is the barrier: when it is applied, so is everything that earlier leaders
-  /// acknowledged. It is in the log already, so nothing can refuse it.
+  /// acknowledged. That entry is already in the log, so unlike a new proposal it cannot be rejected.
   private mutating func awaitBarrier(_ first: LogIndex, _ effects: inout Effects) {
     core.barrier = first
     guard core.hasFlaw(.barrierRefused) else { return }
@@ -127,7 +128,7 @@ extension ServerMachine {
     }
   }
 
-  /// Everything before the barrier is applied: serve, and write what a new region needs.
+  /// Called once the barrier is applied. Starts serving requests, and writes the initial settings of a new region.
   private mutating func becomeLeader(_ effects: inout Effects) {
     let start = core.activity.stopwatch.start()
     core.region.leadershipEstablished()
@@ -159,7 +160,7 @@ extension ServerMachine {
   private mutating func leadershipLost(_ effects: inout Effects) {
     core.leadershipLost()
     tellServices(.leadershipLost, &effects)
-    // Consistent queries that wait here are asked again, of the new leader.
+    // Wake the blocking queries, so that the consistent ones are forwarded to the new leader.
     core.replica.watches.wakeAll()
     core.events.append(.leadership(false))
   }

@@ -7,8 +7,8 @@ import Workload
 
 /// A server's metrics, under Nomad's names.
 extension ServerMachine {
-  /// Adds what is quick to find. The function that it returns adds the rest from a copy of the state, on any thread.
-  /// Only the leader reports on jobs, because dashboards add up all servers.
+  /// Adds the metrics that are cheap to compute. The returned function adds the rest from a copy of the state, on any
+  /// thread. Only the leader reports on jobs, because dashboards add up all servers.
   public mutating func report(into metrics: inout Metrics, withDispatchedJobs: Bool)
     -> @Sendable (inout Metrics) -> Void
   {
@@ -29,7 +29,8 @@ extension ServerMachine {
     }
   }
 
-  /// `now` is only evaluated if a timed call was answered.
+  /// Records the latency of the calls whose responses were just sent. `now` is only evaluated if a timed call was
+  /// answered.
   public mutating func outputSent(at now: @autoclosure () -> Instant) {
     if core.activity.calls.hasAnswered { core.activity.calls.turnEnded(at: now()) }
   }
@@ -128,7 +129,7 @@ private struct WorkMetrics: Sendable {
       } else if jobs.insert(evaluation.jobKey).inserted {
         for name in ["total_ready", evaluation.type.rawValue + ".ready"] { counts[name, default: 0] += 1 }
       } else {
-        // Behind another evaluation of the same job. Older dashboards use the second name.
+        // The evaluation is queued behind another evaluation of the same job. Older dashboards use the second name.
         for name in ["total_pending", "total_blocked"] { counts[name, default: 0] += 1 }
       }
     }
@@ -139,7 +140,7 @@ private struct WorkMetrics: Sendable {
     metrics.gauge("nomad.nomad.plan.queue_depth", 0)
   }
 
-  /// Autoscalers add machines by what blocked evaluations ask for.
+  /// Autoscalers add hosts according to the resources that blocked evaluations ask for.
   private func reportBlocked(_ evaluations: [Evaluation], into metrics: inout Metrics) {
     let prefix = "nomad.nomad.blocked_evals."
     metrics.gauge(prefix + "total_blocked", evaluations.count)

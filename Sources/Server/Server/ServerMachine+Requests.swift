@@ -40,10 +40,10 @@ extension ServerMachine {
     request.options = try QueryOptions(&reader)
     let own = core.configuration.region.name
     if case .everyServer = row { request.options.region = own }
-    // What a server asks of a client through us has no options.
+    // A server's own call to a client, relayed through this server, carries no query options and thus no region.
     if case .client = row, request.method.permission == .server { request.options.region = own }
     if request.options.region.isEmpty {
-      // Go's dispatcher looks for the method before anybody asks for a region.
+      // An unknown method is reported in preference to a missing region.
       if request.method == .unrecognized { return core.reject(request.caller, request.name, &effects) }
       guard request.method == .statusLeader || request.method == .statusPeers else {
         throw RequestError.refused("missing region for target RPC")
@@ -101,7 +101,8 @@ extension ServerMachine {
         let reading = try core.prepare(row, request)
         if !(isFollower && reading.leaderMayKnowMore) { return try core.answer(reading, request, &effects) }
       } catch let error as RequestError where error.isDenial && isFollower {
-        // The token may be newer than our state, or be the secret of a Nomad leader, which only that one knows.
+        // Fall through to the leader. The token may be newer than our state, or be a secret that only a Nomad leader
+        // knows.
       }
     }
     switch core.route {
@@ -141,9 +142,9 @@ extension ServerMachine {
     core.respond(request.caller, &effects, with: WriteMeta(index: 0))
   }
 
-  /// A method that nomadd does not serve. The leader may be a Nomad server, which does.
+  /// Handles a method that nomadd does not serve. A follower forwards it, because the leader may be a Nomad server.
   private mutating func refuseUnlessLed(_ request: inout Request, _ effects: inout Effects) throws {
-    // What is meant for one agent is forwarded once at most: the leader may believe that we can reach the agent.
+    // A request for one particular agent is forwarded once at most: the leader may believe that we can reach the agent.
     if request.options.forwarded, RPCService(ofMethod: request.name).addressesOneAgent {
       return core.reject(request.caller, request.name, &effects)
     }
@@ -175,7 +176,7 @@ extension ServerMachine {
 
   // MARK: Requests that a client agent answers
 
-  /// For the round trip to the client.
+  /// The timeout of a round trip to the client.
   private static let clientCallTimeout = Interval.seconds(10)
 
   /// Calls a client over the connection that it opened, here or at another server. The node is looked up in our own
@@ -262,7 +263,7 @@ extension ServerMachine {
     core.rpc.failAndFinish(id, error: text, at: core.now.instant, effects: &effects)
   }
 
-  /// False if there is none, or no time for one.
+  /// Serves the next request of the backlog. Returns false if there is none, or if the turn's budget is spent.
   mutating func serveFromBacklog(_ effects: inout Effects) -> Bool {
     guard let (kept, stage) = backlog.next() else { return false }
     if case .remote(let id, _) = kept.caller, !core.rpc.isWaiting(id) { return true }
@@ -273,7 +274,8 @@ extension ServerMachine {
     return true
   }
 
-  /// Serves a request that waited for an earlier write or for a service. False if there is none, or no time for one.
+  /// Serves a request that waited for an earlier write or for a service. False if there is none, or if the turn's
+  /// budget is spent.
   mutating func serveDeferred(_ effects: inout Effects) -> Bool {
     guard core.pending.hasReleased || !core.resumed.isEmpty, backlog.budget.admits(),
       var kept = core.pending.next() ?? core.resumed.popFirst()
@@ -284,7 +286,7 @@ extension ServerMachine {
     return true
   }
 
-  /// Serves what waited for a leader. Called when the leader, or our own readiness, has changed.
+  /// Serves the requests that waited for a leader. Called when the leader, or our own readiness, has changed.
   mutating func retryHeld(_ effects: inout Effects) {
     guard core.route.isOpen else { return }
     streams.retryHeld(&core, &effects)
@@ -311,7 +313,7 @@ extension ServerMachine {
     }
   }
 
-  /// Blocking queries whose topic has changed.
+  /// Queues the next batch of blocking queries whose topic has changed.
   mutating func drainWatches(_ effects: inout Effects) -> Bool {
     if core.replica.watches.hasWoken { core.requests.woken += core.replica.watches.takeWoken() }
     guard !core.requests.woken.isEmpty else { return false }
@@ -322,7 +324,8 @@ extension ServerMachine {
 }
 
 extension RPCMethod {
-  /// A user's change in a namespace. Not the removal of a service, which clients must always be able to do.
+  /// Whether the method is a user's write in a namespace. Deregistering a service does not count, because clients must
+  /// always be able to do that.
   fileprivate var changesWork: Bool {
     switch permission {
     case .namespace, .variables: audience != .anyone

@@ -49,7 +49,8 @@ public struct ServerMachine: ~Copyable {
       configuration: configuration.region, restoring: restored.region, facts: RegionFacts(restored.state),
       reader: reader, at: now, effects: &effects)
     core = ServerCore(configuration, region: region, state: restored.state, at: now)
-    // Any other server's state may be behind, and lack the news that this token was deleted.
+    // Only a new founding server accepts the initial token. Any other server's state may lag behind the token's
+    // deletion.
     if restored.region.raft == RaftRestoredState(), configuration.region.bootstrapExpect > 0,
       !configuration.region.hasFormed, ACLAuthority.isHere(core)
     {
@@ -67,7 +68,7 @@ public struct ServerMachine: ~Copyable {
   ) {
     let known = core.quietUntil
     core.advance(to: now)
-    // Most packets bring no news, and then nothing else has anything to do.
+    // Most gossip packets change nothing, and then no other component needs to run.
     if core.region.handleDatagram(bytes, from: from, effects: &effects) { return settle(&effects) }
     core.quietUntil = known ?? deadline
   }
@@ -187,7 +188,8 @@ public struct ServerMachine: ~Copyable {
 
   // MARK: The turn
 
-  /// For requests from peers and those that have waited. The owner paces its own calls.
+  /// The turn's budget for requests from peers and for requests that have waited. The agent paces its local calls
+  /// itself.
   public var budget: TurnBudget {
     get { backlog.budget }
     set { backlog.budget = newValue }
@@ -201,7 +203,7 @@ public struct ServerMachine: ~Copyable {
         || serveDeferred(&effects) || drainRPC(&effects) || jobs.drafts.resumeNext(&core)
         || keyring.takeOrders(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked || volumes.advance(&planning, &core, &effects) { continue }
-      // All requests of this turn are proposed: they travel together.
+      // All entries of this turn have been proposed, so they are replicated as one batch.
       if core.region.raft.hasUnsentProposals {
         core.region.raft.sendProposals(at: core.now.instant, effects: &effects)
       } else if core.canServeHeldReads {

@@ -1,6 +1,6 @@
 import Base
 
-/// Something too slow for the loop. The shell calls `carryOut` on any thread, and hands the outcome to
+/// Work that is too slow for the event loop. The shell calls `carryOut` on any thread, and hands the outcome to
 /// `ServerMachine.finished`.
 public struct ServerWork: Sendable {
   /// What is left to do on the loop.
@@ -15,7 +15,7 @@ public struct ServerWork: Sendable {
 }
 
 extension ServerCore {
-  /// Has `work` done on another thread. Anything may have changed when `finish` gets its result, leadership too.
+  /// Runs `work` on another thread. Anything may have changed when `finish` gets the result, including leadership.
   mutating func offLoop<Result: Sendable>(
     _ name: String, _ work: @escaping @Sendable () -> Result, then finish: @escaping Continuation<Result>
   ) {

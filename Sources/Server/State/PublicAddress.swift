@@ -1,13 +1,15 @@
 import Base
 
-/// How a client tells that the ports of its group networks answer on a public address besides their own.
+/// How a client reports that the ports of its group networks are also reachable on a public address.
 public enum PublicAddress {
-  /// The node's attribute with that address. Absent if it has none, or maps each port on its own address only.
+  /// The node attribute with the public address. Absent if the node has none, or maps each port only on the port's own
+  /// address.
   public static let attribute = "unique.network.public-address"
 }
 
 extension IPAddress {
-  /// Whether hosts of the internet may be able to reach it: a unicast address that is neither private nor local.
+  /// Whether hosts of the internet may be able to reach this address: a unicast address that is neither private nor
+  /// local.
   public var isPublic: Bool {
     switch self {
     case .v4(let value): !isPrivate && !isLoopback && value >> 24 != 0 && value >> 16 != 0xA9FE && value >> 28 < 0xE

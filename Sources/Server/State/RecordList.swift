@@ -84,7 +84,7 @@ extension RecordList where Record: ListedRecord {
 }
 
 extension Table {
-  /// The records whose UUIDs begin with this text, in the order of those. O(log n).
+  /// The records whose UUIDs begin with this text, in the order of the UUIDs. O(log n).
   func list<Subject>(idPrefix text: String) -> RecordList<Record> where Key == RecordID<Subject> {
     guard let prefix = NodeIDPrefix(exactly: text) else { return list([]) }
     let last = Key(high: prefix.last.high, low: prefix.last.low)
@@ -92,8 +92,8 @@ extension Table {
     return list([start..<(lowerBound(last) + (self[last] == nil ? 0 : 1))])
   }
 
-  /// The records of a namespace, or with `*` of all, among which are those whose names begin with `prefix`. They are in
-  /// the order of their page tokens, `NAMESPACE.NAME`. O(namespaces · log n).
+  /// The records of a namespace, or with `*` of all, narrowed to a superset of those whose names begin with `prefix`.
+  /// They are in the order of their page tokens, `NAMESPACE.NAME`. O(namespaces · log n).
   func list(
     in namespace: String, namePrefix prefix: String, key: (_ namespace: String, _ name: String) -> Key,
     namespaceOf: (Key) -> String
@@ -103,7 +103,7 @@ extension Table {
     while namespace == "*", case let next = namespaces.last.map(end) ?? 0, next < count {
       namespaces.append(namespaceOf(self[at: next].key))
     }
-    // Swift orders strings by their composed form, in which only a prefix of ASCII is sure to stay a prefix.
+    // Swift orders strings by their Unicode normal form (NFC), so only an ASCII prefix can safely narrow the range.
     let plain = Array(prefix.unicodeScalars.allSatisfy { $0.value < 0x7F } ? prefix.utf8 : "".utf8)
     let first = String(decoding: plain, as: UTF8.self)
     let beyond = plain.last.map { String(decoding: plain.dropLast() + [$0 + 1], as: UTF8.self) }

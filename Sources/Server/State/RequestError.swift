@@ -2,8 +2,8 @@ import ACL
 import Base
 import Wire
 
-/// Why a request about nodes or settings is refused before anything is proposed. Peers match on `text`, so each is
-/// exactly what Nomad answers.
+/// Why a request about nodes or settings is refused before anything is proposed. Peers match on `text`
+/// (docs/internals/protocol/rpc.md), so each is exactly what Nomad answers.
 public enum RequestError: Error, Hashable, Sendable {
   case undecodable(WireError)
   case missing(Missing)
@@ -15,7 +15,7 @@ public enum RequestError: Error, Hashable, Sendable {
   case nodeNotFound
   /// Registration under a known ID with another secret.
   case secretMismatchOnRegistration
-  /// Allocation query with another secret; clients register again when they read it.
+  /// Allocation query with another secret; clients register again when they receive this error.
   case secretMismatch
   case eligibleWhileDraining
   case noEvents
@@ -77,7 +77,7 @@ public enum RequestError: Error, Hashable, Sendable {
     }
   }
 
-  /// Refuses a part of a record that is so large that a few of its kind would fill a reply.
+  /// Rejects a part of a record that exceeds `limit`, since a few such parts would fill a reply.
   public static func checkSize(_ bytes: Int, of what: String, limit: Int = 64 << 10) throws(RequestError) {
     guard bytes > limit else { return }
     throw .coded(400, "\(what) has \(bytes) bytes, the limit is \(limit): make it shorter")

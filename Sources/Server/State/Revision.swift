@@ -17,7 +17,7 @@ struct JobRevisions: Hashable, Sendable {
 
   mutating func renew(_ job: JobKey) {
     marks.update(job, or: Mark()) { mark in
-      // A mark that nobody else holds is as good as a new one.
+      // A mark that no `Revision` refers to can be reused, because nothing can be compared with it.
       if !isKnownUniquelyReferenced(&mark) { mark = Mark() }
     }
   }

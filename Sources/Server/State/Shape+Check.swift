@@ -2,8 +2,9 @@ import Base
 import Wire
 import Workload
 
-/// The leader checks the type of what the state keeps encoded before it enters the log, because later readers expect
-/// it. Nil fits every type, and fields that are not declared may be anything: newer peers send some.
+/// Type checks for values that the state keeps encoded. The leader runs them before a value enters the log, because
+/// later readers rely on its type. Nil fits every type, and undeclared fields may be anything, since newer peers send
+/// some.
 extension Shape {
   /// `TaskStates` of an allocation.
   public static let taskStates = NameMap<TaskState>.shape
@@ -13,14 +14,14 @@ extension Shape {
   static let nodeEvent = NodeEvent.shape
   static let drainUpdate = NodeDrainUpdate.shape
 
-  /// Throws a refusal that names the first misfit, as a path that begins with `name`.
+  /// Throws an error that names the first value of a wrong type, by a path that begins with `name`.
   public func check(_ value: RawSpan, named name: String) throws(RequestError) {
     var reader = MessagePackReader(value)
     guard let (path, expected) = misfit(&reader) else { return }
     throw .refused("invalid request: \(name)\(path.prefix(256)) must be \(expected)")
   }
 
-  /// The same for a value that is kept encoded.
+  /// Checks the type of a value that is kept encoded. An absent value passes.
   public func check(_ value: Encoded<some WireValue>, named name: String) throws(RequestError) {
     let bytes = value.bytes
     if !bytes.isEmpty { try check(bytes.bytes, named: name) }

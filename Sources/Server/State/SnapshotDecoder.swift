@@ -13,7 +13,7 @@ public struct SnapshotDecoder: Sendable {
   private var sawHeader = false
   /// The snapshot's log index.
   private let index: UInt64
-  /// Only whether the records can be read is of interest.
+  /// The decoder only verifies that the records can be read, and need not keep them.
   fileprivate var isChecking = false
 
   /// `index` is the log index of the snapshot, from its metadata.
@@ -143,16 +143,16 @@ extension StateStore {
     self = try decoder.finish()
   }
 
-  /// The same from a spool, which blocks. Throws `SnapshotError` or `SpoolError`.
+  /// Decodes a whole snapshot from a spool, which blocks. Throws `SnapshotError` or `SpoolError`.
   public init(snapshot: Spool, index: UInt64) throws {
     var decoder = SnapshotDecoder(index: index)
     try snapshot.forEachPiece { try decoder.feed($0) }
     self = try decoder.finish()
   }
 
-  /// Hands the snapshot to `emit` in pieces, and reads each back: the log is dropped for it, or it is somebody's only
-  /// backup. Needs no memory for a second state. Throws `SnapshotError`, or what `emit` throws. Precondition:
-  /// `canSnapshot`.
+  /// Hands the snapshot to `emit` in pieces, and verifies that each decodes, because the snapshot will replace the log
+  /// or may be an operator's only backup. Needs no memory for a second state. Throws `SnapshotError`, or what `emit`
+  /// throws. Precondition: `canSnapshot`.
   public func writeSnapshot(to emit: (RawSpan) throws -> Void) throws {
     try checkSnapshot { feed in
       var encoder = SnapshotEncoder(self)
@@ -181,6 +181,6 @@ extension StateStore {
     guard unreadable <= unreadableCount else { throw SnapshotError.unreadableRecords(unreadable - unreadableCount) }
   }
 
-  /// An operator's snapshot gets its place in the log only when it is restored.
+  /// Sets `lastIndex`. An operator's snapshot gets its log index only when it is restored.
   public mutating func move(to index: UInt64) { lastIndex = index }
 }

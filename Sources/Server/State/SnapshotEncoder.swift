@@ -52,7 +52,7 @@ public struct SnapshotEncoder: Sendable {
       stage = .indexes
     case .indexes:
       for row in state.indexes.rows { out += [SnapshotRecord.index] + row.packed }
-      // First, so that newer records replace them in a version that can read them.
+      // Unreadable records come first, so that a version that can read them overwrites them with any newer records.
       for record in state.unreadableRecords { out += [record.type] + record.encoded }
       stage = .nodes(0)
     case .nodes(let position):
@@ -197,8 +197,9 @@ extension WorkTables {
   }
 }
 
-/// The last index of a table. The Nomad version that a region migrated from may reject a snapshot with job sources,
-/// but ignores unknown fields. So such a record can carry one instead, or a claim, for which Nomad has no record.
+/// The last index of a table. The Nomad version that a region migrated from may reject a snapshot with job sources, but
+/// ignores unknown fields. So an index record can also carry a job source, or a volume claim, for which Nomad has no
+/// record.
 struct IndexRecord: Record {
   var row = TableIndexes.Row()
   var submission = Encoded<JobSubmission>()

@@ -22,8 +22,8 @@ public struct SnapshotRecord: Hashable, Sendable {
   static let scalingPolicy: UInt8 = 16
   static let legacyKey: UInt8 = 24
 
-  /// Whether the rest of a state is usable when this record cannot be decoded. One without any field is not a bad
-  /// record, but a sign of a damaged file.
+  /// Whether the rest of a state is usable when this record cannot be decoded. A record without any field indicates a
+  /// damaged file.
   var mayBeSetAside: Bool {
     let essential = [Self.index, Self.scheduler, Self.cluster, Self.legacyKey, CatalogTable.rootKeys.snapshotType]
     // Without a policy or a role that denies something, a token would have more rights.

@@ -1,7 +1,7 @@
 import Workload
 
-/// A snapshot repeats a job in each of its allocations, which come in no useful order. This finds what has been read
-/// before, so that a restored state shares as much as the one that was saved.
+/// A snapshot repeats a job in each of its allocations, which come in no useful order. This type deduplicates them, so
+/// that a restored state shares as much memory as the one that was saved.
 struct SnapshotSharing: Sendable {
   private struct Version: Hashable {
     let createIndex: UInt64
@@ -19,7 +19,7 @@ struct SnapshotSharing: Sendable {
   private var jobs: [Version: Job] = [:]
   private var batches: [Batch: Allocation] = [:]
 
-  /// An equal job.
+  /// Returns an equal job that shares storage with an earlier copy, if there is one.
   mutating func sharing(_ job: Job) -> Job {
     var job = job
     let version = Version(createIndex: job.createIndex, number: job.version, byteCount: job.byteCount)
@@ -27,7 +27,7 @@ struct SnapshotSharing: Sendable {
     return job
   }
 
-  /// An equal allocation.
+  /// Returns an equal allocation that shares storage with earlier records where possible.
   mutating func sharing(_ allocation: Allocation) -> Allocation {
     var allocation = allocation
     let batch = Batch(evaluation: allocation.evaluationID, group: allocation.groupName)

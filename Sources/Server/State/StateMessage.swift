@@ -14,7 +14,7 @@ public enum StateMessage {
     return out
   }
 
-  /// Type 31.
+  /// Type 31: deregisters several nodes.
   public static func nodeBatchDeregister(nodeIDs: [NodeID], write: WriteRequest) -> [UInt8] {
     entry(.nodeBatchDeregister, NodeBatchDeregistration(nodeIDs.map(\.description)), write)
   }
@@ -39,7 +39,7 @@ public enum StateMessage {
     return entry(.batchNodeUpdateDrain, batch, write)
   }
 
-  /// Type 25.
+  /// Type 25: adds events to nodes.
   public static func upsertNodeEvents(_ events: [NodeID: [NodeEvent]], write: WriteRequest) -> [UInt8] {
     var batch = NodeEventBatch()
     batch.events = NameMap(events.map { ($0.key.description, $0.value.map { Encoded($0) }) })

@@ -73,7 +73,7 @@ extension StateStore {
         for one in work.allocations(of: message.key) {
           changeAllocation(one.id, &change) {
             $0.transition.skipsShutdownDelay = true
-            // No plan follows for one that is already stopping, so its client must be told here.
+            // No plan follows for an allocation that is already stopping, so its client must be told here.
             if $0.desiredStatus != .run, !$0.clientStatus.hasEnded { $0.allocModifyIndex = index }
           }
         }
@@ -305,10 +305,11 @@ extension StateStore {
     }
   }
 
-  /// `promotes`: the entry is of type 15.
+  /// `promotes` is true for an entry of the type `deploymentPromotion`.
   mutating func changeDeployment(_ body: RawSpan, promotes: Bool, _ change: inout Change) throws(ApplyError) {
     let order = try DeploymentChange(entry: body)
-    // A plan may have ended it while this entry was on its way, and a revert would then undo a success.
+    // A plan may have ended the deployment while this entry was being committed, and a revert would then undo a
+    // success.
     if let id = order.id, let deployment = work.deployments[id], deployment.status.isFinal {
       throw .refused("deployment \"\(id)\" has terminal status \"\(deployment.status.rawValue)\"")
     }
@@ -321,7 +322,7 @@ extension StateStore {
           changeAllocation(id, &change) { [index = change.index] in
             $0.health?.isCanary = false
             $0.health?.modifyIndex = index
-            // Its client must fetch it again, to replace the canary tags of its services.
+            // The client must fetch the allocation again, to replace the canary tags of its services.
             $0.allocModifyIndex = index
           }
         }

@@ -18,7 +18,7 @@ extension StateStore {
   /// The nodes whose IDs have these first digits, in the order of the IDs.
   public func nodes(matching prefix: NodeIDPrefix) -> RecordList<Node> { nodes.list([nodes.positions(prefix)]) }
 
-  /// The oldest first. With a prefix, the allocations that have it are sorted.
+  /// The allocations whose IDs have this prefix, oldest first. A prefix that is not empty costs a sort.
   public func allocationsByAge(idPrefix: String) -> RecordList<Allocation> {
     idPrefix.isEmpty ? work.allocationsByAge.list : allocations(idPrefix: idPrefix).inListOrder()
   }
@@ -31,12 +31,12 @@ extension StateStore {
     work.allocations.list(keys: work.allocationsOfJob[job])
   }
 
-  /// The oldest first. With a prefix, the evaluations that have it are sorted.
+  /// The evaluations whose IDs have this prefix, oldest first. A prefix that is not empty costs a sort.
   public func evaluationsByAge(idPrefix: String) -> RecordList<Evaluation> {
     idPrefix.isEmpty ? work.evaluationsByAge.list : evaluations(idPrefix: idPrefix).inListOrder()
   }
 
-  /// The oldest first. With a prefix, the deployments that have it are sorted.
+  /// The deployments whose IDs have this prefix, oldest first. A prefix that is not empty costs a sort.
   public func deploymentsByAge(idPrefix: String) -> RecordList<Deployment> {
     idPrefix.isEmpty ? work.deploymentsByAge.list : deployments(idPrefix: idPrefix).inListOrder()
   }

@@ -14,7 +14,7 @@ extension StateStore {
     try remove(try texts.map(Self.id), &change)
   }
 
-  /// All or nothing.
+  /// Removes all of the nodes, or none if one of them is unknown.
   private mutating func remove(_ ids: [NodeID], _ change: inout Change) throws(ApplyError) {
     for id in ids where nodes[id] == nil { throw .nodeNotFound }
     for id in ids {
@@ -33,7 +33,7 @@ extension StateStore {
     let request = try NodeStatusUpdate(entry: body)
     var node = try stored(request.nodeID)
     node.status = request.status
-    // Left in place, it would make a later Nomad leader wait for a report that has long arrived.
+    // A stale `lastMissedHeartbeatIndex` would make a later Nomad leader wait for a report that has long arrived.
     if node.status == Node.ready, node.lastMissedHeartbeatIndex != nil { node.lastMissedHeartbeatIndex = 0 }
     node.statusUpdatedAt = request.updatedAt
     try node.append(request.event, index: change.index)
@@ -84,7 +84,7 @@ extension StateStore {
   mutating func store(_ node: Node, _ change: inout Change) {
     var node = node
     node.modifyIndex = change.index
-    // The catalogue leaves out instances that are out of reach, so its blocking queries must wake.
+    // The service catalog omits instances on unreachable nodes, so its blocking queries must wake.
     if catalog.services.count > 0, let old = self.node(node.id), old.isOutOfReach != node.isOutOfReach {
       touch(CatalogTable.services, &change)
     }
@@ -111,7 +111,7 @@ extension NodeTable {
 }
 
 extension Node {
-  /// What a stored record keeps when its client registers again.
+  /// Copies the fields of the stored record that survive a new registration of the client.
   mutating func keepStoredFields(of stored: Node) {
     createIndex = stored.createIndex
     events = stored.events

@@ -21,7 +21,7 @@ extension StateStore {
       request.event = Encoded(NodeEvent("Node secret replaced", at: now))
     }
     if node.status.isEmpty { node.status = Node.initializing }
-    // A restarted agent stays ready, since its tasks kept running. One that was down must report that it is back.
+    // A restarted agent stays ready, since its tasks kept running. A node that was down must report that it is back.
     if node.status == Node.initializing, stored?.status == Node.ready { node.status = Node.ready }
     if node.eligibility.isEmpty { node.eligibility = Node.eligible }
     node.statusUpdatedAt = now.unixSeconds
@@ -90,9 +90,9 @@ extension StateStore {
 
 /// What tells two agents with one node ID apart.
 public struct Registrant: Hashable, Sendable {
-  /// The node's name, for people; unlike its ID it need not be unique.
+  /// The node's name, which unlike its ID need not be unique.
   public var name: String
-  /// `ip:port` of its HTTP interface.
+  /// `ip:port` of the agent's HTTP interface.
   public var httpAddress: String
   /// Empty for clients that do not report it.
   public var bootID: String
@@ -103,7 +103,7 @@ public struct Registrant: Hashable, Sendable {
     bootID = node.attribute(NodeIDTaken.bootAttribute) ?? ""
   }
 
-  /// Whether both can be the same machine in the same boot.
+  /// Whether both can be the same host in the same boot.
   func isSame(as other: Registrant) -> Bool {
     name == other.name && httpAddress == other.httpAddress
       && (bootID == other.bootID || bootID.isEmpty || other.bootID.isEmpty)

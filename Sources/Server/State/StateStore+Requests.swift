@@ -4,23 +4,23 @@ import Workload
 
 /// A checked request, ready to be proposed by the leader.
 public struct PreparedChange: Hashable, Sendable {
-  /// Data of the log entry; nil when the request asks for what is already so, and is answered with zero indexes.
+  /// Data of the log entry; nil when the request would change nothing, and is answered with zero indexes.
   public var data: [UInt8]?
-  /// The node it is about; nil for settings and batches.
+  /// The node that the request changes; nil for settings and batches.
   public var nodeID: NodeID?
   /// For `Node.Register` and `Node.UpdateStatus`: the status that the node will have. The heartbeat timer is reset
   /// unless it is `down`.
   public var status = ""
   /// For `Node.Register`: the pool that the node joins.
   public var nodePool = ""
-  /// For `Node.Register`: the agent that asks.
+  /// For `Node.Register`: the agent that registers.
   public var registrant: Registrant?
-  /// The agent that the stored record is of, when it is another one.
+  /// The agent that registered the stored record, if it differs from `registrant`.
   public var rival: Registrant?
 }
 
-/// Validates write requests against the state, in Nomad's order and with its error messages, and builds their log
-/// entries. The body is one encoded map; unknown fields are preserved. `now` is the leader's wall-clock time.
+/// Validates write requests against the state, and builds their log entries. The body is one encoded map; unknown
+/// fields are preserved. `now` is the leader's wall-clock time.
 extension StateStore {
   /// `Node.UpdateStatus`, the heartbeat. `proposed` gives a node's status that is in the log but not applied yet.
   public func prepareUpdateStatus(
@@ -64,8 +64,7 @@ extension StateStore {
     return prepared
   }
 
-  /// `Node.UpdateDrain`. When the region runs nothing (`hasForeignData` is false) the leader follows up with
-  /// `StateMessage.drainsComplete`.
+  /// `Node.UpdateDrain`. The leader's node drainer later completes the drain with `StateMessage.drainsComplete`.
   public func prepareDrain(_ body: RawSpan, at now: WallTime) throws(RequestError) -> PreparedChange {
     try Shape.drainUpdate.check(body, named: "request")
     var request = try NodeDrainUpdate(request: body)
@@ -100,7 +99,7 @@ extension StateStore {
     return (PreparedChange(data: try Self.entry(.nodeBatchDeregister, request, over: body)), ids)
   }
 
-  /// `Node.Evaluate`: only checked, there is nothing to evaluate.
+  /// `Node.Evaluate`: checks the request and returns the node's ID. The caller creates the evaluations.
   public func prepareEvaluate(_ body: RawSpan) throws(RequestError) -> NodeID {
     let request = try NodeRequest(request: body)
     guard !request.nodeID.isEmpty else { throw .missing(.evaluationID) }
@@ -177,7 +176,7 @@ extension StateStore {
   }
 }
 
-/// Logs are kept and copied, and must not hold the secrets of users.
+/// A request without its `AuthToken`. The Raft log is stored and replicated, and must not hold the tokens of callers.
 private struct Tokenless<Request: Record>: Record {
   var request = Request()
 

@@ -9,7 +9,7 @@ extension StateStore {
     (work.jobs.count, work.evaluations.count, work.allocations.count, work.deployments.count)
   }
 
-  /// Ended ones count too.
+  /// Whether the job has more than `limit` allocations, terminal ones included.
   public func hasMoreAllocations(than limit: Int, of job: JobKey) -> Bool {
     work.allocationsOfJob.count(in: job) > limit
   }
@@ -18,12 +18,12 @@ extension StateStore {
   public func hasAllocations(signedWith key: String) -> Bool { work.signingKeys.contains(key) }
   /// Whether an allocation that has not ended on its client has identities that are not stored.
   public var hasUnsignedAllocations: Bool { work.unsignedCount > 0 }
-  /// Ended ones included.
+  /// The number of allocations on the node, terminal ones included.
   public func allocationCount(on node: NodeID) -> Int { work.allocationsOnNode.count(in: node) }
   /// Whether the namespace has an allocation that has not ended on its client.
   public func hasAllocations(inNamespace name: String) -> Bool { work.busyNamespaces.contains(name) }
 
-  /// Whether a table of the catalogue has more records than this.
+  /// Whether a table of the catalog has more records than this.
   public func hasMore(than limit: Int, in table: CatalogTable) -> Bool { catalog.packed(table, at: limit) != nil }
 
   /// The log index of the last change to one of the job's allocations; nil if it has none. O(its allocations).
@@ -31,7 +31,7 @@ extension StateStore {
     work.allocationsOfJob[job].compactMap { work.allocations.read($0) { $0.modifyIndex } }.max()
   }
 
-  /// The first `limit` of them. Precondition: `limit` is positive.
+  /// The IDs of the job's first `limit` allocations. Precondition: `limit` is positive.
   public func allocationIDs(of job: JobKey, limit: Int) -> [AllocationID] {
     var ids: [AllocationID] = []
     _ = work.allocationsOfJob.contains(in: job) {
@@ -49,11 +49,11 @@ extension StateStore {
   public func children(of key: JobKey) -> [Job] { work.childrenOfJob[key].compactMap { work.jobs[$0] } }
   /// The job's allocation counts; nil if it has no summary.
   public func summary(of key: JobKey) -> JobSummary? { work.summaries[key] }
-  /// Nil if it never existed or has been collected.
+  /// The evaluation with this ID; nil if it never existed or has been garbage collected.
   public func evaluation(_ id: EvaluationID) -> Evaluation? { work.evaluations[id] }
-  /// Nil if it never existed or has been collected.
+  /// The allocation with this ID; nil if it never existed or has been garbage collected.
   public func allocation(_ id: AllocationID) -> Allocation? { work.allocations[id] }
-  /// Nil if it never existed or has been collected.
+  /// The deployment with this ID; nil if it never existed or has been garbage collected.
   public func deployment(_ id: DeploymentID) -> Deployment? { work.deployments[id] }
   /// The job's stored evaluations, finished ones included, from an index.
   public func evaluations(of job: JobKey) -> [Evaluation] { work.evaluations(of: job) }
@@ -79,7 +79,7 @@ extension StateStore {
   /// Visits every deployment of all namespaces, in the order of their IDs.
   public func forEachDeployment(_ body: (Deployment) -> Void) { work.deployments.forEach(body) }
 
-  /// The one that was created last, whatever its status; nil if the job has none.
+  /// The job's newest deployment, whatever its status; nil if the job has none.
   public func latestDeployment(of job: JobKey) -> Deployment? {
     work.deployments(of: job).max { $0.createIndex < $1.createIndex }
   }

@@ -9,11 +9,11 @@ import Workload
 /// total: it never traps, reads no clock and draws nothing at random; what cannot be right gives an error result, the
 /// same everywhere. Copies share their records, so a copy taken for a snapshot is cheap.
 public struct StateStore: Hashable, Sendable {
-  /// Index of the last entry applied, or of the snapshot restored: what this value holds, and the only number under
-  /// which it may be saved. What Raft has delivered or committed can be ahead of it.
+  /// The index of the last applied entry, or of the restored snapshot. A snapshot of this state must be saved under
+  /// this index, because Raft's delivered and committed indexes can be ahead of it.
   public internal(set) var lastIndex: UInt64 = 0
   var nodes = NodeTable()
-  /// By their secrets, where those are UUIDs.
+  /// Node IDs by their secrets, for the secrets that are UUIDs.
   var nodesBySecret = GroupIndex<NodeID, NodeID>()
   /// The `keyLink` of the nodes that have one.
   var keyNames = SortedMap<NodeID, String>()
@@ -28,11 +28,13 @@ public struct StateStore: Hashable, Sendable {
   public internal(set) var scheduler: SchedulerConfiguration?
   /// Nil until the first leader has written it.
   public internal(set) var cluster: ClusterMetadata?
-  /// Records of a restored snapshot that this store does not model, in their order, given back in the next snapshot.
+  /// Records of a restored snapshot that this store does not model, in their order, written back into the next
+  /// snapshot.
   var foreignRecords: [SnapshotRecord] = []
-  /// Records of a restored snapshot that could not be decoded. They have no effect, and are given back likewise.
+  /// Records of a restored snapshot that could not be decoded. They have no effect, and are also written back.
   var unreadableRecords: [SnapshotRecord] = []
-  /// What the region holds and this store does not model, as the log or a restored snapshot has shown; never forgotten.
+  /// The kinds of data that the region holds and this store does not model, as seen in the log or in a restored
+  /// snapshot. Only `.variables` is ever cleared again.
   public internal(set) var foreignTables: ForeignTables = []
   /// Log entries whose effect this store could not model. While it is 0 a snapshot of this state is complete.
   public internal(set) var foreignEntries: UInt64 = 0
@@ -84,7 +86,7 @@ public struct StateStore: Hashable, Sendable {
       if foreignTables != known { watches.wakeAll() }
       return outcome
     } catch {
-      // Its author may have placed allocations, and a list without them would make their clients stop them.
+      // The unreadable plan may have placed allocations, and a list without them would make their clients stop them.
       if type == .plan {
         countForeignEntry()
         watches.wakeAll()
@@ -127,13 +129,13 @@ public struct StateStore: Hashable, Sendable {
     case .deploymentPromotion: try changeDeployment(body, promotes: true, &change)
     case .deploymentDelete: try deleteDeployments(body, &change)
     case .jobStability: try setStability(body, &change)
-    // Every server counts the same all the time.
+    // Job summaries are updated with every entry, so there is nothing to reconcile.
     case .reconcileSummaries: break
     default:
       if try applyAccess(type, body, &change) { return .done }
       do throws(WireError) { return try applyCatalog(type, body, &change) } catch { throw .undecodable(error) }
     }
-    // As in Nomad, a plan without allocations leaves the job's status to the entry that completes its evaluation.
+    // A plan without allocations leaves the job's status to the entry that completes its evaluation.
     if type != .plan || indexes[TableIndexes.allocations] == change.index { refreshJobs(&change) }
     return .done
   }
@@ -259,7 +261,7 @@ public enum ApplyError: Error, Hashable, Sendable {
   case defaultNamespace
   case refused(String)
 
-  /// As Nomad words it where it has a text.
+  /// The error message, in Nomad's wording where Nomad has one.
   public var text: String {
     switch self {
     case .undecodable(let error): "failed to decode request: \(error)"

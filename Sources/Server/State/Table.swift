@@ -99,7 +99,7 @@ struct GroupIndex<
 
   func count(in group: Group) -> Int { groups[group]?.count ?? 0 }
 
-  /// Asks the members in their order, until one is wanted.
+  /// Tests the group's members in order, and stops at the first that matches.
   func contains(in group: Group, where isWanted: (Member) -> Bool) -> Bool {
     groups[group]?.forEach { member, _ in !isWanted(member) } != nil
   }
@@ -108,7 +108,7 @@ struct GroupIndex<
   subscript(group: Group) -> [Member] { groups[group]?.entries.map { $0.key } ?? [] }
 }
 
-/// How often each key occurs; one that does not takes no room.
+/// How often each key occurs; a key with a count of zero takes no memory.
 struct Tally<Key: Comparable & Sendable>: Hashable, Sendable {
   private var counts = SortedMap<Key, Int>()
 

@@ -3,7 +3,6 @@ import Workload
 
 /// Identifies a blocking query to its owner, which picks the number and never reuses it.
 public struct WaiterID: Hashable, Comparable, Sendable {
-  /// Only tells one from another; the value has no other meaning.
   public let number: UInt64
   public init(number: UInt64) { self.number = number }
   public static func < (a: WaiterID, b: WaiterID) -> Bool { a.number < b.number }

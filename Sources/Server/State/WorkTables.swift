@@ -28,7 +28,7 @@ struct JobHistory: TableRecord {
   init(_ key: JobKey) { self.key = key }
 
   /// Drops the oldest untagged version beyond the limit, or the second oldest if the oldest is the only stable one.
-  /// Rolling restarts have a limit of their own, so that they push out no release.
+  /// Rolling restarts have a limit of their own, so that they do not push out submitted versions.
   mutating func add(_ job: Job, keeping length: Int) {
     versions.insert(job, at: versions.firstIndex { $0.version < job.version } ?? versions.count)
     guard versions.count > Self.restartsKept else { return }
@@ -90,9 +90,9 @@ struct WorkTables: Hashable, Sendable {
   private(set) var allocationsOfJob = GroupIndex<JobKey, AllocationID>()
   private(set) var allocationsOnNode = GroupIndex<NodeID, AllocationID>()
   private(set) var deploymentsOfJob = GroupIndex<JobKey, DeploymentID>()
-  /// Of the allocations that are not terminal.
+  /// Counts the non-terminal allocations of each job.
   private var liveJobs = Tally<JobKey>()
-  /// Of the allocations that have not ended on their clients.
+  /// These three count only the allocations that have not ended on their clients.
   private(set) var signingKeys = Tally<String>()
   private(set) var busyNamespaces = Tally<String>()
   private(set) var unsignedCount = 0
@@ -225,7 +225,7 @@ public enum RecordChange: Sendable {
   case job(JobKey)
   indirect case evaluation(Evaluation)
   indirect case evaluationDeleted(Evaluation)
-  /// One of them is nil when the allocation is new or deleted.
+  /// `old` is nil for a new allocation, and `new` is nil for a deleted one.
   indirect case allocation(old: Allocation?, new: Allocation?)
   case deployment(DeploymentID)
 }

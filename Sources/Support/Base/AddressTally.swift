@@ -1,7 +1,7 @@
-/// Counts how much of a scarce resource each address holds, so that the largest holders give way first.
+/// Counts how much of a scarce resource each address holds, so that the largest holders are evicted first.
 ///
-/// An IPv6 /64 counts as one address, because whoever has one address in it usually has all of them. It may also be a
-/// whole data centre, so the tally only picks who gives way once the resource runs out; it is not a limit before that.
+/// An IPv6 /64 counts as one address, because one party usually controls the whole prefix. A /64 may also be a whole
+/// data centre, so the tally only picks whom to evict once the resource runs out; it is not a limit before that.
 public struct AddressTally: Sendable {
   private var amounts: [IPAddress: Int] = [:]
   /// The sum over all addresses.
@@ -12,10 +12,10 @@ public struct AddressTally: Sendable {
   /// Number of addresses that hold anything.
   public var holders: Int { amounts.count }
 
-  /// What the address holds, together with the rest of its /64; 0 if nothing.
+  /// The amount that the address holds, together with the rest of its /64; 0 if nothing.
   public subscript(_ host: IPAddress) -> Int { amounts[host.network] ?? 0 }
 
-  /// A negative amount returns what was held.
+  /// Adds to the amount that `host` holds. A negative amount releases it.
   public mutating func add(_ amount: Int, to host: IPAddress) {
     let held = self[host] + amount
     amounts[host.network] = held > 0 ? held : nil

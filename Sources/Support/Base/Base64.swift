@@ -1,4 +1,4 @@
-/// The text is not base64 from this byte on, not counting line breaks.
+/// Reports the offset at which the input stops being valid base64.
 public struct Base64Error: Error, Hashable, Sendable {
   /// Counted in bytes from 0.
   public var offset: Int

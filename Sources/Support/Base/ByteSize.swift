@@ -1,4 +1,4 @@
-/// Sizes as people write them.
+/// Human-readable byte sizes.
 public enum ByteSize {
   /// The bytes of `512`, `100MB`, `1.5 GiB` or `2g`, in any case and rounded to the nearest byte. Nil for anything
   /// else, and for 8 EiB or more.

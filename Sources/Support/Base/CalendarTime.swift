@@ -47,8 +47,8 @@ public struct CalendarTime: Hashable, Sendable {
     self.init(seconds: min(max(seconds, -limit), limit))
   }
 
-  /// Whether this is a real date of the years 0 to 9999, with a real time of day. Check it before asking fields that
-  /// came from outside for their `seconds`.
+  /// Whether this is a real date of the years 0 to 9999, with a real time of day. Check this before using `seconds` on
+  /// untrusted input.
   public var isValid: Bool {
     (0...9999).contains(year) && (1...12).contains(month) && (1...Self.daysInMonth(year, month)).contains(day)
       && (0..<24).contains(hour) && (0..<60).contains(minute) && (0..<60).contains(second)

@@ -43,7 +43,7 @@ public struct FairQueue<Key: Hashable, Item> {
   }
 }
 
-/// First in, first out. Unlike a slice, it releases what was taken.
+/// A FIFO queue. Unlike an `ArraySlice`, it releases the elements that were removed.
 @usableFromInline struct Line<Element> {
   @usableFromInline var front: [Element]
   @usableFromInline var back: [Element]

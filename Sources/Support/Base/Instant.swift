@@ -1,6 +1,7 @@
 /// A point on the agent's monotonic clock, in nanoseconds since an arbitrary start.
 ///
-/// Machines never read a clock: the shell (or the simulator) passes the current instant to every `handle...` call.
+/// State machines never read a clock: the shell (or the simulator) passes the current instant to every `handle...`
+/// call.
 public struct Instant: Comparable, Hashable, Sendable {
   /// Since the clock's arbitrary start, so only differences mean something.
   public let nanoseconds: Int64

@@ -1,7 +1,7 @@
 /// A length of time in nanoseconds. Unlike `Swift.Duration` it is one machine word, and it saturates, because durations
 /// also come from the network and from configuration files.
 public struct Interval: Comparable, Hashable, Sendable {
-  /// The whole length; may be negative.
+  /// May be negative.
   public let nanoseconds: Int64
 
   @inlinable public init(nanoseconds: Int64) { self.nanoseconds = nanoseconds }

@@ -6,7 +6,6 @@ public enum LogLevel: Int, Comparable, Sendable, CaseIterable {
 
 /// One structured log line: `2026-01-02T03:04:05.678Z [INFO]  nomad.raft: election won: term=2 tally=2`.
 public struct LogLine: Hashable, Sendable {
-  /// How severe it is; decides whether the line is printed.
   public var level: LogLevel
   /// Dotted name of the component that logs, the same as Nomad's where it has one: `nomad`, `nomad.raft`, `client`,
   /// `agent`.
@@ -18,15 +17,13 @@ public struct LogLine: Hashable, Sendable {
 
   /// One `key=value` after the message.
   public struct Field: Hashable, Sendable {
-    /// What is printed before the `=`.
     public var key: String
-    /// What is printed after the `=`.
     public var value: String
   }
 }
 
-/// Where machines put log lines; the shell drains it once per turn. Machines need not check the level first: `log`
-/// evaluates its arguments only when the level is enabled.
+/// Collects the log lines of state machines; the shell drains it once per turn. Callers need not check the level first:
+/// `log` evaluates its arguments only when the level is enabled.
 public struct LogSink: Sendable {
   /// Lines below this level are not recorded.
   public var minimum: LogLevel
@@ -59,7 +56,7 @@ public struct LogSink: Sendable {
         fields: fields().map { LogLine.Field(key: $0.key, value: $0.value) }))
   }
 
-  /// Like `log`, for lines that outsiders can trigger as often as they like. Prints each message at most once a minute,
+  /// Like `log`, for lines that untrusted peers can trigger without limit. Prints each message at most once a minute,
   /// with the number of lines left out since. Lines are grouped by message, so the message must be constant.
   public mutating func logSparingly(
     _ level: LogLevel, _ module: @autoclosure () -> String, _ message: StaticString,

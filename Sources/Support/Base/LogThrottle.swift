@@ -11,8 +11,8 @@ public struct LogThrottle: Hashable, Sendable {
 
   public init() {}
 
-  /// Counts one message. Returns the number since the last one written if it is to be written now. A different text is
-  /// written at once, but at most one per second.
+  /// Counts one message. Returns nil to suppress it, or else the number of messages since the last that was logged. A
+  /// different text is written at once, but at most one per second.
   public mutating func count(_ text: String, at now: Instant) -> Int? {
     repetitions += 1
     let isNew = text != self.text && now >= quietUntil - pause + .seconds(1)

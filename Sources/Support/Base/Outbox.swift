@@ -1,6 +1,7 @@
-/// Identifies a byte stream (a TCP connection) between a machine and its shell. Never reused while the process runs.
+/// Identifies a byte stream (a TCP connection) between a state machine and its shell. Never reused while the process
+/// runs.
 public struct ConnectionID: Hashable, Comparable, Sendable, CustomStringConvertible {
-  /// Only tells one from another; the value has no other meaning.
+  /// An opaque identifier.
   public let number: UInt64
   @inlinable public init(number: UInt64) { self.number = number }
   @inlinable public static func < (a: ConnectionID, b: ConnectionID) -> Bool { a.number < b.number }
@@ -20,19 +21,19 @@ public enum StreamEnd: Hashable, Sendable, Error {
   indirect case tls(TLSFailure, peer: SocketAddress)
 }
 
-/// The network directives a machine gives its shell, in the order given. One outbox is reused for as long as the loop
-/// runs, so that steady traffic allocates nothing: payloads are written into one arena and referred to by range.
+/// The network directives a state machine gives its shell, in the order given. One outbox is reused for as long as the
+/// loop runs, so that steady traffic allocates nothing: payloads are written into one arena and referred to by range.
 ///
-/// The machine appends. When control returns to the shell, it walks `directives`, reads the payloads from `arena` and
-/// calls `removeAll()`.
+/// The state machine appends. The shell then walks `directives`, reads the payloads from `arena` and calls
+/// `removeAll()`.
 public struct Outbox: Sendable {
   /// One action on the network. Ranges refer to `arena`.
   public enum Directive: Hashable, Sendable {
     case datagram(to: SocketAddress, payload: Range<Int>)
     /// Dial; answered by `connected` or `disconnected` with this ID. `within` limits the dial, not the stream.
     case connect(ConnectionID, to: SocketAddress, within: Interval)
-    /// Speak TLS from here on. `received` is the start of the handshake, which the machine was given as plain bytes.
-    /// Answered by `secured` or `disconnected`; a dial reports `connected` only after that.
+    /// Speak TLS from here on. `received` is the start of the handshake, which the state machine was given as plain
+    /// bytes. Answered by `secured` or `disconnected`; a dial reports `connected` only after that.
     indirect case secure(ConnectionID, TLSHandshake, received: Range<Int>, within: Interval)
     case send(ConnectionID, payload: Range<Int>)
     /// A long answer. The shell keeps the array and sends it piece by piece as the peer reads.
@@ -48,15 +49,15 @@ public struct Outbox: Sendable {
 
   /// Bytes between a stream and a spool that has a file. The shell moves them on another thread.
   public enum Transfer: Sendable {
-    /// Send all of it, after the directives. The machine sends nothing else on this stream.
+    /// Send the whole spool, after the directives. The state machine sends nothing else on this stream.
     case send(Spool)
-    /// The stream's bytes are being appended to it: `spill` them, and pause the stream while the disk is behind.
+    /// The stream's bytes are being appended to the spool: `spill` them, and pause the stream while the disk is behind.
     case store(Spool)
   }
 
-  /// The shell takes them out.
+  /// The pending spool transfers, which the shell removes.
   public var transfers: [(stream: ConnectionID, transfer: Transfer)] = []
-  /// What the shell has yet to carry out, oldest first.
+  /// The pending directives, oldest first.
   public private(set) var directives: [Directive] = []
   /// The payloads that the ranges in `directives` refer to.
   public private(set) var arena: [UInt8] = []
@@ -64,7 +65,7 @@ public struct Outbox: Sendable {
 
   public init() {}
 
-  /// Whether the shell has nothing to do.
+  /// Whether no directive is pending. `transfers` are not considered.
   public var isEmpty: Bool { directives.isEmpty }
 
   /// Returns a fresh ID; the shell uses it for accepted connections too.
@@ -84,7 +85,7 @@ public struct Outbox: Sendable {
   }
 
   /// Answers the handshake that begins with `received` on an accepted stream. Bytes that are delivered between now and
-  /// `secured` are still ciphertext, and more than any honest peer sends.
+  /// `secured` are still ciphertext, and a well-behaved peer sends none.
   public mutating func secure(_ id: ConnectionID, _ handshake: TLSHandshake, received: RawSpan, within: Interval) {
     let start = arena.count
     arena.append(contentsOf: received)
@@ -145,6 +146,6 @@ public struct Outbox: Sendable {
 
   static let keptArenaBytes = 1 << 20
   private static let largeBytes = 4 << 20
-  /// A stream is ended when more than this waits for its peer. `sendLarge` does not count.
+  /// A stream is closed when more than this many bytes are queued for its peer. `sendLarge` does not count.
   public static let queuedBytesMax = 64 << 20
 }

@@ -1,4 +1,4 @@
-/// What a certificate says about its holder. It counts only once the certificate has been verified.
+/// The names in a peer's certificate. Trust them only after the certificate has been verified.
 public struct PeerIdentity: Hashable, Sendable {
   /// The first label of a role name, `<role>.<region>.nomad`.
   public enum Role: String, Hashable, Sendable, CaseIterable {
@@ -16,10 +16,10 @@ public struct PeerIdentity: Hashable, Sendable {
   /// An identity with the single name that this role has in the region.
   public init(_ role: Role, of region: String) { names = [role.name(in: region)] }
 
-  /// Whether it has exactly this role name. Wildcards give no role.
+  /// Whether the certificate has exactly this role name. Wildcards give no role.
   public func isNamed(_ role: Role, of region: String) -> Bool { names.contains(role.name(in: region)) }
 
-  /// The region of its first name with this role.
+  /// The region of the certificate's first name with this role.
   public func region(as role: Role) -> String? {
     for name in names {
       let labels = name.split(separator: ".", omittingEmptySubsequences: false)

@@ -1,4 +1,4 @@
-/// The agent's only source of randomness: xoshiro256**, seeded once, passed `inout` to the machines.
+/// The agent's only source of randomness: xoshiro256**, seeded once, passed `inout` to the state machines.
 ///
 /// The shell seeds it from the operating system, a simulation from the scenario's seed. Not for secrets: key material
 /// comes from `SecureRandom`.

@@ -189,7 +189,7 @@ extension String {
   @usableFromInline var capacity: Int
   @usableFromInline var used = 0
 
-  /// `capacity` is in bytes and is no limit.
+  /// `capacity` is the initial size in bytes; the buffer grows as needed.
   public init(capacity: Int) {
     self.capacity = max(1, capacity)
     unsafe start = .allocate(byteCount: max(1, capacity), alignment: 1)

@@ -1,5 +1,5 @@
-/// Bytes that may not fit into memory: a snapshot, or an archive of one. Machines append to a spool and pass it on,
-/// which does no input or output. `spill` and reading block, so they belong to other threads.
+/// Bytes that may not fit into memory: a snapshot, or an archive of one. State machines append to a spool and pass it
+/// on, which does no I/O. `spill` and reading block, so they must run off the event loop.
 ///
 /// `Effects.makeSpool` gives the daemon's spools a file, which their copies share. Without one, all stays in memory.
 public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
@@ -12,7 +12,7 @@ public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
   /// The most that `piece` returns.
   public static let pieceBytes = 1 << 20
 
-  /// In memory.
+  /// Creates a spool without a file.
   public init(_ bytes: [UInt8] = []) {
     inMemory = bytes
     file = nil
@@ -37,10 +37,10 @@ public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
     fileBytes += bytes.byteCount
   }
 
-  /// For a short head that is known last.
+  /// Inserts a short header, such as one that is known only after the content has been written.
   public mutating func prepend(_ bytes: [UInt8]) { inMemory = bytes + inMemory }
 
-  /// Moves what waits in memory to the file, if that is much. Blocks. A failure is reported to whoever reads.
+  /// Writes the buffered bytes to the file once enough have accumulated. Blocks. Write errors surface on reading.
   public func spill() { file?.spill() }
 
   /// The next bytes from `offset` on; empty only at the end. Blocks.
@@ -51,7 +51,7 @@ public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
     return try file.read(start..<min(fileBytes, start + Self.pieceBytes))
   }
 
-  /// Reads all of it. Blocks. Throws `SpoolError`, or what `body` throws.
+  /// Passes the whole spool to `body` in chunks. Blocks. Throws `SpoolError`, or what `body` throws.
   public func forEachPiece(_ body: (RawSpan) throws -> Void) throws {
     var offset = 0
     while offset < count {
@@ -61,7 +61,7 @@ public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
     }
   }
 
-  /// Files are equal if they are the same.
+  /// Files are compared by identity, not by content.
   public static func == (a: Spool, b: Spool) -> Bool {
     a.inMemory == b.inMemory && a.file === b.file && a.fileBytes == b.fileBytes
   }
@@ -73,11 +73,11 @@ public struct Spool: Hashable, Sendable, ExpressibleByArrayLiteral {
 public protocol SpoolFile: AnyObject, Sendable {
   /// Keeps the bytes in memory; never blocks.
   func append(_ bytes: RawSpan)
-  /// What has been appended and not written yet.
+  /// The number of bytes that have been appended but not written yet.
   var waitingBytes: Int { get }
   /// See `Spool.spill`.
   func spill()
-  /// Exactly these bytes. Precondition: they have been appended.
+  /// Reads exactly the bytes in `range`. Precondition: they have been appended.
   func read(_ range: Range<Int>) throws(SpoolError) -> [UInt8]
 }
 

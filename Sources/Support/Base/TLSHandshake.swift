@@ -1,23 +1,23 @@
-/// Which end of a TLS connection we are, and whom we take for the other. Machines choose one; the shell and the
-/// simulator carry it out. See docs/internals/tls.md.
+/// The local side of a TLS handshake, and how the peer is verified. State machines choose the handshake; the shell or
+/// the simulator performs it. See docs/internals/tls.md.
 public enum TLSHandshake: Hashable, Sendable {
-  /// Both ends show a certificate. With a region, the peer must be one of its servers. With `orPlain`, a peer that
-  /// hangs up without a byte is dialed again without TLS.
+  /// Mutual TLS. With a region, the peer must be a server of that region. With `orPlain`, a peer that disconnects
+  /// without sending a byte is dialed again without TLS.
   case dialServer(region: String?, orPlain: Bool)
-  /// Both ends show a certificate. With a region, the peer must be one of its clients, or a server of any region.
+  /// Mutual TLS. With a region, the peer must be one of its clients, or a server of any region.
   case acceptAgent(region: String?)
-  /// We show no certificate. The peer must be a server of a CA whose key has one of these fingerprints.
+  /// Presents no client certificate. The peer must have a server certificate from a CA whose key matches one of `pins`.
   case dialToJoin(pins: [[UInt8]])
-  /// Asks for no certificate, and shows the CA's along with ours.
+  /// Requests no client certificate, and presents the CA certificate along with the server's own.
   case acceptJoiner
   /// `name` is the DNS name or address that the certificate must have. `offering` is a protocol name for ALPN.
   case dialHost(name: String, verifies: Bool, offering: String? = nil)
   /// With `verifiesClient`, the peer needs a certificate of our CA, with any name.
   case acceptHTTPS(verifiesClient: Bool)
 
-  /// The first bytes on the RPC port that ask for `acceptAgent` and `acceptJoiner`.
+  /// The first byte of an RPC connection that uses TLS; it selects `acceptAgent`.
   public static let agentByte: UInt8 = 0x04
-  /// The first byte of a connection on which a machine asks to join.
+  /// The first byte of a connection on which a host asks to join; it selects `acceptJoiner`.
   public static let joinerByte: UInt8 = 0x4A
   /// The first byte of a ClientHello.
   public static let recordByte: UInt8 = 0x16
@@ -30,7 +30,7 @@ public enum TLSHandshake: Hashable, Sendable {
     }
   }
 
-  /// What a dialer sends in the clear before the handshake.
+  /// The bytes that a dialer sends in the clear before the handshake.
   public var preamble: [UInt8] {
     switch self {
     case .dialServer: [Self.agentByte]
@@ -39,7 +39,7 @@ public enum TLSHandshake: Hashable, Sendable {
     }
   }
 
-  /// Why a peer with a trusted certificate is still not the one we want.
+  /// Checks the role and region in a trusted certificate. Returns nil if the peer is acceptable.
   public func objection(to peer: PeerIdentity) -> TLSFailure? {
     switch self {
     case .dialServer(let region?, _) where !peer.isNamed(.server, of: region):
@@ -54,15 +54,15 @@ public enum TLSHandshake: Hashable, Sendable {
 
 /// The other end of a completed handshake.
 public struct TLSPeer: Hashable, Sendable {
-  /// Without names if no certificate was asked for, or it was not verified.
+  /// Has no names if no certificate was requested or verified.
   public var identity: PeerIdentity
-  /// Its certificate in DER; empty in the same cases.
+  /// The peer's certificate in DER; empty if none was requested or verified.
   public var certificate: [UInt8]
-  /// Only for joining: 32 bytes that both ends of this one session know (RFC 8446, 7.5).
+  /// Set only for joins: 32 bytes of exported keying material, unique to this session (RFC 8446, 7.5).
   public var sessionSecret: [UInt8]
   /// The SHA-256 of the public key that the peer has proved to hold; empty if `certificate` is.
   public var keyFingerprint: [UInt8] = []
-  /// The SHA-256 of the public key of the CA by which its certificate was verified; empty if `certificate` is.
+  /// The SHA-256 of the public key of the CA that verified the peer's certificate; empty if `certificate` is.
   public var authorityFingerprint: [UInt8] = []
 
   public init(identity: PeerIdentity, certificate: [UInt8] = [], sessionSecret: [UInt8] = []) {
@@ -103,7 +103,7 @@ public enum TLSFailure: Error, Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// What the operator of an agent can do about it.
+  /// Advice to the agent's operator on fixing this failure.
   public var remedy: String {
     switch self {
     case .hungUp: "set tls.rpc there too, or tls.rpc_upgrade_mode here until all servers have it"

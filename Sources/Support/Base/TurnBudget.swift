@@ -1,7 +1,7 @@
 /// The time that requests may take in one turn of the loop, so that Raft and gossip never wait long.
 ///
-/// What a request costs depends on the state and cannot be counted beforehand. So the shell lends a clock, which is the
-/// only one that a machine reads by itself.
+/// The cost of a request depends on the state and cannot be predicted. The shell therefore provides a clock, as an
+/// exception to the rule that state machines read no clocks.
 public struct TurnBudget {
   private let length: Interval
   private let clock: () -> Instant

@@ -1,5 +1,5 @@
-/// Wall-clock time: nanoseconds since 1970-01-01T00:00:00Z. Only for what people and peers read (timestamps in node
-/// records, certificates, log lines); never for deadlines.
+/// Wall-clock time: nanoseconds since 1970-01-01T00:00:00Z. Only for values that people and peers read (timestamps in
+/// node records, certificates, log lines); never for deadlines.
 public struct WallTime: Comparable, Hashable, Sendable {
   /// Negative before 1970.
   public let unixNanoseconds: Int64
@@ -21,7 +21,7 @@ public struct WallTime: Comparable, Hashable, Sendable {
   @inlinable public static func < (a: WallTime, b: WallTime) -> Bool { a.unixNanoseconds < b.unixNanoseconds }
 }
 
-/// The time the shell passes to a machine: the monotonic instant for deadlines, the wall-clock time for records.
+/// The time the shell passes to a state machine: the monotonic instant for deadlines, the wall-clock time for records.
 public struct Moment: Hashable, Sendable {
   /// Monotonic: for deadlines and durations.
   public let instant: Instant

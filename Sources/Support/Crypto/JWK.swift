@@ -1,6 +1,6 @@
 import COpenSSL
 
-/// Somebody else's public key, which checks the signatures of JSON Web Tokens (RFC 7518, 3; RFC 8037).
+/// An external issuer's public key, which verifies JWT signatures (RFC 7518, 3; RFC 8037).
 public enum JWK: Hashable, Sendable {
   /// A public key or a certificate.
   case pem(String)
@@ -10,12 +10,12 @@ public enum JWK: Hashable, Sendable {
   case point(curve: String, x: [UInt8], y: [UInt8])
   case ed25519([UInt8])
 
-  /// The values of `alg` that can be checked. None of them has a shared secret.
+  /// The supported values of `alg`. All are asymmetric algorithms.
   public static let algorithms = [
     "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA",
   ]
 
-  /// False also if the key cannot be read, or is not of the kind that `algorithm` needs.
+  /// Verifies a signature. Also returns false if the key cannot be parsed, or does not fit `algorithm`.
   public func hasSigned(_ message: [UInt8], with signature: [UInt8], by algorithm: String) -> Bool {
     let (key, context) = unsafe (load(), EVP_MD_CTX_new())
     defer {
@@ -42,7 +42,7 @@ public enum JWK: Hashable, Sendable {
     return unsafe EVP_DigestVerify(context, signature, signature.count, message, message.count) == 1
   }
 
-  /// Whether it is a key at all.
+  /// Whether OpenSSL can parse the key.
   public var isValid: Bool {
     let key = unsafe load()
     unsafe EVP_PKEY_free(key)
@@ -50,7 +50,7 @@ public enum JWK: Hashable, Sendable {
     return unsafe key != nil
   }
 
-  /// A token has the two numbers of ECDSA side by side, and OpenSSL wants them in DER.
+  /// Converts an ECDSA signature from the JWT form, `r` followed by `s`, to the DER that OpenSSL expects.
   private static func encoded(pair: [UInt8]) -> [UInt8] {
     guard let signature = unsafe ECDSA_SIG_new() else { return [] }
     defer { unsafe ECDSA_SIG_free(signature) }

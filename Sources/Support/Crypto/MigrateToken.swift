@@ -1,6 +1,6 @@
 import Base
 
-/// What the client that takes over an allocation presents to the previous one, to fetch the ephemeral disk.
+/// The token that an allocation's new client presents to the previous client, to fetch the ephemeral disk.
 public enum MigrateToken {
   /// BLAKE2b-512 of the previous allocation's ID, keyed with the secret of its node, in Base64 for URLs with padding.
   /// Nil if OpenSSL lacks the algorithm.

@@ -46,7 +46,7 @@ enum OpenSSL {
     return unsafe stream
   }
 
-  /// What `write` prints.
+  /// Returns the text that `write` prints to a memory `BIO`.
   static func text(_ write: (OpaquePointer?) -> Void) -> String {
     let stream = unsafe BIO_new(BIO_s_mem())
     defer { unsafe BIO_free(stream) }

@@ -27,7 +27,7 @@ public struct RSAKey: Hashable, Sendable {
     return unsafe OpenSSL.encode { unsafe i2d_PublicKey(key, $0) }
   }
 
-  /// About a millisecond for each message, and one more to load the key.
+  /// Signs each message. This takes about a millisecond per message, and another to load the key.
   public func sign(_ messages: [[UInt8]]) -> [[UInt8]]? {
     guard let key = unsafe load() else { return nil }
     defer { unsafe EVP_PKEY_free(key) }

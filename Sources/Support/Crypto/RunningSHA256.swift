@@ -17,7 +17,7 @@ import COpenSSL
     isUsable = unsafe bytes.withUnsafeBytes { unsafe EVP_DigestUpdate(context, $0.baseAddress, $0.count) == 1 }
   }
 
-  /// Nil when the library cannot compute it, and after the first call.
+  /// Returns the digest; nil if OpenSSL fails, or if `finish` was called before.
   public func finish() -> [UInt8]? {
     defer { isUsable = false }
     var digest = [UInt8](repeating: 0, count: Self.digestBytes)

@@ -1,6 +1,6 @@
 import Glibc
 
-/// Blocking writes to a file descriptor. They are not in `Base`, because machines must not see the C library.
+/// Blocking writes to a file descriptor. They are not in `Base`, because state machines must not see the C library.
 public enum Descriptor {
   /// Writes all bytes, however many calls that takes. Returns false and sets `errno` on failure.
   public static func writeAll(_ bytes: [UInt8], to descriptor: Int32) -> Bool {

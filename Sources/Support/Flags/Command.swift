@@ -12,13 +12,12 @@ public struct Command: Sendable {
   public var name: String
   /// One line, for lists of commands.
   public let synopsis: String
-  /// What follows the name: `[options] <node>`.
+  /// The part of the usage line after the name: `[options] <node>`.
   public let usage: String
   /// Paragraphs; long lines are wrapped.
   public let help: String
-  /// What the command takes besides options.
   public let arguments: Arguments
-  /// The options that it accepts; any other is an error.
+  /// The accepted options; any other option is an error.
   public let options: [Option]
   /// How help writes options: `-` or `--`. Both are accepted.
   let dashes: String

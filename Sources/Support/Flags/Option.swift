@@ -29,11 +29,9 @@ public struct Option: Sendable {
 
   /// Without dashes.
   public let name: String
-  /// What sort of value the option takes, if any.
   public let kind: Kind
   /// Placeholder for the value in help texts: `<number>`.
   public let value: String
-  /// The default value.
   public let defaultValue: String?
   /// One or two sentences. Options without help work but are not listed anywhere.
   public let help: String
@@ -41,7 +39,6 @@ public struct Option: Sendable {
   public var aliases: [String] = []
   /// Whether the option is honoured, ignored with a warning, or refused.
   public var use = Use.honoured
-  /// Whether leaving it out is an error.
   public var isRequired = false
   /// Shared by all commands of a program; help texts list these separately.
   public var isGeneral = false

@@ -1,12 +1,11 @@
-/// The files that `nomadd init` and `nomadd join` leave in a configuration directory, as far as both programs need
-/// them.
+/// The files that `nomadd init` and `nomadd join` write, and that both the agent and the CLI need to find.
 public enum SetUpFiles {
-  /// `NAME=value` lines that lead the command to this machine's agent. They hold no secret.
+  /// `NAME=value` lines that point the CLI at this host's agent. They hold no secret.
   public static let commandEnvironment = "nomad.env"
   /// On servers: the secret of a management token.
   public static let managementToken = "management.token"
 
-  /// Where they are unless a directory is named; nil for a user without a home. `configHome` is `$XDG_CONFIG_HOME`.
+  /// The default configuration directory; nil for a user without a home. `configHome` is `$XDG_CONFIG_HOME`.
   public static func directory(isRoot: Bool, configHome: String?, home: String?) -> String? {
     if isRoot { return "/etc/nomadd.d" }
     if let configHome, configHome.hasPrefix("/") { return configHome + "/nomadd" }

@@ -1,14 +1,13 @@
 import Base
 
-/// A JSON value with the bytes that it covers, for files whose errors name a place. Numbers keep all their digits.
+/// A JSON value with its source range, for files whose errors report a location. Numbers keep all their digits.
 public struct JSONNode: Sendable {
   /// A name and its value.
   public struct Member: Sendable {
     /// The key, with its escapes resolved.
     public var name: String
-    /// With its quotes.
+    /// The source range of the name, including its quotes.
     public var nameRange: Range<Int>
-    /// What follows the colon.
     public var value: JSONNode
 
     /// From the name to the end of the value.
@@ -19,21 +18,20 @@ public struct JSONNode: Sendable {
   public indirect enum Kind: Sendable {
     case null
     case bool(Bool)
-    /// As it is written.
+    /// The number's source text.
     case number(String)
     case string(String)
     case array([JSONNode])
     case object([Member])
   }
 
-  /// Its JSON type, with the content.
   public var kind: Kind
   /// Byte offsets into the document.
   public var range: Range<Int>
 }
 
 extension JSONNode: JSONTree {
-  /// Reads the one value that is in `bytes` from `start` on. Anything but white space after it is a mistake.
+  /// Reads the one value that is in `bytes` from `start` on. Anything but white space after it is an error.
   public init(document bytes: [UInt8], from start: Int = 0, nestingMax: Int = 64) throws(JSONSyntaxError) {
     var reader = JSONReader<JSONNode>(bytes.bytes, nestingMax: nestingMax)
     reader.offset = start
@@ -53,9 +51,9 @@ extension JSONNode: JSONTree {
   }
 }
 
-/// Where a text stops being JSON. Each kind of file puts this into the words that its users know.
+/// The position and cause of a JSON syntax error. Callers word the message to suit their file format.
 public struct JSONSyntaxError: Error, Hashable, Sendable {
-  /// What should have come. `opening` is the offset of the bracket or the quote that is still open.
+  /// The token that the parser expected. `opening` is the offset of the bracket or the quote that is still open.
   public enum Expected: Hashable, Sendable {
     case value
     /// The rest of `true`, `false` or `null`.
@@ -67,17 +65,16 @@ public struct JSONSyntaxError: Error, Hashable, Sendable {
     case commaOrBrace(opening: Int)
     case commaOrBracket(opening: Int)
     case quote(opening: Int)
-    /// What may follow a backslash.
+    /// A valid escape character after a backslash.
     case escape
     case hexadecimalDigit
-    /// Less nesting.
+    /// The nesting limit was exceeded.
     case depth
     case end
   }
 
-  /// What should have been at that place.
   public let expected: Expected
-  /// Of the byte that does not fit; the size of the text if that ends too early.
+  /// The offset of the unexpected byte, or the input's length if the input is truncated.
   public let offset: Int
   /// Where the latest value began.
   public let valueStart: Int

@@ -67,7 +67,7 @@ extension JSONValue: JSONTree {
     do throws(JSONSyntaxError) { self = try reader.value(depth: 0) } catch { throw JSONError(error, in: bytes) }
   }
 
-  /// The same for an array.
+  /// Reads the first value in a byte array and ignores the rest.
   public init(parsing bytes: [UInt8]) throws(JSONError) { try self.init(parsing: bytes.bytes) }
 
   init(literal: Bool?, at _: Range<Int>) { self = literal.map { .bool($0) } ?? .null }
@@ -90,13 +90,13 @@ extension JSONValue: JSONTree {
   }
 }
 
-/// What the reader builds. Each part comes with the bytes that it covers.
+/// A tree that `JSONReader` can build. Each node is given its source range.
 protocol JSONTree {
   associatedtype Member
 
   /// Nil is `null`.
   init(literal: Bool?, at range: Range<Int>)
-  /// `isInteger`: it has neither a point nor an exponent.
+  /// `isInteger` is true if the number has neither a decimal point nor an exponent.
   init(number: String, isInteger: Bool, at range: Range<Int>)
   init(string: String, at range: Range<Int>)
   init(elements: [Self], at range: Range<Int>)
@@ -190,7 +190,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
     return elements
   }
 
-  /// At the opening quote.
+  /// Reads a string. `offset` must be at its opening quote.
   private mutating func string() throws(JSONSyntaxError) -> String {
     offset += 1
     let start = offset
@@ -205,7 +205,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
     return String(decoding: unescaped, as: UTF8.self)
   }
 
-  /// After the backslash.
+  /// Reads an escape sequence. `offset` must be just after the backslash.
   private mutating func escape(into text: inout [UInt8]) throws(JSONSyntaxError) {
     if take(0x75) { return text.append(contentsOf: String(try scalar()).utf8) }
     switch peek ?? 0 {
@@ -257,7 +257,7 @@ struct JSONReader<Tree: JSONTree>: ~Escapable {
     return Tree(number: bytes.extracting(start..<offset).text(), isInteger: offset == wholeEnd, at: start..<offset)
   }
 
-  /// At least one.
+  /// Consumes one or more digits.
   private mutating func digits(context: String) throws(JSONSyntaxError) {
     let start = offset
     while let byte = peek, byte >= 0x30, byte <= 0x39 { offset += 1 }

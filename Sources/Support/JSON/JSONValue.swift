@@ -46,7 +46,7 @@ public enum JSONValue: Hashable, Sendable {
     }
   }
 
-  /// Written out because `Int64(exactly:)` needs the math library, which protocol machines do not link.
+  /// Written out because `Int64(exactly:)` needs the math library, which protocol state machines do not link.
   private static func whole(_ value: Double) -> Int64? {
     guard value > -0x1p63, value < 0x1p63 else { return nil }
     let whole = Int64(value)
@@ -70,7 +70,6 @@ public struct JSONObject: Hashable, Sendable {
   public struct Member: Hashable, Sendable {
     /// The key, with its escapes resolved.
     public var name: String
-    /// What follows the colon.
     public var value: JSONValue
 
     public init(name: String, value: JSONValue) {

@@ -10,10 +10,10 @@ public struct JSONWriter: ~Copyable {
   private var depth = 0
   @usableFromInline var last = Token.opening
 
-  /// What was written last, which decides about the comma and the indentation of what follows.
+  /// The kind of the last token written, which determines the next comma and indentation.
   @usableFromInline enum Token { case opening, name, value }
 
-  /// `pretty` adds line breaks and indentation. `capacity` is in bytes and is no limit.
+  /// `pretty` adds line breaks and indentation. `capacity` is the initial buffer size in bytes.
   public init(pretty: Bool = false, reserving capacity: Int = 256) {
     isPretty = pretty
     output = ByteWriter(capacity: capacity)
@@ -59,7 +59,7 @@ public struct JSONWriter: ~Copyable {
   /// Writes the `]` of the innermost open array.
   public mutating func endArray() { end(0x5D) }
 
-  /// Goes on with an array whose `[` another writer has written, and unless `isEmpty` also some elements.
+  /// Continues an array that another writer has opened. `isEmpty` is true if the array has no elements yet.
   public mutating func resumeArray(isEmpty: Bool) {
     depth += 1
     last = isEmpty ? .opening : .value
@@ -68,15 +68,15 @@ public struct JSONWriter: ~Copyable {
   /// The name of the next value; only inside an object.
   public mutating func name(_ text: String) { text.withBytes { name(utf8: $0) } }
 
-  /// The same from UTF-8, in which malformed sequences become U+FFFD.
+  /// Writes a member name from UTF-8, in which malformed sequences become U+FFFD.
   public mutating func name(utf8 text: RawSpan) {
     write(utf8: text)
     output.put(0x3A)
     last = .name
   }
 
-  /// The same for a part of `names` that already has its quotes, its escapes and its colon. It is quickest if 32 bytes
-  /// follow the start of the range.
+  /// Writes a member name from a part of `names` that already has its quotes, its escapes and its colon. It is quickest
+  /// if 32 bytes follow the start of the range.
   @inlinable @inline(__always) public mutating func name(_ range: Range<Int>, ofEncoded names: RawSpan) {
     separate()
     output.put(range, of: names)
@@ -99,7 +99,7 @@ public struct JSONWriter: ~Copyable {
   /// Writes a string, quoted and escaped.
   public mutating func write(_ text: String) { text.withBytes { write(utf8: $0) } }
 
-  /// The same from UTF-8, in which malformed sequences become U+FFFD.
+  /// Writes a string from UTF-8, in which malformed sequences become U+FFFD.
   public mutating func write(utf8 text: RawSpan) {
     separate()
     output.put(0x22)
@@ -206,7 +206,7 @@ public struct JSONWriter: ~Copyable {
     output.put(last: count, of: digits | 0x3030_3030_3030_3030)
   }
 
-  /// Whether it is ASCII that needs no escapes. Lists are mostly this, so it looks at eight bytes at a time.
+  /// Whether `text` is ASCII that needs no escapes. This is the common case, so eight bytes are checked at a time.
   @inline(__always) private static func isPlain(_ text: RawSpan) -> Bool {
     let count = text.byteCount
     let ones = UInt64(0x0101_0101_0101_0101)

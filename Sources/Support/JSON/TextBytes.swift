@@ -52,7 +52,7 @@ extension String {
     return body.isEmpty ? "/" : "/" + body + (hasSuffix("/") ? "/" : "")
   }
 
-  /// Whether it is an absolute path in ASCII, none of whose segments is empty or begins with a dot.
+  /// Whether the string is an absolute path in ASCII, none of whose segments is empty or begins with a dot.
   private var isPlainPath: Bool {
     let slash = UInt8(ascii: "/")
     var previous: UInt8 = 0

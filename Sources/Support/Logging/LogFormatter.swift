@@ -10,7 +10,6 @@ public struct LogFormatter: Sendable {
     case json
   }
 
-  /// Which of the two formats is written.
   public let form: Form
   private var time = TimestampFormatter()
 

@@ -27,7 +27,6 @@ public struct LogFileError: Error, Hashable, Sendable, CustomStringConvertible {
 /// When the destination accepts no more (a full disk, a closed pipe), lines are lost and counted, but the process goes
 /// on.
 public struct LogPrinter: ~Copyable {
-  /// Where `flush` writes.
   public let destination: LogDestination
   private var rotation: LogRotation
   /// Bytes that could not be written.

@@ -64,7 +64,7 @@ extension MessagePackReader {
         case let children = try Self.stepOver(lead, bytes, at: &offset), children > 0
       {
         guard depth + 1 < depthMax else { throw .tooDeep }
-        // No input has the bytes for that many, so it ends as truncated either way.
+        // Clamping is safe: no input is long enough for that many values, so the result is `.truncated` either way.
         outer[depth] = UInt32(clamping: pending)
         pending = children
         depth = depth + 1

@@ -1,4 +1,4 @@
-/// What the first byte of a value says about its size.
+/// The size information in the first byte of a value.
 struct MessagePackShape {
   /// Width of the length that follows the first byte.
   var lengthBytes = 0

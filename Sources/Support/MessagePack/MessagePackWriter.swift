@@ -1,7 +1,8 @@
 import Base
 
-/// Appends values in the dialect of Go's codec as Nomad configures it: strings and bytes as "raw" (never str8, bin or
-/// ext), signed integers in signed types, unsigned ones in unsigned types, each in the shortest form.
+/// Appends values in the dialect of Go's codec that Nomad speaks (docs/internals/protocol/README.md): strings and bytes
+/// as "raw" (never str8, bin or ext), signed integers in signed types, unsigned ones in unsigned types, each in the
+/// shortest form.
 ///
 /// An extension of `[UInt8]`, so that messages can be encoded straight into an `Outbox` arena.
 extension [UInt8] {
@@ -44,7 +45,7 @@ extension [UInt8] {
   /// String literals use the overload for `StaticString`, which allocates no string.
   @_disfavoredOverload
   @inline(never) public mutating func pack(_ text: String) {
-    // Unlike `withBytes`, this counts no reference, which would write to memory that other threads read.
+    // Unlike `withBytes`, this avoids reference counting, which would write to memory that other threads read.
     let packed: Void? = unsafe text.utf8.withContiguousStorageIfAvailable {
       unsafe pack(raw: RawSpan(_unsafeElements: $0))
     }

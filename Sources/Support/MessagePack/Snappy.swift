@@ -2,7 +2,7 @@ import Base
 
 /// Snappy's block format, in which servers keep the payloads of dispatched jobs.
 public enum Snappy {
-  /// The largest payload is far smaller; a longer claim is a mistake or an attack.
+  /// The limit on the decompressed size. Real payloads are far smaller, so a larger size is corruption or an attack.
   static let byteCountMax = 1 << 20
 
   /// The bytes as literals: payloads are too small to be worth compressing.

@@ -17,13 +17,11 @@ public struct Metrics: Sendable {
   public struct Entry: Sendable {
     /// Nomad's name, with dots: `nomad.raft.apply`.
     public let name: String
-    /// Tell this series from others of the same name.
     public var labels: Labels
     /// The reading, with the kind of metric.
     public let value: Value
   }
 
-  /// What has been collected for this answer.
   public var entries: [Entry] = []
   /// The time of the request, which decides what the last finished interval is.
   public let now: Instant

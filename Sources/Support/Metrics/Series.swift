@@ -14,9 +14,9 @@ public struct Series: Sendable {
   public private(set) var sum = 0.0
   private var current = Summary()
   private var previous = Summary()
-  /// Of `current`.
+  /// The sequence number of the interval that `current` covers.
   private var number: Int64 = 0
-  /// A ring.
+  /// A ring buffer of the latest measurements, for quantiles.
   private var recent: [(value: Double, at: Instant)] = []
 
   public init() {}

@@ -7,7 +7,7 @@ public struct PatternError: Error, Hashable, Sendable, CustomStringConvertible {
   /// The offending part of the pattern.
   public var part: String
 
-  /// Compiling was given up at the limit of memory, which takes long.
+  /// Whether compilation hit the memory limit. Such a failure is slow.
   public var isTooLarge: Bool { reason == Pattern.reason(cpatterns_too_large) }
 
   public var description: String { "error parsing regexp: \(reason): `\(part)`" }

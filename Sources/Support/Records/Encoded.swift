@@ -1,8 +1,8 @@
 import Base
 import MessagePack
 
-/// A value that stays as it was received: one allocation of memory however deep it is, which copies share, and nothing
-/// of a newer peer's is lost. Its type is not checked until it is decoded.
+/// A value that is kept in its encoded form. It takes a single shared allocation however deep it is, and preserves the
+/// fields of newer peers. Its type is not checked until it is decoded.
 public struct Encoded<Value: WireValue>: WireValue, Hashable, Sendable {
   /// Exactly one value, or no bytes for nil.
   public let bytes: [UInt8]
@@ -13,7 +13,7 @@ public struct Encoded<Value: WireValue>: WireValue, Hashable, Sendable {
   /// Precondition: `bytes` are exactly one value.
   @inlinable public init(bytes: [UInt8]) { self.bytes = bytes }
 
-  /// `capacity` is a guess at the number of bytes, which saves growing them.
+  /// Encodes `value`. `capacity` is an estimate of the size in bytes, to avoid reallocation.
   @inlinable public init(_ value: Value, capacity: Int = 64) {
     var packed: [UInt8] = []
     packed.reserveCapacity(capacity)
@@ -24,7 +24,7 @@ public struct Encoded<Value: WireValue>: WireValue, Hashable, Sendable {
   /// Copies the bytes of the next value without decoding them; nil is kept as no bytes.
   @inlinable public init(_ reader: inout MessagePackReader) throws(WireError) { bytes = try reader.readEncoded() ?? [] }
 
-  /// Nil for nil.
+  /// Decodes the value; nil if it was nil on the wire.
   @inlinable public func decoded() throws(WireError) -> Value? {
     bytes.isEmpty ? nil : try Value(decoding: bytes.bytes)
   }

@@ -1,8 +1,8 @@
 import Base
 import MessagePack
 
-/// Encoded pairs without a map header: the fields of a record that nobody declared, which are kept so that a record
-/// from a newer server passes through without loss, or the own fields of a reply.
+/// Encoded pairs without a map header. They are either the undeclared fields of a record, which are kept so that a
+/// record from a newer server passes through without loss, or the own fields of a reply.
 public struct EncodedFields: Record, Hashable, Sendable {
   /// Number of pairs in `bytes`.
   public private(set) var count = 0

@@ -1,15 +1,15 @@
 import Base
 import MessagePack
 
-/// What a record declares its fields to. One walk over the declarations reads, writes or describes them.
+/// The visitor to which a record declares its fields. One walk over the declarations reads, writes or describes them.
 ///
 /// It is one concrete type with a mode, not a protocol: each `declare` is compiled once, and calls nothing through a
 /// witness table.
 public struct Fields: ~Escapable, ~Copyable {
   @usableFromInline enum Mode: UInt8 {
-    /// Each declaration looks at the pair that is next, and takes it if it is its own.
+    /// Each declaration consumes the next pair if the key is its own name.
     case read
-    /// Hands the pairs that nobody took to `rest`.
+    /// Stores the undeclared pairs in `rest`.
     case keep
     case write
     case describe
@@ -18,7 +18,7 @@ public struct Fields: ~Escapable, ~Copyable {
   @usableFromInline var mode: Mode
   @usableFromInline var inherited: FieldOptions
 
-  /// Stands at the value of `key`.
+  /// Positioned at the value of `key`.
   @usableFromInline var reader: MessagePackReader
   @usableFromInline var key: RawSpan
   /// The length of `key`; -1 when no pair is left.
@@ -30,7 +30,7 @@ public struct Fields: ~Escapable, ~Copyable {
   private var failure: WireError?
   private var keepsRest = false
 
-  /// Writing: the output. Reading: the pairs that nobody took.
+  /// Writing: the output. Reading: the undeclared pairs.
   @usableFromInline var bytes: [UInt8] = []
   /// Writing: fields that are not among these are left out.
   public var selection = FieldSelection.all
@@ -160,7 +160,7 @@ public struct Fields: ~Escapable, ~Copyable {
     }
   }
 
-  /// Attaches what another module knows about the field that was declared last; it appears in `Shape.Field.notes`.
+  /// Attaches another module's metadata to the field that was declared last; it appears in `Shape.Field.notes`.
   @inlinable public mutating func note(_ note: @autoclosure () -> any Sendable) {
     if mode == .describe { attach(note()) }
   }

@@ -19,8 +19,9 @@ public protocol Record: WireValue {
   /// The defaults: a field that is absent or nil keeps the value that it has here.
   init()
 
-  /// Names every field. Runs several times for one reading, and on a copy for writing, so it does nothing else. Fields
-  /// are written in this order; reading is fastest when they arrive in it, and Nomad sends them sorted by name.
+  /// Names every field. It must have no other effects, because decoding runs it several times and encoding runs it on a
+  /// copy. Fields are written in this order; reading is fastest when they arrive in it, and Nomad sends them sorted by
+  /// name.
   mutating func declare(_ field: inout Fields)
 
   /// Options that every field has in addition to its own. None by default.
@@ -104,9 +105,9 @@ public struct FieldOptions: OptionSet, Sendable {
   @inlinable public static var omitEmpty: Self { [.sparse, .sparseInJSON] }
   /// The record's `fieldOptions` do not apply.
   @inlinable public static var always: Self { Self(rawValue: 4) }
-  /// A record in which it is absent or empty is malformed.
+  /// Decoding fails with `.malformed` if the field is absent or empty.
   @inlinable public static var required: Self { Self(rawValue: 8) }
-  /// A secret, or something between servers: neither JSON nor filters see it.
+  /// Hides the field from JSON and filters. Used for secrets and server-internal data.
   @inlinable public static var hidden: Self { Self(rawValue: 16) }
   /// An empty list, map or byte string is written and shown as such, and not as nil.
   @inlinable public static var neverNil: Self { Self(rawValue: 32) }

@@ -28,7 +28,7 @@ public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringCon
     self = id
   }
 
-  /// Nil unless the bytes are such a text.
+  /// Nil unless the bytes are the text form of a UUID.
   public init?(_ text: RawSpan) {
     guard text.byteCount == Self.textLength, text.byte(at: 8) == 0x2D, text.byte(at: 13) == 0x2D,
       text.byte(at: 18) == 0x2D, text.byte(at: 23) == 0x2D
@@ -56,7 +56,7 @@ public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringCon
     return word &+ ones &* 48 &+ isLetter &* 39
   }
 
-  /// The reverse, from either case. Nil unless all eight are digits.
+  /// The inverse of `digits`, for upper or lower case. Nil unless all eight bytes are hexadecimal digits.
   private static func number(_ text: UInt64) -> UInt64? {
     let isLetter = text >> 6 & ones
     var word = ((text & (ones &* 15)) &+ isLetter &* 9) & (ones &* 15)
@@ -92,7 +92,7 @@ public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringCon
   }
 }
 
-/// Its text on the wire, where the empty string stands for no ID.
+/// An ID is encoded as UUID text, and the empty string stands for no ID.
 extension RecordID: WireValue {
   /// Throws `.malformed` unless the value is the text of a UUID.
   public init(_ reader: inout MessagePackReader) throws(WireError) {

@@ -20,7 +20,7 @@ public enum Shape: Sendable {
   case compressed
   /// Nanoseconds, shown as a Go duration.
   case duration
-  /// The same, but zero is the empty string.
+  /// Like `duration`, but zero is the empty string.
   case durationOrEmpty
   /// The 4 or 16 bytes of an IP address, shown as text.
   case address
@@ -49,7 +49,6 @@ public enum Shape: Sendable {
   public struct Field: Sendable {
     /// The field's key on the wire.
     public let name: String
-    /// The type of its value.
     public let shape: Shape
     /// How the field departs from the usual encoding.
     public let options: FieldOptions
@@ -63,28 +62,28 @@ public enum Shape: Sendable {
     }
   }
 
-  /// The fields of a struct. It is a class so that a look at a shape counts one reference, and not one for each table.
+  /// The fields of a struct. This is a class so that copying a shape retains one object instead of four arrays.
   public final class Members: Sendable {
-    /// What a field needs for most values, without references that would have to be counted.
+    /// The data that the fast path needs about a field. It holds no references, to avoid reference counting.
     public struct Key: Sendable {
       /// The shapes that are frequent.
       public enum Kind: Sendable { case string, integer, bool, nullable, other }
 
-      /// Where its name is in `names`, with the quotes and the colon.
+      /// The range of the field's name in `names`, with the quotes and the colon.
       public let name: Range<Int>
-      /// Those of the field.
       public let options: FieldOptions
       /// `nullable` stands for a list, a map or another value whose nil is null.
       public let kind: Kind
-      /// The first eight bytes of its name in MessagePack, big-endian. A shorter name fills the lower bytes.
+      /// The first eight bytes of the field's name in MessagePack, big-endian. A shorter name fills the lower bytes.
       @usableFromInline let head: UInt64
 
-      /// Where its name is in `names`, without the quotes and the colon.
+      /// The range of the field's name in `names`, without the quotes and the colon.
       @inlinable public var bareName: Range<Int> { (name.lowerBound &+ 1)..<(name.upperBound &- 2) }
 
-      /// The offset after its name, if that is at `offset` with a header of one byte. Also nil in the last seven bytes.
+      /// Returns the offset after the field's name, if the name is encoded at `offset` with a one-byte header. Returns
+      /// nil otherwise, and also if fewer than eight bytes remain.
       @inlinable @inline(__always) public func end(in bytes: RawSpan, at offset: Int, names: RawSpan) -> Int? {
-        // The header takes the place of the opening quote, so a letter is equally far from both starts.
+        // The header byte corresponds to the opening quote in `names`, so each letter has the same offset in both.
         let length = name.upperBound &- name.lowerBound &- 2
         guard length <= 32, max(8, length) <= bytes.byteCount &- offset,
           bytes.uint64(at: offset) &>> (8 &* max(0, 8 &- length)) == head
@@ -98,7 +97,7 @@ public enum Shape: Sendable {
       }
     }
 
-    /// By name, bytewise.
+    /// The fields, sorted bytewise by name.
     public let sorted: [Field]
     /// One for each of `sorted`.
     public let keys: [Key]
@@ -150,7 +149,7 @@ public enum Shape: Sendable {
       return nil
     }
 
-    /// The table holds only names of our own, so a weak hash cannot be used to make it slow.
+    /// A weak hash is safe from hash flooding, because the table holds only declared field names.
     @inlinable @inline(__always) static func hash(_ name: RawSpan) -> Int {
       let count = name.byteCount
       return count == 0 ? 0 : count &* 29 &+ Int(name.byte(at: 0)) &* 11 &+ Int(name.byte(at: count &- 1)) &* 3

@@ -1,27 +1,28 @@
 import Base
 import MessagePack
 
-/// What a field of a record can hold.
+/// A type that a record's field can have.
 public protocol WireValue {
   /// Reads one value; nil counts as the empty one, if the type has one.
   init(_ reader: inout MessagePackReader) throws(WireError)
   /// Appends exactly one value.
   func pack(into out: inout [UInt8])
-  /// Its type, for JSON, filters and checks. Computed on each call, so keep it if it is needed often.
+  /// The wire type, for JSON, filters and checks. It is computed on each call, so cache it for frequent use.
   static var shape: Shape { get }
 
   /// Go's zero value: 0, false, nil, or no characters or elements. A struct is not empty unless it says so.
   var isEmptyValue: Bool { get }
   /// Whether Go sends nil for the empty value, as it does for slices and maps.
   static var isNilWhenEmpty: Bool { get }
-  /// Nil for what stands for no value: MessagePack's nil, and for IDs and words the empty string too.
+  /// Reads a value, or returns nil if it is absent: MessagePack's nil or, for IDs and enums, the empty string.
   static func readIfPresent(_ reader: inout MessagePackReader) throws(WireError) -> Self?
-  /// Appends what stands for no value.
+  /// Appends the encoding of an absent value.
   static func packAbsent(into out: inout [UInt8])
   /// The shape of `Self?`.
   static var optionalShape: Shape { get }
 
-  // An array can conform only once, and one of bytes is a string on the wire. So the element decides.
+  // The element type chooses the encoding of its arrays, because `Array` can conform only once, and `[UInt8]` is a
+  // string on the wire.
 
   /// Reads `[Self]`.
   static func readList(_ reader: inout MessagePackReader) throws(WireError) -> [Self]
@@ -63,7 +64,7 @@ extension WireValue {
   @inlinable public static func readList(_ reader: inout MessagePackReader) throws(WireError) -> [Self] {
     let count = try reader.readArrayHeader()
     var list: [Self] = []
-    // One byte of input can announce a large element.
+    // Cap the reservation, because one byte of input can stand for an element that is large in memory.
     list.reserveCapacity(min(count, 256))
     for _ in 0..<count { list.append(try Self(&reader)) }
     return list
@@ -76,7 +77,7 @@ extension WireValue {
   }
 }
 
-/// An enumeration that travels as its raw value. An unknown word is malformed; the empty one counts as absent.
+/// An enumeration that is encoded as its raw value. An unknown string is malformed; an empty string counts as absent.
 public protocol WireEnum: WireValue, RawRepresentable<String> {}
 
 extension WireEnum {

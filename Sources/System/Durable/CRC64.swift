@@ -69,8 +69,8 @@ extension CRC64 {
     return checksum.value
   }
 
-  /// The checksum of two parts from their own, and the length of the second. The first is advanced past that many
-  /// bytes by multiplying it with x^(8 × count), modulo the polynomial; x^0 is the highest bit.
+  /// Combines the checksums of two consecutive parts, given the length of the second. The first is advanced past that
+  /// many bytes by multiplying it with x^(8 × count), modulo the polynomial; x^0 is the highest bit.
   static func joining(_ first: UInt64, _ second: UInt64, ofBytes count: Int) -> UInt64 {
     func product(_ a: UInt64, _ b: UInt64) -> UInt64 {
       var sum = UInt64(0)

@@ -23,7 +23,7 @@ public final class CommitMarkFile: Sendable {
   /// Nil if nothing was written yet, or the content is damaged or of an earlier version.
   public func read() throws(DurableError) -> (index: UInt64, term: UInt64)? { try Self.read(path) }
 
-  /// The same without creating the file; nil also if it is missing.
+  /// Reads the mark without creating the file. Nil if the file is missing or holds no valid mark.
   public static func read(_ path: String) throws(DurableError) -> (index: UInt64, term: UInt64)? {
     guard let bytes = try Files.read(path), bytes.count >= Self.byteCount,
       CRC64.of(bytes.bytes(0..<16)) == bytes.bytes.uint64(at: 16)

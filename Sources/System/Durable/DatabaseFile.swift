@@ -6,11 +6,11 @@ import Base
   import Musl
 #endif
 
-/// Reads `data.mdb` without LMDB, which trusts its file and reads it through a memory map. So the file is checked
-/// here before LMDB opens it, and the same walk finds the records that are left in a damaged one.
+/// Reads `data.mdb` without LMDB, which trusts its file and reads it through a memory map. So the file is checked here
+/// before LMDB opens it, and the same walk finds the records that are left in a damaged one.
 ///
-/// The format is that of LMDB 0.9 on a 64-bit machine, in the machine's byte order. Pages 0 and 1 take turns in
-/// describing the last transaction: the roots of two B-trees, one of records and one of the lists of free pages.
+/// The format is that of LMDB 0.9 on a 64-bit host, in the host's byte order. Pages 0 and 1 take turns in describing
+/// the last transaction: the roots of two B-trees, one of records and one of the lists of free pages.
 final class DatabaseFile {
   static let name = "data.mdb"
 
@@ -23,14 +23,14 @@ final class DatabaseFile {
   private let descriptor: Int32
   private var fileBytes = 0
   private var pageBytes = Int(getpagesize())
-  /// For each page, whether a tree or a list of free pages has named it.
+  /// For each page, whether a tree or a list of free pages refers to it.
   private var isClaimed: [Bool] = []
 
   private static let pageHeaderBytes = 16
   private static let nodeHeaderBytes = 8
   private static let metaBytes = 152
   private static let nestingMax = 32
-  /// Pages that were freed before they were ever written may lie behind the end of the file.
+  /// Pages that were freed before they were ever written may lie beyond the end of the file.
   private static let unwrittenBytesMax = 1 << 30
 
   private enum PageKind: Int {
@@ -44,7 +44,7 @@ final class DatabaseFile {
     var depth: Int
     var records: UInt64
     var root: UInt64
-    /// It holds the lists of free pages, and its keys are numbers.
+    /// Whether this is the tree of free page lists, whose keys are integers.
     var isOfFreePages: Bool
   }
 
@@ -56,11 +56,11 @@ final class DatabaseFile {
   }
 
   private struct Node {
-    /// In a form that sorts by bytes.
+    /// The key, in a form that sorts bytewise.
     var key: [UInt8]
     /// The page below a branch, or the first page of a value that does not fit into its leaf.
     var page: UInt64?
-    /// Where the value is in the leaf; for a large one only the count has a meaning.
+    /// The value's range in the leaf. For a value on overflow pages, only the length is meaningful.
     var value: Range<Int>
   }
 
@@ -86,7 +86,7 @@ final class DatabaseFile {
 
   private func note(_ text: String) { defect = defect ?? text }
 
-  // MARK: The two first pages
+  // MARK: The meta pages
 
   private func newestMeta() throws(DurableError) -> Meta? {
     let first = try meta(0)
@@ -214,7 +214,7 @@ final class DatabaseFile {
     else { return note("a list of free pages is wrong") }
   }
 
-  /// False if there is no such page, or if it was named before.
+  /// Marks a page as referenced. False if there is no such page, or if it was referenced before.
   private func claim(_ number: UInt64) -> Bool {
     guard number >= 2, number < isClaimed.count, !isClaimed[Int(number)] else { return false }
     isClaimed[Int(number)] = true

@@ -1,5 +1,5 @@
-/// Why data could not be stored or read back. The description is for the operator: the path, what happened, and what
-/// helps.
+/// Why data could not be stored or read back. The description is for the operator: the path, what happened, and the
+/// remedy.
 public enum DurableError: Error, Hashable, Sendable, CustomStringConvertible {
   /// Another process has the directory open.
   case inUse(path: String)
@@ -14,10 +14,10 @@ public enum DurableError: Error, Hashable, Sendable, CustomStringConvertible {
   /// After a failed write it is unknown what is on disk; only a restart helps.
   case poisoned(path: String)
 
-  /// A server looks for damage when it starts, and then knows what is left and whether others have the rest.
+  /// The remedy is a restart, because at startup a server checks what is intact and whether its peers have the rest.
   public static let remedyForDamage = "start the server again, which repairs the damage or says what does"
 
-  /// The path and what happened, without what helps.
+  /// The path and what happened, without the remedy.
   public var cause: String {
     switch self {
     case .inUse(let path): "\(path) is in use by another agent"

@@ -11,12 +11,13 @@ public struct FileDirectory: Hashable, Sendable {
   /// Where the directory is; it need not exist yet.
   public let path: String
 
-  /// The log's own synchronisation waits for other files' unwritten data.
+  /// The file is synced after this many bytes, because an fsync of the Raft log also waits for other files' dirty
+  /// pages.
   private static let unsynchronizedBytes = 32 << 20
 
   public init(_ path: String) { self.path = path }
 
-  /// The names in it, sorted; empty if it does not exist.
+  /// The names in the directory, sorted; empty if it does not exist.
   public func names() throws(DurableError) -> [String] { Files.exists(path) ? try Files.names(in: path) : [] }
 
   /// The bytes that an ordinary user may still write to its file system; nil if that is not known.

@@ -113,7 +113,7 @@ enum Files {
     guard fdatasync(descriptor) == 0 else { throw failure("synchronize", path) }
   }
 
-  /// The same, without waiting for the disk.
+  /// Overwrites part of a file without waiting for the disk.
   static func write(_ bytes: [UInt8], at offset: Int, of descriptor: Int32, _ path: String) throws(DurableError) {
     // `pwrite` saves the seek that `Descriptor.writeAll` would need.
     let code = unsafe bytes.withUnsafeBytes { buffer -> Int32 in

@@ -21,18 +21,18 @@ public struct LogPosition: Hashable, Sendable {
   public init() {}
 }
 
-/// A small file beside a server's store that says whose it is and how far it has been written.
+/// A small file beside a server's store that records which server owns the store and how far it has been written.
 ///
 /// A store cannot tell by itself that its end is missing: a journal that lost its last batch looks like one whose last
 /// write was interrupted, and an older copy of a file looks like a good file. The mark is overwritten after each write
 /// has become durable, without waiting for the disk. So it is exact after a crash of the process, may lag after a power
-/// cut, and is ahead of the store only if that has lost something.
+/// cut, and is ahead of the store only if the store has lost data.
 public final class HighWaterMark: Sendable {
-  /// What the server does about a store that it had to give up.
+  /// The server's progress in replacing a store that it had to discard.
   public enum Stage: UInt8, Sendable {
     /// Nothing is under way. Next: `discarding`.
     case normal
-    /// The owner is new, and the store of the former one is being set aside. Next: `rejoining`.
+    /// The server has a new ID, and the store of its former ID is being set aside. Next: `rejoining`.
     case discarding
     /// The server waits for a leader to send it the log. Next: `normal`.
     case rejoining
@@ -42,7 +42,6 @@ public final class HighWaterMark: Sendable {
   public struct Content: Hashable, Sendable {
     /// The ID of the server.
     public var owner: String
-    /// See `Stage`.
     public var stage = Stage.normal
     /// The log reaches at least this far.
     public var log = LogPosition()
@@ -94,7 +93,7 @@ public final class HighWaterMark: Sendable {
 
   deinit { close(descriptor) }
 
-  /// Runs `save`, which makes the snapshot with this index durable, and may remove snapshots that reach further.
+  /// Runs `save`, which makes the snapshot with this index durable, and may remove snapshots with a higher index.
   func saveSnapshot(_ index: UInt64, by save: () throws(DurableError) -> Void) throws(DurableError) {
     var lowered = content.withLock { $0 }
     if index < lowered.snapshotIndex {

@@ -61,7 +61,7 @@ struct Journal: Sendable {
   /// Opens the file of an earlier process; nil if there is none. Calls `body` with the payload of every record after
   /// `sequence`, in order. A record that was only partly written ends the journal, because it was never reported as
   /// durable. A bad record followed by a good one means that the file is damaged. So does a file of less than
-  /// `fileBytes`, unless it was cut behind its last record; then it gets its size back.
+  /// `fileBytes`, unless it was truncated after its last record; then it is extended to its full size.
   static func open(
     in directory: String, fileBytes: Int, after sequence: UInt64, _ body: (RawSpan) throws(DurableError) -> Void
   ) throws(DurableError) -> Journal? {

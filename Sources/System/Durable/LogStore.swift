@@ -20,9 +20,8 @@ public final class LogStore: Sendable {
     public init() {}
   }
 
-  /// The directory that holds the store's files.
   public let directory: String
-  /// The last entry whose checksum was wrong when the store was opened. `load` lets the log begin behind it.
+  /// The last entry whose checksum was wrong when the store was opened. `load` starts the log after it.
   public let lastUnreadableIndex: UInt64?
   private let limits: Limits
   private let database: Database
@@ -59,8 +58,8 @@ public final class LogStore: Sendable {
     }
   }
 
-  /// Opens or creates the log in `directory`, which is created if needed. Only one process at a time may do this.
-  /// Reads all of it, and throws `.damaged` if it is, or if it falls short of a position that it has had.
+  /// Opens or creates the log in `directory`, which is created if needed. Only one process at a time may do this. Reads
+  /// the whole log, and throws `.damaged` if it is corrupt or ends before the `known` position.
   public init(directory: String, limits: Limits = Limits(), reaching known: LogPosition = LogPosition())
     throws(DurableError)
   {
@@ -168,7 +167,7 @@ public final class LogStore: Sendable {
 
   // MARK: Writing
 
-  /// From now on the mark follows every write. Call it after `load`.
+  /// Updates the high-water mark after every write from now on. Call this after `load`.
   public func keep(_ mark: HighWaterMark) {
     writer.withLock { state in
       state.mark = mark
@@ -176,7 +175,7 @@ public final class LogStore: Sendable {
     }
   }
 
-  /// Runs `save`, which makes the snapshot with this index durable, and has the mark follow that too.
+  /// Runs `save`, which makes the snapshot with this index durable, and records the index in the high-water mark.
   public func saveSnapshot(_ index: UInt64, by save: () throws(DurableError) -> Void) throws(DurableError) {
     guard let mark = writer.withLock({ $0.mark }) else { return try save() }
     try mark.saveSnapshot(index, by: save)

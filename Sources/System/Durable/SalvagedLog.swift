@@ -1,16 +1,16 @@
 import Base
 
-/// What can still be read of a `LogStore` that refuses to open. Changes nothing on the disk.
+/// The readable records of a `LogStore` that fails to open. Changes nothing on the disk.
 public struct SalvagedLog: Sendable {
   /// The highest term in any record that is left.
   public private(set) var term: UInt64 = 0
   private var entries: [UInt64: StoredEntry] = [:]
 
-  /// Keeps the entries behind `index` in memory. Throws only if a file cannot be read at all.
+  /// Keeps the entries after `index` in memory. Throws only if a file cannot be read at all.
   public init(directory: String, after index: UInt64) throws(DurableError) {
     var sequence: UInt64 = 0
     _ = try DatabaseFile(in: directory) { key, record in
-      // A record that does not match its checksum is not among the remains.
+      // Skip records that do not match their checksum.
       guard let payload = try? RecordFormat.payload(key, record).copy() else { return }
       if key == RecordFormat.sequenceKey, payload.count == 8 { sequence = payload.bytes.uint64(at: 0) }
       if key == RecordFormat.hardStateKey { note(try? RecordFormat.decodeHardState(payload.bytes)) }
@@ -21,7 +21,7 @@ public struct SalvagedLog: Sendable {
     for record in try Journal.intactRecords(in: directory) {
       let batch = try JournalBatch(decoding: record.payload.bytes, path: directory)
       note(batch.hardState)
-      // A batch that the database has taken in may have been replaced there, but it can fill a gap.
+      // A batch already committed to the database may have been overwritten there, so it is used only to fill gaps.
       for entry in batch.entries where entry.index > index {
         if record.sequence > sequence || !stored.contains(entry.index) { entries[entry.index] = entry }
       }

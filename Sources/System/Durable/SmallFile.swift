@@ -9,7 +9,7 @@ public struct SmallFile: Hashable, Sendable {
   /// The parent directory must exist; see `makeDirectory`.
   public init(_ path: String) { self.path = path }
 
-  /// Creates the directory and any missing parents with mode 0700. A path that exists already is no error.
+  /// Creates the directory and any missing parents with mode 0700. A path that exists already is not an error.
   public static func makeDirectory(_ path: String) throws(DurableError) { try Files.makeDirectory(path) }
 
   /// Nil if the file does not exist.
@@ -39,8 +39,8 @@ public struct SmallFile: Hashable, Sendable {
     try Files.synchronizeDirectory(directory)
   }
 
-  /// Like `replace`, with exactly this mode and, if one is given, this owner. It follows no link that the owner of the
-  /// directory may have laid out.
+  /// Like `replace`, with exactly this mode and, if one is given, this owner. It follows no symlink that the owner of
+  /// the directory may have planted.
   public func replace(_ bytes: [UInt8], mode: UInt32, owner: (user: UInt32, group: UInt32)? = nil) throws(DurableError)
   {
     let temporary = path + ".tmp"
@@ -102,7 +102,6 @@ public final class DirectoryLock: Sendable {
 
 /// A directory for state that must not outlive the process (development mode); deleted with the value.
 public final class EphemeralDirectory: Sendable {
-  /// Where the directory was made.
   public let path: String
 
   /// Creates `<name>-<random>` in `/dev/shm`, or in `/tmp` if that is not writable. Throws if it cannot.

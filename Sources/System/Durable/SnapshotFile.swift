@@ -8,7 +8,8 @@ import Synchronization
 #endif
 
 /// The file of a `Spool` in the directory of snapshots. Its bytes begin after a gap, so that `seal` can make a snapshot
-/// of it without copying them. It is created when much has been appended, and removed with this object unless sealed.
+/// of it without copying them. The file is created once `spillBytes` have been appended, and removed with this object
+/// unless sealed.
 final class SnapshotFile: SpoolFile {
   private struct Disk {
     var descriptor: Int32 = -1
@@ -22,17 +23,17 @@ final class SnapshotFile: SpoolFile {
   let path: String
   /// The offset of the first byte.
   let gap: Int
-  /// Only held for a copy, so the loop never waits for the disk.
+  /// The bytes not yet written. This lock is held only to copy them, so the loop never waits for the disk.
   private let waiting = Mutex<[UInt8]>([])
   private let disk: Mutex<Disk>
 
-  /// Less stays in memory, so that a small state can be saved and sent while the disk is full.
+  /// A spool below this size stays in memory, so that a small state can be saved and sent while the disk is full.
   private static let spillBytes = 4 << 20
-  /// The log's own synchronisation waits for other files' unwritten data, and so does `seal`.
+  /// The file is synced after this many bytes, because dirty pages would delay both the Raft log's fsync and `seal`.
   private static let unsynchronizedBytes = 32 << 20
   private static let numbers = Atomic(0)
 
-  /// A new one. Does nothing on the disk yet.
+  /// Creates an empty spool file, without touching the disk yet.
   init(in directory: String, gap: Int) {
     path = "\(directory)/\(Self.numbers.add(1, ordering: .relaxed).newValue).tmp"
     self.gap = gap
@@ -83,18 +84,18 @@ final class SnapshotFile: SpoolFile {
         return try Files.read(range.count, at: gap + range.lowerBound, of: disk.descriptor, path)
       }
     } catch {
-      // Unlike the log, this needs no restart.
+      // A full disk needs no restart here, as it does for the Raft log, so the error has a different remedy.
       guard case .full(let path, let reason) = error else { throw SpoolError("\(error)") }
       throw SpoolError("no space to write to \(path): \(reason); free disk space and try again")
     }
   }
 
-  /// Fills the gap with `head`, appends the checksum of all bytes, and makes the file durable as `name`, except for
-  /// that name. Precondition: `head` has `gap` bytes.
+  /// Fills the gap with `head`, appends the checksum of all bytes, and syncs the file and renames it to `name`. The
+  /// caller must sync the directory. Precondition: `head` has `gap` bytes.
   func seal(head: [UInt8], as name: String) throws(DurableError) {
     precondition(head.count == gap)
     try disk.withLock { disk throws(DurableError) in
-      // What a small one holds stays readable if the disk refuses it.
+      // A spool that was entirely in memory must stay readable if the write fails.
       let before = disk
       let held = waiting.withLock { $0 }
       do throws(DurableError) {
@@ -134,7 +135,7 @@ final class SnapshotFile: SpoolFile {
       disk.synchronized = disk.written
     } catch {
       disk.failure = error
-      // The log needs the room more.
+      // Free the disk space, which the Raft log needs more.
       if disk.descriptor >= 0 { _ = ftruncate(disk.descriptor, 0) }
     }
   }

@@ -22,12 +22,11 @@ public struct StoredSnapshot: Hashable, Sendable {
 /// Snapshot files in their own directory. A file gets its final name only once it is complete and durable; the two
 /// newest are kept. All calls block, so use them on a worker thread or before the loop starts.
 public struct SnapshotStore: Sendable {
-  /// The directory that holds the snapshot files.
   public let directory: String
 
   /// Number of files kept.
   public static let retained = 2
-  /// With exactly this much metadata, a state from `makeSpool` is saved where it is. Any other is copied.
+  /// With exactly this much metadata, a state from `makeSpool` is saved in place. Any other is copied.
   public static let metadataRoom = 4096 - headerBytes
   private static let signature = Array("nomadsn1".utf8)
   private static let headerBytes = 8 + 8 + 8 + 4 + 8
@@ -48,7 +47,7 @@ public struct SnapshotStore: Sendable {
   }
 
   /// Makes a snapshot durable as the newest, then removes those no longer needed. After a rollback these include the
-  /// ones that reach further than it.
+  /// ones that are ahead of it.
   public func save(_ snapshot: StoredSnapshot) throws(DurableError) {
     var head = Self.signature
     head.append(bigEndian: snapshot.index)
@@ -63,7 +62,7 @@ public struct SnapshotStore: Sendable {
       try SmallFile(directory + "/" + name).remove()
     }
     for name in try names().dropFirst(Self.retained) {
-      // While it is open its blocks stay, and the log need not wait until they are freed.
+      // Unlinking an open file defers freeing its blocks to another thread, so the Raft log does not wait for that.
       let open = try? SnapshotFile(reading: directory + "/" + name)
       try Files.remove(directory + "/" + name)
       withExtendedLifetime(open) {}
@@ -96,7 +95,7 @@ public struct SnapshotStore: Sendable {
       var error = DurableError.damaged(path: path, what: "length or checksum is wrong")
       if let snapshot = try Self.open(path) {
         guard let found = defect(snapshot) else { return (snapshot, skipped, lost) }
-        // The disk has kept what was written, so this is no damage that a repair should act on.
+        // The checksum is right, so this is not disk corruption and must not trigger a repair.
         error = .unusable(path: path, what: found, remedy: "start the nomadd that wrote it, and report this")
       }
       skipped.append(error)

@@ -1,6 +1,6 @@
 /// A log entry as plain data, because the store knows nothing about Raft.
 public struct StoredEntry: Hashable, Sendable {
-  /// Its position in the log, counted from 1.
+  /// The entry's position in the log, counted from 1.
   public var index: UInt64
   /// The term of the leader that created the entry.
   public var term: UInt64

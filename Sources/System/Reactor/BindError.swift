@@ -12,7 +12,7 @@ public struct BindError: Error, Hashable, Sendable, CustomStringConvertible {
   public enum Reason: Hashable, Sendable {
     /// Another socket uses this port.
     case inUse
-    /// No interface of this machine has this address.
+    /// No interface of this host has this address.
     case notLocal
     /// The port needs a privilege (below 1024), or a policy forbids it.
     case forbidden
@@ -24,13 +24,11 @@ public struct BindError: Error, Hashable, Sendable, CustomStringConvertible {
     case other(String)
   }
 
-  /// Which of the agent's listeners it was.
+  /// The listener that could not be opened.
   public let tag: ListenerTag
   /// The address and port that were asked for.
   public let address: SocketAddress
-  /// Whether it was for TCP or UDP.
   public let transport: Transport
-  /// Why the system refused.
   public let reason: Reason
 
   init(_ tag: ListenerTag, _ address: SocketAddress, _ transport: Transport, code: Int32) {

@@ -3,7 +3,7 @@ import CLibUV
 import CSystem
 import Glibc
 
-/// A UDP socket for light traffic beside that of the agent's machines. Calls back on the loop's thread until `close`.
+/// A UDP socket for light traffic outside the agent's state machines. Calls back on the loop's thread until `close`.
 @safe public final class DatagramSocket {
   private let descriptor: Int32
   private let poll: UnsafeMutablePointer<uv_poll_t>
@@ -43,7 +43,7 @@ import Glibc
     }
   }
 
-  /// What does not fit into the socket is lost, as it may be anywhere on its way.
+  /// Sends a datagram, or drops it if the socket's buffer is full.
   public func send(_ bytes: [UInt8], to address: SocketAddress) {
     guard !isClosed else { return }
     unsafe bytes.withUnsafeBytes {

@@ -10,7 +10,8 @@ public final class DelayedCall {
       self?.cancel()
       body()
     }
-    // Not the time of the turn: after a long one, a call that repeats itself would be due for ever and stall the loop.
+    // Read the clock anew. With the cached time, a repeating call would always be due after a long turn, and would
+    // stall the loop.
     timer?.arm(loop.moment.instant + delay)
   }
 

@@ -15,7 +15,7 @@ public struct HostInterface: Hashable, Sendable {
   public var hasDefaultRoute: Bool
 }
 
-/// Information about this machine from the operating system.
+/// Information about this host from the operating system.
 public enum HostSystem {
   /// The host name; `localhost` if the system has none.
   public static var name: String {
@@ -102,7 +102,7 @@ public enum HostSystem {
     return found
   }
 
-  /// Physical memory in bytes, and logical processors.
+  /// Physical memory in bytes.
   public static var memoryBytes: UInt64 { uv_get_total_memory() }
   /// Number of processors that this process may use, as libuv estimates it; at least 1.
   public static var processorCount: Int { Int(uv_available_parallelism()) }

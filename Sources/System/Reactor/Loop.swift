@@ -3,8 +3,8 @@ import CLibUV
 import CSystem
 import Glibc
 
-/// The only thread of the process that owns sockets and protocol machines: a libuv loop with one deadline, signals, a
-/// mailbox for other threads and a thread pool for blocking work.
+/// The only thread of the process that owns sockets and protocol state machines: a libuv loop with one deadline,
+/// signals, a mailbox for other threads and a thread pool for blocking work.
 ///
 /// Call `init`, then add listeners and `watchSignals`, then `run`, and finally `shutDown`. Call everything on the
 /// thread that runs the loop; only `mailbox` may be used from other threads.
@@ -133,7 +133,7 @@ import Glibc
   }
 
   /// Both clocks, read at every access. A leader's lease is checked against this, because the process may have been
-  /// suspended since the turn began. Anything received before the read gets a time that is not older than itself.
+  /// suspended since the turn began. A message is thus never stamped with a time before its arrival.
   public var moment: Moment {
     isClockStale = true
     refreshClocks()
@@ -151,14 +151,14 @@ import Glibc
     cachedWall = Self.wallNow()
   }
 
-  /// Keeps running while the machine is suspended, as the clocks of its peers do.
+  /// Reads the monotonic clock, which keeps running while the host is suspended, as the clocks of its peers do.
   public static func monotonicNow() -> Instant {
     var time = timespec()
     unsafe clock_gettime(CLOCK_BOOTTIME, &time)
     return Instant(nanoseconds: Int64(time.tv_sec) &* 1_000_000_000 &+ Int64(time.tv_nsec))
   }
 
-  /// Converts `instant` to libuv's clock, which stops while the machine is suspended; never too early.
+  /// Converts `instant` to libuv's clock, which stops while the host is suspended; never too early.
   static func libuvTime(of instant: Instant) -> Instant {
     let now = monotonicNow()
     return Instant(nanoseconds: Int64(clamping: uv_hrtime())) + (instant - now)

@@ -3,7 +3,7 @@ import Base
 /// Receives all external events for the owner of a loop. Every call is made on the loop's thread, one at a time, and
 /// never while the owner is calling `Loop` or `NetworkShell`.
 ///
-/// The owner passes each event to its machines, which fill the outbox. In `turnEnded` it passes the outbox to
+/// The owner passes each event to its state machines, which fill the outbox. In `turnEnded` it passes the outbox to
 /// `NetworkShell.perform` and sets the timer with `Loop.setDeadline`. Borrowed bytes are valid only during the call.
 public protocol LoopDelegate: AnyObject {
   func received(datagram: RawSpan, from: SocketAddress, on: ListenerTag)

@@ -1,8 +1,6 @@
 /// Totals of a network shell since it was created.
 public struct NetworkCounters: Hashable, Sendable {
-  /// UDP packets that arrived.
   public var datagramsReceived = 0
-  /// UDP packets that were sent.
   public var datagramsSent = 0
   /// Rejected by the system because of their destination or size: no route, not permitted, too long.
   public var datagramsFailed = 0

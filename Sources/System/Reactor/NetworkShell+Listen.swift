@@ -62,7 +62,7 @@ extension NetworkShell {
 }
 
 extension HostSystem {
-  /// A listening Unix socket, for `NetworkShell.listen(adopting:as:)`. Nil sets `errno`.
+  /// A listening Unix socket, for `NetworkShell.listen(adopting:as:)`. Returns nil and sets `errno` on failure.
   public static func listen(atPath path: String) -> Int32? {
     let descriptor = unsafe csystem_unix_listen(path)
     if descriptor < 0 { errno = -descriptor }

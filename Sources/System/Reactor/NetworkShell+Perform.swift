@@ -109,7 +109,7 @@ extension NetworkShell {
 }
 
 extension uv_buf_t {
-  /// For a write, which only reads, although libuv's type has no const.
+  /// Wraps bytes for a write. libuv only reads them, although its pointer is not const.
   init(_ bytes: UnsafeRawBufferPointer) {
     let base = unsafe UnsafeMutableRawPointer(mutating: bytes.baseAddress)
     unsafe self = uv_buf_init(base?.assumingMemoryBound(to: CChar.self), UInt32(bytes.count))

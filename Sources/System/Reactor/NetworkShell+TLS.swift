@@ -1,17 +1,17 @@
 import Base
 import Crypto
 
-/// Handshakes that wait for their turn. One costs about a millisecond, so a crowd must not have them all at once.
+/// TLS handshakes that wait for their turn. Each costs about a millisecond, so a burst is spread over several turns.
 struct HandshakeQueue {
   /// The time that handshakes get in one turn of the loop.
   static let budget = Interval.milliseconds(5)
-  /// Accepted streams in their handshake. Above this, only addresses that have less than their share get more.
+  /// The limit on inbound handshakes in progress. Above it, only addresses below their fair share may start more.
   static let countMax = 4096
 
   var underWay = AddressTally()
   /// Our own dials and preferred hosts, so that Raft never waits behind a crowd of clients.
   private var urgent = FairQueue<IPAddress, ConnectionID>(capacity: .max)
-  /// The two take turns: begun handshakes finish soon and free their memory, but cannot keep new ones out.
+  /// `begun` and `fresh` alternate: begun handshakes finish soon and free their memory, but cannot keep new ones out.
   private var begun = FairQueue<IPAddress, ConnectionID>(capacity: .max)
   private var fresh = FairQueue<IPAddress, ConnectionID>(capacity: .max)
   private var prefersFresh = false
@@ -37,10 +37,11 @@ struct HandshakeQueue {
 }
 
 extension NetworkShell {
-  /// Buffers for records that have grown beyond this are given back.
+  /// Scratch buffers for TLS records are freed when they grow beyond this size.
   static let keptScratchBytes = 1 << 20
 
-  /// Ends (`.local`) every stream that has no TLS or may yet go without, if it was dialed, or accepted there.
+  /// Ends with `.local` every stream that is plaintext or may still fall back to plaintext. This applies to dialed
+  /// streams and to streams accepted on `tag`.
   public func endPlainStreams(acceptedOn tag: ListenerTag) {
     for stream in streams.values where (stream.listener ?? tag) == tag {
       if case .dialServer(_, orPlain: true) = stream.tls?.handshake, stream.isShakingHands { stream.endLater(.local) }
@@ -48,8 +49,8 @@ extension NetworkShell {
     }
   }
 
-  /// Ends (`.local`) every stream whose peer has shown a certificate that is no longer accepted. A handshake that is
-  /// under way still trusts what the context trusted when it began, so it is judged when it completes.
+  /// Ends (`.local`) every stream whose peer has presented a certificate that is no longer accepted. A handshake that
+  /// is under way still trusts what the context trusted when it began, so it is checked when it completes.
   public func endStreams(whosePeer isRejected: @escaping (TLSPeer) -> Bool) {
     for stream in streams.values {
       guard let tls = stream.tls, let session = tls.session else { continue }
@@ -61,7 +62,7 @@ extension NetworkShell {
     }
   }
 
-  /// Carries out the directive.
+  /// Carries out the `secure` directive, which starts TLS on the stream.
   func secure(_ stream: StreamEndpoint, _ handshake: TLSHandshake, received: RawSpan, within limit: Interval) {
     precondition(stream.tls == nil, "a stream is secured once")
     let tls = SecureLayer(handshake, within: limit)
@@ -110,8 +111,8 @@ extension NetworkShell {
       while budget.admits(), let id = handshakes.popFirst() {
         guard let stream = streams[id], case .open = stream.state, let tls = stream.tls else { continue }
         tls.isQueued = false
-        // The wait for us does not count against the peer. Otherwise a long queue would begin only those handshakes
-        // that have no time left to finish.
+        // Time in our queue does not count towards the peer's timeout. Otherwise a long queue would begin only those
+        // handshakes that have no time left to finish.
         if tls.session == nil, stream.acceptedFrom != nil { expect(id, within: tls.limit) }
         stream.continueHandshake(tls)
       }

@@ -6,7 +6,7 @@ import Glibc
 /// Carries out an `Outbox` on real sockets: the listeners, datagrams and streams of one loop.
 ///
 /// Contains no protocol logic. Events go to the delegate of the running loop. No method of this type calls the delegate
-/// before it returns, so the owner may hold exclusive access to its machines while calling.
+/// before it returns, so the owner may hold exclusive access to its state machines while calling.
 @safe public final class NetworkShell {
   /// If more than this is queued for a stream, `LoopDelegate.drained` reports when its queue is empty again.
   public static let congestedBytes = 256 << 10
@@ -16,7 +16,6 @@ import Glibc
   /// kernel's buffer megabytes at a time.
   var stallWithin = Interval.seconds(60)
 
-  /// The loop that runs all its sockets and callbacks.
   public let loop: Loop
   /// Running totals since the start.
   public internal(set) var counters = NetworkCounters()
@@ -24,8 +23,8 @@ import Glibc
   public var queuedBytesMax = Outbox.queuedBytesMax
   /// Maximum queue for all peers together. Above it, the address that holds most loses its largest stream.
   public var totalQueuedBytesMax = 512 << 20
-  /// Maximum number of streams, accepted and dialed together. When all are in use, the address with the most makes
-  /// room.
+  /// Maximum number of streams, accepted and dialed together. When all are in use, streams of the address with the most
+  /// are closed.
   public var streamsMax = 16_384
   /// Hosts that outsiders cannot lock out: they may use the reserved streams and need not make room for others.
   public var preferredHosts: Set<IPAddress> = []
@@ -146,7 +145,7 @@ import Glibc
     guard let heaviest = AddressTally.heaviest(of: holdings), let greedy = streams[heaviest]?.acceptedFrom,
       tally[greedy] > tally[host] + 1
     else { return false }
-    // Close its newest streams, and never more than it has above the new host.
+    // Close the heaviest address's newest streams, but no more than it has in excess of the new host.
     let count = min(Self.streamsEndedTogether, max(1, (tally[greedy] - tally[host]) / 2))
     let newest = holdings.filter { $0.host.network == greedy.network }.map(\.id).sorted(by: >).prefix(count)
     for id in newest { if let stream = streams[id] { ended(stream, .local) } }
@@ -237,7 +236,8 @@ import Glibc
   // MARK: Deadlines
 
   func expect(_ id: ConnectionID, within limit: Interval) {
-    // Not from the start of the turn: after a long one, the reply that it made would be reset before it is sent.
+    // Count from now, not from the start of the turn. After a long turn, the stream would otherwise be reset before its
+    // response is sent.
     deadlines.set(id, at: Loop.monotonicNow() + limit)
     deadlineTimer?.arm(deadlines.next)
   }

@@ -32,7 +32,7 @@ import Glibc
     unsafe stream.pointee.data = Unmanaged.passRetained(self).toOpaque()
   }
 
-  /// Reads from an open descriptor, which now belongs to this value. False: libuv rejects it.
+  /// Reads from an open descriptor, which now belongs to this value. Returns false if libuv rejects it.
   public func adopt(_ descriptor: Int32) -> Bool {
     guard unsafe uv_pipe_open(pipe, descriptor) == 0 else {
       Glibc.close(descriptor)
@@ -89,7 +89,7 @@ import Glibc
     whenConnected?()
   }
 
-  /// Sends the bytes, after the connection is there.
+  /// Sends the bytes, or buffers them until the connection is established.
   public func write(_ bytes: [UInt8]) {
     guard !isClosed, !bytes.isEmpty else { return }
     guard isConnected else { return waiting.append(bytes) }
@@ -113,7 +113,7 @@ import Glibc
     unsafe request.deallocate()
   }
 
-  /// Everything that can be read at once, for a pipe whose writers have gone but for some stray holder.
+  /// Reads the available bytes without waiting for EOF, since a stray process may still hold the pipe open.
   public func readRest() {
     guard !isClosed, isConnected, !isFinished else { return }
     var descriptor: uv_os_fd_t = -1
@@ -127,7 +127,7 @@ import Glibc
     }
   }
 
-  /// Nothing is called any more.
+  /// Closes the endpoint. No callbacks follow.
   public func close() {
     guard !isClosed else { return }
     isClosed = true
@@ -146,7 +146,7 @@ import Glibc
     unsafe uv_read_start(
       stream,
       { _, _, buffer in
-        // Memory for one read: tasks are quiet most of the time.
+        // Allocate a buffer per read instead of keeping one, because tasks are quiet most of the time.
         let memory = UnsafeMutableRawPointer.allocate(byteCount: PipeEndpoint.readBytes, alignment: 16)
         unsafe buffer!.pointee = uv_buf_init(
           memory.assumingMemoryBound(to: CChar.self), UInt32(PipeEndpoint.readBytes))

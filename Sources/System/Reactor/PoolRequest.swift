@@ -52,7 +52,7 @@ private protocol WorkSteps: PoolRequest {
 }
 
 extension BlockingWork: WorkSteps {
-  /// Also lets go of what the closure holds, which may be the last reference to much of an old state.
+  /// Also releases the closure's captures, which may be the last reference to much of an old state.
   func perform() { value = body.take()?() }
 
   func complete(_ status: Int32) {
@@ -73,7 +73,7 @@ extension Loop {
   public func startPool(threads: Int) {
     let name = "UV_THREADPOOL_SIZE"
     guard unsafe getenv(name) == nil else { return }
-    // libuv reads it once. Tasks inherit the environment, and may use libuv too.
+    // libuv reads the variable once. It is unset again, because tasks inherit the environment and may use libuv too.
     unsafe setenv(name, "\(threads)", 1)
     submitWork({}, completion: { _ in })
     unsafe unsetenv(name)

@@ -8,7 +8,6 @@ public enum ServiceLookup {
   public struct Target: Hashable, Sendable {
     /// A name that has yet to be resolved.
     public var host: String
-    /// Where the service listens on that host.
     public var port: UInt16
   }
 

@@ -1,24 +1,24 @@
 import Base
 import Crypto
 
-/// The part of a stream that exists from the `secure` directive on.
+/// The TLS state of a stream, created by the `secure` directive.
 final class SecureLayer {
   let handshake: TLSHandshake
-  /// The time for the handshake.
+  /// The handshake's timeout.
   let limit: Interval
-  /// Made when the handshake gets its first turn, so that a waiting one holds little.
+  /// Made when the handshake gets its first turn, so that a queued handshake uses little memory.
   var session: TLSSession?
   var isEstablished = false
   /// Ciphertext that waits for a turn of the handshake.
   var unread: [UInt8] = []
-  /// How the stream has ended behind those bytes.
+  /// How the stream ended, if it did so while `unread` was still queued.
   var end: StreamEnd?
   var isQueued = false
   var hasHeardPeer = false
   /// The rules of `NetworkShell.endStreams` that were given during the handshake.
   var rejections: [(TLSPeer) -> Bool] = []
-  /// Plain bytes that wait for the handshake, or behind a large payload. Records are numbered, so they must be
-  /// encrypted in the order in which they are sent.
+  /// Plaintext that waits for the handshake, or behind a large payload. Records are numbered, so they must be encrypted
+  /// in the order in which they are sent.
   var backlog: [(bytes: [UInt8], isLarge: Bool)] = []
   /// How much of the first entry has been encrypted.
   var backlogOffset = 0
@@ -29,7 +29,7 @@ final class SecureLayer {
   }
 }
 
-/// Stands between the socket and the owner, who sees only plain bytes.
+/// The TLS layer between the socket and the owner, which sees only plaintext.
 extension StreamEndpoint {
   /// While more than this waits for a turn of the handshake, we do not read.
   private static let unreadBytesMax = 16 << 10
@@ -47,7 +47,7 @@ extension StreamEndpoint {
     shell.queueHandshake(of: self, tls)
   }
 
-  /// Does the expensive part, with all that has arrived.
+  /// Runs the CPU-intensive part of the handshake on all ciphertext received so far.
   func continueHandshake(_ tls: SecureLayer) {
     if tls.session == nil {
       do throws(TLSFailure) { tls.session = try shell.makeSession(tls.handshake) } catch { return fail(error) }
@@ -62,7 +62,7 @@ extension StreamEndpoint {
 
   private func decrypt(_ ciphertext: RawSpan, _ tls: SecureLayer) {
     guard let session = tls.session else { return }
-    // Moved out, because the owner may make the shell encrypt while it reads them.
+    // Take the shared buffer, because the owner may make the shell encrypt while still reading this plaintext.
     var plain: [UInt8] = []
     swap(&plain, &shell.plain)
     session.receive(ciphertext, into: &plain, replying: &shell.ciphertext)
@@ -93,7 +93,7 @@ extension StreamEndpoint {
 
   // MARK: Sending
 
-  /// All that the owner has sent in one turn shares its records.
+  /// Encrypts one turn's payloads together, so that they share TLS records.
   func send(plain: RawSpan, _ tls: SecureLayer) {
     guard acceptsBytes else { return }
     if tls.isEstablished, tls.backlog.isEmpty {
@@ -129,7 +129,7 @@ extension StreamEndpoint {
     return true
   }
 
-  /// With the 22 bytes that TLS 1.3 adds to a record, it still fits one block.
+  /// With the 22 bytes that TLS 1.3 adds to a record, a piece still fits one block.
   private static let pieceBytes = SendBlock.largestBytes - (16 << 10)
 
   private func sendCiphertext() {

@@ -9,7 +9,8 @@ import CSystem
     case connecting
     /// -> ending, draining, closed
     case open
-    /// Its end is known and will be reported in this turn or the next; bytes may still be sent. -> draining, closed
+    /// The stream's end is known and will be reported in this turn or the next; bytes may still be sent. -> draining,
+    /// closed
     case ending(StreamEnd)
     /// Closed by the owner; queued bytes are still being sent. -> lingering, closed
     case draining
@@ -28,7 +29,8 @@ import CSystem
   private(set) var state: State
   private var isPaused = false
   var isPeerFinished = false
-  /// After a full buffer libuv reads again, up to 2 MB in a row. Callers get one buffer in each turn.
+  /// After a full buffer libuv reads again, up to 2 MB in a row. This flag limits an inbound stream to one buffer per
+  /// turn, unless its host is preferred.
   private var skipsRead = false
 
   private var first: SendBlock?
@@ -39,15 +41,16 @@ import CSystem
   var queuedBytes = 0 {
     didSet { shell.totalQueuedBytes += queuedBytes - oldValue }
   }
-  /// Large payloads that are being sent. Those for peers that we dialed must not push out callers.
+  /// The bytes of large payloads being sent. For a dialed stream they do not count towards the shell's total, so that
+  /// they cannot evict inbound streams.
   var largeBytes = 0 {
     didSet { if acceptedFrom != nil { shell.totalQueuedBytes += largeBytes - oldValue } }
   }
   var heldBytes: Int { queuedBytes + largeBytes }
   /// The host of an accepted stream; nil for a dialed one.
   var acceptedFrom: IPAddress? { listener == nil ? nil : peer.host }
-  /// If set, we stop reading from a peer that does not read our answers. Only for protocols whose peers never wait for
-  /// us to read before they read themselves: if both sides stopped, they would wait forever.
+  /// If set, we stop reading from a peer that does not read our responses. Only for protocols whose peers never wait
+  /// for us to read before they read themselves: if both sides stopped, they would wait forever.
   private var mustRead: Bool { listener == .http || listener == .taskAPI }
   private var wasCongested = false
   /// Payloads of this turn in the shell's chain: index of the first and the last, -1 if there are none.
@@ -73,7 +76,7 @@ import CSystem
     unsafe uv_tcp_open(handle, descriptor) == 0
   }
 
-  /// Starts the handshake; returns 0 or a negative errno.
+  /// Starts the TCP handshake; returns 0 or a negative errno.
   func dial(_ address: SocketAddress) -> Int32 {
     var storage = sockaddr_storage()
     var system = address.system
@@ -144,7 +147,8 @@ import CSystem
     isPeerFinished = code == UV_EOF.rawValue
     switch state {
     case .open:
-      // What came before the end may be an alert that says why, or the rest of the handshake and a request.
+      // Defer the end, because the unread bytes may be a TLS alert with the reason, or the rest of the handshake and a
+      // request.
       if let tls, tls.session != nil, tls.isQueued {
         tls.end = StreamEnd(code: code)
         return
@@ -165,8 +169,8 @@ import CSystem
 
   // MARK: Ending
 
-  /// Reports the end to the owner in this turn or the next, so that answers to earlier bytes can still be sent, and the
-  /// owner is not called while it is calling us.
+  /// Reports the end to the owner in this turn or the next, so that responses to earlier bytes can still be sent, and
+  /// the owner is not called while it is calling us.
   func endLater(_ end: StreamEnd) {
     switch state {
     case .connecting, .open: break

@@ -2,15 +2,15 @@ import Base
 import CSystem
 import Glibc
 
-/// A child of this process: the one way in which the agent starts a program. What must outlive the agent is started by
-/// the supervisor (`Loop.start`), which is such a child.
+/// A child of this process: the one way in which the agent starts a program. A process that must outlive the agent is
+/// started by the supervisor (`Loop.start`), which is such a child.
 public struct Subprocess: Sendable {
   private let id: Int32
 
   /// Starts `command[0]`, which is searched in `PATH`. `environment` is added to the agent's, as `NAME=value`. The
   /// descriptors stay the caller's; -1 is `/dev/null`. A detached child has a session of its own.
   ///
-  /// The caller must see to its end, with `wait`, `kill` or `reap`.
+  /// The caller must collect the child with `wait`, `kill` or `reap`.
   public init(
     _ command: [String], environment: [String] = [], input: Int32 = -1, output: Int32 = -1, errors: Int32 = -1,
     isDetached: Bool = false
@@ -31,9 +31,10 @@ public struct Subprocess: Sendable {
     guard id > 0 else { throw LoopError(id, "cannot start \(program)") }
   }
 
-  /// Blocks until it exits, and returns its exit code, or 128 plus the signal. Nil if it still runs after `limit`.
+  /// Blocks until the child exits, and returns its exit code, or 128 plus the signal. Nil if it still runs after
+  /// `limit`.
   public func wait(within limit: Interval) -> Int32? {
-    // Without a descriptor, which old kernels lack, this merely sleeps.
+    // Without a pidfd, which old kernels lack, this merely sleeps.
     var end = pollfd(fd: csystem_open_process(id), events: Int16(POLLIN), revents: 0)
     unsafe poll(&end, 1, Int32(clamping: limit.nanoseconds / 1_000_000))
     if end.fd >= 0 { close(end.fd) }
@@ -43,7 +44,7 @@ public struct Subprocess: Sendable {
     return ended < 0 ? -1 : status & 0x7f == 0 ? status >> 8 : 128 + status & 0x7f
   }
 
-  /// Kills it, and blocks until it is gone. Precondition: `wait` has not returned its exit code.
+  /// Kills the child, and blocks until it is gone. Precondition: `wait` has not returned its exit code.
   public func kill() {
     Glibc.kill(id, SIGKILL)
     while waitpid(id, nil, 0) < 0, errno == EINTR {}
@@ -55,7 +56,7 @@ public struct Subprocess: Sendable {
     kill()
   }
 
-  /// Lets it run; nobody needs its exit code.
+  /// Reaps the child in the background when it exits, and discards its exit code.
   func reap(on loop: Loop) {
     var watch: ProcessWatch?
     let collect = { [weak loop] in
@@ -68,15 +69,15 @@ public struct Subprocess: Sendable {
   }
 }
 
-/// A short run of a program that may read a request and print an answer. Blocks, so use it on the thread pool.
+/// A short run of a program that may read a request and print a response. Blocks, so use it on the thread pool.
 public struct ProgramCall: Sendable {
-  /// It has exited with 0.
+  /// Whether the exit code was 0.
   public private(set) var isSuccess = false
-  /// Its exit code, or 128 plus the signal; nil unless it has ended by itself.
+  /// The exit code, or 128 plus the signal; nil unless the program ended by itself.
   public private(set) var exitCode: Int32?
-  /// Its standard output; 64 KiB at most, unless the caller allows more.
+  /// The program's standard output; 64 KiB at most, unless the caller allows more.
   public private(set) var output: [UInt8] = []
-  /// Its standard error, or why it did not run to its end.
+  /// The program's standard error, or the reason why it did not run to completion.
   public private(set) var errors = ""
 
   private static let byteCountMax = 64 << 10
@@ -114,7 +115,7 @@ public struct ProgramCall: Sendable {
   }
 
   /// A longer run of a program that may print any amount. `output` stays empty, and `errors` has the end of both its
-  /// streams. It is killed with all that it has started after `limit`, or as soon as `isCancelled` returns true.
+  /// streams. Its process group is killed after `limit`, or as soon as `isCancelled` returns true.
   public init(
     unattended command: [String], input: [UInt8] = [], environment: [String] = [], within limit: Interval,
     isCancelled: () -> Bool

@@ -6,29 +6,30 @@ import Glibc
 
 /// What to run, and where its output goes.
 public struct ProcessRequest: Sendable {
-  /// The file that keeps the process's number and its exit code while the agent is away.
+  /// The file that keeps the process's PID and exit code while the agent is down.
   public var record: String
-  /// Empty: the agent's.
+  /// The user to run as; empty for the agent's user.
   public var user = ""
   /// The working directory of the process.
   public var directory = "/"
   /// An absolute path.
   public var program: String
-  /// With the name of the program.
+  /// The whole `argv`, beginning with the name of the program.
   public var arguments: [String]
   /// `NAME=value`
   public var environment: [String] = []
   /// The path of a network namespace; empty: the agent's.
   public var network = ""
-  /// If set, the program is a runtime that leaves the task behind, with its number in this file.
+  /// If set, the program is a runtime that detaches from the task, and writes the task's PID to this file.
   public var pidFile = ""
-  /// Directories of control groups, which the process joins unless it is a runtime. The first is emptied at its end.
+  /// The cgroup directories that the process joins, unless it is a runtime. When it exits, the remaining processes in
+  /// `memory` are killed.
   public var groups = (memory: "", cpu: "")
-  /// Closed when the process has them.
+  /// The descriptor for standard output. `Loop.start` closes it, and also `errors` and `input`.
   public var output: Int32
   /// The file descriptor that becomes the standard error of the process.
   public var errors: Int32
-  /// The descriptor of its standard input, which is closed like those; nil: `/dev/null`.
+  /// The descriptor for standard input; nil means `/dev/null`.
   public var input: Int32?
 
   public init(record: String, program: String, arguments: [String], output: Int32, errors: Int32) {
@@ -64,9 +65,10 @@ public enum ProcessRecord: Hashable, Sendable {
 }
 
 extension Loop {
-  /// Starts a process that outlives this one. All whose records share a directory have one parent, which keeps their
-  /// exit codes; `supervisor` is the command of a program that calls `runSupervisor`, for when there is none yet.
-  /// `started` gets a record, or `failed ` and the reason; nothing if the supervisor has gone.
+  /// Starts a process that outlives the agent. All processes whose records share a directory have the same supervisor
+  /// as their parent, which records their exit codes. If none is running yet, the command `supervisor` starts it, and
+  /// must call `runSupervisor`. `started` gets a record line, or `failed ` and the reason, or an empty string if the
+  /// supervisor has died.
   public func start(
     _ request: ProcessRequest, supervisor: [String], started: @escaping (String) -> Void
   ) throws(LoopError) {
@@ -81,7 +83,7 @@ extension Loop {
     endpoint = PipeEndpoint(on: self) {
       answer += $0
     } ended: { _ in
-      // The endpoint keeps these closures, and they keep it, until here.
+      // Break the retain cycle that has kept the endpoint alive until now.
       endpoint?.close()
       endpoint = nil
       started(String(decoding: answer, as: UTF8.self))
@@ -93,10 +95,12 @@ extension Loop {
     }
   }
 
-  /// Has the supervisor of the record `path` copy a named pipe to a log in `directory`, also without this process. All
-  /// descriptors stay the caller's. Returns a connection: a byte sent on it says that the task has ended, `done` comes
-  /// back when the log is complete, and it closes without that if the supervisor is killed.
-  /// The output also goes to the pipe that a container sends to `mailbox`.
+  /// Asks the supervisor of the record `path` to copy a named pipe to a log in `directory`, even while the agent is
+  /// down. The caller keeps ownership of all descriptors. The output also goes to the pipe that a container sends to
+  /// `mailbox`.
+  ///
+  /// Returns a connection, on which the caller sends a byte when the task has ended. The supervisor responds with
+  /// `done` when the log is complete. If it is killed, the connection closes without a response.
   public func copy(
     pipe: Int32, at path: String, to directory: Int32, _ log: TaskLog.Layout, mailbox: Int32?, supervisor: [String]
   ) throws(LoopError) -> Int32 {
@@ -106,11 +110,12 @@ extension Loop {
     return try send(request, to: supervisor)
   }
 
-  /// After an upgrade or a change of the unit, new tasks must not inherit from the old supervisor. Finding out takes
-  /// ninety system calls, and each start makes three requests.
+  /// The name contains a hash of what tasks inherit, so that new tasks get a new supervisor after an upgrade or a
+  /// change of the systemd unit. It is cached, because the hash takes ninety system calls and each start makes three
+  /// requests.
   private static let supervisorName = "supervisor.\(String(supervisor_inheritance(), radix: 16))"
 
-  /// Returns the connection that the answer comes on.
+  /// Returns the connection that the response comes on.
   private func send(_ request: ProcessRequest, to supervisor: [String]) throws(LoopError) -> Int32 {
     var texts = [request.record, request.user, request.directory, request.program, request.network, request.pidFile]
     texts += [request.groups.memory, request.groups.cpu, "\(request.arguments.count)"]
@@ -144,19 +149,19 @@ extension Loop {
 /// The parent of a client's tasks: `nomadd` runs it in a process of its own, which ends after the last of them.
 public func runSupervisor() -> Int32 { unsafe supervisor_main(CommandLine.arguments.last ?? "") }
 
-/// Tells when a process has ended that need not be a child of this one.
+/// Reports the exit of a process, which need not be a child of this one.
 @safe public final class ProcessWatch {
   private let handle: UnsafeMutablePointer<uv_poll_t>
   private let descriptor: Int32
   private let ended: () -> Void
   private var isClosed = false
 
-  /// Nil: there is no such process any more. `start` tells it from a later one with the same number.
+  /// Nil if the process is gone or cannot be watched. `start` distinguishes it from a later process with the same PID.
   public init?(_ process: Int32, start: UInt64, on loop: Loop, ended: @escaping () -> Void) {
     descriptor = csystem_open_process(process)
     self.ended = ended
     guard descriptor >= 0 else { return nil }
-    // Checked after it was opened, so that the number cannot change hands between.
+    // Check the start time after opening the pidfd, so that the PID cannot be reused in between.
     guard csystem_process_start(process) == start else {
       Glibc.close(descriptor)
       return nil
@@ -187,20 +192,21 @@ public func runSupervisor() -> Int32 { unsafe supervisor_main(CommandLine.argume
 }
 
 extension HostSystem {
-  /// A pipe that no child inherits by accident. Both ends block. Nil sets `errno`.
+  /// A pipe that no child inherits by accident. Both ends block. Returns nil and sets `errno` on failure.
   public static func makePipe() -> (reader: Int32, writer: Int32)? {
     var ends: [Int32] = [-1, -1]
     guard unsafe uv_pipe(&ends, 0, 0) == 0 else { return nil }
     return (ends[0], ends[1])
   }
 
-  /// Makes the socket to which a container sends the pipe to its engine, open to all users. Nil sets `errno`.
+  /// Creates the socket, open to all users, on which a container passes the descriptor of its engine's pipe. Returns
+  /// nil and sets `errno` on failure.
   public static func makeMailbox(_ name: String, in directory: Int32) -> Int32? {
     let mailbox = unsafe supervisor_mailbox(directory, name)
     return mailbox >= 0 ? mailbox : nil
   }
 
-  /// Sends a signal to a process if it is still the one that was started then.
+  /// Sends a signal to a process if its start time is `start`, which guards against PID reuse.
   @discardableResult
   public static func signal(_ process: Int32, start: UInt64, _ number: Int32, wholeGroup: Bool = false) -> Bool {
     guard process > 1, csystem_process_start(process) == start else { return false }
@@ -223,19 +229,20 @@ extension HostSystem {
   /// Detaches the mount lazily, without following a symbolic link. Errors are ignored.
   public static func unmount(_ path: String) { unsafe csystem_unmount(path) }
 
-  /// Gives the process a mount namespace that follows the host's, and that the host does not see. False sets `errno`.
+  /// Gives the process a mount namespace that follows the host's, and that the host does not see. Sets `errno` on
+  /// failure.
   public static func enterOwnMounts() -> Bool { csystem_enter_own_mounts() == 0 }
 
-  /// Makes a mount and all mounts in it read-only, in one step. False sets `errno`, to `ENOSYS` before Linux 5.12.
+  /// Makes a mount and all mounts in it read-only, in one step. Sets `errno` on failure, to `ENOSYS` before Linux 5.12.
   public static func makeMountsReadOnly(_ path: String) -> Bool { unsafe csystem_make_mounts_read_only(path) == 0 }
 
-  /// Sets whether the kernel follows symbolic links in a mount and in all mounts in it. False sets `errno`, to `ENOSYS`
-  /// before Linux 5.14.
+  /// Sets whether the kernel follows symbolic links in a mount and in all mounts in it. Sets `errno` on failure, to
+  /// `ENOSYS` before Linux 5.14.
   public static func setMounts(at path: String, followLinks: Bool) -> Bool {
     unsafe csystem_set_mounts_follow_links(path, followLinks ? 1 : 0) == 0
   }
 
-  /// Moves this process, which must have one thread, into the mount namespace of another. False sets `errno`.
+  /// Moves this process, which must have one thread, into the mount namespace of another. Sets `errno` on failure.
   public static func enterMounts(of process: Int32) -> Bool { csystem_enter_mounts_of(process) == 0 }
 
   /// Deletes a directory with all that is in it. Does not follow links or leave the file system; blocks.

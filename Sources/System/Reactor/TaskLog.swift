@@ -30,8 +30,8 @@ import CSystem
     if let log = unsafe log { unsafe csystem_log_close(log) }
   }
 
-  /// What cannot be written is dropped, and a line says so once writing works again. `time` is when the task wrote the
-  /// bytes, in nanoseconds since 1970; 0 means now.
+  /// Output that cannot be written is dropped, and a line says so once writing works again. `time` is when the task
+  /// wrote the bytes, in nanoseconds since 1970; 0 means now.
   public func append(_ bytes: [UInt8], at time: Int64 = 0) {
     if let log = unsafe log { unsafe csystem_log_append(log, bytes, bytes.count, time) }
   }

@@ -51,7 +51,7 @@ extension HealthAnswer.Check {
   static func notEnabled(_ role: String) -> Self { Self(isHealthy: false, message: role + " not enabled") }
 
   var json: JSONValue {
-    // Nomad writes the keys of the failing form in declaration order.
+    // The key order differs between the healthy and the unhealthy form, to match Nomad's responses.
     isHealthy
       ? ["message": .string(message), "ok": true]
       : ["ok": false, "message": .string(message)]

@@ -34,8 +34,8 @@ public struct APIFailure: Error, Hashable, Sendable {
     self.status = status
   }
 
-  /// From the error of an RPC. Coded errors carry their status: `RPC Error:: 404,job not found`. An unreachable client
-  /// is recognized by the text.
+  /// Converts an RPC error. Coded errors carry their status: `RPC Error:: 404,job not found`. An unreachable client is
+  /// recognized by the text.
   public init(rpcError text: String) {
     if let coded = CodedError(parsing: text) {
       self.init(coded.message, status: coded.status)
@@ -92,7 +92,7 @@ public struct JoinAnswer: Hashable, Sendable {
 
 /// `GET /v1/agent/health`
 public struct HealthAnswer: Hashable, Sendable {
-  /// The verdict on one role of the agent.
+  /// The health of one role of the agent: server or client.
   public struct Check: Hashable, Sendable {
     /// False if the role cannot do its work at the moment.
     public var isHealthy: Bool

@@ -10,14 +10,14 @@ public struct APIMonitor: Hashable, Sendable {
   /// Raw lines instead of `{"Data":...,"FileEvent":"log"}` frames.
   public var isPlain: Bool
 
-  /// Lines from `level` on.
+  /// Selects the lines of severity `level` and above.
   public init(level: LogLevel, isJSON: Bool, isPlain: Bool) {
     self.level = level
     self.isJSON = isJSON
     self.isPlain = isPlain
   }
 
-  /// The first frame of a log, which also keeps it alive. Empty for plain logs.
+  /// The first frame of a log stream, which is also its keepalive. Empty for plain logs.
   public var heartbeat: [UInt8] { isPlain ? [] : Array("{}".utf8) }
 
   /// Encodes complete log lines, each with its newline, as one frame.

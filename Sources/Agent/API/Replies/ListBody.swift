@@ -2,9 +2,8 @@ import Base
 import HTTP
 import Wire
 
-/// The JSON of a list whose elements come in pieces. It is the same text as that of the whole reply.
+/// Encodes a list as JSON while its elements arrive in chunks. The output equals that of an unchunked reply.
 public struct ListBody: Sendable {
-  /// Of the response.
   public let headers: [HTTPHeader]
   private let element: Shape
   private let isPretty: Bool
@@ -27,7 +26,7 @@ public struct ListBody: Sendable {
     isPretty = context.isPretty
   }
 
-  /// The next part of the text, from whole elements in MessagePack. Throws if there are more than were announced.
+  /// Converts whole MessagePack elements to the next chunk of JSON. Throws if there are more elements than announced.
   public mutating func convert(_ elements: [UInt8]) throws(WireError) -> [UInt8] {
     var converter = ReplyConverter(pretty: isPretty, reserving: elements.count / 2 * 5)
     if hasBegun { converter.json.resumeArray(isEmpty: left == count) } else { converter.json.beginArray() }
@@ -46,6 +45,6 @@ public struct ListBody: Sendable {
 }
 
 extension APIContext {
-  /// Whether the response is one list of the reply, which may then come in pieces.
+  /// Whether the response is one list of the reply, which may then arrive in chunks.
   public var isList: Bool { if case .member(_, .rows, _, nil) = projection { true } else { false } }
 }

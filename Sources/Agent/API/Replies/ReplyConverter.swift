@@ -19,7 +19,7 @@ struct ReplyConverter: ~Copyable {
   mutating func finish() -> [UInt8] { json.finish() }
 
   /// Writes the value at `offset` and returns the offset after it. A nested value of the wrong type is written as if it
-  /// were missing, so that one bad record neither fails a list nor the typed decoder of whoever reads it.
+  /// were missing, so that one bad record breaks neither the list nor the API client's typed decoder.
   @discardableResult
   mutating func convert(
     _ bytes: RawSpan, at offset: Int, as shape: Shape, depth: Int = 0
@@ -27,7 +27,7 @@ struct ReplyConverter: ~Copyable {
     do throws(WireError) {
       return try write(bytes, at: offset, as: shape, depth: depth)
     } catch {
-      // Types are checked before anything is written, and a container does not pass on the mismatches in it.
+      // No partial output remains: types are checked before writing, and containers catch their elements' mismatches.
       guard depth > 0, error == .typeMismatch || error == .outOfRange else { throw error }
       var reader = MessagePackReader(bytes, at: offset)
       try reader.skip()
@@ -91,7 +91,7 @@ struct ReplyConverter: ~Copyable {
     return reader.offset
   }
 
-  /// Writes what a missing field of this shape looks like.
+  /// Writes the zero value of `shape`, which stands in for a missing field.
   mutating func writeZero(_ shape: Shape) {
     switch shape {
     case .any, .timeOrNull, .base64, .compressed, .list, .map, .record, .optional: json.null()
@@ -143,7 +143,7 @@ struct ReplyConverter: ~Copyable {
   // MARK: Containers
 
   /// Writes the value of the field at `index`, and returns the offset after it. The frequent values are recognised by
-  /// their first byte, because a look at the field's shape counts references.
+  /// their first byte, because accessing the field's shape incurs reference counting.
   @inline(__always)
   private mutating func convertField(
     _ bytes: RawSpan, at offset: Int, _ kind: Shape.Members.Key.Kind, of fields: Shape.Members, _ index: Int, depth: Int
@@ -385,7 +385,7 @@ struct ReplyConverter: ~Copyable {
     case .float: json.write(try reader.readDouble())
     case .raw:
       let raw = try reader.readRaw()
-      // No string begins with these control bytes and has exactly these lengths.
+      // Detect an encoded Go time. No real string has both its leading control byte and its length.
       if raw.byteCount >= 15, raw.byteCount <= 16, let time = GoTime(raw) {
         if time.isZero { json.null() } else { write(time) }
       } else {
@@ -447,7 +447,8 @@ extension RawSpan {
     return name.upperBound
   }
 
-  /// Whether this name sorts before the other at a byte of ASCII. Other bytes may change when UTF-8 is repaired.
+  /// Whether this name sorts before `other`, decided by an ASCII byte. Non-ASCII bytes are inconclusive, because they
+  /// may change when invalid UTF-8 is repaired.
   fileprivate func surelyPrecedes(_ other: RawSpan) -> Bool {
     let common = min(byteCount, other.byteCount)
     var place = 0

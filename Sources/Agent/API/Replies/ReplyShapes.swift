@@ -1,7 +1,7 @@
 import Wire
 import Workload
 
-/// The shapes of replies. Those of records follow from their declarations, and are computed once here.
+/// The JSON shapes of replies. A record's shape is derived from its field declarations, and cached here.
 enum Shapes {
   static let texts = Shape.rows(.string)
 

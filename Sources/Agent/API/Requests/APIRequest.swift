@@ -32,17 +32,17 @@ extension APIFailure {
   static let wrongRole = APIFailure("Invalid method", status: 501)
   static let enterprise = APIFailure("Nomad Enterprise only endpoint", status: 501)
   static let notFound = APIFailure("resource not found", status: 404)
-  /// Some of Nomad's endpoints say this of an unknown path, and of a wrong verb.
+  /// Some of Nomad's endpoints return this error for both an unknown path and a wrong HTTP method.
   static let invalidPath = APIFailure("Invalid method", status: 404)
 
   static func forbidden(_ denial: Denial) -> APIFailure { APIFailure(denial.text, status: 403) }
 }
 
-/// A request that has found its route. The routes' functions are its methods.
+/// A request that has matched a route. The route handlers are methods of this type.
 struct APIRequest: Sendable {
   let http: HTTPRequest
   let route: Route
-  /// What the names in the route's path stand for.
+  /// The values of the route's path parameters.
   let captures: [(name: String, value: String)]
   /// The caller's secret; empty for none.
   let token: String
@@ -53,7 +53,7 @@ struct APIRequest: Sendable {
   var query: HTTPQuery { http.query }
   var method: RPCMethod { route.responder.method ?? .unrecognized }
 
-  /// What `:name` or `*name` matched; empty if the route has no such name.
+  /// The value of the path parameter `:name` or `*name`; empty if the route has no such parameter.
   subscript(name: String) -> String { captures.first { $0.name == name }?.value ?? "" }
 
   var id: String { self["id"] }
@@ -64,8 +64,8 @@ struct APIRequest: Sendable {
   /// A parameter; empty if it is missing.
   func text(_ name: String) -> String { query.first(name) ?? "" }
 
-  /// A parameter that is a flag or a number; nil if it is missing or empty. An error has `status`, and `complaint`
-  /// before the words of Go's parser.
+  /// Parses a boolean or numeric query parameter; nil if it is missing or empty. A parse error has the HTTP `status`,
+  /// and its text is `complaint` followed by the message of Go's `strconv`.
   func value<Value: QueryValue>(
     _ name: String, _ complaint: String? = nil, status: Int? = nil
   ) throws(APIFailure) -> Value? {
@@ -85,7 +85,7 @@ struct APIRequest: Sendable {
     try QueryOptions(query, token: token, region: settings.region)
   }
 
-  /// Plans the route's RPC as a read. `given` replaces the parameters of the request. If `node` is this agent's own,
+  /// Builds the route's RPC as a read. `given` replaces the parameters of the request. If `node` is this agent's own,
   /// its client answers without a server.
   func read(
     _ projection: Projection, _ request: some Record = EncodedFields(), with given: QueryOptions? = nil,
@@ -95,21 +95,21 @@ struct APIRequest: Sendable {
     return .call(node.map(isOwn) == true ? .ownClient(rpc) : .rpc(rpc), projection)
   }
 
-  /// Plans a read that returns one list of the reply.
+  /// Builds a read that returns one list of the reply.
   func list(
     _ member: ReplyField, of shape: Shape = .any, _ request: some Record = EncodedFields()
   ) throws(APIFailure) -> RouteAction {
     try read(.member(member, .rows(shape), .all, missing: nil), request)
   }
 
-  /// Plans the route's RPC as a write. `given` replaces the parameters of the request.
+  /// Builds the route's RPC as a write. `given` replaces the parameters of the request.
   func write(
     _ projection: Projection, _ request: some Record = EncodedFields(), with given: QueryOptions? = nil
   ) throws(APIFailure) -> RouteAction {
     .call(.rpc(APIRPC(method: method, body: try writeRequest(request, with: given))), projection)
   }
 
-  /// Plans the route's streaming RPC. `given` replaces the parameters of the request.
+  /// Builds the route's streaming RPC. `given` replaces the parameters of the request.
   func stream(
     _ form: APIStream.Form, _ request: some Record = EncodedFields(), with given: QueryOptions? = nil
   ) throws(APIFailure) -> RouteAction {
@@ -132,7 +132,7 @@ struct APIRequest: Sendable {
     return try pack(request, with: options)
   }
 
-  /// The options replace fields of the same name, so a posted body cannot say whose token or namespace it is.
+  /// The options replace fields of the same name, so a posted body cannot override the token or the namespace.
   private func pack(_ request: some Record, with options: some Record) throws(APIFailure) -> [UInt8] {
     let own = request.packed
     do { return try options.packed(over: own.bytes) } catch {
@@ -142,7 +142,7 @@ struct APIRequest: Sendable {
   }
 }
 
-/// What a parameter can be besides text.
+/// A type that can be parsed from a query parameter.
 protocol QueryValue {
   init?(parameter: String)
   /// Go's names for the type and for the function that parses it, which Nomad's errors contain.

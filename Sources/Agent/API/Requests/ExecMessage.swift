@@ -2,7 +2,8 @@ import Base
 import HTTP
 import Wire
 
-/// What arrives on the WebSocket of `alloc exec`. What the program writes is JSON already, and is passed on as it is.
+/// Decodes the messages that a caller sends on the `alloc exec` WebSocket. Output is already JSON, and is forwarded
+/// unchanged.
 public enum ExecMessage {
   /// The token in the first message of a browser, which cannot set headers: `{"version":1,"auth_token":"..."}`.
   public static func token(inHandshake text: [UInt8]) throws(APIFailure) -> String {

@@ -5,14 +5,14 @@ import Wire
 import Workload
 
 /// A JSON request body, which is read into a record as Go reads it into a struct: names match in any case, and a value
-/// of the wrong kind is refused with status 400, in Go's words.
+/// of the wrong kind is rejected with status 400 and Go's error message.
 struct PostedBody {
   var object: JSONObject
   /// Members that the record does not declare go to its `rest`, so that settings of newer versions are not lost.
   var keepsUnknown = false
   /// Whether a field that is shown as a duration may also be posted as nanoseconds.
   var takesNanoseconds = true
-  /// What errors call the body.
+  /// The body's Go type name, for error messages.
   private let type: String
 
   init(_ bytes: [UInt8], type: String) throws(APIFailure) {
@@ -26,14 +26,14 @@ struct PostedBody {
     self.type = type
   }
 
-  /// `shape` is that of the record, unless it is posted otherwise than it is shown.
+  /// Decodes the body. Pass `shape` if the record's JSON differs between requests and responses.
   func read<Body: Record>(as shape: Shape = Body.shape) throws(APIFailure) -> Body {
     var packed: [UInt8] = []
     try pack(.object(object), as: shape, at: [], into: &packed)
     do { return try Body(decoding: packed.bytes) } catch { throw APIFailure("invalid body: \(error)", status: 400) }
   }
 
-  /// For a value at the end of this path of fields.
+  /// The error for a value of the wrong type at the field path `path`.
   func mismatch(_ value: JSONValue, at path: [String], wanted: String) -> APIFailure {
     let field = ([path.dropLast().last ?? type] + path).joined(separator: ".")
     return APIFailure(
@@ -92,7 +92,7 @@ struct PostedBody {
 }
 
 extension Shape {
-  /// A field whose type Go calls otherwise has that name as a note.
+  /// The Go type name for error messages. A field can override it with a note.
   fileprivate var goType: String {
     switch self {
     case .bool, .presence: "bool"
@@ -118,12 +118,12 @@ extension APIRequest {
     }
   }
 
-  /// The same where the body may be missing.
+  /// Like `posted`, but an empty body gives a default record.
   func postedOrEmpty<Body: Record>(_: Body.Type = Body.self) throws(APIFailure) -> Body {
     http.body.isEmpty ? Body() : try posted()
   }
 
-  /// The same for settings that are passed on whole, with those that this version does not know.
+  /// Like `posted`, but preserves the fields that this version does not know.
   func postedWhole<Body: Record>(shape: Shape = Body.shape) throws(APIFailure) -> Body {
     var body = try PostedBody(http.body, type: "\(Body.self)")
     body.keepsUnknown = true

@@ -3,7 +3,7 @@ import HTTP
 import Wire
 
 extension QueryOptions {
-  /// From the parameters that most endpoints share.
+  /// Parses the query parameters that most endpoints share.
   init(_ query: HTTPQuery, token: String, region ownRegion: String) throws(APIFailure) {
     self.init()
     if let text = query.first("wait") {

@@ -1,7 +1,7 @@
 import ACL
 import HTTP
 
-/// What the agent knows about who sent a request. The token is read here, and nowhere else.
+/// The origin and credentials of an HTTP request. The token is read here, and nowhere else.
 public struct Sender: Sendable {
   /// The secret of an ACL token, a signed identity, or the `operator_token`; empty for none.
   public let token: String
@@ -15,7 +15,8 @@ public struct Sender: Sendable {
   public var findsNoLeader = false
   /// The ID of this agent's node; nil without a client.
   public var ownNode: String?
-  /// Whose token it is. Nil until `APIOutcome.identify` asks for it: most requests are checked by a server.
+  /// The identity that the token resolves to. Nil until `APIOutcome.identify` asks for it, because most requests are
+  /// authorized by a server.
   public var caller: Caller?
 
   /// Takes the token of a WebSocket's `handshake`, else that of `X-Nomad-Token`, else that of `Authorization: Bearer`.

@@ -93,7 +93,7 @@ extension APIRequest {
     return try write(.first(of: ACLToken.self), request)
   }
 
-  /// Tools also ask for it to learn whether ACLs are on.
+  /// Tools also call this endpoint to detect whether ACLs are enabled.
   private func ownToken() throws(APIFailure) -> RouteAction {
     guard settings.hasACLs else {
       var reply: [UInt8] = []
@@ -114,7 +114,7 @@ extension APIRequest {
     guard settings.hasACLs else { throw .forbidden(.unexplained) }
     guard !token.isEmpty else { throw .forbidden(.missingToken) }
     guard token.contains(".") else { return try Self.aclPolicies.list(self)() }
-    // Only this method tells the holder of a workload identity its policies, also if a Nomad server answers.
+    // The token is a workload identity (a JWT). Only this RPC returns its policies from Nomad servers too.
     return .call(
       .rpc(APIRPC(method: .aclGetClaimPolicies, body: try readRequest(EncodedFields()))),
       .picked([ACLStub<ACLPolicy>].shape, .all, missing: nil) { reply throws(WireError) in
@@ -147,7 +147,7 @@ extension APIRequest {
 
 /// The four endpoints that each kind of ACL object has.
 private struct ACLEndpoints<Object: ACLObject> {
-  /// As errors call an object, and its key.
+  /// The names of the object and of its key in error messages.
   let noun: String, keyNoun: String
 
   var list: Route.Handler {

@@ -4,7 +4,7 @@ import HTTP
 import Wire
 import Workload
 
-/// The agent that got the request. Most of this works without a leader.
+/// Endpoints about the receiving agent. Most of them work without a leader.
 extension APIRequest {
   static let agentRoutes: [Route] = [
     Route(.get, "/v1/agent/self", .agent(.agentRead, agentSelf), "Shows the configuration and statistics."),
@@ -155,7 +155,7 @@ extension APIRequest {
     return try stream(.body(headers, .verbatim), request, with: parameters)
   }
 
-  /// With ACLs, the caller's token decides instead.
+  /// Requires `enable_debug`, unless ACLs are enabled and the caller's token decides.
   private func requireDebugging() throws(APIFailure) {
     guard settings.enableDebug || settings.hasACLs else { throw .forbidden(.unexplained) }
   }

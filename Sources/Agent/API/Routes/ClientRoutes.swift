@@ -4,7 +4,8 @@ import HTTP
 import Wire
 import Workload
 
-/// What a client agent answers: its node, and the tasks, files and logs of its allocations. Servers pass these on.
+/// The endpoints of a client agent: its node, and the tasks, files and logs of its allocations. Servers forward these
+/// requests.
 extension APIRequest {
   static let clientRoutes: [Route] = [
     Route(.any, "/v1/client/stats", .rpc(.clientStatsStats, statistics), "Shows what a node uses."),
@@ -47,7 +48,7 @@ extension APIRequest {
     Route(refusing: "/v1/client/fs/*rest", with: .invalidPath),
   ]
 
-  /// The node that `named` or the parameter names; empty for this agent's own.
+  /// The target node: the `node_id` parameter, or else `named`. Empty means this agent's own node.
   private func node(or named: String = "") throws(APIFailure) -> String {
     let node = query.first("node_id").flatMap { $0.isEmpty ? nil : $0 } ?? named
     if node.isEmpty, !settings.isClient { throw APIFailure("No local Node and node_id not provided", status: 400) }
@@ -117,7 +118,7 @@ extension APIRequest {
     return try read(.whole(Shapes.index, .none), request)
   }
 
-  /// Plans a program in a task.
+  /// Builds the streaming RPC that executes a command in a task.
   func run(_ request: AllocationRequest) throws(APIFailure) -> RouteAction {
     var request = request
     request.command = (try? JSONValue(parsing: Array(text("command").utf8)))?.array?.compactMap(\.string) ?? []
@@ -146,7 +147,7 @@ extension APIRequest {
 
   // MARK: Files
 
-  /// Nothing that a task wrote may run as a page in a browser.
+  /// Disables MIME sniffing, so that a browser never runs a task's output as HTML.
   private static func headers(ofType type: String) -> [HTTPHeader] {
     [HTTPHeader("Content-Type", type), HTTPHeader("X-Content-Type-Options", "nosniff")]
   }
@@ -202,7 +203,7 @@ extension APIRequest {
   private func wholeFile() throws(APIFailure) -> RouteAction { content(readsAll: true) }
   private func partOfFile() throws(APIFailure) -> RouteAction { content(readsAll: false) }
 
-  /// Nomad sends the status before it checks the parameters.
+  /// Parameter errors are sent with status 200, as recorded from Nomad in Tests/API/Corpus/answers.jsonl.
   private func content(readsAll: Bool) -> RouteAction {
     do throws(APIFailure) { return try checkedContent(readsAll: readsAll) } catch {
       return .response(HTTPResponse(status: 200, text: error.text))

@@ -15,7 +15,7 @@ extension APIRequest {
     Route(.write, "/v1/validate/job", .rpc(.jobValidate, validate), "Checks a job."),
   ]
 
-  /// Of all jobs, or of the node pool in the path.
+  /// Lists all jobs, or the jobs of the node pool in the path.
   func jobs() throws(APIFailure) -> RouteAction {
     var request = JobListRequest()
     (request.pool, request.withMeta) = (self["name"], try flag("meta"))
@@ -25,19 +25,19 @@ extension APIRequest {
   private func registerPosted() throws(APIFailure) -> RouteAction { try register(at: nil) }
   private func validate() throws(APIFailure) -> RouteAction { try submit(.whole(JobValidationReply.shape, .none)) }
 
-  /// Plans a registration; `name` is the ID in the path, if there is one.
+  /// Builds the RPC that registers a job; `name` is the ID in the path, if there is one.
   func register(at name: String?) throws(APIFailure) -> RouteAction {
     try submit(.whole(JobRegistrationReply.shape, .index)) { Admission.refusal(ofRegistering: $0, at: name) }
   }
 
-  /// Plans a dry run for the job in the path.
+  /// Builds the dry-run RPC for the job in the path.
   func plan() throws(APIFailure) -> RouteAction {
     try submit(.whole(JobPlanReply.shape, .index)) {
       $0.id.isEmpty ? "Job must have a valid ID" : $0.id == id ? nil : "Job ID does not match"
     }
   }
 
-  /// Plans the route's RPC for the job in the body, unless there is a `refusal` of it.
+  /// Builds the route's RPC for the job in the body. Fails with status 400 if `refusal` returns a message.
   private func submit(
     _ projection: Projection, refusal: (JobDefinition) -> String? = { _ in nil }
   ) throws(APIFailure) -> RouteAction {
@@ -47,7 +47,7 @@ extension APIRequest {
       throw APIFailure("Job must be specified", status: 400)
     }
     guard let tree = given.object else { throw body.mismatch(given, at: ["Job"], wanted: "api.Job") }
-    // The job stays the tree that it is; only the rest is read as a record.
+    // The job stays a JSON tree; only the other members are decoded as a record.
     body.object.members.removeAll { $0.name.equalsIgnoringCase("Job") }
     var request: JobRegisterRequest = try body.read()
     let posted: WriteRequest = try body.read()
@@ -57,7 +57,7 @@ extension APIRequest {
     try check(priority: request.evaluationPriority)
     _ = try decodeBase64(job.storedPayload)
 
-    // Jobs without a region also have `global`.
+    // `global` is also the default of a job that names no region, so it maps to this agent's region.
     let region = [text("region"), posted.region, job.region].first { !$0.isEmpty } ?? "global"
     parameters.region = region == "global" ? settings.region : region
     parameters.namespace = [text("namespace"), posted.namespace, job.namespace].first { !$0.isEmpty } ?? "default"

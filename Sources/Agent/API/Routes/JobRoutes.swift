@@ -44,7 +44,7 @@ extension APIRequest {
     Route(.delete, "/v1/job/*id", .rpc(.jobDeregister, deregister), "Stops it; `purge` also forgets it."),
   ]
 
-  /// With `all`, it includes what belonged to an earlier job with the same ID.
+  /// The query for the job in the path. With `?all`, it also covers an earlier job with the same ID.
   private var ofJob: JobQuery {
     var request = JobQuery(id)
     request.includesEarlier = Bool(word: text("all")) ?? false

@@ -73,7 +73,7 @@ extension APIRequest {
   }
 
   private func setNodePool() throws(APIFailure) -> RouteAction {
-    // The command sends a duration and responses have nanoseconds.
+    // The CLI sends this TTL as a duration string, whereas responses have nanoseconds.
     let pool: NodePool = try postedWhole(shape: Shapes.nodePool.with("NodeIdentityTTL", .duration))
     if !name.isEmpty, pool.name != name { throw APIFailure("Node pool name does not match request path", status: 400) }
     return try write(.nothing(.index), EncodedFields(.pools, [pool]))

@@ -17,7 +17,7 @@ extension APIRequest {
     Route(.get, "/v1/node/*id", .rpc(.nodeGetNode, showNode), "Shows a node."),
   ]
 
-  /// Of all nodes, or of the pool in the path.
+  /// Lists all nodes, or the nodes of the pool in the path.
   func nodes() throws(APIFailure) -> RouteAction {
     let fields: NodeStubFields
     do { fields = NodeStubFields(resources: try flag("resources"), os: try flag("os")) } catch {
@@ -57,7 +57,7 @@ extension APIRequest {
   }
 }
 
-/// A drain as it is posted, which is not as servers get it.
+/// The HTTP body of a drain request, which differs from the RPC request.
 private struct NodeUpdateDrainRequest: Record {
   struct Specification: Record {
     var strategy = DrainStrategy()

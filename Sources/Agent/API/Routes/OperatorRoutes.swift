@@ -4,7 +4,7 @@ import HTTP
 import Wire
 import Workload
 
-/// What operators ask of the servers: Raft, autopilot, the scheduler's settings and snapshots.
+/// The operator endpoints: Raft, autopilot, the scheduler's settings and snapshots.
 extension APIRequest {
   static let operatorRoutes: [Route] = [
     Route(

@@ -2,7 +2,7 @@ import Base
 import HTTP
 import Wire
 
-/// What the web page and `nomad status` need beyond Nomad's API (docs/internals/page.md).
+/// The endpoints that the web UI and `nomad status` need beyond Nomad's API (docs/internals/page.md).
 extension APIRequest {
   static let overviewRoutes: [Route] = [
     Route(
@@ -49,11 +49,11 @@ extension APIRequest {
 
 /// A request that the agent answers by making many RPCs, each with the caller's token.
 public struct APIWatch: Hashable, Sendable {
-  /// What is asked for.
+  /// The data that the caller requests.
   public enum Subject: Hashable, Sendable {
-    /// Once, or over a WebSocket.
+    /// The cluster overview: one response or, if `isLive`, updates over a WebSocket.
     case overview(isLive: Bool)
-    /// Over a WebSocket.
+    /// A job's merged logs, over a WebSocket.
     case logs(Logs)
   }
 
@@ -61,21 +61,20 @@ public struct APIWatch: Hashable, Sendable {
   public struct Logs: Hashable, Sendable {
     /// The job's ID, without its namespace.
     public var job: String
-    /// Empty for all.
+    /// Filters; an empty string matches everything.
     public var group = "", task = "", allocation = ""
     /// `stdout`, `stderr` or both.
     public var streams = ["stdout", "stderr"]
-    /// How many bytes before its end each source begins.
+    /// How many bytes of existing output to show from the end of each log.
     public var tail: Int64 = 16 << 10
     /// Whether allocations that have ended are shown even while others run.
     public var includesEnded = false
-    /// Whether it goes on after the output that exists now.
+    /// Whether the stream stays open for new output.
     public var follows = true
 
     public init(job: String) { self.job = job }
   }
 
-  /// What the caller wants to follow.
   public var subject: Subject
   /// Region, namespace and token.
   public var options: QueryOptions

@@ -74,7 +74,7 @@ extension APIRequest {
     query.first("type") == nil ? .json([]) : .response(HTTPResponse(status: 200))
   }
 
-  /// Nomad sends no query metadata for this one.
+  /// Nomad sends no query metadata for a volume list without `type`.
   private func volumesWithoutType() throws(APIFailure) -> RouteAction {
     try read(.member(.volumes, .rows(.any), .none, missing: nil))
   }

@@ -9,7 +9,7 @@ extension AgentConfiguration {
 
   /// The paths of the settings that have another value in `other`, in the order of the table.
   public func differences(from other: AgentConfiguration) -> [String] {
-    // The values of these lists lack the arguments of programs.
+    // Compare these lists directly, because their displayed values redact the arguments of `exec=` entries.
     let changedLists = [
       "server.server_join.retry_join": serverJoin.retry != other.serverJoin.retry,
       "server.server_join.start_join": serverJoin.start != other.serverJoin.start,
@@ -21,7 +21,7 @@ extension AgentConfiguration {
   /// `config` of `GET /v1/agent/self`, without `Version`: the values in effect under Nomad's names.
   var answer: JSONObject {
     var object = answer(for: .agent, over: Self.lackingFeatures)
-    // Nomad can have several.
+    // These are lists, because Nomad can have several Consul and Vault clusters.
     for name in ["Consuls", "Vaults"] { object[name] = object[name].map { [$0] } }
     object["DevMode"] = .bool(developmentMode)
     object["Files"] = .array(loadedFiles.map(JSONValue.string))
@@ -40,7 +40,7 @@ extension AgentConfiguration {
     return object.sorted
   }
 
-  /// What Nomad shows for features that nomadd lacks. Programs that read the answer expect the keys.
+  /// Placeholder values for Nomad features that nomadd lacks. API clients expect these keys.
   private static var lackingFeatures: JSONValue? {
     try? JSONValue(
       parsing: Array(
@@ -86,7 +86,7 @@ extension Setting {
 }
 
 extension JSONValue {
-  /// Shows that there is a value, but not which.
+  /// The value with all non-empty content replaced by `<redacted>`.
   fileprivate var redacted: JSONValue {
     guard let object else { return self == "" ? self : "<redacted>" }
     return .object(JSONObject(members: object.members.map { .init(name: $0.name, value: $0.value.redacted) }))

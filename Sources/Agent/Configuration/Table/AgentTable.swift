@@ -139,7 +139,7 @@ extension SettingBlock {
     Setting(
       "max_streams_per_client", .explicitInteger.within(0...50_000, "between 0 and 50000"), \.agent.streams.perAddress,
       "Of these, from one address; 0: no limit."),
-    // A body must fit into an RPC, and a snapshot into Raft's.
+    // The upper bounds ensure that a body fits into an RPC, and that a snapshot fits Raft's size limit.
     Setting(
       "http_max_body_size", .size.within(1024...50_331_648, "between 1KiB and 48MiB"),
       \.agent.http.bodies.ordinaryBytes, "The body of a request."),

@@ -3,7 +3,7 @@ import Diagnostics
 import Server
 
 extension SettingBlock {
-  /// No refusal quotes the value of a secret.
+  /// The block `server.alerts`. Its validation errors never quote a secret value.
   static let alerts = SettingBlock([
     Setting(
       "webhook",

@@ -228,7 +228,7 @@ extension SettingBlock {
 }
 
 extension SettingType where Value == Int64 {
-  /// Of a resource. Sums of them cannot overflow.
+  /// A resource amount, capped so that sums cannot overflow.
   fileprivate static var amount: Self { integer.defaulting(at: 0).atMost(1 << 40) }
 }
 

@@ -5,11 +5,10 @@ struct DriverOption: Sendable {
   /// The plugin's name and the path below its `config`, such as `docker.volumes.enabled`; nil for a key that only
   /// `client.options` has. A final `*` stands for any further path.
   let pluginPath: String?
-  /// Its names in `client.options`. A plugin's value is kept under the first.
+  /// The option's names in `client.options`. A value from a plugin block is stored under the first.
   let names: [String]
-  /// What it does; nil for a key that protects nothing and has no effect here, which a warning says.
+  /// The option's documentation; nil for a key that is safe to ignore, and is ignored with a warning.
   let help: String?
-  /// Whether its value must be true or false.
   var isBoolean = false
 
   /// Every key that Nomad documents for the drivers that nomadd has, and those that nomadd adds. Any other key in the
@@ -19,8 +18,8 @@ struct DriverOption: Sendable {
   /// The keys without an effect that name a file with a secret.
   static let unusedKeyFiles = ["docker.tls.key", "nomad-driver-podman.auth.config"]
 
-  /// The key of `client.options` that an unknown one is a slip for, if any. Those of other drivers, such as
-  /// `driver.java.enable`, are only alike.
+  /// The known key of `client.options` that `key` is probably a typo of. Keys of other drivers, such as
+  /// `driver.java.enable`, look similar but must not match.
   static func misspelt(as key: String) -> String? {
     if let row = all.first(where: { $0.pluginPath == key && $0.help != nil }) { return row.names[0] }
     let names = all.filter { $0.help != nil }.flatMap(\.names)

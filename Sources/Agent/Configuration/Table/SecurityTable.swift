@@ -11,17 +11,17 @@ public struct TLSSettings: Hashable, Sendable {
   public var caFile = ""
   /// `cert_file`: the path of this agent's certificate, followed by any intermediate ones.
   public var certFile = ""
-  /// `key_file`: the path of its private key, ECDSA or RSA.
+  /// `key_file`: the path of the agent's private key, ECDSA or RSA.
   public var keyFile = ""
   /// The setting `verify_server_hostname`.
   public var verifiesServerHostname = false
   /// `verify_https_client`: callers of the API need a certificate.
   public var verifiesHTTPSClient = false
-  /// `rpc_upgrade_mode`, for the time in which a cluster changes over to TLS.
+  /// `rpc_upgrade_mode`: also accept plaintext RPC while a cluster migrates to TLS.
   public var isUpgradeMode = false
   /// `tls10` to `tls13`.
   public var minVersion = "tls12"
-  /// Go's names, separated by commas; empty for the usual ones.
+  /// Go's cipher suite names, separated by commas; empty for the defaults.
   public var cipherSuites = ""
 
   /// Whether the RPC port takes connections without TLS.

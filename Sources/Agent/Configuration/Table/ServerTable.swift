@@ -211,7 +211,7 @@ extension SettingType where Value == Interval {
 }
 
 extension SettingType where Value == [UInt8] {
-  /// Refusals never contain the key itself, because they end up in logs.
+  /// Validation errors never contain the key itself, because they end up in logs.
   fileprivate static var gossipKey: Self {
     SettingType<String>.text.converted { text throws(ValueRefusal) in
       let remedy = "use 16, 24 or 32 random bytes in base64, such as the output of \"openssl rand -base64 32\""

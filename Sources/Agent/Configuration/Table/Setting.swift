@@ -1,8 +1,8 @@
 import JSON
 
-/// One row of the table of settings: its key, its type, where it goes, and what it is for.
+/// One row of the table of settings: a key, its type, the property that stores it, and its help text.
 ///
-/// The default is what that place holds in a new `AgentConfiguration`. From the rows follow the keys that a block
+/// The default is the value of that property in a new `AgentConfiguration`. The rows determine the keys that a block
 /// accepts, conversion and checks, `GET /v1/agent/self`, the changes that a reload reports, and
 /// `docs/reference/settings.md`.
 struct Setting: Sendable {
@@ -17,11 +17,11 @@ struct Setting: Sendable {
     case silent
     /// No effect, with a warning.
     case ignored
-    /// A protection that nomadd cannot give: an agent does not start if the value asks for it.
+    /// A security feature that nomadd lacks. The agent refuses to start if the value enables it.
     case refused(reason: String, when: Demand)
   }
 
-  /// The values with which a key asks for a protection.
+  /// The values of a key that enable an unsupported security feature.
   enum Demand: Sendable {
     case always
     case equals(Bool)
@@ -29,7 +29,7 @@ struct Setting: Sendable {
     case except([String])
     /// A block with a label other than this.
     case labelExcept(String)
-    /// A content security policy that withholds from the web page one of the agent's own resources.
+    /// A content security policy that would block one of the web UI's own resources.
     case stricterPagePolicy
 
     func isMade(by item: Block.Item) -> Bool {
@@ -44,7 +44,7 @@ struct Setting: Sendable {
       }
     }
 
-    /// The page's own policy has `'self'` for these four directives, and `'none'` for all others.
+    /// The web UI's own policy has `'self'` for these four directives, and `'none'` for all others.
     private static func excludesOwnOrigin(_ directive: Block.Item) -> Bool {
       guard ["connect_src", "img_src", "script_src", "style_src"].contains(directive.key.lowercased()) else {
         return false
@@ -63,9 +63,9 @@ struct Setting: Sendable {
   var help = ""
   /// The name in `/v1/agent/self`, if it is not the key in Go's spelling.
   var answerName: String?
-  /// The value never appears in an answer.
+  /// Whether the value is redacted in API responses.
   var isSecret = false
-  /// Checks what was given for the path and puts it in its place.
+  /// Validates the configured value at the path, and stores it in the configuration.
   var store: (@Sendable (Settings, _ path: String, inout AgentConfiguration) throws(ConfigurationError) -> Void)?
   /// The value in effect.
   var value: (@Sendable (AgentConfiguration) -> JSONValue)?
@@ -75,12 +75,12 @@ struct Setting: Sendable {
     self.use = use
   }
 
-  /// A key of Nomad that protects something which nomadd cannot protect. `reason` completes "nomadd ...".
+  /// A Nomad key for a security feature that nomadd lacks. `reason` completes "nomadd ...".
   init(_ name: String, refused when: Demand, _ reason: String) {
     self.init(name, use: .refused(reason: reason, when: when))
   }
 
-  /// A setting that goes to one place.
+  /// A setting that is stored in the property `place`.
   init<Value>(_ name: String, _ type: SettingType<Value>, _ place: Place<Value>, _ help: String) {
     self.init(name, type, help)
     store = { settings, path, configuration throws(ConfigurationError) in
@@ -89,7 +89,7 @@ struct Setting: Sendable {
     value = { type.show($0[keyPath: place]) }
   }
 
-  /// The same for a place that is `nil` unless the setting is given.
+  /// A setting that is stored in an optional property, which stays `nil` unless the setting is given.
   init<Value>(_ name: String, _ type: SettingType<Value>, optional place: Place<Value?>, _ help: String) {
     self.init(name, type, help)
     store = { settings, path, configuration throws(ConfigurationError) in
@@ -98,7 +98,7 @@ struct Setting: Sendable {
     value = { $0[keyPath: place].map(type.show) ?? type.absent }
   }
 
-  /// A setting that a function reads together with others; `result` finds what became of it.
+  /// A setting that separate code combines with other settings. `result` locates the effective value.
   init<Value>(
     _ name: String, _ type: SettingType<Value>, result: any KeyPath<AgentConfiguration, Value> & Sendable,
     _ help: String
@@ -107,7 +107,7 @@ struct Setting: Sendable {
     value = { type.show($0[keyPath: result]) }
   }
 
-  /// A setting that is checked, and has no place of its own.
+  /// A setting that is validated, but has no property of its own.
   init<Value>(_ name: String, _ type: SettingType<Value>, _ help: String) {
     self.name = name
     self.help = help
@@ -123,7 +123,7 @@ struct Setting: Sendable {
     kind = .block(block)
   }
 
-  /// Any number of blocks with a name each, which a function reads.
+  /// Any number of labelled blocks, which separate code reads.
   init(
     _ name: String, each block: SettingBlock, _ help: String,
     value: @escaping @Sendable (AgentConfiguration) -> JSONValue
@@ -163,7 +163,7 @@ extension SettingBlock {
     }
   }
 
-  /// Puts everything that was given for this block in its place.
+  /// Validates all configured values of this block, and stores them in `configuration`.
   func store(_ given: Settings, in configuration: inout AgentConfiguration, below prefix: String = "")
     throws(ConfigurationError)
   {

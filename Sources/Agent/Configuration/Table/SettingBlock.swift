@@ -34,7 +34,7 @@ struct SettingBlock: Sendable {
   var keys: [Setting]
   /// Whether the block may appear several times in one file.
   var repeats: Bool
-  /// The block counts only if this is true: the role that it describes is enabled.
+  /// The block is applied only if this returns true, which means that its role (server or client) is enabled.
   var condition: (@Sendable (AgentConfiguration) -> Bool)?
 
   /// `silent` and `ignored` are keys of Nomad without an effect here; only the second kind causes a warning.

@@ -1,11 +1,11 @@
 import Base
 import JSON
 
-/// Why a value is refused. In the sentence, `{key}` stands for the name of the setting, `{path}` for that name with its
-/// blocks, and `{option}` for it with dashes.
+/// A validation error. In the sentence, `{key}` stands for the name of the setting, `{path}` for that name with its
+/// blocks, and `{option}` for the name with dashes.
 struct ValueRefusal: Error {
   var sentence: String
-  /// Of the element, in a list or a map.
+  /// The location of the invalid element of a list or map.
   var place: ConfigurationLocation?
 
   init(_ sentence: String, at place: ConfigurationLocation? = nil) {
@@ -14,14 +14,14 @@ struct ValueRefusal: Error {
   }
 }
 
-/// What may be written for a setting, and the value that it becomes.
+/// The syntax of a setting, and its conversion to and from `Value`.
 struct SettingType<Value: Sendable>: Sendable {
   var kind: SettingBlock.Kind
-  /// For the reference page.
+  /// The type's name in `docs/reference/settings.md`.
   var name: String
   /// Returns `nil` for a value that stands for the default.
   var read: @Sendable (GivenValue.Content) throws(ValueRefusal) -> Value?
-  /// For `/v1/agent/self`.
+  /// Formats a value for `/v1/agent/self`.
   var show: @Sendable (Value) -> JSONValue
 
   /// What is shown when there is no value: Go's zero for strings, null for the rest.
@@ -38,7 +38,7 @@ struct SettingType<Value: Sendable>: Sendable {
     }
   }
 
-  /// Another type that is written in the same way.
+  /// Derives a type with the same syntax and a different value type.
   func converted<Other>(
     name: String? = nil, _ convert: @escaping @Sendable (Value) throws(ValueRefusal) -> Other?,
     back: @escaping @Sendable (Other) -> Value
@@ -51,7 +51,7 @@ struct SettingType<Value: Sendable>: Sendable {
     }
   }
 
-  /// Refuses the values for which `objection` returns a sentence.
+  /// Rejects the values for which `objection` returns an error message.
   func checked(_ objection: @escaping @Sendable (Value) -> String?) -> Self {
     converted { value throws(ValueRefusal) in
       if let sentence = objection(value) { throw ValueRefusal(sentence) }
@@ -61,14 +61,14 @@ struct SettingType<Value: Sendable>: Sendable {
     }
   }
 
-  /// The same, with another rule for several files.
+  /// This type with a different rule for merging the values of several files.
   func merged(as kind: SettingBlock.Kind) -> Self {
     var result = self
     result.kind = kind
     return result
   }
 
-  /// Replaces values by others; by `nil` for the default.
+  /// Transforms each value. A `nil` result selects the default.
   func adjusted(_ change: @escaping @Sendable (Value) -> Value?) -> Self {
     converted {
       change($0)
@@ -84,10 +84,10 @@ extension SettingType where Value: Comparable {
     checked { range.contains($0) ? nil : "{path} must be " + words }
   }
 
-  /// Raises smaller values.
+  /// Clamps values to a minimum.
   func atLeast(_ least: Value) -> Self { adjusted { max($0, least) } }
 
-  /// Lowers greater values.
+  /// Clamps values to a maximum.
   func atMost(_ most: Value) -> Self { adjusted { min($0, most) } }
 
   /// Takes `value` to mean the default, as Nomad does with zero in many places.
@@ -107,7 +107,7 @@ extension SettingType where Value == Bool {
   /// The last file decides.
   static var choice: Self { boolean.merged(as: .choice) }
 
-  /// For a place that says the opposite of the key.
+  /// Inverts the value, for a property whose meaning is the opposite of the key's.
   var negated: Self {
     converted {
       !$0
@@ -175,7 +175,7 @@ extension SettingType where Value == Interval {
     }
   }
 
-  /// Shown as it is written, where Nomad does so.
+  /// A duration that `/v1/agent/self` shows as text, for the settings that Nomad shows that way.
   static var durationText: Self {
     var result = duration
     result.show = { .string($0.shortText) }
@@ -225,7 +225,7 @@ extension SettingType where Value == String {
     }
   }
 
-  /// A name that other agents see. That of the agent and that of its region share one gossip packet.
+  /// A name that other agents see. Its length is limited because agent and region names share one gossip packet.
   static var label: Self {
     text.checked { label in
       guard label.unicodeScalars.allSatisfy({ $0.value >= 32 && $0.value != 127 }) else {

@@ -8,7 +8,7 @@ struct AllocationList: Record, Sendable {
   var meta = QueryMeta()
   /// Nil when the answer lacks the field, which is not the same as an empty list.
   var allocations: [AllocationID: UInt64]?
-  /// Only from nomadd's servers, and only if their epoch is news to the client.
+  /// Sent only by nomadd's servers, and only if their epoch differs from the one that the client knows.
   var digest: NodeDigest?
   /// By allocation ID.
   var migrateTokens: NameMap<String> = [:]

@@ -6,7 +6,7 @@ import Workload
 enum DiskMove: Hashable, Sendable {
   /// -> awaitingEnd, done
   case undecided
-  /// It is on another node and may still be written to. -> locating, done
+  /// The disk is on another node and may still be written to. -> locating, done
   case awaitingEnd
   /// -> located, done
   case locating(node: String)
@@ -19,8 +19,8 @@ enum DiskMove: Hashable, Sendable {
 
 /// Downloads before tasks start, and the outcomes of all hooks.
 extension AllocationMachine {
-  /// Whether it was replaced while its disk was on its way. It then ends only after the transfer, because its
-  /// replacement has a migrate token for no earlier allocation than this one.
+  /// Whether the allocation was replaced during its disk migration. It then ends only after the transfer, because the
+  /// migrate token of its replacement is not valid for any earlier allocation.
   var fetchesDiskForReplacement: Bool {
     disk != .undecided && disk != .done && mustStop && ending == nil && !isForgotten
       && allocation.nextAllocation != nil && !allocation.clientStatus.hasEnded
@@ -71,7 +71,8 @@ extension AllocationMachine {
     for index in tasks.indices { tasks[index].note(TaskEventType.taskSetup, text, ["message": text], at: now) }
   }
 
-  /// One at a time, so that a later artifact reliably overwrites an earlier one. False until all are downloaded.
+  /// Downloads the task's artifacts one at a time, so that a later artifact reliably overwrites an earlier one. Returns
+  /// false until all are downloaded.
   mutating func download(for index: Int, _ host: TaskHost, at now: Moment, into out: inout [TaskDirective]) -> Bool {
     guard let block = tasks[index].artifacts.first else { return true }
     guard !tasks[index].isDownloading, hasPrerequisites(of: index) else { return false }
@@ -95,7 +96,7 @@ extension AllocationMachine {
     return false
   }
 
-  /// `secrets/` is in memory, so a reboot takes the artifacts in it. The others stay as their task has left them.
+  /// Queues the artifacts in `secrets/` again, because that directory is in memory and a reboot empties it.
   mutating func requeueSecretArtifacts(_ host: TaskHost) {
     for index in tasks.indices where !tasks[index].isDead && tasks[index].artifacts.isEmpty {
       let task = tasks[index].task

@@ -16,12 +16,12 @@ struct AllocationNetwork: Record, Sendable {
 
   var phase = Phase.unknown
   private var namespace: GroupNetwork?
-  /// Stored apart from the rest of `group`, because earlier versions read only a list of four texts.
+  /// Stored apart from the rest of `group`, because earlier versions read only a list of four strings.
   private var resolver: ResolverSettings?
   private var generation = ""
   /// The tasks that were started in a namespace which has been replaced since.
   var strandedTasks: [String] = []
-  /// By task, why its container has lost its ports. Not stored, because the next agent finds that out again.
+  /// Why a container has lost its ports, by task name. Not stored, because a restarted agent detects the loss again.
   var unreachableTasks = NameMap<String>()
   var failure: TaskFailure?
   var containers: NameMap<ContainerAddress> = [:]
@@ -151,7 +151,8 @@ extension AllocationMachine {
     }
   }
 
-  /// Only a new container gets new rules. Work that runs once would lose its progress that way, so it is only told.
+  /// Schedules a restart, because only a new container gets new firewall rules. A run-to-completion task would lose its
+  /// progress that way, so it only gets a task event.
   private mutating func recordUnreachable(_ name: String, reason: String, remedy: String?, at now: Moment) {
     guard let index = tasks.firstIndex(where: { $0.task.name == name }), tasks[index].phase == .running else { return }
     guard !tasks[index].repeats(in: job.type) else {

@@ -13,15 +13,15 @@ extension AllocationMachine {
     return !run.succeeds(with: exit) || run.repeats(in: job.type)
   }
 
-  /// A short task can start and exit while the agent is down. Its logs are served only if it has a start.
+  /// A short task can start and exit while the agent is down. Its logs are served only if it has a start time.
   mutating func recordUnseenStart(of index: Int, before report: TaskReport, at now: Moment) {
     guard case .exited = report, tasks[index].phase == .recovering, tasks[index].state.startedAt.isZero else { return }
     tasks[index].state.startedAt = GoTime(now.wall)
     tasks[index].note(TaskEventType.started, "Task started by client", at: now)
   }
 
-  /// Continues from the states that the servers have, because the record is gone. Any task that they do not know to be
-  /// dead may be running, so `recover` must follow.
+  /// Continues from the servers' task states, because the local record is gone. Any task that the servers do not know
+  /// to be dead may be running, so `recover` must follow.
   mutating func adopt(_ states: NameMap<TaskState>, at now: Moment) {
     isAdopted = true
     ending = nil
@@ -70,8 +70,8 @@ extension AllocationMachine {
     context.hasServerAnswered || (!needsServers && (job.type.runsEverywhere || resumesAt == nil))
   }
 
-  /// Another agent runs this allocation now. Its tasks stop as for a restart, which waits until the servers accept this
-  /// agent again.
+  /// Stops the tasks because another agent runs this allocation now. They restart when the servers accept this agent
+  /// again.
   mutating func giveWay(at now: Moment, into out: inout [TaskDirective]) {
     for run in tasks {
       _ = restart(run.task.name, reason: "Another machine has registered as this node", at: now, into: &out)
@@ -99,8 +99,8 @@ extension AllocationMachine {
     return longest.isEmpty ? nil : longest.values.reduce(group.shutdownDelay?.bounded ?? .zero, +)
   }
 
-  /// After a reboot, tasks that were between two runs start like those that it has killed: in the order of their
-  /// lifecycle, and only once the servers have had their say.
+  /// After a reboot, treats tasks that were waiting to restart like tasks that the reboot killed: they start in
+  /// lifecycle order, and only when `mayResume` allows it.
   mutating func resumeInOrder(at now: Instant) {
     for index in tasks.indices {
       guard case .delayed = tasks[index].phase else { continue }
@@ -123,7 +123,7 @@ extension AllocationMachine {
     for index in tasks.indices where tasks[index].kind != .poststop {
       if tasks[index].isDead {
         tasks[index].restart(after: .zero, reason: "", at: now)
-        // Nothing has followed its templates since it ended.
+        // The task's templates have not been watched since it ended.
         tasks[index].rendered = [:]
         tasks[index].written = []
         tasks[index].vault = VaultSession()

@@ -40,7 +40,7 @@ extension AllocationMachine {
     continueRestarts(at: now.instant, into: &out)
     if !tasks.contains(where: \.isRestartWanted) { isRestartingAll = false }
     offerServices(at: now.instant, into: &out)
-    // An update may just have changed the services, and verdicts on the former ones must not make it healthy.
+    // An update may just have changed the services, and old check results must not make the allocation healthy.
     followConsul(at: now)
     cancelFetches(into: &out)
     followTurn(at: now)
@@ -59,7 +59,7 @@ extension AllocationMachine {
   private mutating func findCause(at now: Moment) {
     guard !awaitsPromotedCanaries(at: now.instant), ending == nil else { return }
     defer {
-      // The last agent had begun to stop the tasks, so the delay is over; or its reason no longer holds.
+      // Tasks were signalled before the agent restarted. Either the delay is over, or the stop no longer applies.
       for index in tasks.indices where tasks[index].signalledAt != nil {
         if ending == nil { tasks[index].signalledAt = nil } else { ending?.startsAt = now.instant }
       }
@@ -144,8 +144,8 @@ extension AllocationMachine {
     tasks[index].note(TaskEventType.waitingForShutdownDelay, "Waiting for \(delay)", at: now)
   }
 
-  /// A restarted agent repeats the signal, because the last one may have died before sending it, and waits for what is
-  /// left of `kill_timeout`, but at least a second.
+  /// Sends the final stop signal. A restarted agent repeats it, in case it died before sending the first, and waits for
+  /// the rest of `kill_timeout`, but at least a second.
   private mutating func stopForGood(_ index: Int, at now: Moment, into out: inout [TaskDirective]) {
     let since = tasks[index].signalledAt ?? now.wall
     let limit = killTimeout(of: tasks[index].task)
@@ -242,7 +242,7 @@ extension AllocationMachine {
     if isAdopted {
       isAdopted = false
       bootID = context.host.bootID
-      // Its address went with the record, and its services need it.
+      // The group's address was lost with the record, and the services need it.
       if !mustStop, !hasEnded { _ = prepareNetwork(context.host, into: &out) }
     }
     hasRebooted = !bootID.isEmpty && bootID != context.host.bootID

@@ -18,19 +18,19 @@ struct AllocationMachine: Sendable {
     var isUnblocked: Bool
     /// The previous allocation ran on this node.
     var isPreviousHere = true
-    /// Servers may still list one of its services.
+    /// The servers may still list one of the allocation's services.
     var isInCatalog = false
-    /// Until then, silence is only the pause between two heartbeats.
+    /// When the next heartbeat is overdue. Until then, the client does not count as disconnected.
     var nextContact = Instant.start
-    /// As in `AllocationTable`.
+    /// This flag and the next two are copies of those in `AllocationTable`.
     var isIdentityUnconfirmed = false
     var isDisplaced = false
     var isHostShuttingDown = false
     /// Another allocation holds a port that this one has yet to take.
     var portConflict: PortConflict?
-    /// The allocations on this node that may have its sticky disk, the oldest first.
+    /// The allocations on this node that may have this allocation's sticky disk, oldest first.
     var diskHolders: [AllocationID] = []
-    /// Garbage collection has removed the allocation that had its sticky disk, or that one is on another node.
+    /// The allocation that had the sticky disk has been garbage-collected, or is on another node.
     var isDiskMissing = false
   }
 
@@ -49,7 +49,7 @@ struct AllocationMachine: Sendable {
     /// When the group's `shutdown_delay` ends.
     var startsAt: Instant
     var hasBegun = false
-    /// Set while its services are being deregistered, which comes first.
+    /// Set while the services are being deregistered, which happens before the tasks stop.
     var deregisteringSince: Instant?
     var isDeregistered = false
 
@@ -60,7 +60,7 @@ struct AllocationMachine: Sendable {
   var job: Job
   var group: JobGroup
   var tasks: [TaskRun]
-  /// The tasks whose containers were paused in their last run. The next agent finds that out anew.
+  /// The tasks whose containers were paused in their last run. Not stored: a restarted agent detects this again.
   var pausedTasks: Set<String> = []
   var ending: Ending?
   var health: HealthWatch?
@@ -68,29 +68,29 @@ struct AllocationMachine: Sendable {
   var services = AllocationServices()
   var templates = NameMap<TaskTemplates>()
   var haveQueriesChanged = false
-  /// The servers no longer list it: its directory and record are removed once its tasks have stopped.
+  /// The servers no longer list the allocation. Its directory and record are removed once its tasks have stopped.
   var isForgotten = false
-  /// It belongs to another node, from whose disk this one was made. None of its tasks may start here.
+  /// The allocation belongs to the node from which this host's disk was cloned. None of its tasks may start here.
   var isForeign = false
-  /// It was stopped before its main tasks had ended, so it runs again if a restored backup undoes the stop.
+  /// The allocation was stopped before its main tasks ended, so it runs again if a restored backup undoes the stop.
   var isInterrupted = false
   /// There are changes to report and to store.
   var isChanged = true
   var disk = DiskMove.undecided
-  /// Set once its ephemeral disk has been read after its end: garbage collection spares it until then.
+  /// Set once another node has read the ended allocation's disk. Garbage collection skips the allocation until then.
   var diskKeptUntil: Instant?
   /// Set with `diskKeptUntil`: an agent that drains its node before it exits stays until then.
   var diskServedUntil: Instant?
-  /// Its disk has arrived from another node. The next agent does not know that, and may warn needlessly.
+  /// The ephemeral disk has arrived from another node. Not stored, so a restarted agent may warn needlessly.
   var hasFetchedDisk = false
   var turn = RestartTurn.none
-  /// The boot during which its tasks were started or recovered.
+  /// The boot of the host during which the tasks were started or recovered.
   var bootID = ""
   var hasRebooted = false
-  /// Nothing starts yet. Either this agent may be a copy, or this is batch work after a reboot, and a power cut may
-  /// have taken a whole run out of its record.
+  /// No task may start yet. For example, this agent may be a clone, or this is batch work after a reboot, and a power
+  /// cut may have erased a whole run from the record.
   var isAwaitingServers = false
-  /// Its record was gone, and the drivers have not been asked for its tasks yet.
+  /// The allocation's record was gone, and the drivers have not been asked for its tasks yet.
   var isAdopted = false
   /// When lost tasks restart even if no server has answered.
   var resumesAt: Instant?
@@ -98,10 +98,10 @@ struct AllocationMachine: Sendable {
   var isStartingOver = false
   /// The whole allocation is restarting, so the group's services are deregistered first.
   var isRestartingAll = false
-  /// The host shuts down, so the tasks are stopped, and the next agent starts them again.
+  /// The host is shutting down, so the tasks are stopped until the agent starts again.
   var isStoppingForShutdown = false
   var rules = AllocationRules()
-  /// What it may spend in this turn (`WorkMeter`), and whether a step is waiting for the next.
+  /// The remaining `WorkMeter` budget of this event loop turn. A step that must wait for more sets `isPostponed`.
   var workLeft = Int.max
   var isPostponed = false
   /// When `max_run_duration` expires.
@@ -109,7 +109,7 @@ struct AllocationMachine: Sendable {
   /// When the group stops because no server is reachable (`stop_on_client_after`).
   var abandonedAt: Instant?
 
-  /// Many steps compare every task with every other.
+  /// The limit on tasks in a group. It is needed because many steps compare every task with every other.
   static let tasksMax = 256
 
   /// Throws when the allocation cannot run at all.
@@ -130,7 +130,7 @@ struct AllocationMachine: Sendable {
     self.group = group
     tasks = group.tasks.map { TaskRun($0, at: now.instant) }
     guard !allocation.isTerminal else {
-      // It became terminal in an earlier run of the agent.
+      // The allocation became terminal in an earlier run of the agent.
       for index in tasks.indices { tasks[index].end(at: now) }
       ending = Ending(cause: .stopped, startsAt: now.instant)
       isInterrupted = true
@@ -159,20 +159,20 @@ struct AllocationMachine: Sendable {
   // MARK: State
 
   var id: AllocationID { allocation.id }
-  /// Who is charged for what jobs share on a node. The children of a job count as that job.
+  /// The job that this allocation counts against in the node's per-job limits. Child jobs count as their parent.
   var owner: JobKey {
     let key = job.specification.key
     let parent = job.specification.parentID
     return parent.isEmpty ? key : JobKey(namespace: key.namespace, id: parent)
   }
-  /// The work of encoding and writing its record.
+  /// The cost of encoding and writing the allocation's record, in `WorkMeter` units.
   var storingCost: Int {
     tasks.reduce(job.byteCount) { $1.rendered.values.reduce($0 + 4096) { $0 + $1.utf8.count } }
   }
   /// No task is running or will run.
   var hasEnded: Bool { tasks.allSatisfy(\.isDead) }
 
-  /// It has done its work or has failed, and never runs again.
+  /// Whether the allocation has completed its work or has failed, and must never run again.
   var isFinished: Bool { hasEnded && !isInterrupted && !isForeign && (job.type.ends || status.0 == .failed) }
 
   var deadline: Instant? {
@@ -198,7 +198,7 @@ struct AllocationMachine: Sendable {
     var report = AllocationReport(id: id, nodeID: nodeID)
     (report.status, report.description) = status
     report.tasks = NameMap(tasks.map { (name: $0.task.name, value: $0.state) })
-    // Servers drop the events of such a report, and refuse one that is much larger.
+    // Servers drop the events of a report this large, and reject a report that is much larger.
     if tasks.reduce(0, { $0 + $1.state.events.bytes.count }) > AllocationReports.byteCountMax {
       for name in report.tasks.names { report.tasks[name]?.events = Encoded() }
     }
@@ -216,12 +216,12 @@ struct AllocationMachine: Sendable {
   mutating func handleUpdate(_ fresh: Allocation, at now: Moment) {
     let deployment = allocation.deploymentID
     let knownHealth = allocation.health
-    // Not by the status, which this node's own report may have replaced by now.
+    // The client status cannot reveal a disconnect, because this node's own report may have replaced it by now.
     if !hasEnded, let disconnect = fresh.lastDisconnect, disconnect != allocation.lastDisconnect {
       for index in tasks.indices { tasks[index].note(TaskEventType.reconnected, "Client reconnected", at: now) }
     }
     allocation = fresh
-    // The servers take no end back, so tasks that went on would run without their knowledge.
+    // A terminal status is final on the servers, so tasks that kept running would do so without their knowledge.
     if fresh.clientStatus.hasEnded, !status.0.hasEnded, !mustStop { allocation.desiredStatus = .stop }
     services.isStale = true
     if let job = fresh.job, let group = job.specification.group(fresh.groupName) {
@@ -248,7 +248,7 @@ struct AllocationMachine: Sendable {
     isChanged = true
   }
 
-  /// The servers may have signed the identities of its tasks with another root key.
+  /// Takes the workload identities of `fresh`, which the servers may have signed with another root key.
   mutating func takeIdentities(of fresh: Allocation) {
     guard fresh.hasIdentities, fresh.identities != allocation.identities else { return }
     allocation.identities = fresh.identities
@@ -286,7 +286,7 @@ struct AllocationMachine: Sendable {
       recordStartForChecks(of: name, at: now.instant)
       recordUnusedConsulKeys(of: index, at: now)
       tasks[index].written = Set(tasks[index].rendered.keys)
-      // Its templates may have defined variables.
+      // The task's templates may have defined variables that services use.
       services.isStale = true
       tasks[index].phase = .running
       tasks[index].state.state = .running
@@ -386,7 +386,7 @@ struct AllocationMachine: Sendable {
     return true
   }
 
-  /// As Go names the signals that programs reload on.
+  /// Go's description of a signal, for the signals that are commonly sent to tasks.
   private static func description(of signal: String) -> String {
     let known = [
       "SIGHUP": "hangup", "SIGINT": "interrupt", "SIGQUIT": "quit", "SIGTERM": "terminated", "SIGKILL": "killed",

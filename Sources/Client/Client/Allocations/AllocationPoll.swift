@@ -25,12 +25,12 @@ struct AllocationPoll: Sendable {
   private(set) var asksLeader = false
   /// By allocation: the token for fetching the previous allocation's disk.
   private(set) var migrateTokens: NameMap<String> = [:]
-  /// That of the last digest.
+  /// The epoch of the last digest.
   private var epoch = NodeDigest.noEpoch
-  /// A digest that has arrived; the owner takes it. The table has compared its reports with it already.
+  /// A new digest for `ClientMachine` to take. The table has already compared its reports with it.
   var digest: (content: NodeDigest, isFirst: Bool)?
   var failure = FetchFailure()
-  /// The last query failed for want of a server or a leader, which the next answered heartbeat ends.
+  /// The last query failed because no server or leader was available. The next successful heartbeat retries it.
   private var awaitsHeartbeat = false
 
   /// Keeps the query at the server that receives the heartbeats, so that a client needs only one session.
@@ -54,7 +54,7 @@ struct AllocationPoll: Sendable {
     server = address
     startedAt = core.now
     var request = EncodedFields(of: NodeRequest(core.persisted.nodeID, secretID: core.persisted.secretID))
-    // The leader has another epoch than the server that is asked before and after it.
+    // The epoch is not sent to the leader, because it belongs to the server that is normally queried.
     if !asksLeader { request.append(NodeDigest.epochField, epoch) }
     query.ask(
       RPCMethod.nodeGetClientAllocations.name, core.queryOptions(allowStale: !asksLeader), wait: ClientTiming.pollWait,

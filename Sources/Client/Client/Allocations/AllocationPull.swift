@@ -9,7 +9,7 @@ struct AllocationPull: Sendable {
   private var server: SocketAddress?
   /// The allocations in the pending request.
   private var ids: [AllocationID] = []
-  /// When the next one starts, if anything is missing by then.
+  /// When the next request starts, if any allocation is missing by then.
   private(set) var nextAt: Instant?
   private var backoff = Backoff(minimum: .seconds(1), maximum: .seconds(30))
   private var batches = BatchSplitter(countMax: 256)
@@ -19,7 +19,7 @@ struct AllocationPull: Sendable {
   /// Each allocation carries its whole job. nomadd's servers end an answer after this much, and the rest follow in the
   /// next request.
   static let byteCountMax = 4 << 20
-  /// An allocation whose answer cannot be read this often fails.
+  /// An allocation fails after this many responses that cannot be decoded.
   static let attemptsMax = 3
 
   mutating func start(_ core: inout ClientCore, _ effects: inout Effects) {
@@ -31,7 +31,7 @@ struct AllocationPull: Sendable {
       return
     }
     var query = core.queryOptions(allowStale: true)
-    // A lagging server blocks until it has them.
+    // A lagging server blocks until it has these allocations.
     query.minQueryIndex = index - 1
     query.maxQueryTime = .seconds(30)
     server = address
@@ -69,7 +69,7 @@ struct AllocationPull: Sendable {
     throws(WireError) -> Bool
   {
     var isIntact = true
-    // One that cannot be decoded must not keep the others from running.
+    // An allocation that cannot be decoded must not keep the others from running.
     for one in try reply.field(.allocs, or: [Encoded<Allocation>]()) {
       do throws(WireError) {
         core.allocations.take(try Allocation(decoding: one.bytes.bytes), at: core.clock, &effects)
@@ -98,21 +98,21 @@ struct AllocationPull: Sendable {
     core.allocations.refuse(ids[0], "the client cannot decode it, or it is larger than \(limit) MiB", &effects)
   }
 
-  /// Smaller requests follow at once; only one allocation that fails alone waits.
+  /// Retries promptly with smaller batches. The backoff applies only when each remaining allocation has failed alone.
   private mutating func split(_ core: inout ClientCore, _ effects: inout Effects) {
     batches.failed(ids)
     let hasOthers = core.allocations.missing.ids.contains { batches.failures(of: $0) == 0 }
     nextAt = core.now + (hasOthers ? ClientTiming.retryMin : backoff.next(using: &effects.random))
   }
 
-  /// The table has a new list.
+  /// Call this when the table has a new allocation list.
   mutating func follow(_ core: inout ClientCore, _ effects: inout Effects) {
     // A server would block the request for a purged allocation, and all new ones would wait behind it.
     if call != nil, ids.contains(where: { core.allocations.listed[$0] == nil }) { cancel(&core, &effects) }
     if call == nil { nextAt = core.now }
   }
 
-  /// Heartbeats go to another server now.
+  /// Call this when heartbeats have moved to another server.
   mutating func resume(_ core: inout ClientCore, _ effects: inout Effects) {
     guard core.allocations.hasServerAnswered, call == nil || server != core.servers.first else {
       return

@@ -79,8 +79,8 @@ struct AllocationReports: Sendable {
       ])
   }
 
-  /// Heartbeats go to another server now. A request that is under way is left to end, so that no later report can
-  /// overtake it.
+  /// Call this when heartbeats have moved to another server. A request in flight is not cancelled, so that no later
+  /// report can overtake it.
   mutating func resume(_ core: ClientCore) {
     heldUntil = core.now
     retryAt = core.now

@@ -14,7 +14,7 @@ public struct AllocationRules: Hashable, Sendable {
   public var withheldVariables: [String: Set<String>] = [:]
   /// Checks of one job that run at the same time.
   public var runningChecksMax = 256
-  /// Whether a failing service with `provider = "nomad"` leaves the catalogue too.
+  /// Whether a failing service with `provider = "nomad"` is removed from the catalog too.
   public var withdrawsFailingServices = false
   /// What the operator allows templates to do.
   public var templates = TemplateRules()
@@ -22,7 +22,8 @@ public struct AllocationRules: Hashable, Sendable {
   public var consul = ConsulSettings()
   /// The agent's `vault` block.
   public var vault = VaultSettings()
-  /// Seals the secrets in the records of allocations. Without one, or with another, the next agent fetches them again.
+  /// Encrypts the secrets in allocation records. If the key is missing or has changed, a restarted agent fetches the
+  /// secrets again.
   public var secretsKey: AESGCM?
   /// `gc_interval`: the time between two garbage collections.
   public var gcInterval = Interval.minutes(1)
@@ -42,7 +43,7 @@ extension AllocationTable {
     machines[id]?.allocation.jobKey.namespace ?? collected[id]?.namespace
   }
 
-  /// Users read the logs of allocations that have just finished.
+  /// The minimum time to keep an ended allocation, so that users can still read its logs.
   static let retentionMin = Interval.minutes(1)
 
   /// Allocations eligible for garbage collection, oldest first.

@@ -41,10 +41,10 @@ extension AllocationTable {
 }
 
 extension AllocationMachine {
-  /// Whether its group has a network of its own, into which the host's ports lead.
+  /// Whether the group has its own network, into which host ports are mapped.
   fileprivate var mapsPorts: Bool { !["", "host", "none"].contains(group.networks.first?.mode ?? "") }
 
-  /// Whether it has asked for its network or begun a task, also under an earlier agent, and has not ended.
+  /// Whether the allocation is live and has requested its network or begun a task, even before an agent restart.
   fileprivate var holdsPorts: Bool {
     guard !hasEnded else { return false }
     return network.phase != .unknown || network.group != nil

@@ -2,16 +2,16 @@ import Base
 import Wire
 import Workload
 
-/// What an earlier run of the agent has left, until the servers have had their say about it.
+/// The allocations left by an earlier run of the agent that the servers have not confirmed yet.
 ///
 /// A record can be older than the last report, because the disk was full or the power failed, and it can be damaged or
 /// missing. So the servers' copy of each such allocation is fetched once.
 struct RestoredAllocations: Sendable {
   /// Not compared with the servers' copy yet. Nothing is reported about these.
   var unconfirmed: Set<AllocationID> = []
-  /// Those that have files or tasks here, but no readable record.
+  /// The allocations that have files or tasks here, but no readable record.
   var unclaimed: Set<AllocationID> = []
-  /// Unclaimed ones that must not run. Their remains are removed by the next `settle`.
+  /// Unclaimed allocations that must not run. The next `settle` removes their directories and records.
   var abandoned: [AllocationID] = []
   /// Until then, an unconfirmed allocation that could start a task takes no step. Later it works without servers.
   var waitsUntil: Instant?
@@ -22,7 +22,7 @@ struct RestoredAllocations: Sendable {
       || machine.tasks.contains { !$0.isHeld && !$0.isDead && $0.kind != .poststop }
   }
 
-  /// The servers know only these allocations.
+  /// Drops the allocations that are not in the servers' list.
   mutating func take(list: [AllocationID: UInt64]) {
     abandoned += unclaimed.filter { list[$0] == nil }.sorted()
     unclaimed = unclaimed.filter { list[$0] != nil }
@@ -44,7 +44,7 @@ extension AllocationTable {
     machines[fresh.id]?.confirm(fresh, at: now)
   }
 
-  /// Takes over the tasks of an allocation whose record is gone, if there is a machine for it by now.
+  /// Takes over the tasks of an allocation whose record is gone, if it has an `AllocationMachine` by now.
   mutating func claim(_ fresh: Allocation, at now: Moment) {
     guard restored.unclaimed.remove(fresh.id) != nil else { return }
     if machines[fresh.id] == nil { restored.abandoned.append(fresh.id) }

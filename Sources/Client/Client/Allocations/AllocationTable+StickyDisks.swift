@@ -4,7 +4,7 @@ import Workload
 /// A sticky disk moves from an allocation to its replacement. When a restore undoes that replacement, the disk has to
 /// move back before the replacement's directory is removed, because it holds the only copy of the data.
 extension AllocationTable {
-  /// The predecessors that may have the disk that an allocation has yet to take, the oldest first. One that was
+  /// The predecessors that may have the disk that an allocation has yet to take, oldest first. A predecessor that was
   /// replaced before it ran may have left the disk with its own predecessor.
   func diskHolders(for machine: AllocationMachine) -> [AllocationID] {
     guard machine.disk == .undecided, machine.allocation.previousAllocation != nil, machine.hasStickyDisk else {
@@ -32,7 +32,7 @@ extension AllocationTable {
     return isMoving == true && now.wall < end + Self.migrationPatience
   }
 
-  /// A piece of the allocation's disk has been sent. Even the last one may not arrive, and be asked for again.
+  /// Records that a chunk of the allocation's disk was sent. Even the last chunk may be lost and requested again.
   mutating func recordDiskSent(of allocation: String, isComplete: Bool, at now: Instant) {
     guard let id = AllocationID(allocation), machines[id]?.hasEnded == true else { return }
     machines[id]?.diskKeptUntil = now + (isComplete ? Self.retentionMin : Self.migrationPatience)
@@ -61,8 +61,8 @@ extension AllocationTable {
     machine.canTakeDisk && machines.values.contains { $0.mayHaveDisk(of: machine.allocation) }
   }
 
-  /// What has to precede the removal of an allocation that the servers no longer list. Nil while the allocation that
-  /// gets its disk may still be on its way from the servers.
+  /// Returns the disk move that must precede the removal of an allocation that the servers no longer list. Returns nil
+  /// while the allocation that gets the disk may still have to be fetched.
   mutating func returnDisk(of removed: AllocationMachine) -> [Output]? {
     guard removed.hasInheritedDisk else { return [] }
     guard missing.ids.isEmpty, !revived.values.contains(where: removed.mayHaveDisk) else { return nil }

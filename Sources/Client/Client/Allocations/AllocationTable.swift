@@ -30,19 +30,19 @@ struct AllocationTable: Sendable {
   /// Changes not yet reported to the servers.
   private(set) var unreported: Set<AllocationID> = []
 
-  /// Allocations in which a task has just ended for good. Until that is on the disk they take no step and are not
-  /// reported, or a power cut could make the task run again after something has relied on its end.
+  /// Allocations in which a task has just ended for good. Until the record is synced to disk they take no step and are
+  /// not reported, or a power cut could make the task run again after something has relied on its end.
   private var synchronising: [AllocationID: (isWanted: Bool, pending: Int)] = [:]
 
   /// Garbage-collected allocations, with their index at the time. Their logs can still be read.
   var collected: [AllocationID: (index: UInt64, namespace: String)] = [:]
-  /// Outlives `collected`, and the agent.
+  /// Unlike `collected`, this history survives agent restarts and removal from the servers' list.
   var finished = FinishedAllocations()
   /// Allocations that are fetched again although their index has not changed.
   private var outdated: Set<AllocationID> = []
-  /// Another agent may be this node, so no task starts until the servers have accepted this one.
+  /// Another agent may have this node's ID, so no task starts until the servers have accepted this agent.
   var isIdentityUnconfirmed = false
-  /// Another agent has become this node, so the tasks here are stopped.
+  /// Another agent has registered as this node, so the tasks here are stopped.
   var isDisplaced = false
   /// The host shuts down, so all tasks are stopped and none starts.
   var isHostShuttingDown = false
@@ -51,7 +51,7 @@ struct AllocationTable: Sendable {
   var isDiskFull = false
   var restored = RestoredAllocations()
 
-  /// What is left of this turn's budget (`WorkMeter`), and the first allocation that it did not reach.
+  /// The remaining `WorkMeter` budget of this event loop turn. `postponed` is the first allocation that got none.
   var workLeft = WorkMeter.turnLimit
   private var postponed: AllocationID?
   /// Set when allocations have steps to take in the next turn.
@@ -59,7 +59,7 @@ struct AllocationTable: Sendable {
   /// No allocation has an earlier `deadline`. It is stored because every turn of the loop asks for it.
   private var stepsAt: Instant?
   var checks = CheckSchedule()
-  /// Some template needs other queries than the client follows.
+  /// The templates' dependencies have changed, so the watches must be updated.
   var haveQueriesChanged = false
 
   static let countMax = 10_000
@@ -95,7 +95,7 @@ struct AllocationTable: Sendable {
       revived[id] = nil
       isRolledBack = true
     }
-    // Nomad's servers send no digest, so nothing else says whether they still know these ends.
+    // Nomad's servers send no digest, so only a fetch shows whether they still know that these allocations ended.
     if isRolledBack { outdated.formUnion(collected.keys) }
     outdated = outdated.filter { list[$0] != nil }
     restoreExpectedBy = nil
@@ -161,10 +161,10 @@ struct AllocationTable: Sendable {
     }
   }
 
-  /// Reports a listed allocation as failed without running it. One that runs, or has run, is left alone.
+  /// Reports a listed allocation as failed without running it. Does not fail an allocation that runs or has run.
   mutating func refuse(_ id: AllocationID, _ reason: String, version: UInt64 = 0, _ effects: inout Effects) {
     outdated.remove(id)
-    // Without the servers' copy, a record has to do, and what has no record cannot be recovered.
+    // Without the servers' copy, the local record is trusted. An allocation without a record cannot be recovered.
     if restored.unconfirmed.remove(id) != nil { unreported.insert(id) }
     if restored.unclaimed.remove(id) != nil { restored.abandoned.append(id) }
     guard let index = listed[id], machines[id] == nil, collected[id] == nil else { return }
@@ -195,7 +195,8 @@ struct AllocationTable: Sendable {
     if machines[id]?.tasks.count(where: \.isDead) != ended { synchronising[id, default: (true, 0)].isWanted = true }
   }
 
-  /// A job decides how many of some reports come, so all of one turn are settled together. False for other reports.
+  /// Defers settling after the kinds of report that a job can cause in any number, so that those of one turn are
+  /// handled together. Returns false for other kinds.
   mutating func deferSettling(after report: TaskReport, of id: AllocationID, at now: Instant) -> Bool {
     switch report {
     case .checked, .judged: checks.wake(id, at: now)
@@ -214,7 +215,7 @@ struct AllocationTable: Sendable {
 
   /// Advances every allocation, or `only` one. Disk writes come before the actions that depend on them.
   mutating func settle(only: AllocationID? = nil, at now: Moment, _ effects: inout Effects) -> [Output] {
-    // The end of that wait concerns all allocations, and is the only deadline of those that it holds back.
+    // Only a full pass may end `restored.waitsUntil`, because the allocations it holds back have no other deadline.
     var outputs = only == nil ? restored.settle(at: now.instant) : []
     if only == nil { settlesAt = nil }
     for id in only.map({ [$0] }) ?? takeOrder() {
@@ -240,7 +241,7 @@ struct AllocationTable: Sendable {
     return ids
   }
 
-  /// `isAlone`: the other allocations are not advanced with this one. Returns whether it has postponed a step.
+  /// Advances one allocation and returns whether it postponed a step. `isAlone` is true outside a full pass.
   private mutating func step(
     _ id: AllocationID, isAlone: Bool, at now: Moment, _ effects: inout Effects, into outputs: inout [Output]
   ) -> Bool {
@@ -252,7 +253,7 @@ struct AllocationTable: Sendable {
       }
       return false
     }
-    // Moved out, so that changing it copies nothing.
+    // The value is moved out of the dictionary to avoid copy-on-write.
     machines[id] = nil
     var directives: [TaskDirective] = []
     if machine.isAdopted { machine.recover(context(of: machine), at: now, into: &directives) }
@@ -263,18 +264,18 @@ struct AllocationTable: Sendable {
         machine.handleUpdate(fresh, at: now)
       } else if let next = try? AllocationMachine(fresh, at: now) {
         machine = next
-        // An allocation that has its sticky disk waits for this.
+        // Another allocation may be waiting to return the sticky disk to this one.
         settlesAt = now.instant
         advance(&machine, at: now, &effects, into: &directives)
       }
     }
-    // Others may wait for its end.
+    // Other allocations may be waiting for this one to end.
     if isAlone, machine.hasEnded { settlesAt = now.instant }
     if machine.isForgotten, machine.hasEnded, let returned = returnDisk(of: machine) {
       if !returned.isEmpty { settlesAt = now.instant }
       unreported.remove(id)
       finished.add(machine)
-      // The removal takes the tasks' exits with it, and the agent may die before the record is gone.
+      // The removal deletes the tasks' exit statuses, and the agent may die before the record is deleted too.
       if machine.isChanged { outputs.append(.store(id, machine.encoded())) }
       outputs += directives.map { .task($0) } + returned + Self.removal(of: machine)
       return false
@@ -282,7 +283,7 @@ struct AllocationTable: Sendable {
     if machine.isChanged {
       machine.isChanged = false
       if !restored.unconfirmed.contains(id) { unreported.insert(id) }
-      // The record says that the data has moved, and moving it twice does no harm.
+      // Move the data before storing the record that says it has moved. Moving it twice does no harm.
       while case .moveData? = directives.first { outputs.append(.task(directives.removeFirst())) }
       outputs.append(.store(id, machine.encoded()))
     }
@@ -291,7 +292,7 @@ struct AllocationTable: Sendable {
     return machine.isPostponed && !restored.holdsBack(machine)
   }
 
-  /// Begins with the first allocation that got nothing last time, so that none can keep the others waiting.
+  /// Returns all IDs, beginning with the first allocation that got no budget last time, so that none is starved.
   private mutating func takeOrder() -> [AllocationID] {
     let ids = machines.keys.sorted()
     guard let first = postponed.take() else { return ids }
@@ -358,12 +359,12 @@ struct AllocationTable: Sendable {
 
   // MARK: Reports
 
-  /// Reports all allocations again: after a registration, servers may have marked them as lost. That includes
-  /// those without a machine, whose end a restored backup lacks and which nothing else would report again.
+  /// Reports all allocations again: after a registration, servers may have marked them as lost. That includes `refused`
+  /// allocations, whose final status a restored backup lacks and which nothing else would report again.
   mutating func reportAll() { unreported = Set(machines.keys).subtracting(restored.unconfirmed).union(refused.keys) }
 
-  /// Reports again whatever the server holds differently. An allocation whose index in `list` is not the known one is
-  /// fetched first, and reported then.
+  /// Resends each report that differs from the server's digest. An allocation whose index in `list` has changed is
+  /// fetched first, and reported afterwards.
   mutating func compareReports(with digest: NodeDigest, list: [AllocationID: UInt64]) {
     for entry in digest.allocations
     where list[entry.id] == knownIndex(of: entry.id) && !restored.unconfirmed.contains(entry.id) {
@@ -375,7 +376,7 @@ struct AllocationTable: Sendable {
     }
   }
 
-  /// Whether a restored backup has undone the allocation's stop. Its end would be news to the servers, and final.
+  /// Whether a restored backup has undone the allocation's stop. Reporting its end would then make the stop final.
   private func isStopUndone(_ id: AllocationID) -> Bool {
     revived[id] != nil || machines[id].map { $0.mustStop && $0.allocation.allocModifyIndex == 0 } == true
   }
@@ -395,13 +396,14 @@ struct AllocationTable: Sendable {
 
   // MARK: Identities
 
-  /// The servers have refused a task's identity. If its root key was removed, they sign another when asked.
+  /// Fetches the allocation again because the servers rejected a workload identity. If the identity's root key was
+  /// removed, they sign a new identity.
   mutating func renewIdentities(of id: AllocationID) {
     if listed[id] != nil { outdated.insert(id) }
   }
 
-  /// The servers have refused this agent, because another one is its node. If it is accepted later, the other one may
-  /// have finished any allocation by then.
+  /// Call this when the servers reject this agent because another agent has registered as its node. That agent may
+  /// finish any allocation, so all live ones must be confirmed again.
   mutating func suspend(stoppingTasks: Bool) {
     hasServerAnswered = false
     isIdentityUnconfirmed = true
@@ -441,7 +443,7 @@ struct AllocationTable: Sendable {
     if let owner = machine.allocation.nodeID, !host.nodeID.isEmpty {
       machine.isForeign = "\(owner)" != host.nodeID.lowercased()
     }
-    // The list of a new node is empty, which must not pass for servers that have lost their data.
+    // A new node's list is empty, which must not be mistaken for data loss on the servers.
     if !machine.isForeign { highestIndex = max(highestIndex, machine.allocation.allocModifyIndex) }
     var directives: [TaskDirective] = []
     machine.recover(context(of: machine), at: now, into: &directives)

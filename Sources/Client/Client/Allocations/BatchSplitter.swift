@@ -1,7 +1,7 @@
 import Workload
 
-/// Chooses the allocations of the next request. A request that fails is split, until the one that causes it is alone
-/// and holds up no other.
+/// Chooses the allocations of the next request. A batch that fails is halved until the allocation that causes the
+/// failure is alone and delays no other.
 struct BatchSplitter: Sendable {
   private let countMax: Int
   private var count: Int
@@ -15,7 +15,7 @@ struct BatchSplitter: Sendable {
 
   func failures(of id: AllocationID) -> Int { failures[id] ?? 0 }
 
-  /// The first of `pending` that have not failed alone; without any, the one that has failed least.
+  /// Returns a batch of allocations that have not failed alone, or else the one allocation that has failed least.
   mutating func next(of pending: [AllocationID]) -> [AllocationID] {
     guard !failures.isEmpty else { return Array(pending.prefix(count)) }
     let wanted = Set(pending)
@@ -27,7 +27,7 @@ struct BatchSplitter: Sendable {
     return [least]
   }
 
-  /// `fitting`: how many of this size a request has room for.
+  /// Grows the batch size, up to `fitting`: the number of similar allocations that a request has room for.
   mutating func succeeded(_ ids: [AllocationID], fitting: Int = .max) {
     for id in ids where !failures.isEmpty { failures[id] = nil }
     count = max(1, min(count * 2, fitting, countMax))

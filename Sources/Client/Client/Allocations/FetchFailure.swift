@@ -1,15 +1,15 @@
 import Base
 
-/// Failures to fetch the node's work since the last success.
+/// Failures to fetch the node's allocations since the last success.
 ///
-/// The scheduler gives work to every node that is `ready`. One that can send heartbeats but cannot fetch its
-/// allocations says `initializing` instead, which moves nothing that runs.
+/// The scheduler gives work to every node that is `ready`. A node that can send heartbeats but cannot fetch its
+/// allocations reports `initializing` instead, which does not affect running allocations.
 struct FetchFailure: Sendable {
   private var since: Instant?
-  /// Heartbeats have been answered meanwhile, so this is no outage of the servers.
+  /// Fetches have kept failing while heartbeats succeeded, so the cause is not a server outage.
   private(set) var isLasting = false
 
-  /// Counts one more.
+  /// Records another failed fetch.
   mutating func prolong(
     by answer: Answer, from server: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
   ) {
@@ -31,6 +31,6 @@ struct FetchFailure: Sendable {
       ])
   }
 
-  /// Fetching cannot be blamed while heartbeats fail too.
+  /// Forgets recent failures because heartbeats fail too, which points to a general outage.
   mutating func excuse() { if !isLasting { since = nil } }
 }

@@ -8,10 +8,10 @@ import Workload
 struct FinishedAllocations: Record, Hashable, Sendable {
   private var complete: [AllocationID] = []
   private var failed: [AllocationID] = []
-  /// The `workDigest` of each complete one. Servers that have lost an allocation place its work under another ID.
+  /// The `workDigest` of each complete allocation. Servers that have lost one place its work under another ID.
   private var completedWork: [UInt64] = []
 
-  /// Of each kind. The lists are written with the client's identity, which takes up to 47 bytes for each allocation.
+  /// The limit for each list. The lists are stored with the client's identity, at up to 47 bytes per allocation.
   static let countMax = 2048
 
   mutating func declare(_ field: inout Fields) {
@@ -31,14 +31,15 @@ struct FinishedAllocations: Record, Hashable, Sendable {
     return completedWork.contains(digest)
   }
 
-  /// Nil for a service. Versions are used again after a restore or a purge, and the time of the submission is not.
+  /// Identifies the work of a batch allocation; nil for a service. The submit time is included because version numbers
+  /// are reused after a restore or a purge.
   private static func workDigest(_ name: String, of job: Job) -> UInt64? {
     guard job.type.ends, job.submitTime.unixNanoseconds > 0 else { return nil }
     let text = "\(job.submitTime.unixNanoseconds) \(job.createIndex) \(job.version) \(job.key.namespace) \(name)"
     return Digest.sha256.of(Array(text.utf8))?.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
   }
 
-  /// Remembers a machine that is about to be removed, if it has finished.
+  /// Remembers an allocation that is about to be removed, if it has finished.
   mutating func add(_ machine: AllocationMachine) {
     guard machine.isFinished, status(of: machine.id) == nil else { return }
     if machine.status.0 == .failed {

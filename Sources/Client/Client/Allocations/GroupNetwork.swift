@@ -2,7 +2,6 @@ import Workload
 
 /// Asks for the network namespace that the tasks of an allocation share.
 public struct NetworkRequest: Hashable, Sendable {
-  /// The allocation whose tasks will share it.
   public var allocation: AllocationID
   /// `bridge`, `none` or `cni/NAME`.
   public var mode: String
@@ -16,7 +15,7 @@ public struct NetworkRequest: Hashable, Sendable {
   public var hasContainers = false
   /// A task may have the right to change the addresses and routes in the namespace, so these are not repaired.
   public var isManagedByTasks = true
-  /// For the CNI plugins.
+  /// The arguments for the CNI plugins.
   public var arguments: NameMap<String> = [:]
 }
 
@@ -32,7 +31,7 @@ public struct GroupNetwork: Hashable, Sendable {
   public var hostname: String
   /// The resolver that the network's CNI plugins name; nil if they name none.
   public var resolver: ResolverSettings?
-  /// Tells the namespace from a former one in which tasks still run. Empty if an earlier version has made it.
+  /// Distinguishes the namespace from a former one in which tasks still run. Empty if an earlier version created it.
   public var generation = ""
 
   /// The name of the network device inside the namespace.
@@ -50,10 +49,10 @@ public struct GroupNetwork: Hashable, Sendable {
 public struct ContainerAddress: Record, Hashable, Sendable {
   /// The container's IP address, without a port.
   public var host = ""
-  /// Services use it by default.
+  /// Whether services advertise this address by default.
   public var isAdvertised = false
 
-  /// No address.
+  /// Creates an empty address.
   public init() {}
 
   public init(host: String, isAdvertised: Bool) {

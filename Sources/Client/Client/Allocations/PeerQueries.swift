@@ -22,7 +22,7 @@ extension AllocationMachine {
 struct PeerQueries: Sendable {
   private var entries: [AllocationID: (subject: PeerSubject, query: BlockingQuery)] = [:]
 
-  /// Short, because the meaning of an answer also depends on the current time.
+  /// The blocking query's wait time. It is short because the meaning of a response also depends on the current time.
   private static let wait = Interval.seconds(5)
   private static let spacing = Interval.milliseconds(250)
   /// Calls in flight; further queries wait for their turn.
@@ -31,7 +31,7 @@ struct PeerQueries: Sendable {
   var deadline: Instant? { entries.values.reduce(nil) { earliest($0, $1.query.nextAt) } }
 
   mutating func update(_ core: inout ClientCore, _ effects: inout Effects) {
-    // One allocation asks for all that have the same question about their siblings.
+    // Allocations of the same job share one query for their siblings.
     var wanted = [AllocationID: PeerSubject]()
     var jobs = Set<JobKey>()
     let asking = core.allocations.machines.compactMap { id, machine in machine.peerSubject.map { (id: id, subject: $0) }

@@ -3,7 +3,7 @@ import Crypto
 import Wire
 import Workload
 
-/// What survives an agent restart. The maps are by the names of the tasks.
+/// The part of an allocation that survives an agent restart. The maps are keyed by task name.
 private struct StoredAllocation: Record {
   var network = AllocationNetwork()
   /// As the servers sent it, with the task states of this client.
@@ -56,7 +56,7 @@ private struct StoredAllocation: Record {
   }
 }
 
-/// What must not be on a disk in the clear, of one task.
+/// The data of one task that must not be stored in plaintext.
 private struct StoredSecrets: Record {
   var rendered: [String: String] = [:]
   var vault: [VaultSession.Stored] = []
@@ -114,7 +114,7 @@ extension AllocationMachine {
       let name = tasks[index].task.name
       guard let state = states[name] else { continue }
       let isHeld = state.state == .running || stored.held.contains(name)
-      // Its events were logged when they happened.
+      // The task's events were logged when they happened.
       tasks[index].state = state
       tasks[index].unlogged = []
       tasks[index].signalledAt = stored.signalledAt[name].map { max(WallTime(unixNanoseconds: 0), $0) }

@@ -4,21 +4,21 @@ import Workload
 
 /// What an allocation knows about Consul.
 struct AllocationConsul: Sendable {
-  /// Consul judges its services and answers its templates. Stored, so that it stays so if the agent restarts while
-  /// Consul is away.
+  /// Whether Consul checks the allocation's services and answers its template queries. Stored, so that this does not
+  /// change if the agent restarts while Consul is unavailable.
   var isUsed = false
   /// The node has Consul's attributes, which services may refer to.
   var isDescribed = false
-  /// By the IDs of its services.
+  /// Keyed by service ID.
   var statuses: [String: ConsulStatus] = [:]
-  /// What is wrong with its services in Consul, as the servers are told.
+  /// The problem with the allocation's services in Consul, as reported to the servers.
   var syncProblem: String?
   /// The checks that were critical when `syncProblem` last changed.
   var criticalChecks: [FailingCheck] = []
   /// When a change of `syncProblem` is reported, unless it is undone first.
   var problemChangesAt: Instant?
 
-  /// A check that flaps, or a Consul that restarts, is not worth a report each time.
+  /// How long a change must last to be reported, so that a flapping check or a Consul restart causes no report.
   static let patience = Interval.seconds(5)
 
   /// Nil while Consul has said nothing about this version of the service.
@@ -28,7 +28,7 @@ struct AllocationConsul: Sendable {
 }
 
 extension AllocationServices {
-  /// The offered services about which Consul has the last word.
+  /// The offered services whose health Consul decides.
   private var inConsul: [OfferedService] { consul.isUsed ? offered.filter { $0.consul != nil } : [] }
 
   /// The first service that Consul has refused.
@@ -48,7 +48,7 @@ extension AllocationServices {
     return nil
   }
 
-  /// Whether Consul is away or has not spoken yet, so that the allocation may well be serving.
+  /// Whether Consul is unavailable or has not reported yet, in which case the allocation may still be serving.
   var awaitsConsul: Bool { registrationProblem != nil && refusal == nil }
 
   /// Why Consul does not list all services yet, whatever their checks say.
@@ -87,15 +87,15 @@ extension AllocationServices {
     return exclusion
   }
 
-  /// Whether Consul has spoken about every service, so that a lack of trouble is good news.
+  /// Whether Consul has reported on every service and check, so that the absence of a problem means healthy.
   fileprivate var isJudged: Bool {
     registrationProblem == nil && checks.allSatisfy { !$0.isJudgedByConsul || $0.consulResult?.isPending == false }
   }
 }
 
-/// Where a service goes to Consul, Consul runs its checks, and only Consul's word counts.
+/// For a service that is registered in Consul, Consul runs the checks, and only its results count.
 extension AllocationMachine {
-  /// Call it before services and templates take their steps.
+  /// Decides between Consul's catalog and the native one. Call it before services and templates are advanced.
   mutating func chooseCatalog(_ host: TaskHost) {
     let isDescribed = host.attributes[ConsulMachine.datacenterAttribute] != nil
     if isDescribed != services.consul.isDescribed { services.isStale = true }
@@ -106,11 +106,11 @@ extension AllocationMachine {
     services.consul.isUsed = isUsed
     if !services.isStale { pruneCheckHistories() }
     isChanged = true
-    // Templates that ask for services must choose their catalogue again.
+    // Templates that query services must choose their catalog again.
     for name in templates.names { templates[name]?.changed = nil }
   }
 
-  /// Passes Consul's verdicts to the checks, and tells the servers of trouble. Call it after `offerServices`.
+  /// Passes Consul's results to the checks, and reports problems to the servers. Call it after `offerServices`.
   mutating func followConsul(at now: Moment) {
     guard services.consul.isUsed else { return }
     var consulResults: [String: ConsulCheck] = [:]
@@ -158,16 +158,16 @@ extension AllocationMachine {
     tasks[index].note(TaskEventType.consul, text, ["message": text], at: now)
   }
 
-  /// Consul's errors quote what they refuse, which may have been made of a secret.
+  /// Removes the secrets of all tasks. Consul's errors quote the rejected value, which may contain a secret.
   func redactedForAllTasks(_ text: String) -> String { tasks.reduce(text) { $1.redacted($0) } }
 
-  /// It gets the events about the services of the group.
+  /// The task that gets the events about group services.
   private var firstMainTask: Int? { tasks.firstIndex { $0.kind == .main && !$0.isDead } }
 
   private mutating func noteAboutService(_ text: String, of service: OfferedService?, at now: Moment) {
     let owner = (service ?? services.offered.first)?.owner.task
     guard let index = tasks.firstIndex(where: { $0.task.name == owner }) ?? firstMainTask,
-      // A restarted agent finds the same trouble again.
+      // A restarted agent finds the same problem again.
       tasks[index].state.decodedEvents().last?.message != text
     else { return }
     tasks[index].note(TaskEventType.consul, text, ["message": text], at: now)
@@ -177,10 +177,10 @@ extension AllocationMachine {
 extension CheckRun {
   fileprivate var isCriticalInConsul: Bool { consulResult?.status == "critical" && consulResult?.isPending == false }
 
-  /// Takes what Consul says now; nil if it says nothing.
+  /// Records Consul's current result, which is nil if there is none.
   ///
-  /// Consul does not tell when it probes. For `check_restart`, a verdict therefore counts as one more failure for each
-  /// interval that it lasts. The first repetition waits until Consul's next probe must have been seen.
+  /// Consul does not report when it probes. For `check_restart`, a failing status therefore counts as one more failure
+  /// for each interval that it lasts. The first repetition waits until Consul's next probe must have been seen.
   fileprivate mutating func take(_ fresh: ConsulCheck?, at now: Moment) {
     let isNews = fresh?.status != consulResult?.status || fresh?.isPending != consulResult?.isPending
     consulResult = fresh

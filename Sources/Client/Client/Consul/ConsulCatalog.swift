@@ -7,10 +7,10 @@ import Wire
 /// An agent of Consul 1.7.3 accepts a service, and runs its checks, even if it cannot pass the service on to a server.
 /// Nobody can find such a service.
 struct ConsulCatalog: Sendable {
-  /// What the catalogue says about one service.
+  /// The state of one service in the catalog.
   enum Finding: Hashable, Sendable {
     case listed, missing
-    /// The client may not read the catalogue, so the word of the local agent has to do.
+    /// The client may not read the catalog, so it trusts the local Consul agent.
     case forbidden
     /// The servers do not answer, for this reason.
     case unavailable(String)
@@ -31,16 +31,16 @@ struct ConsulCatalog: Sendable {
   private enum Step { case idle, readingNode, needingNames, readingNames }
 
   private var step = Step.idle
-  /// What the agent had when the current call began. The answer says nothing about later registrations.
+  /// The local registrations when the current request began. The response says nothing about later ones.
   private var asked: [Registration] = []
   /// By `ConsulService.revision`, which covers the ID.
   private var findings: [Int: Finding] = [:]
   private var readAt = Instant.start
 
-  /// Between two calls while all is listed. Every client's calls go to Consul's leader.
+  /// The polling interval while all services are listed. It is long because every client queries Consul's leader.
   private static let calmInterval = Interval.seconds(15)
 
-  /// Nil until the catalogue has been asked about this version of the service.
+  /// Nil until the catalog has been queried for this version of the service.
   func finding(about service: ConsulService) -> Finding? { findings[service.revision] }
 
   /// What follows `/v1/catalog/` in the next call, if one is due. `node` is the name of Consul's node, if known.
@@ -85,7 +85,7 @@ struct ConsulCatalog: Sendable {
     switch reply {
     case .failure(401, _), .failure(403, _): return .forbidden
     case .failure(_, let reason):
-      // The words change from call to call with the server that was tried, and each change would be a task event.
+      // Keep the first reason: the text varies with the server that was tried, and each change would be a task event.
       if case .unavailable(let first)? = finding(about: service) { return .unavailable(first) }
       return .unavailable(reason)
     case .success(let names) where step == .readingNames:

@@ -2,11 +2,11 @@ import Base
 import JSON
 import Wire
 
-/// Tells whether the status that Consul lists for a check is a result of that check, or only what it began with.
+/// Tells whether the status that Consul lists for a check is a real result or only the initial status.
 ///
-/// Consul 1.7.3 does not say when it has probed. A result usually shows by its output, so nothing needs to be stored
-/// for the next agent. With `discard_check_output` there is never any: then a result shows by a change of the status,
-/// or by the time that has passed.
+/// Consul 1.7.3 does not report when it has probed. A result usually has output, so nothing needs to be stored across
+/// agent restarts. With `discard_check_output` there is never any output, and a result is inferred from a change of the
+/// status or from the elapsed time.
 struct ConsulCheckResults: Sendable {
   private struct SilentCheck {
     let firstStatus: String
@@ -19,10 +19,10 @@ struct ConsulCheckResults: Sendable {
   /// The checks that have no output, by their IDs, and all script checks.
   private var silent: [String: SilentCheck] = [:]
 
-  /// For the reader of `nomad alloc checks`. It also tells a critical result from a check that has not run yet.
+  /// Placeholder output for `nomad alloc checks`. It also distinguishes a critical result from a pending check.
   private static let missingOutput = "Consul has kept no output of this check"
 
-  /// Consul has accepted a new check with this status. `isResult`: the same check had it under another ID.
+  /// Records a new check's initial status. `isResult` is true if that status is a result from the check's former ID.
   mutating func begin(_ id: String, status: String, isResult: Bool, at now: Instant) {
     silent[id] = SilentCheck(firstStatus: status, since: now, hasResult: isResult)
   }
@@ -44,7 +44,7 @@ struct ConsulCheckResults: Sendable {
         guard let status = listed[id]?["Status"]?.string else { continue }
         let hasOutput = listed[id]?["Output"]?.string?.isEmpty == false
         let delay = service.resultDelays[id]
-        // The next result of a script may have no output, and must not look like none.
+        // A script check stays tracked, because its next result may have no output and must still count as a result.
         if hasOutput, delay != nil { continue }
         var check = silent[id] ?? SilentCheck(firstStatus: status, since: now, hasResult: false)
         let isOverdue = mayDiscardOutput && delay.map { now - check.since > $0 } == true
@@ -58,9 +58,9 @@ struct ConsulCheckResults: Sendable {
   /// The status that a check was registered with, until Consul lists it.
   func firstStatus(of id: String) -> String? { silent[id]?.firstStatus }
 
-  /// What counts of an entry of `/v1/agent/checks`; nil if nothing does.
+  /// The result in an entry of `/v1/agent/checks`; nil if the entry has no usable result.
   ///
-  /// A job's `initial_status` is no result. Nomad 1.11.3 counts it, and can thus deploy a version that never passes.
+  /// A job's `initial_status` is not a result. Nomad 1.11.3 counts it, and can thus deploy a version that never passes.
   func consulResult(on id: String, listed: JSONValue?) -> ConsulCheck? {
     guard let status = listed?["Status"]?.string else { return nil }
     let output = String((listed?["Output"]?.string ?? "").prefix(CheckRequest.outputBytesMax))

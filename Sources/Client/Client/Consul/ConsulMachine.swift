@@ -3,31 +3,30 @@ import JSON
 import Wire
 import Workload
 
-/// Keeps the services of the local Consul agent equal to those of the client, and reads Consul's verdict on them. Does
-/// no IO.
+/// Syncs the client's services to the local Consul agent, and reads their check results. Does no IO.
 ///
-/// It works in rounds: it lists Consul's services and checks, and then sends what differs. Nothing is sent that Consul
-/// has already, so a restart of the client leaves what others have set there: maintenance, their own checks, and tags
-/// under `enable_tag_override`.
+/// Each round lists Consul's services and checks, and then sends the differences. Nothing is sent that Consul has
+/// already, so a restart of the client preserves external changes: maintenance mode, additional checks, and tags under
+/// `enable_tag_override`.
 ///
 /// Calling order: `nextCall` after every input and at `deadline`, `handle` with the reply to that call, and
 /// `takeEvents` after either. There is one call at a time, so that a deregistration cannot overtake its registration.
-/// Call `nextCatalogPath` before each `nextCall`. Its calls run beside the others, because they can hang while Consul
-/// has no leader, and `check_restart` must not count a verdict that has gone stale meanwhile.
+/// Call `nextCatalogPath` before each `nextCall`. Catalog requests run concurrently with the others, because they can
+/// hang while Consul has no leader, and `check_restart` must not count a result that has gone stale meanwhile.
 public struct ConsulMachine: Sendable {
   /// One request to Consul's HTTP API.
   public struct Call: Hashable, Sendable {
     /// What follows `/v1/agent/`, percent-encoded.
     public let path: String
-    /// With one the method is PUT, otherwise GET. Null stands for an empty body.
+    /// With a body the method is PUT, otherwise GET. JSON null stands for an empty body.
     public var body: JSONValue? = .none
   }
 
-  /// What has become of a `Call`.
+  /// The outcome of a `Call`.
   public enum Reply: Hashable, Sendable {
     /// The body is null if it was empty.
     case success(JSONValue)
-    /// An HTTP status other than 200 with Consul's words, or 0 with the reason why there is no answer.
+    /// An HTTP status other than 200 with Consul's error message, or 0 with the reason why there is no response.
     case failure(status: Int, String)
   }
 
@@ -57,7 +56,7 @@ public struct ConsulMachine: Sendable {
   private struct Entry {
     var service: ConsulService
     var refusal: ConsulStatus.State?
-    /// Consul has accepted this revision and lists it, even if in other words than were sent.
+    /// Consul has accepted this revision and lists it, even if in a different form than was sent.
     var isAccepted = false
     /// The job has changed its tags, which then replace those that others have set.
     var hasNewTags = false
@@ -67,12 +66,12 @@ public struct ConsulMachine: Sendable {
     var tagReversals = 0
     /// The job has changed the service in place, and Consul does not have all of the change yet.
     var isRevised = false
-    /// Until then it is not registered again, so that neither a refusal nor a rival makes the client spin.
+    /// The service is not registered again until then, so that a rejection or a competing writer causes no busy loop.
     var quietUntil = Instant.start
   }
 
   private let isNamed: Bool
-  /// Nil until the client has said what it wants, and nothing is removed before that.
+  /// The desired state. Nil until the first `announce`, and nothing is deregistered before that.
   private var announcement: ConsulAnnouncement?
   private var entries = NameMap<Entry>()
   /// What Consul listed in the last round, by ID, with the changes that it has confirmed since.
@@ -84,11 +83,11 @@ public struct ConsulMachine: Sendable {
   private var catalog = ConsulCatalog()
   /// The name of Consul's node; nil if the token may not read the agent.
   private var nodeName: String?
-  /// An update has come since the last round began. It takes over tags, maintenance and the states of checks from the
-  /// lists, which may be seconds old, so they are read again first.
+  /// A service was updated since the last round began. The update inherits tags, maintenance and check states from the
+  /// cached lists, which may be seconds old, so they are read again first.
   private var needsFreshLists = false
-  /// The IDs of listed services that the client has withdrawn. One that is back before Consul has heard of that is
-  /// still removed first, because the states of its checks are those of the task's former run.
+  /// The IDs of listed services that the client has withdrawn. A service that returns before it was deregistered is
+  /// still removed first, because its check states belong to the task's previous run.
   private var withdrawn: Set<String> = []
   private var step: Step?
   /// The next step of the round that is under way.
@@ -104,25 +103,26 @@ public struct ConsulMachine: Sendable {
   private var events: [Event] = []
 
   /// Servers place services without a `provider` only on nodes with this version of Consul. The client can stand in for
-  /// Consul, because it runs their checks and lists them in the native catalogue.
+  /// Consul, because it runs their checks and lists them in the native catalog.
   public static let substitute = NodeAttribute("consul.version", "1.8.0+nomadd")
-  /// Meets no such constraint, on Nomad's servers or on ours. Without any version, ours would waive the constraint.
+  /// A version that fails the Consul constraint on both Nomad's and nomadd's servers. If the attribute were absent,
+  /// nomadd's servers would waive the constraint.
   public static let unavailable = NodeAttribute("consul.version", "0.0.0+unavailable")
-  /// The node has this attribute once Consul has described itself.
+  /// The node has this attribute once Consul has been fingerprinted.
   static let datacenterAttribute = "consul.datacenter"
 
-  /// Between two rounds: while a deployment or `check_restart` depends on Consul, or Consul is missed; while there are
-  /// other services; and otherwise.
+  /// The time between rounds while a deployment or `check_restart` depends on Consul, or an expected Consul is down.
+  /// `usualInterval` applies while there are other services or Consul is configured, and `idleInterval` otherwise.
   static let watchInterval = Interval.seconds(1)
   private static let usualInterval = Interval.seconds(5), idleInterval = Interval.seconds(15)
-  /// Well within the TTL of a script check's result.
+  /// How often a script check's result is sent again, well within the check's TTL.
   private static let resultLife = Interval.seconds(10)
   /// After so many failed rounds, the node takes no further services.
   private static let failuresMax = 3
-  /// Tags that come back more often are the wish of another program, which `enable_tag_override` respects.
+  /// Tags that revert more often than this are set by another program, which `enable_tag_override` allows.
   private static let tagReversalsMax = 2
 
-  /// `isNamed`: the operator has told the client of this Consul, so its absence is a fault.
+  /// `isNamed` is true if the operator has configured Consul, so that its absence is an error.
   public init(isNamed: Bool) { self.isNamed = isNamed }
 
   /// When `nextCall` must be called next; nil while a call is under way.
@@ -140,7 +140,7 @@ public struct ConsulMachine: Sendable {
     return events
   }
 
-  /// Replaces what the client wants.
+  /// Replaces the desired set of services.
   public mutating func announce(_ wanted: ConsulAnnouncement, at now: Instant) {
     announcement = wanted
     let formerIDs = entries.names
@@ -234,7 +234,7 @@ public struct ConsulMachine: Sendable {
     return catalog.nextPath(for: registered, node: node, at: now)
   }
 
-  /// Takes the reply to the last call to the catalogue.
+  /// Takes the response to the last catalog request.
   public mutating func handleCatalog(_ reply: Reply, at now: Instant) { catalog.handle(reply, at: now) }
 
   // MARK: Rounds
@@ -265,15 +265,15 @@ public struct ConsulMachine: Sendable {
       entries[entry.service.id]?.isRevised = false
     }
     for entry in entries.values where entry.isAccepted && services[entry.service.id] == nil {
-      // Consul has lost it, or somebody has removed it.
+      // Consul has lost the service, or it was deregistered externally.
       entries[entry.service.id] = Entry(service: entry.service)
     }
     // With many changes to send, allocations must not wait for the last of them.
     reportStatuses()
   }
 
-  /// Under `EnableTagOverride`, the full anti-entropy sync of Consul 1.7.3 copies the catalogue's tags to the agent. It
-  /// thereby undoes the tags of a registration that arrives at the same time, and that was answered with 200.
+  /// Under `EnableTagOverride`, the full anti-entropy sync of Consul 1.7.3 copies the catalog's tags to the agent. It
+  /// thereby undoes the tags of a concurrent registration, even one that was answered with 200.
   private mutating func retryReversedTags() {
     for var entry in entries.values {
       guard let replaced = entry.replacedTags.take() else { continue }
@@ -314,8 +314,8 @@ public struct ConsulMachine: Sendable {
 
   // MARK: Changes
 
-  /// Removals come before registrations, because tasks wait for them before they stop. But a service that has a
-  /// successor stays until Consul has that, and so also if Consul refuses it.
+  /// Removals come before registrations, because tasks wait for them before they stop. But a service that is being
+  /// replaced stays until Consul has accepted its successor.
   private mutating func nextChange(at now: Instant) -> (Step, Call)? {
     guard isAvailable, let announcement else { return nil }
     // A promoted canary has to carry the usual tags before the instances that it replaces are gone.
@@ -347,8 +347,8 @@ public struct ConsulMachine: Sendable {
     return nil
   }
 
-  /// Whether the listed service `id` is what `service`, which Consul lacks, was before an update. An ID names the task
-  /// and the port, as in Nomad, so it changes when a service moves between a task and its group, or to another port.
+  /// Whether the listed service `id` is the version of `service` from before an update. An ID contains the task and the
+  /// port, as in Nomad, so it changes when a service moves between a task and its group, or to another port.
   private func isPredecessor(_ id: String, of service: ConsulService) -> Bool {
     isReplaced(id, by: service) && services[id].map(service.hasName) == true
   }
@@ -428,7 +428,7 @@ public struct ConsulMachine: Sendable {
     let isRevised = (isRenamed || entries[service.id]?.isRevised == true) && services[service.id] != nil
     guard let source = isRevised ? service.id : predecessor(of: service) else { return nil }
     var status = "passing"
-    // The checks of others stay with their service, so they keep it out of service only while it keeps its ID.
+    // External checks stay with their service ID, so their status is inherited only when the ID changes.
     for (other, listed) in checks
     where listed["ServiceID"]?.string == source && (!isRevised || other.hasPrefix(ConsulService.checkPrefix)) {
       switch listed["Status"]?.string ?? results.firstStatus(of: other) {
@@ -449,7 +449,7 @@ public struct ConsulMachine: Sendable {
     }
     let former = services[service.id]
     if isWhole { services[service.id] = .object(service.definition) }
-    // Their states are unknown until the next round.
+    // The states of the new checks are unknown until the next round.
     for id in ids where checks[id] == nil {
       checks[id] = ["ServiceID": .string(service.id)]
       sentResults[id] = nil
@@ -468,7 +468,7 @@ public struct ConsulMachine: Sendable {
     entries[service.id]?.quietUntil = now + Self.idleInterval
   }
 
-  // MARK: Verdicts
+  // MARK: Statuses
 
   private func matches(_ entry: Entry) -> Bool {
     !entry.hasNewTags && services[entry.service.id].map(entry.service.isListed) == true
@@ -490,7 +490,7 @@ public struct ConsulMachine: Sendable {
 
   private mutating func reportStatuses() {
     var current: [AllocationID: [String: ConsulStatus]] = [:]
-    // Its allocation waits until a service is gone.
+    // A withdrawn service is reported until it is deregistered, because its allocation waits for that.
     for (allocation, statuses) in reported where isAvailable {
       for (id, status) in statuses where entries[id] == nil && services[id] != nil && status.isRegistered {
         current[allocation, default: [:]][id] = status

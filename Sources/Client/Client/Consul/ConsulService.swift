@@ -19,7 +19,7 @@ struct ConsulService: Hashable, Sendable {
   let revision: Int
   /// The bodies of `/v1/agent/check/update` for script checks, by their IDs.
   private(set) var results: NameMap<JSONValue> = [:]
-  /// A deployment, a restart or `check_restart` depends on Consul's verdict, so it must not be late.
+  /// A deployment, a restart or `check_restart` depends on Consul's check results, so they are polled more often.
   var isWatched = false
   /// The highest `CheckRun.number` of its allocation so far.
   var lastRunNumber = 0
@@ -31,7 +31,7 @@ struct ConsulService: Hashable, Sendable {
   /// The `Meta` key with a checksum of the job's tags, where others may override those. It shows whether the job has
   /// changed them since the registration, also to an agent that has restarted.
   static let tagsKey = "nomadd-tags"
-  /// The `Meta` key for the logo in Consul's web UI. It gives way, so that a job can have as many keys as with Nomad.
+  /// The `Meta` key for the logo in Consul's web UI. It is dropped if the job's own keys need the room.
   private static let sourceKey = "external-source"
   /// Consul 1.7.3 refuses a service with more keys.
   private static let metaKeysMax = 64
@@ -46,7 +46,7 @@ struct ConsulService: Hashable, Sendable {
     let isCanary = preparation.allocation.health?.isCanary == true && !block.canaryMeta.isEmpty
     var meta: JSONObject = [Self.sourceKey: "nomad"]
     for (key, value) in isCanary ? block.canaryMeta : block.meta { meta[text(key)] = .string(text(value)) }
-    // A refusal after the promotion would come too late to fail the deployment, so Consul judges such entries now.
+    // A rejection after the promotion would be too late to fail the deployment, so doubtful entries are sent now.
     for (key, value) in block.meta where isCanary {
       let isDoubtful = block.meta.count > Self.metaKeysMax - 1 || !Self.isUsualMeta(text(key), text(value))
       if isDoubtful { meta[text(key)] = .string(text(value)) }
@@ -95,7 +95,7 @@ struct ConsulService: Hashable, Sendable {
     revision = Self.checksum(JSONValue.object(definition).text() + checks.names.joined())
   }
 
-  /// Whether Consul 1.7.3 takes this entry.
+  /// Whether Consul 1.7.3 accepts this `Meta` entry.
   private static func isUsualMeta(_ key: String, _ value: String) -> Bool {
     (1...128).contains(key.utf8.count) && value.utf8.count <= 512 && !key.hasPrefix("consul-")
       && key.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
@@ -104,7 +104,7 @@ struct ConsulService: Hashable, Sendable {
   var tags: JSONValue? { definition["Tags"] }
   var allowsTagOverride: Bool { definition["EnableTagOverride"] == true }
 
-  /// The value of `installationKey`. It is a checksum, because whoever may find a service can read it.
+  /// The value of `installationKey`. It is a checksum because anyone who may look up the service can read it.
   static func installationMark(of host: TaskHost) -> String? {
     host.installation.isEmpty ? nil : String(checksum(host.installation), radix: 16)
   }

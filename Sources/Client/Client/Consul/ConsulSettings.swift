@@ -6,7 +6,7 @@ public struct ConsulSettings: Hashable, Sendable {
   public var addressText = "127.0.0.1:8500"
   /// Asks for TLS even if `addressText` does not begin with `https://`.
   public var usesTLS = false
-  /// Counts only for an address with TLS.
+  /// Used only for an address with TLS.
   public var tls = EndpointTLS()
   /// From the agent's environment.
   public var proxies = EndpointProxies()
@@ -16,7 +16,7 @@ public struct ConsulSettings: Hashable, Sendable {
   public var credentials = ""
   /// How long Consul may take to answer a call about services and checks.
   public var timeout = Interval.seconds(5)
-  /// The operator has said where Consul is or how to reach it. The client then never stands in for it.
+  /// Whether the operator has configured where Consul is or how to reach it. The client then never stands in for it.
   public var isNamed = false
   /// Whether the client calls Consul at all. Any task or local user can listen at the default address, so a client with
   /// ACLs or TLS goes there only if Consul `isNamed`.

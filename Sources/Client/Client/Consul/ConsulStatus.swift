@@ -14,7 +14,7 @@ public struct ConsulStatus: Hashable, Sendable {
     case unavailable(String)
   }
 
-  /// What somebody other than the client has set in Consul.
+  /// An external setting in Consul that keeps traffic away from a service.
   enum Exclusion: Hashable, Sendable {
     case serviceMaintenance, nodeMaintenance
     /// A critical check of the service, or of Consul's whole node.
@@ -49,9 +49,9 @@ public struct ConsulStatus: Hashable, Sendable {
     }
   }
 
-  /// The `ConsulService.revision` that this is about. It says nothing about another version of the service.
+  /// The `ConsulService.revision` that this status applies to.
   let revision: Int
-  /// The `ConsulService.lastRunNumber` that this is about. It says nothing about a later run of a check.
+  /// The `ConsulService.lastRunNumber` that this status applies to. Later check runs are not covered.
   let lastRunNumber: Int
   let state: State
   /// Why Consul sends the instance no traffic, whatever its own checks say; nil if nothing else keeps it out.
@@ -73,15 +73,15 @@ public struct ConsulCheck: Hashable, Sendable {
   var isPending: Bool { status == "critical" && output.isEmpty }
 }
 
-/// All that the client wants Consul to list.
+/// The complete set of services that the client wants registered in Consul.
 public struct ConsulAnnouncement: Hashable, Sendable {
   /// Marks the services in Consul that this client may remove.
   var nodeID = ""
-  /// Marks those too that it has registered under a former node ID.
+  /// Also marks the services that this client registered under a former node ID.
   var installationMark: String?
   /// Sorted by their IDs.
   var services: [ConsulService] = []
-  /// Allocations that do not know their services yet, as after a restart of the agent. What Consul has of them stays.
+  /// Allocations whose services are not known yet, as after an agent restart. Their registrations are kept.
   var undecided: Set<AllocationID> = []
   /// The IDs of services that their jobs still have, but whose tasks do not run. No other service succeeds them.
   var paused: Set<String> = []

@@ -1,9 +1,10 @@
-/// A place inside an allocation's directory. Whatever a job, a task or a caller names there becomes one of these before
-/// it is opened.
+/// A path inside an allocation's directory. Every path that a job, a task or a caller names there is converted to this
+/// type before it is opened.
 ///
-/// Paths are bytes, as for the kernel and the engine. To `String`, a slash beside a combining mark is not a slash.
+/// Paths are split as bytes, as the kernel and the container engine do. `String` would merge a slash and a following
+/// combining mark into one character.
 public struct AllocationPath: Sendable, CustomStringConvertible {
-  /// None is empty, `.` or `..`, or has a slash or a NUL.
+  /// The path components. None is empty, `.` or `..`, or contains a slash or a NUL.
   public private(set) var parts: [String] = []
 
   /// The allocation's directory itself.
@@ -17,7 +18,7 @@ public struct AllocationPath: Sendable, CustomStringConvertible {
     self = path
   }
 
-  /// The place of a host path; nil if it is not at or below `allocation`, the host path of the directory.
+  /// Converts a host path; nil if it is not at or below `allocation`, the host path of the allocation's directory.
   public init?(host path: String, allocation: String) {
     guard let rest = path.path(below: allocation), let inside = Self.root.appending(rest) else { return nil }
     self = inside
@@ -45,7 +46,7 @@ public struct AllocationPath: Sendable, CustomStringConvertible {
   /// Nil for the root.
   public var parent: AllocationPath? { appending("..") }
 
-  /// Whether it is `other` or below it.
+  /// Whether this path is `other` or below it.
   public func isWithin(_ other: AllocationPath) -> Bool {
     parts.starts(with: other.parts) { $0.utf8.elementsEqual($1.utf8) }
   }
@@ -63,7 +64,7 @@ extension String {
   /// The parts of a path, without empty ones and `.`.
   public var pathParts: [String] { fields(separatedBy: "/").filter { !$0.isEmpty && $0 != "." } }
 
-  /// Whether its first byte is a slash.
+  /// Whether the first byte is a slash.
   public var isAbsolutePath: Bool { utf8.first == UInt8(ascii: "/") }
 
   /// Without `.`, `..` and doubled slashes. A `..` at the top is dropped, as it is at the root of a file system.

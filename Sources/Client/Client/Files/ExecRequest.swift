@@ -3,7 +3,7 @@ import Wire
 
 /// An additional program to run inside a task.
 public struct ExecRequest: Hashable, Sendable {
-  /// The running task in whose surroundings the program starts.
+  /// The running task inside which the program starts.
   public var task: TaskID
   /// The program and its arguments; not empty.
   public var command: [String]
@@ -13,9 +13,9 @@ public struct ExecRequest: Hashable, Sendable {
 
 /// What a user sends to a program.
 public struct ExecInput: Record, Hashable, Sendable {
-  /// Bytes for its standard input.
+  /// Bytes for the program's standard input.
   public var data: [UInt8] = []
-  /// Nothing more follows.
+  /// Whether standard input is closed after `data`.
   public var isEnd = false
   /// The new size of the terminal; 0: unchanged.
   public var rows: UInt16 = 0

@@ -23,7 +23,7 @@ public struct FileQueryID: Hashable, Sendable {
 
 /// What the client wants its shell to do with the files of allocations.
 public enum FileDirective: Hashable, Sendable {
-  /// `answerFiles`
+  /// Respond with `answerFiles`.
   case ask(FileQueryID, FileQuery)
   /// Send the content with `sendFile` and end with `endFile`.
   case open(FileReaderID, FileRequest)
@@ -31,7 +31,7 @@ public enum FileDirective: Hashable, Sendable {
   case snapshot(FileReaderID, AllocationID, tasks: [String])
   /// Run a program in a task; its output is sent like file content.
   case execute(FileReaderID, ExecRequest)
-  /// `recordRead` as the program takes it; until then the sender is held back.
+  /// Input for a program. Call `recordRead` as the program reads it; until then the sender is held back.
   case input(FileReaderID, ExecInput)
   /// The reader has caught up after `sendFile` returned false.
   case resume(FileReaderID)
@@ -73,7 +73,6 @@ public struct FileRequest: Hashable, Sendable {
 
   /// The allocation whose directory is read.
   public var allocation: AllocationID
-  /// What is read: a task's log or a file.
   public var content: Content
   /// In bytes, from the start or, with `isFromEnd`, from the end.
   public var offset: Int64

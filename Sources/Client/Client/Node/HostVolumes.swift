@@ -3,49 +3,48 @@ import RPC
 import Wire
 import Workload
 
-/// What a client wants done about a dynamic host volume. The answer is `ClientMachine.handleVolume`.
+/// An operation on a dynamic host volume for the shell to run. Report the result to `ClientMachine.handleVolume`.
 public struct VolumeDirective: Hashable, Sendable {
-  /// The raw values are the plugins' words.
+  /// The raw values `create` and `delete` are the operation names that plugins receive.
   public enum Action: String, Sendable {
     case create, delete
-    /// See that the path exists.
+    /// Verify that the path exists.
     case check
   }
 
-  /// What to do.
   public let action: Action
-  /// Its ID is a UUID.
+  /// The volume's ID has been validated as a UUID.
   public let volume: VolumeSite
-  /// That of this node.
+  /// This node's pool.
   public let pool: String
 }
 
-/// The dynamic host volumes of this node. It serves the servers' calls, one at a time for each volume, and has every
-/// volume made again when the agent starts. The records are in `ClientPersistedState`.
+/// The dynamic host volumes of this node. Serves the servers' requests, one at a time for each volume, and restores
+/// every volume when the agent starts. The records are in `ClientPersistedState`.
 struct HostVolumes: Sendable {
   private struct Operation {
     /// Nil for a restoration.
     let request: RequestID?
     let action: VolumeDirective.Action
     let volume: VolumeSite
-    /// Until when a deletion waits for tasks to end; when a failed restoration is repeated. Nil while it runs.
+    /// When the operation starts or is retried, or when a deletion stops waiting for tasks. Nil while it runs.
     var due: Instant?
   }
 
   /// By the volume's ID.
   private var operations: [String: Operation] = [:]
-  /// The IDs of those that could not be restored. The node does not offer them.
+  /// The IDs of the volumes that could not be restored. The node does not offer them.
   private var broken: Set<String> = []
   /// The registration of the node has to be revised.
   var isChanged = false
 
   static let methods: [RPCMethod] = [.hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete]
-  /// The tasks of a purged job are still stopping when the servers have forgotten them.
+  /// How long a deletion waits for tasks. A purged job's tasks may still be stopping after the servers forget them.
   private static let userWait = Interval.seconds(20)
   private static let retryInterval = Interval.seconds(15)
   private static let operationsMax = 64
   private static let runningMax = 32
-  /// Of the list in the node's registration, whose size the servers limit.
+  /// The size limit of the volume list in the node's registration, since servers limit the registration's size.
   private static let offeredBytesMax = 96 << 10
 
   /// The node goes on offering its volumes while they are restored, but no task starts on them.
@@ -164,15 +163,15 @@ struct HostVolumes: Sendable {
 public enum VolumeOutcome: Hashable, Sendable {
   /// The volume of the directive; after `create`, with its path and size.
   case done(VolumeSite)
-  /// A sentence for the caller.
+  /// The error message for the caller.
   case failure(String)
 }
 
 extension AllocationMachine {
-  /// Those of the host volumes that it asks for.
+  /// The names of the host volumes that the allocation requests.
   var volumeNames: [String] { group.volumes.values.map { $0.sourceName(forIndex: allocation.index ?? 0) } }
 
-  /// Whether its tasks may start as far as volumes go. One that is ending does not wait.
+  /// Whether the allocation's volumes are ready for its tasks. An allocation that is stopping does not wait.
   func hasVolumes(on host: TaskHost) -> Bool {
     host.busyVolumes.isEmpty || ending != nil || host.busyVolumes.isDisjoint(with: volumeNames)
   }

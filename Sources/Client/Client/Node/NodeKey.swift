@@ -1,8 +1,8 @@
 import Base
 import Wire
 
-/// How one node recognises another. The certificates of all clients have the same name, so each node says in its
-/// registration, which only it can make, which key it serves HTTPS with.
+/// Public key pinning between nodes. All client certificates have the same name, so each node publishes a hash of its
+/// HTTPS key in its registration, which no other node can write.
 public enum NodeKey {
   /// The node attribute with the SHA-256 of the public key, in Base64. Nomad's clients and earlier versions lack it.
   static let attribute = "unique.nomadd.tls-key"

@@ -18,7 +18,7 @@ public struct ShutdownDrain: Hashable, Sendable {
     self.ignoresSystemJobs = ignoresSystemJobs
   }
 
-  /// From the moment at which a server has accepted the drain.
+  /// The longest that the drain can take after a server has accepted it.
   func timeMax(_ rules: AllocationRules) -> Interval { deadline + rules.killTimeoutMax + ClientTiming.callTimeout }
 }
 
@@ -32,7 +32,7 @@ struct DrainProgress: Sendable {
   }
 
   private enum Stage: Hashable {
-    /// No server has accepted it yet.
+    /// No server has accepted the drain yet.
     case requesting
     case draining
     /// The servers have told every allocation to stop.
@@ -52,7 +52,7 @@ struct DrainProgress: Sendable {
   private var endsAt: Instant
   private var lastError = "no server can be reached"
 
-  /// A machine that shuts down together with its servers must not wait for them.
+  /// The timeout for requesting the drain. A host that shuts down together with its servers must not wait for them.
   static let requestTime = Interval.seconds(15)
   private static let spacing = Interval.milliseconds(250)
 
@@ -162,7 +162,7 @@ struct DrainProgress: Sendable {
   }
 }
 
-/// A node, as far as its drain goes.
+/// The drain fields of a node.
 private struct DrainedNode: Record {
   var strategy: Untyped?
   var lastStatus = ""

@@ -6,8 +6,8 @@ import RPC
 import Wire
 import Workload
 
-/// With ACLs, a client checks each request itself, whether a server or its own HTTP API brings it. Only it knows how a
-/// task is isolated, and it goes on serving its own allocations while the servers are away.
+/// With ACLs, a client authorizes each request itself, whether it comes from a server or from the local HTTP API. Only
+/// the client knows how a task is isolated, and it keeps serving its allocations while the servers are unreachable.
 struct AccessCheck: Sendable {
   enum AccessDecision: Equatable {
     case allowed
@@ -25,15 +25,15 @@ struct AccessCheck: Sendable {
   }
 
   var tokens = TokenCache()
-  /// Those that wait until their token is known.
+  /// The calls that are waiting for their token to be resolved.
   private var waiting: [Call] = []
 
-  /// The one check.
+  /// Authorizes a request. Both calls and streams are checked here.
   mutating func check(
     _ method: RPCMethod, _ request: AllocationRequest, _ core: inout ClientCore, _ effects: inout Effects
   ) -> AccessDecision {
     guard core.configuration.acl.isEnabled else { return .allowed }
-    // A disk is only for the client that takes the allocation over, with the token that the servers gave it.
+    // Only the client that takes the allocation over may read its disk, with the migrate token from the servers.
     if request.wantsDisk(method) {
       let expected = MigrateToken.make(for: request.allocation, nodeSecret: core.persisted.secretID)
       return expected.map { Array($0.utf8).isEqualInConstantTime(to: Array(request.token.utf8)) } == true
@@ -42,7 +42,7 @@ struct AccessCheck: Sendable {
     guard let caller = tokens.caller(request.token, &core, &effects) else { return .pending }
     let id = AllocationID(request.allocation)
     let machine = id.flatMap { core.allocations.machines[$0] }
-    // Whoever has the capability anywhere may learn that an allocation is not here.
+    // A caller with the capability in any namespace may learn that an allocation is not here.
     let target = Caller.Target(namespace: id.flatMap(core.allocations.namespace) ?? "*")
     var needed = [method.permission]
     if method == .allocationsExec, let run = machine?.tasks.first(where: { $0.task.name == request.task }),
@@ -54,7 +54,7 @@ struct AccessCheck: Sendable {
     return .refused(caller.denial(lacking: lacking))
   }
 
-  /// Whether the call is to be served now. If not, it has been refused, or comes back from `release`.
+  /// Whether the call may be served now. If not, it has been rejected, or `release` will return it later.
   mutating func admit(_ call: Call, _ core: inout ClientCore, _ effects: inout Effects) -> Bool {
     let decision = check(call.method, call.request, &core, &effects)
     if decision == .pending { waiting.append(call) }

@@ -4,7 +4,7 @@ import RPC
 import Wire
 import Workload
 
-/// What the requests about an allocation mean: files, logs, usage, restarts and signals.
+/// Serves the requests about an allocation: files, logs, usage, restarts and signals.
 extension AllocationRequest {
   // MARK: Calls
 
@@ -67,7 +67,7 @@ extension AllocationRequest {
 
   // MARK: Streams
 
-  /// Whether it asks for the ephemeral disk, as one archive.
+  /// Whether the request is for the ephemeral disk, as one archive.
   func wantsDisk(_ method: RPCMethod) -> Bool { method == .fileSystemStream && path == diskSnapshotPath }
 
   /// What the shell must do to serve a stream.
@@ -131,7 +131,7 @@ extension AllocationRequest {
     USR1 USR2 WINCH XCPU XFSZ
     """.split(separator: " ").map { "SIG\($0)" }
 
-  /// As in `SIGHUP`, also for `hup`. A typo must not reach the task as some other signal.
+  /// The canonical name, such as `SIGHUP` for `hup`. An unknown name throws, so that a typo sends no other signal.
   func signalName() throws(FileFailure) -> String {
     let given = signal.uppercased()
     guard let name = Self.signals.first(where: { $0 == given || $0 == "SIG" + given }) else {

@@ -10,8 +10,8 @@ enum ServedRequestKey: Hashable, Sendable {
   case stream(FileReaderID)
 }
 
-/// The audit log's entries for what servers ask of this client. A nomadd server records that itself, and proves it by
-/// its delegation token. Nomad's servers record nothing, and pass on the caller's own token.
+/// Audit log entries for the requests that servers forward to this client. A nomadd server audits them itself, and
+/// shows that by sending a delegation token. Nomad's servers audit nothing, and forward the caller's own token.
 extension ClientCore {
   mutating func beginAudit(_ key: ServedRequestKey, _ method: RPCMethod, _ body: RawSpan, from session: SessionID) {
     guard configuration.isAudited, method.isAudited else { return }
@@ -34,6 +34,6 @@ extension ClientCore {
 }
 
 extension ClientMachine {
-  /// Whose token it was when the servers were last asked about it; nil if they have not been, or have refused it.
+  /// The token's owner according to the token cache; nil if the token is not cached.
   public func actor(presenting token: String) -> AuditActor? { access.tokens.actor(presenting: token) }
 }

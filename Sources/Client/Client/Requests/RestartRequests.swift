@@ -3,23 +3,23 @@ import Metrics
 import RPC
 import Workload
 
-/// A request to restart tasks that is not answered yet. Callers rely on that to restart one allocation at a time.
+/// A restart request that is not answered yet. Callers wait for the response to restart one allocation at a time.
 struct PendingRestart: Sendable {
   let request: RequestID
   let allocation: AllocationID
   let since: Instant
-  /// The tasks that it stops, by position, with their restart counts before.
+  /// The tasks that are being restarted, by position, with their previous restart counts.
   let runs: [(index: Int, restarts: UInt64)]
   let probation: RestartProbation
-  /// Set once they have exited.
+  /// Set once the tasks have exited.
   var answerBy: Instant?
-  /// Set while it waits for a check.
+  /// Set while the request waits for a check to pass.
   var failsAt: Instant?
 
-  /// Nomad answers when the tasks have exited. Waiting this long at most for them and their services to be back keeps
-  /// the next allocation from leaving the catalogue before this one has returned.
+  /// Nomad responds when the tasks have exited. This client waits up to this much longer for the tasks and their
+  /// services, so that the next allocation does not leave the catalog before this one has returned.
   static let grace = Interval.seconds(2)
-  /// For one allocation, and for all.
+  /// The limit on pending requests for one allocation. `countMax` is the limit for the node.
   static let countOfAllocationMax = 32
   static let countMax = 1024
 }
@@ -27,7 +27,7 @@ struct PendingRestart: Sendable {
 /// The restarts that users have asked for.
 struct RestartRequests: Sendable {
   private(set) var pending: [PendingRestart] = []
-  /// How long they took.
+  /// The durations of completed restarts.
   private(set) var times = Series()
 
   var deadline: Instant? { pending.reduce(nil) { earliest($0, $1.answerBy ?? $1.failsAt) } }
@@ -76,7 +76,7 @@ struct RestartRequests: Sendable {
     return directives
   }
 
-  /// `registering` are the allocations whose services are on their way to the servers.
+  /// Responds to the restarts that have ended. `registering` are the allocations with pending service registrations.
   mutating func answer(
     registering: @autoclosure () -> Set<AllocationID>, _ core: inout ClientCore, _ effects: inout Effects
   ) {
@@ -117,7 +117,7 @@ struct RestartRequests: Sendable {
 }
 
 extension AllocationTable {
-  /// A planted flaw: neither the least delay of a restart nor the budget of the turn holds a task back.
+  /// A planted bug: tasks restart without regard to the minimum delay or the turn's budget.
   mutating func skipRestartPauses(at now: Instant) {
     workLeft = WorkMeter.turnLimit
     for id in machines.keys.sorted() {

@@ -11,7 +11,7 @@ struct ServedStreams: Sendable {
     enum Stage {
       /// The request is incomplete. -> checking, ended
       case reading
-      /// Its token is not known yet. -> serving, ended
+      /// The request's token is being resolved. -> serving, ended
       case checking
       /// -> ended
       case serving
@@ -21,15 +21,15 @@ struct ServedStreams: Sendable {
 
     let id: FileReaderID
     let method: RPCMethod
-    /// The connection of the server that has opened it; nil for this agent's own HTTP API.
+    /// The connection of the server that opened the stream; nil for this agent's own HTTP API.
     let session: SessionID?
     var stage = Stage.reading
     var request = AllocationRequest()
-    /// Arrived and not used: the request, then a program's input.
+    /// Received bytes that are not consumed yet: first the request, then a program's input.
     var bytes: [UInt8] = []
-    /// Of this agent's own HTTP API. A server's stream has its window instead.
+    /// Backpressure from this agent's own HTTP API. A server's stream uses its flow-control window instead.
     var isPaused = false
-    /// Input that its program has been given and has not read.
+    /// The number of input bytes that the program has been given and has not read.
     var unread = 0
     /// Bytes for which a server has not been granted window again.
     var owed = 0
@@ -39,7 +39,7 @@ struct ServedStreams: Sendable {
   }
 
   private var readers: [Reader] = []
-  /// When to see whether their tokens still hold.
+  /// When the tokens of the open streams are validated again.
   private(set) var checkAt: Instant?
 
   private static let checkInterval = Interval.seconds(1)
@@ -52,7 +52,7 @@ struct ServedStreams: Sendable {
 
   // MARK: From the reader
 
-  /// Its request follows with `receive`.
+  /// Adds a stream. The request follows through `receive`.
   mutating func open(_ id: FileReaderID, _ method: RPCMethod, from session: SessionID? = nil) {
     readers.append(Reader(id: id, method: method, session: session))
   }
@@ -151,7 +151,7 @@ struct ServedStreams: Sendable {
 
   // MARK: Tokens
 
-  /// Begins to serve a reader that may have what it asks for, and ends one that may not, or no longer.
+  /// Starts serving a reader that is authorized, and ends the stream of a reader that is not, or is no longer.
   private mutating func check(
     _ id: FileReaderID, _ access: inout AccessCheck, _ core: inout ClientCore, _ effects: inout Effects
   ) {
@@ -181,7 +181,7 @@ struct ServedStreams: Sendable {
     for id in readers.map(\.id) { check(id, &access, &core, &effects) }
   }
 
-  /// The servers have answered about a token.
+  /// Continues or ends the streams whose token lookup has finished.
   mutating func identified(
     _ token: String, error: String?, _ access: inout AccessCheck, _ core: inout ClientCore, _ effects: inout Effects
   ) {

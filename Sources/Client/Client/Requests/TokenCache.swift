@@ -7,17 +7,17 @@ import Policies
 import RPC
 import Wire
 
-/// Whose tokens this client has seen, as its servers told it. It asks with the token itself, so it learns nothing that
-/// the holder could not.
+/// Caches the identity and rights of each ACL token that this client has seen. A lookup authenticates with the token
+/// itself, so the client learns nothing that the holder could not.
 ///
-/// An answer is used for the TTLs of the `acl` block, so a revoked token works that much longer. As in Nomad, an older
-/// one is used while no server can be reached, but never after the token's own expiry. Refusals are not remembered:
-/// strangers cannot fill the cache.
+/// An entry is valid for the TTLs of the `acl` block, so a revoked token works that much longer. As in Nomad, a stale
+/// entry is used while no server can be reached, but never after the token's own expiry. Rejections are not cached, so
+/// unauthenticated callers cannot fill the cache.
 struct TokenCache: Sendable {
   private struct Entry {
     var identity = Caller.Identity.anonymous
     var rights = Rights.none
-    /// Of an ACL token.
+    /// The name of an ACL token; empty for other identities.
     var name = ""
     var tokenExpiry: WallTime?
     var ttl: Interval
@@ -30,7 +30,7 @@ struct TokenCache: Sendable {
     var method = RPCMethod.aclWhoAmI
     /// The roles or policies that `method` asks for.
     var keys: [String] = []
-    /// The token's own, while its roles are asked for.
+    /// The token's own policies, kept while its roles are fetched.
     var policies: [String] = []
     /// Servers that have not failed yet.
     var servers: [SocketAddress]
@@ -43,13 +43,14 @@ struct TokenCache: Sendable {
   var outcomes: [(token: String, error: String?)] = []
 
   static let entriesMax = 1024
-  /// Of unknown tokens. Known ones are always looked up again, or a flood could keep a revoked one alive.
+  /// The limit on concurrent lookups. Cached tokens are exempt, or a flood could keep a revoked token alive.
   static let lookupsMax = 256
   private static let callTime = Interval.seconds(5)
-  /// The end of a token holds at once at a server's HTTP port, and so it must for what the agent's client serves there.
+  /// The TTL in an agent that is also a server. Revocation is immediate on a server's HTTP port, so it must be prompt
+  /// for the client's endpoints on that port too.
   private static let ttlBesideServer = Interval.seconds(1)
 
-  /// The holder of `token`. If that is nil, an element of `outcomes` follows.
+  /// Resolves `token` from the cache. On a miss, returns nil, and an element of `outcomes` follows.
   mutating func caller(_ token: String, _ core: inout ClientCore, _ effects: inout Effects) -> Caller? {
     guard token.utf8.count <= Caller.tokenBytesMax else {
       refuse(token)
@@ -69,7 +70,7 @@ struct TokenCache: Sendable {
     return nil
   }
 
-  /// Whose token it was when the servers were last asked; nil if they have not been.
+  /// The token's owner according to the last lookup; nil if the token is not cached.
   func actor(presenting token: String) -> AuditActor? {
     entries[token].map { AuditActor($0.identity, tokenName: $0.name) }
   }
@@ -97,9 +98,9 @@ struct TokenCache: Sendable {
     case .remoteError where token.hasPrefix(Caller.delegationPrefix) && lookup.servers.count > 1:
       lookups[token]?.servers.removeFirst()
       ask(token, &core, &effects)
-    // Servers have many words for a bad token.
+    // Servers report an invalid token with many different messages.
     case .remoteError where !answer.isOutage && answer.errorCode != .tooManyRequests: refuse(token)
-    // Callers can cause these, so they must not pass for an outage.
+    // Callers can provoke these errors, so they must not count as an outage, which would extend a stale entry.
     case .failure(.tooManyCalls, _), .failure(.noStream, _): end(token, answer.errorText)
     case .remoteError(let text) where !answer.isOutage: end(token, text)
     case .remoteError, .failure:
@@ -129,7 +130,7 @@ struct TokenCache: Sendable {
       let policies = try ACLReply<ACLPolicy, [String: ACLPolicy]>(decoding: reply).content ?? [:]
       let parts = policies.values.compactMap { Rights(storedRules: $0.rules) }
       lookup.entry.ttl = min(lookup.entry.ttl, settings.policyTTL)
-      // One that cannot be read may deny what the others grant.
+      // A policy that cannot be parsed might deny what the others grant.
       lookup.entry.rights = parts.count == policies.count ? Rights(uniting: parts) : .none
       return .done
     }
@@ -162,7 +163,7 @@ struct TokenCache: Sendable {
 
   private mutating func ask(_ token: String, _ core: inout ClientCore, _ effects: inout Effects) {
     guard let lookup = lookups[token] else { return }
-    // Without ACLs there are no policies, and only who it is counts.
+    // Without ACLs there are no policies, and only the caller's identity matters.
     if lookup.method != .aclWhoAmI, !core.configuration.acl.isEnabled {
       return store(lookup.entry, token, at: core.now)
     }
@@ -209,7 +210,7 @@ struct TokenCache: Sendable {
 /// The reply of `ACL.WhoAmI`, as far as a client needs it.
 private struct IdentityReply: Record {
   var token: ACLToken?
-  /// Of a node's secret, and of its signed identity.
+  /// The node ID if the token is a node's secret, or a node's signed identity, respectively.
   var node = "", signedNode = ""
   var allocation = ""
   /// The claims do not name the group, which only matters for variables. Those are the servers' to check.

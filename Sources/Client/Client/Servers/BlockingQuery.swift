@@ -2,10 +2,10 @@ import Base
 import RPC
 import Wire
 
-/// A question that is asked again and again, and that a server answers only when something has changed.
+/// A repeated query that a server answers only when the result has changed or the wait time has passed.
 struct BlockingQuery: Sendable {
   private(set) var call: CallID?
-  /// Of the last answer; 0 asks for an answer at once.
+  /// The index of the last response; 0 requests an immediate response.
   private(set) var index: UInt64 = 0
   /// When the next call is due. Nil while one is in flight, or if none is wanted.
   var nextAt: Instant?
@@ -49,7 +49,7 @@ struct BlockingQuery: Sendable {
     backoff.reset()
   }
 
-  /// The next server may have a shorter history, and would never reach the index.
+  /// Schedules a retry and resets the index, which a server with a shorter history might never reach.
   mutating func failed(at now: Instant, using random: inout RandomSource) {
     call = nil
     index = 0

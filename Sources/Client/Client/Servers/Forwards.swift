@@ -17,19 +17,19 @@ struct Forwards: Sendable {
   private var forwards: [ForwardID: Forward] = [:]
   private var tally = AddressTally()
 
-  /// In flight; further ones get an error.
+  /// The limit on forwarded calls in flight; further calls get an error.
   static let countMax = 2048
   private static let leastShare = 64
 
-  /// Once half of the places are taken, an address gets a further one only while it has less than its share. The last
-  /// sixteenth is kept for tasks, which no number of addresses can then keep from their sockets.
+  /// Once half of the slots are taken, an address gets another only while it has less than its share. The last
+  /// sixteenth is reserved for task API sockets, so that remote callers cannot starve tasks.
   private func hasRoom(for host: IPAddress?) -> Bool {
     guard let host, forwards.count >= Self.countMax / 2 else { return forwards.count < Self.countMax }
     return forwards.count < (host.isTaskSocket ? Self.countMax : Self.countMax / 16 * 15)
       && tally[host] < tally.share(of: Self.countMax / 2, atLeast: Self.leastShare)
   }
 
-  /// `host` is the caller's address; nil if the call is not on behalf of one.
+  /// `host` is the caller's address; nil if the call has no external caller.
   mutating func start(
     _ method: String, body: [UInt8], from host: IPAddress?, deadline: Instant, _ core: inout ClientCore,
     _ effects: inout Effects
@@ -59,7 +59,7 @@ struct Forwards: Sendable {
       if core.now < forwards[id]?.deadline ?? core.now, askNext(id, &core, &effects) { return }
       end(id, .error(answer.errorText), &core)
     case .failure:
-      // Go's texts name no address, and a wrong port is known only to the heartbeats.
+      // Go's error messages contain no address, and only the heartbeats can diagnose a wrong port.
       let detail = core.servers.first == nil && !core.lastFailure.isEmpty ? core.lastFailure : "server \(server)"
       end(id, .error("\(answer.errorText) (\(detail))"), &core)
     }
@@ -104,6 +104,6 @@ extension IPAddress {
   /// RFC 6666 reserves for discarding.
   public static let taskSocketPrefix: UInt64 = 0x0100 << 48
 
-  /// Whether it stands for the peers of a task's socket.
+  /// Whether this address stands for the peers of a task's API socket.
   public var isTaskSocket: Bool { network == IPAddress(high: Self.taskSocketPrefix, low: 0, zone: 0) }
 }

@@ -15,7 +15,7 @@ extension Heartbeats {
 
   func isFreeToMove(_ core: ClientCore) -> Bool { isRedirected && !core.hasTasks }
 
-  /// The cluster that a request insists on; empty if any will do.
+  /// The cluster ID that a request requires of the server; empty if any cluster is acceptable.
   func wantedCluster(_ core: ClientCore) -> String { isFreeToMove(core) ? "" : core.persisted.cluster }
 
   /// Classifies a server's error.
@@ -29,7 +29,7 @@ extension Heartbeats {
     return ServerFailure(address: address, cause: isStranger ? .otherCluster(nil) : .refusal(text))
   }
 
-  /// A server has accepted the node. It may not say which cluster it belongs to, as Nomad's do not.
+  /// Records the cluster of a server that has accepted the node. Nomad's servers send no cluster ID.
   mutating func recordCluster(of response: NodeUpdateResponse, _ core: inout ClientCore) {
     let known = core.persisted
     core.persisted.cluster = response.cluster.isEmpty ? wantedCluster(core) : response.cluster
@@ -94,8 +94,8 @@ extension Heartbeats {
     if isRedirected { return mayBeAlive ? nil : "the operator named its servers" }
     var taken = other.servers
     if isPredecessor(other, core) {
-      // Lost servers that wake up still list the recovered one, so it counts only if it follows their leader. The
-      // address that has answered proves less, since a load balancer gives all servers the same one.
+      // Lost servers that restart still list the recovered server, so it counts only if it follows their leader. The
+      // responding address proves less, since a load balancer gives all servers the same address.
       if let absent = other.absent {
         taken.removeAll(where: absent.contains)
       } else if address != acceptedAt, !core.persisted.servers.contains(address) {

@@ -7,7 +7,7 @@ extension Heartbeats {
   /// Addresses named in one line of the log.
   private static let namedFailuresMax = 4
 
-  /// Describes a failed call, and looks more closely at an address that only the operator vouches for.
+  /// Describes a failed call, and probes the port if the address is not known to be a server's.
   mutating func diagnose(
     _ failure: RPCFailure, of address: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
   ) -> ServerFailure {
@@ -37,7 +37,7 @@ extension Heartbeats {
     probes.concluded = []
   }
 
-  /// Reports addresses that failed in a heartbeat which another one answered, and which will not get better by waiting.
+  /// Warns about addresses that failed in an otherwise successful heartbeat round, if retrying will not fix them.
   mutating func logBypassed(
     _ failures: [ServerFailure], by address: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
   ) {
@@ -83,7 +83,7 @@ extension Heartbeats {
       remedy.isEmpty ? ["error": error, "period": period] : ["error": error, "remedy": remedy, "period": period])
   }
 
-  /// An address that answered says more than one that did not, so those come first.
+  /// Lists the addresses that responded first, because their errors are more informative.
   private func summary(of failures: [ServerFailure], _ core: ClientCore) -> (error: String, remedy: String) {
     let isSilent = { (failure: ServerFailure) in if case .call = failure.cause { true } else { false } }
     let named = (failures.filter { !isSilent($0) } + failures.filter(isSilent)).prefix(Self.namedFailuresMax)

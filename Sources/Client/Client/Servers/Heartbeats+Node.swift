@@ -3,15 +3,15 @@ import Crypto
 import Wire
 import Workload
 
-/// A source of node attributes beside the host: another program, the agent's certificates, or what is nearly full.
+/// A source of node attributes besides the host: Consul, Vault, the agent's certificates, or resource pressure.
 public enum AttributeSource: CaseIterable, Sendable {
   case consul, vault, certificates, pressure
 }
 
-/// Changes of what the node is, after which it is registered again.
+/// Changes to the node's description or identity, which require a new registration.
 extension Heartbeats {
-  /// The machine has another name or other addresses now. False if nothing has changed; otherwise `startOver` must
-  /// follow, once the calls on the connections that this ends have failed.
+  /// Applies a change of the host's name or addresses. Returns false if nothing has changed. Otherwise call `startOver`
+  /// once the calls on the closed connections have failed.
   mutating func describe(_ node: NodeDescription, _ core: inout ClientCore, _ effects: inout Effects) -> Bool {
     let old = core.configuration.node
     let addresses = node.network?.addresses ?? []
@@ -23,7 +23,7 @@ extension Heartbeats {
     core.allocations.host.nodeName = node.name
     learn(node.attributes.filter { !old.attributes.contains($0) }, &core)
     endRound(&core, &effects)
-    // Connections from a lost address are dead. And while one is alive, the servers take the new name for a clone's.
+    // Connections from a lost address are dead. An open one would make the servers take the new name for a clone's.
     if node.name != old.name || node.httpAddress != old.httpAddress
       || old.network?.addresses.allSatisfy(addresses.contains) == false
     {
@@ -32,7 +32,7 @@ extension Heartbeats {
     return true
   }
 
-  /// These attributes are new or have new values.
+  /// Applies new or changed attributes, and registers the node again.
   mutating func learn(_ attributes: [NodeAttribute], _ core: inout ClientCore) {
     for attribute in attributes { core.allocations.host.attributes[attribute.name] = attribute.value }
     revise(core)
@@ -52,13 +52,13 @@ extension Heartbeats {
     endAcceptedSessions(&core, &effects)
   }
 
-  /// After this, whoever answers the servers in the node's name is another agent.
+  /// Closes all sessions, so that any session that the servers still have for this node belongs to another agent.
   mutating func endAcceptedSessions(_ core: inout ClientCore, _ effects: inout Effects) {
     hasAcceptedSessions = false
     core.endSessions(&effects)
   }
 
-  /// How often a copy repeats what it is.
+  /// How often a rejected clone logs the rejection again.
   static let refusalReminder = Interval.minutes(10)
 
   /// The servers have refused the registration, because another agent is this node and is alive.
@@ -89,13 +89,13 @@ extension Heartbeats {
     return true
   }
 
-  /// The leader has refused the node's secret. Nomad's and earlier versions of nomadd refuse every new one, so the
-  /// former ones are tried. If none helps, the secret was replaced after this disk was copied.
+  /// Handles the leader's rejection of the node's secret. Nomad and earlier versions of nomadd reject every new secret,
+  /// so the former secrets are tried. If none works, the secret was replaced after this disk was copied.
   mutating func takeSecretRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
     secretRefusals += 1
     // The newer secret may be that of a copy, which runs this node's allocations.
     if !core.hasChangedMachine { core.allocations.isIdentityUnconfirmed = true }
-    // Twice more than there are secrets, because a refusal may be overtaken by a leader that has stored the secret.
+    // Allow two extra attempts, because a later leader may have stored a secret that was rejected.
     if secretRefusals > core.persisted.formerSecrets.count + 2, core.status.refusal.isEmpty {
       if core.hasChangedMachine { return takeRefusal(&core, &effects) }
       core.persisted.isLockedOut = true
@@ -109,7 +109,7 @@ extension Heartbeats {
     core.emit(.identityChanged)
   }
 
-  /// The node is another one from now on.
+  /// Switches to a new node ID and secret, and disowns the former node's allocations.
   mutating func adopt(nodeID: String, secretID: String, _ core: inout ClientCore, _ effects: inout Effects) {
     effects.log.log(
       .warn, ClientCore.logModule,

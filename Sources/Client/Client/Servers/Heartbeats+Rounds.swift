@@ -32,7 +32,7 @@ struct Round: Sendable {
   /// True once the configured and resolved servers have been added.
   var hasFallenBack = false
   var failures: [ServerFailure] = []
-  /// A server did not know the node, but not the one that knew it last, so the others are asked before registering.
+  /// A server other than the current one did not know the node. The others are asked before registering again.
   var isUnknown = false
 }
 
@@ -42,7 +42,7 @@ extension Heartbeats {
   mutating func startRound(_ core: inout ClientCore, _ effects: inout Effects) {
     precondition(round == nil)
     nextRound = nil
-    // A copy that went on asking would take the node over whenever the original's agent restarts.
+    // A clone that kept retrying would take the node over whenever the original's agent restarts.
     if core.persisted.isRefused, core.hasChangedMachine {
       logRefusal(core, &effects)
       givesUpAt = nil
@@ -178,7 +178,7 @@ extension Heartbeats {
       core.servers.failed(at: address)
     case .otherCluster(let other):
       core.servers.foundForeign(at: address)
-      // Nothing that it pushes, or answers to earlier calls, may count.
+      // Pushes and pending responses from a server of another cluster must be ignored.
       core.endSessions(with: address, &effects)
       // Waiting for the lost servers once more could take longer than the recovered one waits for this node.
       if let other, isRecovery(other, core), isCutOff(core) { return failRound(&core, &effects) }
@@ -195,7 +195,7 @@ extension Heartbeats {
     let latency = round.map { core.now - $0.startedAt } ?? .zero
     if kind == .registration, let round { registeredRevision = round.nodeRevision }
     announcedStatus = round?.nodeStatus ?? announcedStatus
-    // Those that were asked earlier have had at least the delay between two attempts.
+    // Servers that were asked earlier have had at least `hedgeDelay` to accept the connection.
     let earlier = round?.asked.prefix { $0 != address } ?? []
     let silent = round?.attempts.map(\.address).filter { earlier.contains($0) && !core.isConnected(to: $0) } ?? []
     let failures = (round?.failures ?? []) + silent.map { ServerFailure(address: $0, cause: .call(.dial(.timedOut))) }
@@ -259,7 +259,7 @@ extension Heartbeats {
       )
       nextRound = nodeRevision == registeredRevision && nodeStatus == announcedStatus ? core.now + period : core.now
       if nodeRevision == registeredRevision, let stray = strayRevision, stray != nodeRevision {
-        // The next round registers again. No server holds a request for that long.
+        // The next round registers again. By then, no server still holds the stray registration.
         registeredRevision = stray
         strayRevision = nil
       }

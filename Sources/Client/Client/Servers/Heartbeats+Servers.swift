@@ -9,7 +9,7 @@ extension Heartbeats {
     core.status.leaderAddress = leader
     let fresh = (list ?? []).compactMap(\.socketAddress)
     guard !fresh.isEmpty else {
-      // The servers that answer are the best ones known.
+      // Keep the current list, since one of its servers has just responded.
       effects.log.log(.warn, ClientCore.serverLogModule, "heartbeat response returned no valid servers")
       return
     }

@@ -12,17 +12,17 @@ struct Heartbeats: Sendable {
   /// What other parts of the client act on.
   enum HeartbeatEvent {
     case registered
-    /// The servers may have taken the node for down since the last heartbeat.
+    /// The servers may have marked the node as down since the last heartbeat.
     case mayHaveBeenDown
-    /// `hasMoved`: another server than before.
+    /// A server has responded. `hasMoved` is true if it is a different server than before.
     case answered(SocketAddress, hasMoved: Bool)
     /// No server has answered in a round.
     case failed
-    /// Another agent is this node.
+    /// The servers reject this agent, because another agent has registered as this node.
     case refused
   }
 
-  /// The owner empties it.
+  /// Events that `ClientMachine` has yet to take.
   var news: [HeartbeatEvent] = []
   var round: Round?
   /// When the next round starts; `nil` while one is running.
@@ -32,14 +32,14 @@ struct Heartbeats: Sendable {
   var losses = 0
   /// The start of the first round that has failed since a server last accepted the node.
   var failingSince: Instant?
-  /// Where a server last accepted it. Behind NAT that is none of the advertised addresses.
+  /// The address at which a server last accepted the node. Behind NAT this is none of the advertised addresses.
   var acceptedAt: SocketAddress?
   /// How often servers have refused the node's secret since it was last accepted.
   var secretRefusals = 0
   /// When `retry_max` is exhausted; nil once a server has answered.
   var givesUpAt: Instant?
 
-  /// What is registered besides the configuration.
+  /// The driver fingerprints, which are registered along with `fingerprints` and the configuration.
   var drivers: [NodeDriver]
   var fingerprints: [AttributeSource: [NodeAttribute]] = [:]
   /// Counts the changes of the node's description.
@@ -72,7 +72,7 @@ struct Heartbeats: Sendable {
   /// Addresses that the operator has been warned about.
   var warned: Set<SocketAddress> = []
   var hasLoggedIDConflict = false
-  /// A server may know one of this agent's own connections as the node's, and would take it for a rival's.
+  /// A server may still associate one of this agent's sessions with the node, and mistake it for a duplicate node's.
   var hasAcceptedSessions = false
 
   init(_ core: inout ClientCore, _ effects: inout Effects) {

@@ -21,7 +21,7 @@ struct PortProbes: Sendable {
   private struct Probe {
     /// The address that the operator gave.
     let subject: SocketAddress
-    /// The same, or the HTTP port of its host.
+    /// The address that is probed: `subject`, or the HTTP port of its host.
     let target: SocketAddress
     var greetings: ArraySlice<Greeting>
     var deadline: Instant
@@ -30,7 +30,7 @@ struct PortProbes: Sendable {
 
   private var probes: [ConnectionID: Probe] = [:]
   private(set) var findings: [SocketAddress: Finding] = [:]
-  /// Addresses with a new finding; the owner empties it.
+  /// Addresses with a new finding that `Heartbeats` has yet to log.
   var concluded: [SocketAddress] = []
 
   private static let timeout = Interval.seconds(3)
@@ -41,8 +41,8 @@ struct PortProbes: Sendable {
 
   func owns(_ id: ConnectionID) -> Bool { probes[id] != nil }
 
-  /// Does nothing if the address is being examined, or has been. If it refuses connections, only the agent's HTTP port
-  /// beside it can tell why.
+  /// Probes an address, unless that has been done or is under way. If the address refuses connections, the standard
+  /// HTTP port of the same host is probed instead.
   mutating func examine(_ address: SocketAddress, refuses: Bool, at now: Instant, effects: inout Effects) {
     guard findings[address] == nil, probes.count < Self.countMax,
       !probes.values.contains(where: { $0.subject == address }), !refuses || address.port == StandardPort.rpc

@@ -2,7 +2,7 @@ import Base
 import RPC
 import Wire
 
-/// Why an address did not take a registration or a heartbeat, in words for the operator.
+/// Why a registration or a heartbeat failed at an address, with messages for the operator.
 struct ServerFailure: Hashable, Sendable {
   enum Cause: Hashable, Sendable {
     case call(RPCFailure)
@@ -42,7 +42,7 @@ struct ServerFailure: Hashable, Sendable {
     }
   }
 
-  /// Empty if the cause says it all.
+  /// Advice for the operator; empty if the cause needs none.
   func remedy(region: String) -> String {
     let usual = SocketAddress(address.host, port: StandardPort.rpc)
     let usePort =

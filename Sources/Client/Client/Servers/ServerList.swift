@@ -5,9 +5,9 @@ import Base
 /// Servers list the addresses that they advertise. Behind NAT or a tunnel those lead nowhere, or to somebody else, so
 /// an address is used for work only after a heartbeat has been answered there.
 struct ServerList: Hashable, Sendable {
-  /// As the servers list them, in the order in which they are tried; until one has answered, the configured ones.
+  /// The advertised addresses, in the order in which they are tried. Until a server responds, the configured ones.
   private(set) var listed: [SocketAddress] = []
-  /// Where the client's own calls go: it answered the last heartbeat, and its connection has lasted since.
+  /// The server for the client's own calls. It answered the last heartbeat and has stayed connected since.
   private(set) var first: SocketAddress?
   /// The last address that answered, if the servers do not list it.
   private(set) var detour: SocketAddress?
@@ -20,12 +20,12 @@ struct ServerList: Hashable, Sendable {
 
   var isEmpty: Bool { addresses.isEmpty }
 
-  /// For calls on behalf of others, which need no leader and cannot wait for one: the most promising first.
+  /// The addresses for forwarded calls, which cannot wait for a successful heartbeat. The most promising is first.
   var addresses: [SocketAddress] {
     Self.unique([first, detour].compactMap(\.self) + promising + listed).filter { !foreign.contains($0) }
   }
 
-  /// The order of a heartbeat. It tries the head of the list, so that clients spread, and then what is known to work.
+  /// The order of a heartbeat round: the head of the list, to spread clients, then the addresses known to work.
   var heartbeatOrder: [SocketAddress] {
     let promising = promising
     return Self.unique([promising.first, first, detour].compactMap(\.self) + promising)
@@ -76,7 +76,7 @@ struct ServerList: Hashable, Sendable {
 
   mutating func shuffle(using random: inout RandomSource) { listed.shuffle(using: &random) }
 
-  /// Puts what a name resolves to now in the place of what it resolved to before.
+  /// Replaces the old addresses of a DNS name with its new ones.
   mutating func replace(_ old: [SocketAddress], with new: [SocketAddress]) {
     listed = Self.unique(listed.filter { !old.contains($0) } + new)
   }

@@ -7,14 +7,14 @@ struct AllocationServices: Sendable {
   var defined: [OfferedService] = []
   /// `defined` was made before the group had its network, so its addresses and ports are those of the host.
   var predatesNetwork = false
-  /// Why they cannot be registered.
+  /// Why the services cannot be registered.
   var failure: TaskFailure?
-  /// The job must be read again.
+  /// Whether `defined` must be rebuilt from the job.
   var isStale = true
-  /// Those whose tasks are running.
+  /// The services whose tasks are running.
   var offered: [OfferedService] = []
   var checks: [CheckRun] = []
-  /// By the IDs of the checks that the client judges. Stored with the allocation.
+  /// The histories of the checks that the client evaluates, by check ID. Stored with the allocation.
   var histories: NameMap<CheckHistory> = [:]
   var nextNumber = 0
   var consul = AllocationConsul()
@@ -33,16 +33,16 @@ struct AllocationServices: Sendable {
   /// node that another has done its part. The former allocations therefore serve for this much longer.
   static let promotionOverlap = Interval.seconds(2)
 
-  /// Of services, and of checks.
+  /// The limit on a group's services, and separately on its checks.
   static let countMax = 1024
 
   /// Tasks must stop even if no server confirms that their services are deregistered.
   static let deregistrationTimeout = Interval.seconds(2)
 
-  /// The interval of a check that is keeping its service out of the catalogue.
+  /// The interval of a check that is keeping its service out of the catalog.
   static let probationInterval = Interval.milliseconds(500)
 
-  /// What belongs in the catalogue now.
+  /// The services that belong in the catalog now.
   var listed: [OfferedService] {
     let offered = offered.filter { !isWithdrawn($0) && !$0.checks.contains { isAwaitedAfterRestart($0.id) } }
     guard isOnProbation else { return offered }
@@ -50,7 +50,7 @@ struct AllocationServices: Sendable {
     return offered.filter { !$0.checks.contains { awaited.contains($0.id) } }
   }
 
-  /// A service that was written for Consul gets no traffic while it fails, as there. With `provider = "nomad"` it stays
+  /// A failing service with the Consul provider gets no traffic, as in Consul. With `provider = "nomad"` it stays
   /// listed, as in Nomad, unless the operator has chosen otherwise. A check that has never passed may simply be wrong,
   /// so it withdraws nothing, and neither does an upgrade from a version that kept no histories.
   private func isWithdrawn(_ service: OfferedService) -> Bool {
@@ -58,7 +58,7 @@ struct AllocationServices: Sendable {
       && service.checks.contains { check in histories[check.id].map { $0.hasEverPassed && $0.failure != nil } ?? false }
   }
 
-  /// `isAwaited`: something waits for the allocation to become healthy.
+  /// The services to register in Consul. `isAwaited` is true while the allocation's health is being watched.
   func forConsul(isAwaited: Bool) -> [ConsulService] {
     var outcomes: [String: CheckOutcome] = [:]
     for run in checks where run.check.request.kind == .script { outcomes[run.check.id] = run.outcome }
@@ -73,7 +73,7 @@ struct AllocationServices: Sendable {
     }
   }
 
-  /// Of the services whose tasks do not run while others do.
+  /// The IDs of the services that are not offered while other services of the allocation are.
   var pausedIDs: Set<String> {
     offered.isEmpty || offered.count == defined.count ? [] : Set(defined.map(\.id)).subtracting(offered.map(\.id))
   }
@@ -194,8 +194,9 @@ extension AllocationMachine {
     }
   }
 
-  /// An update's allocations wait for their checks however long that takes. One that is moved, rescheduled or added
-  /// waits only while it starts, because members of a cluster may have to find each other before any of them passes.
+  /// Whether services must pass their checks before they are listed. An update's allocations wait indefinitely. An
+  /// allocation that is migrated, rescheduled or added waits only while it starts, because members of a cluster may
+  /// have to find each other before any of them passes.
   private func needsProbation(at now: Instant) -> Bool {
     guard allocation.health?.isHealthy != true else { return false }
     let isSuccessor = allocation.previousAllocation != nil || allocation.health?.isCanary == true
@@ -303,8 +304,8 @@ extension AllocationMachine {
     }
   }
 
-  /// A check of the group must fail while only prestart tasks run, or while the task of its service waits to start.
-  /// If the service names none, that may be any main task.
+  /// Whether a group check has a running task to probe. It is bound to fail while only prestart tasks run, or while its
+  /// service's task waits to start. If the service names no task, that may be any main task.
   private func canAnswer(_ check: ServiceCheck) -> Bool {
     let named = tasks.filter { $0.task.name == check.servingTask && $0.kind != .poststop }
     let main = tasks.filter { $0.kind == .main }

@@ -7,7 +7,7 @@ import Workload
 /// One failure says nothing, and two among the last four results make the check fail. Two successes in a row end that.
 /// A check that fails again soon must then pass for longer each time, so that flapping causes few writes.
 struct CheckHistory: Record, Sendable {
-  /// What the servers are told; nil while the check counts as passing.
+  /// The failure that is reported to the servers; nil while the check counts as passing.
   private(set) var failure: FailingCheck?
   /// Whether the check has ever passed in this allocation.
   private(set) var hasEverPassed = false
@@ -34,7 +34,7 @@ struct CheckHistory: Record, Sendable {
   /// While a check fails, a new reason is reported at most this often.
   static let rewordingPause = Interval.minutes(1)
 
-  /// The rest is measured anew after a restart of the agent.
+  /// Only these two fields are stored. The others are measured again after an agent restart.
   mutating func declare(_ field: inout Fields) {
     field("Failure", &failure)
     field("HasEverPassed", &hasEverPassed)
@@ -106,7 +106,7 @@ extension AllocationMachine {
     return Array(worst.prefix(FailingCheck.countMax))
   }
 
-  /// The description of a running allocation. Unlike `failingChecks`, Nomad's servers keep it and its command shows it.
+  /// The description of a running allocation. Unlike `failingChecks`, Nomad's servers keep it and Nomad's CLI shows it.
   var runningDescription: String {
     if let paused = tasks.first(where: { $0.state.state == .running && pausedTasks.contains($0.task.name) }) {
       return Allocation.pausedContainerPrefix + paused.task.name
@@ -138,7 +138,7 @@ extension AllocationMachine {
     if history.failure != before { isChanged = true }
   }
 
-  /// Names and errors may have been made of a template's secrets.
+  /// Builds the report of a failing check. Names and errors are redacted, since they may contain template secrets.
   func describe(_ check: ServiceCheck, problem: String) -> FailingCheck {
     func safe(_ text: String) -> String {
       String(decoding: redactedForAllTasks(text).utf8.prefix(FailingCheck.textBytesMax), as: UTF8.self)
@@ -146,7 +146,7 @@ extension AllocationMachine {
     var failure = FailingCheck()
     failure.serviceID = check.serviceID
     failure.service = safe(check.service)
-    // The default name has quotation marks, which every message would escape. Secrets are matched before they go.
+    // The default name has quotation marks, which every message would escape. They are removed after redaction.
     failure.check = safe(check.name).filter { $0 != "\"" }
     failure.problem = safe(problem)
     return failure

@@ -16,9 +16,8 @@ public struct CheckRequest: Hashable, Sendable {
   public var port: UInt16
   /// The check fails if it has no result after this long.
   public var timeout: Interval
-  /// Whether the probe connects with TLS.
   public var usesTLS = false
-  /// False accepts any certificate. Counts only with `usesTLS`.
+  /// False accepts any certificate. Used only with `usesTLS`.
   public var verifiesCertificate = true
   /// The name in the certificate, if it is not `host`.
   public var serverName = ""

@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// A DNS query, and its answer from the catalogue.
+/// A DNS query, and its answer from the catalog.
 ///
 ///     [TAG.]SERVICE.service[.NAMESPACE].nomad    A, AAAA, SRV
 ///     _SERVICE._tcp.service[.NAMESPACE].nomad    the same
@@ -41,7 +41,7 @@ public struct DNSQuery: Sendable {
   /// A pointer to the name in the question.
   private static let askedName: [UInt8] = [0xC0, 12]
 
-  /// Nil unless it is an ordinary query with one question.
+  /// Nil unless the packet is a standard query with one question.
   public init?(_ bytes: [UInt8]) {
     guard bytes.count > Self.headerBytes, bytes[2] & 0xF8 == 0, bytes[4] == 0, bytes[5] == 1 else { return nil }
     var labels: [String] = []

@@ -2,7 +2,7 @@
 public struct EndpointTLS: Hashable, Sendable {
   /// Paths of PEM files: the CAs to trust, or a directory of them. Without either, those of the system.
   public var caFile = "", caDirectory = ""
-  /// Paths of the certificate and the key to show; empty for none.
+  /// The paths of the client certificate and its key; empty for none.
   public var certFile = "", keyFile = ""
   /// The name that the peer's certificate must have; empty for the host of its address.
   public var serverName = ""

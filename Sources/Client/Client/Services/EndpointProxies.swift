@@ -4,9 +4,8 @@ import Base
 ///
 /// The rules are those of Go's HTTP client, by which Nomad 1.11.3 calls both.
 public struct EndpointProxies: Hashable, Sendable {
-  /// One proxy, which is spoken to without TLS.
+  /// One proxy, which is reached without TLS.
   public struct Proxy: Hashable, Sendable {
-    /// Where it listens.
     public let address: EndpointAddress
     /// `user:password` as the URL has it, percent-encoded; empty for none.
     public let credentials: String
@@ -25,19 +24,19 @@ public struct EndpointProxies: Hashable, Sendable {
 
   private var plain: Proxy?
   private var secure: Proxy?
-  /// Takes every call over TCP, whatever `exceptions` has.
+  /// A proxy for every request over TCP, regardless of `exceptions`.
   private var forced: Proxy?
   private var exceptions: [String] = []
 
-  /// The variables that name a proxy for both programs.
+  /// The environment variables that name a proxy for both Consul and Vault.
   public static let variables = ["HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "https_proxy"]
-  /// Those for Vault alone, of which the first takes precedence.
+  /// The proxy variables for Vault alone. The first takes precedence.
   public static let vaultVariables = ["VAULT_PROXY_ADDR", "VAULT_HTTP_PROXY"]
 
   /// No proxies.
   public init() {}
 
-  /// A variable that is empty, or that `Proxy` cannot read, names none.
+  /// Reads the proxy variables, ignoring those that are empty or cannot be parsed.
   public init(environment: [String: String], isForVault: Bool) {
     let first = { (names: [String]) in names.compactMap { environment[$0] }.first { !$0.isEmpty } ?? "" }
     plain = Proxy(first(["HTTP_PROXY", "http_proxy"]))

@@ -14,8 +14,8 @@ struct HealthWatch: Hashable, Sendable {
   private let usesChecks: Bool
   /// When all tasks became healthy.
   private var since: Instant?
-  /// The allocation is to take over the traffic of another, so it is not healthy while others' checks or maintenance
-  /// keep it out of service in Consul. An allocation that stays where it was takes nothing away by being kept out.
+  /// Whether the allocation takes over another's traffic. If so, it is not healthy while external checks or maintenance
+  /// mode exclude it in Consul. For an allocation that is updated in place, the exclusion loses no traffic.
   var mustGetTraffic = false
 
   /// Nil when the operator sets health manually.
@@ -58,7 +58,7 @@ struct HealthWatch: Hashable, Sendable {
     if let failure = services.failure { return .unhealthy(failure.text) }
     if let refusal = services.refusal, refusal.isFinal { return .unhealthy(refusal.text) }
     let exclusion = mustGetTraffic ? services.exclusion?.text : nil
-    // Whatever counts as health, a version that Consul does not list must not replace one that it does.
+    // In every `health_check` mode, a version that Consul does not list must not replace a listed version.
     let problem = usesChecks ? services.problem ?? services.recoveryProblem ?? exclusion : services.registrationProblem
     if isUp, problem == nil { since = since ?? now } else { since = nil }
     if let since, now >= since + minimum { return .healthy }

@@ -97,11 +97,11 @@ struct OfferedService: Hashable, Sendable {
     if block.provider != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
   }
 
-  /// How the IDs of all services of an allocation begin.
+  /// The prefix of all service IDs of an allocation.
   static func idPrefix(of allocation: AllocationID) -> String { "_nomad-task-\(allocation)-" }
 
-  /// Consul 1.7.3 registers any ID, but takes the one to remove from a path that it has cleaned of `//`, `/./` and
-  /// `/../`, however they were encoded. Other IDs stay as in Nomad.
+  /// Makes an ID safe to deregister. Consul 1.7.3 registers any ID, but deregisters by a URL path from which it removes
+  /// `//`, `/./` and `/../`, however they were encoded. Other IDs stay as in Nomad.
   private static func removableInConsul(_ id: String) -> String {
     let parts = id.utf8.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false)
       .map { String(decoding: $0, as: UTF8.self) }

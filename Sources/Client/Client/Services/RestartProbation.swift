@@ -1,9 +1,9 @@
 import Base
 
-/// After a restart that a user has asked for, a service returns to the catalogue only when the checks that passed
-/// before pass again. The request is answered then too, so `nomad job restart` takes one instance away at a time.
+/// After a restart that a user has asked for, a service returns to the catalog only when the checks that passed before
+/// pass again. The request is answered then too, so `nomad job restart` takes one instance away at a time.
 struct RestartProbation: Sendable {
-  /// The IDs of those checks.
+  /// The IDs of the checks that must pass again.
   let checks: Set<String>
   /// A check whose `CheckRun` has at most this number has gone on through the restart, and its service stays.
   let lastRunNumber: Int
@@ -74,7 +74,7 @@ extension AllocationMachine {
     return run.isRestartWanted || (run.state.state == .pending && run.state.restarts > 0)
   }
 
-  /// Has the group's passing checks pass once more when this task is back. Call it when the task is told to restart.
+  /// Requires the group's passing checks to pass again after this task restarts. Call it when the restart begins.
   mutating func repeatGroupChecks(after task: String, at now: Instant) {
     let ofGroup = Set(services.offered.filter(\.owner.task.isEmpty).map(\.id))
     for (index, run) in services.checks.enumerated() where ofGroup.contains(run.check.serviceID) {

@@ -18,7 +18,7 @@ struct CatalogEntry: Sendable {
   static let timeout = Interval.seconds(10)
 }
 
-/// Keeps the servers' catalogue, and Consul's, in sync with the local services.
+/// Keeps the servers' catalog, and Consul's, in sync with the local services.
 ///
 /// Every result of a check passes through here, so the step of one allocation visits only its own services.
 struct ServiceCatalog: Sendable {
@@ -35,7 +35,7 @@ struct ServiceCatalog: Sendable {
     }
   }
 
-  /// By the IDs of their services. Only `store` and `remove` change them, which keep the next three in step.
+  /// Keyed by service ID. Only `store` and `remove` change the entries, and they maintain the three indexes below.
   private var entries: [String: CatalogEntry] = [:]
   private var idsByAllocation: [AllocationID: Set<String>] = [:]
   /// The entries that need a call.
@@ -80,7 +80,7 @@ struct ServiceCatalog: Sendable {
     self = Self()
   }
 
-  /// Takes what these allocations list, or all if nil, and makes the calls that are due.
+  /// Syncs the listed services of these allocations, or of all if nil, and makes the calls that are due.
   mutating func update(_ ids: [AllocationID]?, _ core: inout ClientCore, _ effects: inout Effects) {
     for id in ids ?? Set(core.allocations.machines.keys).union(idsByAllocation.keys).union(uncompared.keys).sorted() {
       takeListed(of: id, core)
@@ -115,7 +115,7 @@ struct ServiceCatalog: Sendable {
     }
   }
 
-  /// Sends again what the server lacks. `update` withdraws what it has in excess.
+  /// Registers again the services that the digest lacks. `update` deregisters those that it has in excess.
   mutating func compare(with digest: NodeDigest, _ core: ClientCore) {
     uncompared = [:]
     for entry in digest.allocations where !entry.services.isEmpty { uncompared[entry.id] = entry.services }

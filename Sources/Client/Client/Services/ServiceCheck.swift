@@ -71,21 +71,22 @@ struct CheckRun: Sendable {
   let check: ServiceCheck
   /// Distinguishes its outcomes from those of an earlier run of the task.
   let number: Int
-  /// Then only `consulResult` says whether it passes.
+  /// If true, only `consulResult` decides whether the check passes.
   let isJudgedByConsul: Bool
   var graceEndsAt: Instant
-  /// When the client runs it, and nil while it does. For a check that Consul runs: when a lasting failure counts again.
+  /// When the client runs the check next; nil while it is running. For a check that Consul runs, this is when a lasting
+  /// failure counts again.
   var nextAt: Instant?
   var outcome: CheckOutcome?
   var consulResult: ConsulCheck?
   var finishedAt: WallTime?
-  /// Whether it has ever passed for long enough that its `CheckHistory` held no failure.
+  /// Whether the check has ever passed for long enough that its `CheckHistory` held no failure.
   var hasPassed = false
   /// A group's check goes on while one task restarts. This names that task until the check has passed with its new run.
   var awaitedTask: String?
   var failures: Int64 = 0
 
-  /// Consul cannot run a script in a task, so it is told the results.
+  /// Consul cannot run a script inside a task, so the client runs script checks and sends Consul the results.
   var isRunByClient: Bool { !isJudgedByConsul || check.request.kind == .script }
   var hasResult: Bool { isJudgedByConsul ? consulResult?.isPending == false : outcome != nil }
 

@@ -12,7 +12,7 @@ public struct DriverCapabilities: Hashable, Sendable {
 
   /// How much of the host's files the driver's tasks see.
   public let fileSystem: FileSystem
-  /// Its tasks can join a network namespace only if a container of their engine holds it.
+  /// Whether the driver's tasks can only join a network namespace that a container of their engine owns.
   let needsPauseContainer: Bool
 
   /// A driver that is not known gets nothing of the host, and fails when its task is started.

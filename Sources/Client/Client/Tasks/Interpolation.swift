@@ -7,10 +7,10 @@ struct Interpolation {
   let host: TaskHost
   /// `secret.NAME.KEY`, where the job may use them.
   var secrets: [String: String] = [:]
-  /// Once it is exceeded, results are incomplete.
+  /// Once the meter's limit is exceeded, results are incomplete.
   var meter = WorkMeter()
 
-  /// For each byte that is parsed as HCL, and for each step of its evaluation.
+  /// The cost of each byte that is parsed as HCL. `stepCost` is the cost of each evaluation step.
   private static let parsingCost = 32
   private static let stepCost = 256
 
@@ -53,7 +53,7 @@ struct Interpolation {
     return result + rest
   }
 
-  /// Whether `evaluating` can make anything else of the text.
+  /// Whether the text contains `${` or `%{`, so that `evaluating` may change it.
   static func isTemplate(_ text: String) -> Bool {
     zip(text.utf8, text.utf8.dropFirst()).contains {
       $1 == UInt8(ascii: "{") && ($0 == UInt8(ascii: "$") || $0 == UInt8(ascii: "%"))

@@ -41,7 +41,7 @@ enum NamedIdentity {
 }
 
 extension JSONValue {
-  /// What a JSON Web Token says, unverified.
+  /// The claims of a JWT, without verifying its signature.
   init?(claimsOf token: String) {
     let part = token.utf8.split(separator: UInt8(ascii: ".")).dropFirst().first
     guard let part, let claims = try? JSONValue(parsing: Base64.decodeFromURL(Array(part)[...])) else { return nil }

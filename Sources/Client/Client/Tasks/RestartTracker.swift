@@ -21,7 +21,7 @@ struct RestartTracker: Hashable, Sendable {
   private var attempts = 0
 
   static let withinPolicy = "Restart within policy"
-  /// Whatever the policy says, so that a task that fails at once cannot keep the client busy.
+  /// The minimum delay under any policy, so that a task that fails at once cannot keep the client busy.
   static let delayMin = Interval.milliseconds(100)
 
   init(at now: Instant) { windowStart = now }

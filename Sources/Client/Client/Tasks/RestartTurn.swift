@@ -35,8 +35,8 @@ enum RestartTurn: Hashable, Sendable {
   struct Sibling {
     let allocation: Allocation
     let markers: [Marker]
-    /// When the last of its running tasks started. One that has finished its turn was healthy, regardless of its node's
-    /// clock, and does not count.
+    /// When the last of the running tasks started. A task that has finished its restart turn is not counted, regardless
+    /// of its node's clock.
     let startedAt: WallTime?
 
     init(_ allocation: Allocation) {
@@ -60,7 +60,7 @@ enum RestartTurn: Hashable, Sendable {
 }
 
 extension AllocationMachine {
-  /// Nil when all may restart at once.
+  /// The `update` block that paces restarts; nil when all allocations may restart at once.
   private var pace: UpdateStrategy? {
     guard let update = group.update, update.maxParallel > 0, !job.type.ends else { return nil }
     return group.count > update.maxParallel || job.type.runsEverywhere ? update : nil
@@ -124,7 +124,7 @@ extension AllocationMachine {
   private func isComingUp(_ sibling: RestartTurn.Sibling, _ pace: UpdateStrategy, at now: WallTime) -> Bool {
     let other = sibling.allocation
     if other.clientStatus == .failed {
-      // The follow-up is written a moment after the failure, or never.
+      // The follow-up evaluation is written a moment after the failure, or never.
       let isRecent = now - other.modifyTime < waitLimit(pace, ahead: 0)
       return other.nextAllocation == nil && (other.followUpEvaluation != nil || isRecent)
     }

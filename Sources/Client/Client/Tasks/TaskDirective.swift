@@ -3,9 +3,7 @@ import Workload
 
 /// Identifies one task of one allocation.
 public struct TaskID: Hashable, Comparable, Sendable {
-  /// The allocation that the task is part of.
   public var allocation: AllocationID
-  /// The task's name in its group.
   public var task: String
 
   public init(allocation: AllocationID, task: String) {
@@ -52,16 +50,16 @@ public enum TaskReport: Hashable, Sendable {
   case started
   /// Still running: no event, no restart.
   case recovered
-  /// Somebody has paused its container, or has let it go on.
+  /// The task's container was paused or unpaused externally.
   case paused(Bool)
   /// Neither the task nor its exit code can be found.
   case lost
   case exited(TaskExit)
-  /// It could not be started.
+  /// The task could not be started.
   case failed(TaskFailure)
   case network(NetworkReport)
   case checked(number: Int, CheckOutcome)
-  /// All that Consul says about the services of the allocation, by their IDs.
+  /// Consul's status for each service of the allocation, by service ID.
   case judged([String: ConsulStatus])
   case notWritten(TaskFailure)
 }
@@ -70,9 +68,9 @@ public enum TaskReport: Hashable, Sendable {
 public struct TaskExit: Hashable, Sendable {
   /// 128 + signal for a process that was killed by a signal; -1 if unknown.
   public var code: Int
-  /// The number of the signal that ended it; 0 for none.
+  /// The number of the signal that ended the task; 0 for none.
   public var signal: Int
-  /// Whether it was killed for exceeding its memory limit.
+  /// Whether the task was killed for exceeding its memory limit.
   public var isOutOfMemory: Bool
   /// What the driver says about the exit; may be empty.
   public var message: String

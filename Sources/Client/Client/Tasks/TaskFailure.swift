@@ -1,11 +1,10 @@
 /// Why a task could not be started.
 public struct TaskFailure: Error, Hashable, Sendable {
-  /// The stage of the start at which it failed.
+  /// The stage at which the start failed.
   public enum Step: Hashable, Sendable {
     case validation, hook, setup, driver
   }
 
-  /// How far the start had come.
   public var step: Step
   /// The cause, as the task's events show it.
   public var text: String

@@ -10,10 +10,10 @@ public enum TaskHook: Hashable, Sendable {
   /// Fetches the ephemeral disk of an allocation on another node: `.diskFetched`. `nodeKey` is that node's
   /// `NodeKey.attribute`, and empty if it has none.
   case fetchDisk(url: String, token: String, nodeKey: String, tasks: [String])
-  /// Cancels either of those, without an outcome.
+  /// Cancels a `download` or a `fetchDisk`, without an outcome.
   case cancelFetch
-  /// Answers a template's query about this machine: `.answered`. A Consul query gets `.readFromConsul` on every change,
-  /// as long as it is repeated every minute.
+  /// Answers a template's query about this host: `.answered`. A Consul query gets `.readFromConsul` on every change, as
+  /// long as it is repeated every minute.
   case answer(TemplateQuery)
   /// The same for a file anywhere on the host, which the operator has allowed.
   case readHostFile(TemplateQuery)
@@ -21,7 +21,7 @@ public enum TaskHook: Hashable, Sendable {
   case callVault(VaultCall)
   /// Evaluates a task's templates on another thread: `.rendered`. Jobs should take turns.
   case render(TemplateWork)
-  /// Drops such work if it has not begun.
+  /// Drops a `render` that has not begun.
   case cancelRendering
   /// Runs the `change_script` of a template in the task: `.scriptEnded`.
   case runScript(ChangeScript)
@@ -51,7 +51,7 @@ public enum HookOutcome: Hashable, Sendable {
 
 /// An `artifact` block with its variables replaced.
 public struct Artifact: Hashable, Sendable {
-  /// Where it is fetched from, usually a URL.
+  /// Usually a URL.
   public var source: String
   /// Relative to the task's directory.
   public var destination: String
@@ -98,7 +98,6 @@ public struct TaskMount: Hashable, Sendable {
   public let source: String
   /// The path in the task.
   public let destination: String
-  /// Whether the task is kept from writing to it.
   public let isReadOnly: Bool
   /// `rprivate`, `rslave` or `rshared`.
   public let propagation: String

@@ -13,7 +13,7 @@ struct TaskPreparation {
   let resources: AllocatedResources
   /// The optional keys of a parameterized job are empty unless they were given.
   private let optionalMeta: NameMap<String>
-  /// Call its `check` before using anything that was interpolated.
+  /// Call `meter.check()` before using anything that was interpolated.
   let meter: WorkMeter
   /// The variables of group-level blocks, without any task's `env` or `meta`.
   private(set) var groupVariables: Variables = [:]
@@ -53,8 +53,8 @@ struct TaskPreparation {
       variables: variables ?? self.variables, host: host, secrets: seesSecrets ? secrets : [:], meter: meter)
   }
 
-  /// Includes the secrets directory, which the scheduler adds. Earlier servers of nomadd did not; their allocations
-  /// keep it, up to the size that a job may ask for.
+  /// Includes the secrets directory, which the scheduler adds. Earlier nomadd servers did not, so for their allocations
+  /// it is added here, up to the size that a job may ask for.
   private var memoryMB: Int64 {
     let wanted = task.resources
     guard given.memoryMB == Int64(wanted.memoryMB) else { return given.memoryMB }
@@ -85,7 +85,7 @@ struct TaskPreparation {
     result.environment = NameMap(
       sorted: try variables(with: rendered).map { (name: $0.key, value: $0.value) }.sorted { $0.name < $1.name })
     result.ownAccountVariables = ["HOME", "LOGNAME", "USER"].filter { name in
-      // What differs from the variables without templates is from a template.
+      // A value that differs from `self.variables` was set by a template.
       task.environment[name] != nil || result.environment[name] != self.variables[name]
     }
     try addIdentity(to: &result)
@@ -158,7 +158,7 @@ struct TaskPreparation {
 
   private static let variableCost = 256
 
-  /// As the task sees it.
+  /// The path of `secrets/` as the task sees it.
   var secretsDirectory: String { isIsolated ? "/secrets" : "\(directory)/\(task.name)/secrets" }
 
   private func nomadVariables() -> Variables {

@@ -2,13 +2,13 @@ import Base
 import Templates
 import Workload
 
-/// Keeps a task's secrets out of what servers and logs are told. A driver quotes what was interpolated, and a template
-/// may build a path from a secret. Every event passes `redactedEvent` in `note`.
+/// Keeps a task's secrets out of reports and logs. A driver's errors quote interpolated values, and a template may
+/// build a path from a secret. `note` passes every event through `redactedEvent`.
 extension TaskRun {
-  /// A text is searched once for each secret that it may contain, on the loop.
+  /// Bounds the work on the event loop, since a text is searched once for each secret that it may contain.
   private static let comparedBytesMax = 256 * TemplateSecrets.longestBytes
 
-  /// These events quote nothing. A gap in a sentence that everybody knows would give the secret away.
+  /// These events quote no values. Redacting part of a well-known sentence would reveal the secret.
   private static let eventsWithFixedText: Set<String> = [
     TaskEventType.received, TaskEventType.started, TaskEventType.killed, TaskEventType.restarting,
     TaskEventType.notRestarting, TaskEventType.reconnected, TaskEventType.leaderTaskDead,
@@ -30,7 +30,7 @@ extension TaskRun {
     return (shownMessage, shownDetails)
   }
 
-  /// Call it for a text that is no event, and before the text of an event is cut or compared.
+  /// Removes the task's secrets. Call it for text outside events, and before event text is truncated or compared.
   func redacted(_ whole: String) -> String {
     guard holdsSecrets else { return whole.withoutJWTs }
     var text = String(decoding: whole.utf8.prefix(TemplateSecrets.longestBytes), as: UTF8.self).withoutJWTs
@@ -43,10 +43,10 @@ extension TaskRun {
       alphanumericRuns(in: word.beginning).allSatisfy(runs.contains)
     }
     guard !candidates.isEmpty || !words.isEmpty else { return text }
-    // What the job itself says is no secret, though a secret may well have such a value, like the name of a database.
+    // Text in the job's templates is not secret, even if a secret has the same value, such as a database name.
     let sources = task.templates.lazy.flatMap(\.data.utf8).prefix(TemplateSecrets.longestBytes)
     let known = String(decoding: Array(sources), as: UTF8.self)
-    // A long word may be compared far at every position.
+    // A long fragment costs more, because much of it may be compared at every position.
     let searches = words.reduce(candidates.count) { $0 + 1 + $1.bytes.count / 16 }
     guard searches * (text.utf8.count + known.utf8.count) <= Self.comparedBytesMax else {
       return "[redacted, because the task has too many secrets to search this message for them]"
@@ -65,15 +65,15 @@ extension TaskRun {
     for (position, definition) in TemplateDefinition.all(of: task).enumerated() {
       guard let output = rendered[position] else { continue }
       values += definition.secrets(in: output).map(\.value)
-      // What cannot be parsed has failed the task before it could be interpolated.
+      // Output that cannot be parsed has failed the task before it could be interpolated.
       values += ((try? TaskTemplate.variables(of: definition, in: output)) ?? []).map(\.value)
       if case .vaultToken = definition.origin { values.append(output) }
     }
     return values
   }
 
-  /// Every four letters or digits in a row, without their case. No quoting changes them, so a text that lacks one of a
-  /// secret's need not be searched for that secret.
+  /// Every run of four letters or digits, case-folded. Quoting does not change these runs, so a text that lacks one of
+  /// a secret's runs need not be searched for that secret.
   private func alphanumericRuns(in bytes: some Sequence<UInt8>) -> [UInt32] {
     var runs: [UInt32] = []
     var run: UInt32 = 0
@@ -89,10 +89,10 @@ extension TaskRun {
 }
 
 extension String {
-  /// An error may have been cut in the middle of a secret, which is then known by this many characters.
+  /// An error may be truncated in the middle of a secret, which is then recognized by a prefix of this length.
   fileprivate static let recognizedPrefixCount = 16
 
-  /// How errors write this secret.
+  /// The forms in which an error message may contain this secret.
   fileprivate var quotedForms: [String] {
     // An engine quotes what its runtime has quoted before.
     let inGo = String(goQuoted.dropFirst().dropLast())
@@ -117,7 +117,7 @@ extension String {
 
   /// Without anything in the form of a JWT, such as a task's identities, which need no template to be interpolated.
   var withoutJWTs: String {
-    // Every header begins with `{"`, which is this in Base64.
+    // A JWT header begins with `{"` and a letter, which Base64 encodes with this prefix.
     let start = "eyJ"
     guard contains(start) else { return self }
     let words = split { !$0.isASCII || !($0.isLetter || $0.isNumber || "-_.".contains($0)) }

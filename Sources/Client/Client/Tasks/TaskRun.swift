@@ -5,7 +5,7 @@ import Workload
 /// One task of an allocation, and its lifecycle state.
 struct TaskRun: Hashable, Sendable {
   enum Phase: Hashable {
-    /// Its turn has not come. -> rendering, dead
+    /// The lifecycle order does not let the task start yet. -> rendering, dead
     case waiting
     /// Waiting for artifacts, then for template data. -> starting, delayed, dead
     case rendering
@@ -13,7 +13,7 @@ struct TaskRun: Hashable, Sendable {
     case starting
     /// -> delayed, dead
     case running
-    /// The agent has restarted and is looking for it. -> running, delayed, lost, dead
+    /// The agent has restarted and is looking for the task. -> running, delayed, lost, dead
     case recovering
     /// Not found; waits briefly in case the servers no longer want it. -> starting, dead
     case lost
@@ -34,9 +34,9 @@ struct TaskRun: Hashable, Sendable {
 
   var task: JobTask
   var phase = Phase.waiting
-  /// Nil: it may keep running.
+  /// Nil while the task may keep running.
   var stop: Stop?
-  /// When it was told to stop for good. Stored, so that `kill_timeout` does not begin again with the agent.
+  /// When the final stop signal was sent. Stored, so that an agent restart does not reset `kill_timeout`.
   var signalledAt: WallTime?
   /// What servers and users see.
   var state = TaskState(.pending)
@@ -47,11 +47,11 @@ struct TaskRun: Hashable, Sendable {
   var counts = TaskCounts()
   /// A manual restart: immediate, and not counted against the policy.
   var isRestartWanted = false
-  /// A check requested that restart, so it does count.
+  /// A failing check requested the restart, so it counts against the policy.
   var isUnhealthy = false
   /// The output of its templates, by position. Stored, so that a restarted agent needs no server.
   var rendered: [Int: String] = [:]
-  /// That output may have secrets, so it is stored only in sealed form.
+  /// Whether `rendered` may contain secrets, in which case it is stored only encrypted.
   var holdsSecrets = false
   var templateSecrets = TemplateSecrets()
   var vault = VaultSession()
@@ -60,7 +60,7 @@ struct TaskRun: Hashable, Sendable {
   /// Events that are not in the agent's log yet.
   var unlogged: [TaskEvent] = []
 
-  /// For each text of an event, which may quote the job or a driver. Every report repeats the last ten events.
+  /// The limit for each text of an event, which may quote the job or a driver. Every report repeats ten events.
   private static let eventBytesMax = 4096
 
   init(_ task: JobTask, at now: Instant) {
@@ -83,7 +83,7 @@ struct TaskRun: Hashable, Sendable {
   }
 
   var isSidecar: Bool { kind != .main && kind != .poststop && task.lifecycle?.isSidecar == true }
-  /// Whether it is started again after a success.
+  /// Whether the task is started again after a success.
   func repeats(in type: JobType) -> Bool { kind == .main ? !type.ends : isSidecar }
 
   /// Tasks stop in this order: first the leader, alone; then all others; then sidecars, which the others may need.
@@ -91,7 +91,7 @@ struct TaskRun: Hashable, Sendable {
   var isDead: Bool { phase == .dead }
   var hasFailed: Bool { isDead && state.hasFailed }
 
-  /// Its driver holds it, or is about to.
+  /// Whether the driver is starting, running or recovering the task.
   var isHeld: Bool { phase == .starting || phase == .running || phase == .recovering }
 
   var takesChanges: Bool { phase == .running && stop == nil }

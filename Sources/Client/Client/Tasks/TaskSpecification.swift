@@ -14,19 +14,18 @@ public struct TaskSpecification: Hashable, Sendable {
   public struct File: Hashable, Sendable {
     /// Relative to the task's directory. It may point elsewhere in the allocation's directory.
     public var path: String
-    /// The whole content of the file.
     public var bytes: [UInt8]
     /// Mode bits, such as `0o644`.
     public var permissions: UInt32
-    /// Nil: the agent's.
+    /// The numeric ID of the file's owner; nil leaves the choice to `owner`.
     public var user: UInt32?
-    /// The numeric ID of the group that owns it, if one is asked for.
+    /// The numeric ID of the file's group, if the job sets one.
     public var group: UInt32?
-    /// The only user who may read it, if that user exists on the host and the agent may change file owners.
+    /// The only user who may read the file, if that user exists on the host and the agent may change file owners.
     public var soleReader: String?
-    /// The user of the host who owns it unless `user` says otherwise, and the directories that are made for it.
+    /// The host user who owns the file, unless `user` is set, and the directories that are created for it.
     public var owner = ""
-    /// False if it was written before, and the task may have edited it since.
+    /// False if the file was written before, and the task may have edited it since.
     public var overwrites = true
 
     public init(path: String, bytes: [UInt8], permissions: UInt32 = 0o644) {
@@ -36,7 +35,6 @@ public struct TaskSpecification: Hashable, Sendable {
     }
   }
 
-  /// The task and its allocation.
   public var id: TaskID
   /// The task's restart count, which identifies this run.
   public var run: UInt64 = 0
@@ -48,7 +46,6 @@ public struct TaskSpecification: Hashable, Sendable {
   public var config: NameMap<DriverValue> = [:]
   /// Those of `HOME`, `LOGNAME` and `USER` that the job has set, and that the task's account must not replace.
   public var ownAccountVariables: [String] = []
-  /// The task's environment variables, by name.
   public var environment: NameMap<String> = [:]
   /// Written before the task starts.
   public var files: [File] = []
@@ -58,7 +55,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public var hasExposedPaths = false
   /// MHz.
   public var cpu: Int64 = 0
-  /// The numbers of the cores that are reserved for it; empty for none.
+  /// The CPU cores that are reserved for the task; empty for none.
   public var cores: [UInt16] = []
   /// The memory reserved for the task, in MiB.
   public var memoryMB: Int64 = 0
@@ -68,7 +65,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public var secretsMB = 0
   /// Nil: the host's network.
   public var network: GroupNetwork?
-  /// Its services may need the address of its container.
+  /// Whether the task's services may need the address of its container.
   public var wantsAddress = false
   /// The task is not started again once it has succeeded, like the main task of a batch job or a prestart task.
   public var runsOnce = false
@@ -97,8 +94,8 @@ public struct TaskHost: Hashable, Sendable {
   var isFingerprinted = true
   /// For `${node.unique.id}`.
   public var nodeID = ""
-  /// Names the place of this client: its machine, name, address and directory. Unlike `nodeID` it outlasts the data
-  /// directory, and no two clients that run at the same time have the same. Empty if it is not known.
+  /// Identifies this client by host, name, address and directory. Unlike `nodeID` it survives the loss of the data
+  /// directory, and it is unique among running clients. Empty if it is not known.
   var installation = ""
   /// For `${node.unique.name}`.
   public var nodeName = ""
@@ -116,7 +113,7 @@ public struct TaskHost: Hashable, Sendable {
   public var meta: NameMap<String> = [:]
   /// The directories of the host that jobs may mount.
   public var volumes: [NodeVolume] = []
-  /// The names of those that a plugin works on, or that could not be restored. No task starts on them.
+  /// The names of the volumes that a plugin is working on, or that could not be restored. No task starts on them.
   var busyVolumes: Set<String> = []
   /// The operator's limits on what allocations may do.
   public var rules = AllocationRules()

@@ -3,7 +3,7 @@ import JSON
 import Templates
 import Workload
 
-/// Templates are evaluated by the shell (`TemplateWork`). This decides when, and what a changed text leads to.
+/// The shell renders templates (`TemplateWork`). This extension decides when, and applies their `change_mode`.
 extension AllocationMachine {
   var templateDeadline: Instant? {
     tasks.reduce(nil) { earliest($0, templates[$1.task.name]?.deadline(takesChanges: $1.takesChanges)) }
@@ -36,7 +36,7 @@ extension AllocationMachine {
         guard var state = templates[name], !state.list.isEmpty else { continue }
         if let failure = state.failure { throw TaskFailure(.setup, failure) }
         refresh(&state, of: index, at: now.instant)
-        // Its own services may be among what it reads. A new task waits for every answer anyway.
+        // A template may read the allocation's own services. A new task waits for all query results anyway.
         if state.work == nil, state.changed?.isEmpty != true, !services.isStale,
           state.stale.isEmpty || !tasks[index].vault.isRefetching,
           tasks[index].state.restarts > 0 || tasks[index].phase != .rendering || !state.awaitsFirstAnswers
@@ -160,7 +160,7 @@ extension AllocationMachine {
     state.noticeAt = nil
   }
 
-  /// What a template of a running task names in vain, for the allocation's description.
+  /// Describes data that a running task's template refers to but cannot get, for the allocation's description.
   var templateGap: String? {
     for run in tasks where run.state.state == .running {
       guard let text = templates[run.task.name]?.redactedGap?.utf8.prefix(FailingCheck.textBytesMax) else {
@@ -171,7 +171,7 @@ extension AllocationMachine {
     return nil
   }
 
-  /// A service that is away for a moment causes no report.
+  /// Reports missing data after a delay, so that a service that is briefly absent causes no report.
   private mutating func recordGap(_ state: inout TaskTemplates, of index: Int, at now: Instant) {
     let gap = tasks[index].state.startedAt.isZero ? nil : state.gap
     if gap != nil, gap != state.reportedGap {
@@ -187,7 +187,7 @@ extension AllocationMachine {
     state.gapDueAt = nil
   }
 
-  /// Nothing else ends a `poststop` task, so it would keep a stopped allocation pending for ever.
+  /// Fails a `poststop` task whose templates lack data, or it would keep a stopped allocation pending for ever.
   private func limitWaiting(_ state: inout TaskTemplates, of index: Int, at now: Instant) throws(TaskFailure) {
     guard mustStop, tasks[index].phase == .rendering else {
       state.givesUpAt = nil
@@ -276,14 +276,14 @@ extension AllocationMachine {
     out.append(hook(.runScript(script), of: index))
   }
 
-  /// A restart makes signals and scripts pointless.
+  /// Applies the `change_mode` of the changed templates. A restart supersedes signals and scripts.
   private mutating func tell(
     _ index: Int, of batch: [Int], _ state: inout TaskTemplates, at now: Moment, into out: inout [TaskDirective]
   ) {
     let name = tasks[index].task.name
     let changed = batch.map { state.list[$0] }
     if let template = changed.first(where: { $0.action == .restart }) {
-      // A changed service must not withdraw this one: jobs that read each other's would restart in turn for ever.
+      // Only a new secret withdraws services, or jobs that read each other's services would restart for ever.
       if state.hasNewSecret, case .taken = turn {
         services.restartProbation = RestartProbation(of: services, stopping: stoppingTimeMax, at: now.instant)
         if group.shutdownDelay ?? .zero > .zero { isRestartingAll = true }

@@ -7,14 +7,14 @@ struct SecretFragment: Hashable {
   private static let distinctiveBytes = 8
   /// A longer value is taken for a document, whose plain words are prose or the names of settings.
   private static let passwordBytesMax = 512
-  /// A gap in place of one of these would spoil the usual errors, and tell the word too.
+  /// Common words of error messages. Redacting one would garble the message, and the context would reveal the word.
   private static let wordsOfErrors = Set(
     """
     redacted missing template failed error secret secrets exists vault consul nomad read write list block service \
     task file local alloc data default image docker http https denied token with from
     """.utf8.split(separator: UInt8(ascii: " ")).map { Array($0) })
 
-  /// The words of `secret` that are long enough to tell.
+  /// The fragments of `secret` that are long and unusual enough to redact.
   static func all(in secret: String) -> [SecretFragment] {
     let isDocument = secret.utf8.count > passwordBytesMax || secret.hasPrefix("{\"")
     var rest = Array(secret.utf8)[...]
@@ -41,15 +41,15 @@ struct SecretFragment: Hashable {
     return String(decoding: shown, as: UTF8.self)
   }
 
-  /// A text that has the word, whole or cut, has these bytes in one case or the other.
+  /// Any text that contains the fragment, whole or truncated, contains these bytes, ignoring case.
   var beginning: ArraySlice<UInt8> { bytes.prefix(Self.distinctiveBytes) }
 
-  /// Whether it looks like a word of a language: at most 15 letters, and no capital after the first.
+  /// Whether the fragment looks like an ordinary word: at most 15 letters, and no capital after the first.
   private var isPlain: Bool {
     bytes.count < 16 && Self.isLowercase(Self.folded(bytes[0])) && bytes.dropFirst().allSatisfy(Self.isLowercase)
   }
 
-  /// How much of the word stands at `start`; 0 if that is too little to tell.
+  /// How many bytes of the fragment match at `start`; 0 if the match is too short to be distinctive.
   private func matchedBytes(in text: [UInt8], at start: Int) -> Int {
     var count = 0
     let limit = min(bytes.count, text.count - start)

@@ -18,7 +18,7 @@ struct TaskTemplate: Sendable {
     /// When `wait.min` has passed since the first of these changes. From then on it is written with any other file.
     let ripeAt: Instant
     let latestAt: Instant
-    /// Nil once it is due.
+    /// Nil once the change is due.
     var dueAt: Instant?
   }
 
@@ -29,13 +29,13 @@ struct TaskTemplate: Sendable {
     var source: String?
     var queries: Set<TemplateQuery>
     var missing: Set<TemplateQuery>
-    /// Those of the queries that another template of the task answers.
+    /// The queries for files that the task's own templates write.
     var ownFiles: Set<TemplateQuery> = []
     var gap: TemplateGap?
   }
 
   let definition: TemplateDefinition
-  /// Nil until its `source` has been read. It is parsed for each evaluation, because that takes far more memory.
+  /// The template text; nil until its file is read. It is parsed each time, since a syntax tree needs far more memory.
   private var source: String?
   let action: Action
   private(set) var queries: Set<TemplateQuery> = []
@@ -45,7 +45,7 @@ struct TaskTemplate: Sendable {
   private(set) var gap: TemplateGap?
   var change: Change?
 
-  /// For each byte, in the units of `Template.workMax`.
+  /// The cost of parsing one byte, in the units of `Template.workMax`.
   private static let parsingCost = 8
 
   init(_ definition: TemplateDefinition) throws(TaskFailure) {
@@ -66,7 +66,7 @@ struct TaskTemplate: Sendable {
   var readsVault: Bool { queries.contains(where: \.isVault) }
   var splay: Interval { action == .none ? .zero : block.splay.bounded }
 
-  /// Slow. `written` is the task's current version.
+  /// Renders the template, which can be slow. `written` is the output that the task currently has.
   func render(_ inputs: TemplateInputs, _ task: TaskPreparation, written: String?) throws(TaskFailure) -> Output {
     if let query = definition.token?.query {
       let token = inputs.answer(query)?.string ?? written

@@ -8,13 +8,13 @@ struct TaskTemplates: Sendable {
   var list: [TaskTemplate]
   let rendersAtRestart: Bool
   private let limits: (queries: Int, inputBytes: Int)
-  /// The task's restart count when they were last evaluated for a start.
+  /// The task's restart count when the templates were last evaluated for a start.
   var run: UInt64
   private(set) var answers: [TemplateQuery: JSONValue] = [:]
   private var answerBytes: [TemplateQuery: Int] = [:]
   /// Why a query has no answer.
   private var errors: [TemplateQuery: String] = [:]
-  /// The queries that the servers have refused for lack of a right.
+  /// The queries that failed with permission denied.
   var denied: Set<TemplateQuery> = []
   /// Every query that the client must follow.
   private(set) var queries: Set<TemplateQuery> = []
@@ -28,7 +28,7 @@ struct TaskTemplates: Sendable {
   var staleUntil = Instant.start
   /// When the task is told of the changes that are due: the end of the one splay that they share.
   var actsAt: Instant?
-  /// That time has passed, and the allocation is waiting for its turn to restart.
+  /// `actsAt` has passed, and the allocation is waiting for its turn to restart.
   var isQueued = false
   /// A variable or a secret of Vault has changed since a template last restarted the task.
   var hasNewSecret = false
@@ -41,15 +41,15 @@ struct TaskTemplates: Sendable {
   /// When the next event about missing data is due, and the text of the last one.
   var noticeAt: Instant?
   var notice = ""
-  /// What the servers are told of `gap`, and when a new one has lasted long enough for that.
+  /// The `gap` that was last reported to the servers. A new one is reported if it lasts until `gapDueAt`.
   var reportedGap: String?
   var gapDueAt: Instant?
-  /// `reportedGap` without the secrets of that time, of which its path may be made.
+  /// `reportedGap`, redacted when it was reported, because its path may contain a secret.
   var redactedGap: String?
   /// When the `poststop` task of a stopped allocation no longer waits for missing data.
   var givesUpAt: Instant?
   var hasRunFirstScripts = false
-  /// Further changes wait for these to end.
+  /// The number of running change scripts. Further changes wait for them to end.
   var runningScripts = 0
 
   static let noticeDelay = Interval.seconds(3)
@@ -88,7 +88,7 @@ struct TaskTemplates: Sendable {
       .map { TemplateDependency(.absentVariable, path: $0.name, namespace: $0.namespace) }
   }
 
-  /// What a template names in vain although the task may be running, as the predicate of a sentence.
+  /// Describes data that a template refers to but cannot get. The text continues "a template of task NAME".
   var gap: String? {
     if let query = denied.filter({ $0.kind == .variable }).min() {
       return "may not read the variable \(query.name)"
@@ -148,7 +148,7 @@ struct TaskTemplates: Sendable {
 }
 
 extension JSONValue {
-  /// Roughly.
+  /// An estimate of the value's size.
   fileprivate var bytesInMemory: Int {
     if let string { return 32 + string.utf8.count }
     if let array { return array.reduce(32) { $0 + $1.bytesInMemory } }
@@ -157,8 +157,8 @@ extension JSONValue {
 }
 
 extension [TaskTemplate] {
-  /// Those of the positions that can be written without the others. A certificate and its key, or a name and its
-  /// password, are of no use apart, so changed files that read the same from Vault wait for each other.
+  /// The subset of `positions` that can be written now. A certificate and its key, or a user name and its password, are
+  /// of no use apart, so changed files that read the same Vault secret wait for each other.
   func inseparable(_ positions: [Int]) -> [Int] {
     let chosen = Set(positions)
     let awaited = Set(indices.filter { self[$0].change != nil && !chosen.contains($0) }.flatMap { self[$0].queries })

@@ -3,8 +3,8 @@ import JSON
 import Templates
 import Workload
 
-/// Something that a task waits for, that is kept across agent restarts, and whose change has a `change_mode`: a
-/// `template` block, or what works like one.
+/// A `template` block, or an identity, Vault token or secret that is handled like one: the task waits for its output,
+/// the output is kept across agent restarts, and a change triggers a `change_mode`.
 struct TemplateDefinition: Hashable, Sendable {
   enum Origin: Hashable {
     case template
@@ -37,7 +37,7 @@ struct TemplateDefinition: Hashable, Sendable {
     return all
   }
 
-  /// The variables of a task depend on it, so it comes before artifacts and templates.
+  /// Whether the task's variables depend on this output, so that it comes before artifacts and templates.
   var isPrerequisite: Bool {
     switch origin {
     case .template, .identity: false

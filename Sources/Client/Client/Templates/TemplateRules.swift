@@ -10,7 +10,7 @@ public struct TemplateRules: Hashable, Sendable {
   public var waitMin = Interval.seconds(5)
   /// Without a `wait` block, a changed template is rendered after this time in any case.
   public var waitMax = Interval.minutes(4)
-  /// No `wait` block of a job goes beyond these.
+  /// The lower bound for the `wait` blocks of jobs.
   public var boundMin = Interval.zero
   /// The upper bound for the `wait` blocks of jobs.
   public var boundMax = Interval.hours(365 * 24)
@@ -22,18 +22,18 @@ public struct TemplateRules: Hashable, Sendable {
   public var backoffMin = Interval.milliseconds(250)
   /// `max_backoff`: the longest pause.
   public var backoffMax = Interval.seconds(15)
-  /// How many variables, services and files a task may read, and all tasks of a job on this node.
+  /// `max_queries_per_task`: how many variables, services and files a task may read.
   public var queriesPerTaskMax = 256
   /// `max_queries_per_job`: the limit for all tasks of a job on this node.
   public var queriesPerJobMax = 4096
-  /// What the templates of one task may read and write, in bytes.
+  /// `max_input_size`: the limit for all that the templates of one task read.
   public var inputBytesMax = 32 << 20
   /// `max_output_size`: the limit for all that the templates of one task write.
   public var outputBytesMax = 16 << 20
 
   public init() {}
 
-  /// The sentence for a task that has reached a limit.
+  /// The error message for a task that has reached a limit.
   static func exceeded(_ text: String, setting: String) -> String {
     "\(text); raise \(setting) in the client's template block"
   }

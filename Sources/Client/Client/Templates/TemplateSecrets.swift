@@ -4,12 +4,12 @@ import Templates
 
 /// The values that the templates of a task have read from variables, Vault, Consul's key-value store and files.
 struct TemplateSecrets: Hashable, Sendable {
-  /// The shortest first, so that a limit spares passwords and drops certificates.
+  /// Sorted shortest first, so that a size limit keeps passwords and drops certificates.
   private(set) var values: [String] = []
 
   /// Shorter values would match all over a sentence.
   static let shortestBytes = 4
-  /// No more than this is searched of a text.
+  /// Only this many bytes of a text are searched for secrets.
   static let longestBytes = 16 << 10
   private static let storedBytesMax = 64 << 10
   private static let comparedBytesMax = 16 << 20
@@ -25,7 +25,7 @@ struct TemplateSecrets: Hashable, Sendable {
   }
 
   /// The values of `answers`, and the earlier ones that are still in `environment`: a template with `once` keeps no
-  /// answers, and a task keeps its variables until it restarts. It takes too long for the loop.
+  /// answers, and a task keeps its variables until it restarts. This is too slow for the event loop.
   func updated(with answers: [(TemplateQuery, JSONValue)], keepingThoseIn environment: String) -> TemplateSecrets {
     let current = Set(answers.flatMap { $0.1.secrets(answering: $0.0) }.flatMap(\.secretForms))
     let earlier = values.filter { !current.contains($0) }.prefix(Self.comparedBytesMax / (environment.utf8.count + 1))

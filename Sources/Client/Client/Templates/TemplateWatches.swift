@@ -19,9 +19,9 @@ struct TemplateWatch: Sendable {
   let number: UInt64
   /// Not due again if its answer never expires.
   var query: BlockingQuery
-  /// It is due, and waits for another call to end.
+  /// The watch is due, but waits for another call to end.
   var isHeld = false
-  /// The server may hold its call.
+  /// Whether the current call is a blocking query.
   var isBlocking = false
   /// The time between an answer and the next call.
   var pause = Self.spacing
@@ -36,7 +36,7 @@ struct TemplateWatch: Sendable {
   static let spacing = Interval.milliseconds(100)
   /// Jobs get equal shares of the blocking calls. Their other watches poll, so that no watch is ever left out.
   static let blockingMax = 384
-  /// Calls that are answered at once, of all jobs and of one.
+  /// The limit on non-blocking calls in flight for all jobs. `briefOfJobMax` is the limit for one job.
   static let briefMax = 96
   static let briefOfJobMax = 16
 
@@ -44,7 +44,7 @@ struct TemplateWatch: Sendable {
   static func pollInterval(watches: Int) -> Interval { max(.seconds(2), .milliseconds(10) * watches) }
 }
 
-/// What watches use, for one job or for all.
+/// Counts of watches and their calls in flight, for one job or for all.
 private struct WatchUse {
   var watches = 0
   var blocking = 0
@@ -64,21 +64,21 @@ private struct WatchUse {
 /// The queries of all templates on this node, and their shares of the calls to the servers.
 struct TemplateWatches: Sendable {
   private(set) var watches: [TemplateWatch.Key: TemplateWatch] = [:]
-  /// How many there have been.
+  /// The number of watches created so far.
   private var watchCount: UInt64 = 0
   private var nextIdentityReview = Instant.start
 
   var deadline: Instant? { watches.values.reduce(nil) { earliest($0, $1.deadline) } }
 
-  /// The servers' state may have gone back, and a blocking query would wait for an index that it has already passed.
+  /// Restarts the queries, because the servers' state may have been rolled back to below the index that they wait for.
   mutating func askAgain(_ core: inout ClientCore, _ effects: inout Effects) {
     for key in watches.keys.sorted() where !key.query.isLocal && key.query.kind != .identity {
       watches[key]?.query.reset(nextAt: core.now, &core, &effects)
     }
   }
 
-  /// Asks for the identities that are not valid yet, or no longer, by this machine's clock: they may have been signed
-  /// under a wrong one. Does so at most once a minute.
+  /// Renews the identities that are expired or not valid yet by this host's clock, since the signer's clock may have
+  /// been wrong. Runs at most once a minute.
   mutating func reviewIdentities(_ core: ClientCore) {
     guard core.now >= nextIdentityReview else { return }
     nextIdentityReview = core.now + .minutes(1)
@@ -119,7 +119,7 @@ struct TemplateWatches: Sendable {
       let wasHeld = watch.isHeld
       watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.blockingMax
       let hasRoom = own.brief < TemplateWatch.briefOfJobMax && total.brief < TemplateWatch.briefMax
-      // Of members that start together and look for each other, at least the later one then finds the earlier one.
+      // Register before the first service query, so that of two peers that start together, one finds the other.
       let awaitsOwn =
         isFirst && [.service, .services].contains(key.query.kind) && registering.contains(key.task.allocation)
       watch.isHeld = !key.query.isLocal && (awaitsOwn || !(watch.isBlocking || hasRoom))

@@ -10,7 +10,7 @@ public struct TemplateWork: Hashable, Sendable {
     let number: UInt64
     /// By position, for the templates that were evaluated.
     let result: Result<[Int: TaskTemplate.Output], TaskFailure>
-    /// Known after a failure too, which may quote one.
+    /// Set after a failure too, because the error may quote a secret.
     let secrets: TemplateSecrets
   }
 
@@ -21,18 +21,18 @@ public struct TemplateWork: Hashable, Sendable {
   let host: TaskHost
   let time: WallTime
 
-  /// For all templates of the task together.
+  /// The work limit for all templates of the task together.
   static let workMax = 4 * Template.workMax
   /// How far a change spreads through templates that read each other's files.
   private static let passesMax = 8
 
-  /// Whose work this is; the children of a job count as that job.
+  /// The job that this work counts against. Child jobs count as their parent.
   public var owner: JobKey { machine.owner }
 
   public static func == (a: Self, b: Self) -> Bool { a.number == b.number }
   public func hash(into hasher: inout Hasher) { hasher.combine(number) }
 
-  /// Needs nothing but this value, and gives the same outcome every time.
+  /// Renders the templates. The outcome is deterministic and depends on nothing but this value.
   public func carryOut() -> Outcome {
     Outcome(number: number, result: Result { () throws(TaskFailure) in try render() }, secrets: secrets())
   }
@@ -88,7 +88,7 @@ public struct TemplateWork: Hashable, Sendable {
         let own = destinations[position]
         inputs.answer = { [answers, read = state.answers[own]] in answers[$0] ?? ($0 == own ? read : nil) }
         var output = try list[position].render(inputs, task, written: written)
-        // It may have the token from the environment, and is written together with it.
+        // The template may read the Vault token from the environment, so it is written together with the token.
         if hasNewToken, output.text != texts[position] { output.queries.insert(VaultSession.tokenQuery) }
         list[position].take(output)
         outputs[position] = output
@@ -128,14 +128,14 @@ public struct TemplateWork: Hashable, Sendable {
 
   private func answers(_ task: TaskPreparation) -> [TemplateQuery: JSONValue] {
     var answers = state.answers
-    // What an earlier agent had is there before any template has asked for it.
+    // Secrets that were restored after an agent restart are available before any template has asked for them.
     for case (let query, .success(let value)) in machine.tasks[index].vault.answers { answers[query] = value }
     // The payload is not written until the task starts.
     if let file = task.task.dispatchPayload?.file, !file.isEmpty {
       let payload = String(decoding: machine.job.payload, as: UTF8.self)
       answers[TemplateQuery(.file, "local/\(file)")] = .string(payload)
     }
-    // The allocation's services leave the catalogue during a restart and wait for their checks during an update. A
+    // The allocation's services leave the catalog during a restart and wait for their checks during an update. A
     // template that noticed would restart its task again, perhaps for ever.
     let started = machine.tasks.filter { !$0.state.startedAt.isZero && !$0.isDead }.map(\.task.name)
     let own = machine.services.defined.filter { $0.owner.task.isEmpty || started.contains($0.owner.task) }

@@ -1,13 +1,13 @@
-/// Counts work on the loop whose amount a job decides, in units of roughly five nanoseconds. Each byte that is produced
-/// costs at least one, so the limit bounds memory too.
+/// Meters the work that a job can cause on the event loop, in units of roughly five nanoseconds. Each byte that is
+/// produced costs at least one unit, so the limit bounds memory too.
 ///
 /// One meter covers one step, such as preparing a task's start, and a step that exceeds it fails its task. All steps of
-/// a turn share `AllocationTable.workLeft`; those that find it spent wait for a later turn.
+/// an event loop turn share `AllocationTable.workLeft`; once that is spent, further steps wait for a later turn.
 final class WorkMeter {
-  /// For each turn of the loop.
+  /// The budget for each turn of the event loop.
   static let turnLimit = 2 << 20
   static let stepLimit = 16 << 20
-  /// What the shell then does with a directive.
+  /// The cost of a directive for which the shell starts a process. `connectionCost` is for opening a connection.
   static let processCost = 64 << 10
   static let connectionCost = 16 << 10
 
@@ -34,7 +34,7 @@ final class WorkMeter {
 }
 
 extension AllocationMachine {
-  /// Whether a step that does such work may be taken in this turn.
+  /// Whether this turn has budget left for a metered step. If not, marks the allocation as postponed.
   mutating func mayWork() -> Bool {
     if workLeft <= 0 { isPostponed = true }
     return workLeft > 0

@@ -62,7 +62,7 @@ extension AllocationMachine {
     else { return }
     switch answer {
     case .success(let identity): tasks[index].vault.token?.handle(identity: identity.string ?? "", at: now)
-    // It shows in the event about the missing token.
+    // The error appears in the task event about the missing token.
     case .failure: templates[task]?.take(answer, to: VaultSession.tokenQuery)
     }
   }

@@ -11,13 +11,13 @@ public struct VaultSettings: Hashable, Sendable {
   public var namespace = ""
   /// Where the JWT auth method is mounted.
   public var authPath = "jwt-nomad"
-  /// For tasks that name none; empty for the auth method's default.
+  /// The role for tasks that name none; empty for the auth method's default.
   public var role = ""
-  /// Counts only for an address with TLS.
+  /// Used only for an address with TLS.
   public var tls = EndpointTLS()
   /// From the agent's environment.
   public var proxies = EndpointProxies()
-  /// How often Vault may refuse a secret before a task that waits for it fails: for about five minutes. 0: for ever.
+  /// How often Vault may deny a secret before the waiting task fails; 0 for no limit. 35 take about five minutes.
   public var attempts = 35
   /// The first and the longest pause after a failed call.
   public var backoffMin = Interval.milliseconds(250), backoffMax = Interval.seconds(10)
@@ -27,13 +27,13 @@ public struct VaultSettings: Hashable, Sendable {
 
 /// One request to Vault's HTTP API.
 public struct VaultCall: Hashable, Sendable {
-  /// Comes back with the reply.
+  /// Matches the response to this request.
   public var number: UInt64 = 0
   /// What follows `/v1/`, with its query, percent-encoded.
   public let path: String
   /// Empty for none.
   public let token: String
-  /// With one the method is PUT, otherwise GET.
+  /// With a body the method is PUT, otherwise GET.
   public let body: JSONValue?
 
   public init(_ path: String, token: String = "", body: JSONValue? = .none) {
@@ -43,11 +43,11 @@ public struct VaultCall: Hashable, Sendable {
   }
 }
 
-/// What has become of a `VaultCall`.
+/// The outcome of a `VaultCall`.
 public struct VaultReply: Hashable, Sendable {
-  /// HTTP's; 0 if Vault has not answered.
+  /// The HTTP status; 0 if Vault has not responded.
   public let status: Int
-  /// Null if it was empty or not JSON.
+  /// Null if the body was empty or not JSON.
   public let body: JSONValue
 
   public init(status: Int, body: JSONValue) {
@@ -55,13 +55,13 @@ public struct VaultReply: Hashable, Sendable {
     self.body = body
   }
 
-  /// There is no answer, for this reason.
+  /// The outcome of a request that got no response, with the reason.
   public init(failure: String) { self.init(status: 0, body: ["errors": [.string(failure)]]) }
 
-  /// An answer with the expected content, or none.
+  /// Whether the response is a 200 with a JSON object, or a 204.
   public var isSuccess: Bool { status == 204 || (status == 200 && body.object != nil) }
 
-  /// Vault works, and says no. Anything else that is no success may pass by itself.
+  /// Whether Vault has rejected the request. All other failures may be transient.
   var isRefusal: Bool { (400..<500).contains(status) && ![408, 412, 429].contains(status) }
 
   /// Vault's errors on one line, or the status.

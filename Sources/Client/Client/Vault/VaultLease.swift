@@ -5,11 +5,11 @@ import Workload
 
 /// How long a token or a secret is valid.
 struct VaultLease: Record, Hashable, Sendable {
-  /// What Vault granted at first, and what each renewal asks for.
+  /// The TTL that Vault first granted, and that each renewal requests.
   var term = Interval.zero
   var endsAt = WallTime(unixNanoseconds: 0)
   var isRenewable = false
-  /// A renewal was cut short, because the maximum is near.
+  /// A renewal granted less than `term`, because the maximum TTL is near.
   var isCapped = false
 
   mutating func declare(_ field: inout Fields) {
@@ -18,7 +18,7 @@ struct VaultLease: Record, Hashable, Sendable {
     field("IsRenewable", &isRenewable)
   }
 
-  /// How long before its end it is replaced: time for retries, and for tasks to restart in turn.
+  /// How long before expiry the lease is replaced, which leaves time for retries and for a rolling restart.
   var margin: Interval { max(term / 10, min(term / 3, .hours(1))) }
 
   /// The body of a renewal.
@@ -26,7 +26,7 @@ struct VaultLease: Record, Hashable, Sendable {
 }
 
 extension VaultLease {
-  /// `grant` is a token or a secret as Vault sends it; nil if it has no end. `start` is when it was asked for.
+  /// `grant` is a token or a secret as Vault sends it, and `start` the time of the request. Nil if it never expires.
   init?(_ grant: JSONValue, from start: WallTime) {
     guard let term = Self.term(of: grant), term > .zero else { return nil }
     self.init(term: term, endsAt: start + term, isRenewable: grant["renewable"]?.bool == true)
@@ -57,7 +57,7 @@ struct VaultSchedule: Hashable, Sendable {
   private var sentAt = Instant.start
   private var backoff: Backoff
 
-  /// No answer of Vault makes a client spin.
+  /// The minimum time between calls, so that no response from Vault causes a busy loop.
   private static let spacing = Interval.milliseconds(500)
 
   init(_ settings: VaultSettings) { backoff = Backoff(minimum: settings.backoffMin, maximum: settings.backoffMax) }
@@ -94,7 +94,7 @@ struct VaultSchedule: Hashable, Sendable {
     dueAt = now.instant + max(Self.spacing, renews ? left / 2 : left - lease.margin)
   }
 
-  /// After a failure. Returns whether the problem is news.
+  /// Schedules a retry after a failure. Returns whether the error differs from the last one.
   mutating func retry(
     after reply: VaultReply, _ lease: VaultLease?, at now: Moment, using random: inout RandomSource
   ) -> Bool {
@@ -102,7 +102,7 @@ struct VaultSchedule: Hashable, Sendable {
     if let lease {
       let left = lease.endsAt - now.wall
       if left > .zero { pause = min(pause, max(Self.spacing, left / 2)) }
-      // Whether a lease has outlasted an outage is for Vault to say. With status 500 Vault is there, and cannot renew.
+      // Only Vault knows whether a lease survived an outage. Status 500 means that Vault is up but cannot renew.
       if left <= lease.margin, lease.isCapped || reply.status == 500 { renews = false }
     }
     dueAt = now.instant + pause

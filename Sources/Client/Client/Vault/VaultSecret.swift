@@ -3,18 +3,18 @@ import JSON
 import Templates
 import Workload
 
-/// One thing that a task's templates get from Vault. Its lease is renewed, and it is replaced before that ends.
+/// A secret that a task's templates read from Vault. Its lease is renewed, and it is replaced before it expires.
 struct VaultSecret: Hashable, Sendable {
   let query: TemplateQuery
   /// Vault's latest answer. It is kept while Vault fails.
   private(set) var value: JSONValue?
   private(set) var lease: VaultLease?
   private(set) var schedule: VaultSchedule
-  /// How often in a row Vault has refused it.
+  /// The number of consecutive requests that Vault has rejected.
   private(set) var refusals = 0
-  /// It belongs to an earlier token, and Vault has not answered since.
+  /// The value was read with an earlier token, and Vault has not responded since.
   private(set) var isOutdated = false
-  /// The path of the key-value engine of version 2 that holds it; empty for other engines; nil until that is known.
+  /// The mount path of the KV v2 engine that holds the secret; empty for other engines; nil until known.
   private var mount: String?
 
   init(_ query: TemplateQuery, _ settings: VaultSettings) {
@@ -27,7 +27,7 @@ struct VaultSecret: Hashable, Sendable {
   private var leaseID: String { value?["lease_id"]?.string ?? "" }
   /// Set if the secret is a token.
   private var token: String? { value?["auth"]?.clientToken }
-  /// It is revoked with the token that asked for it.
+  /// Whether the secret is revoked together with the token that requested it.
   private var isLeased: Bool { !leaseID.isEmpty || token != nil }
 
   /// When the value stops working; nil if it is only read again in case it has changed.
@@ -37,7 +37,7 @@ struct VaultSecret: Hashable, Sendable {
     return ends || data?["last_vault_rotation"]?.string != nil ? lease?.endsAt ?? WallTime(unixNanoseconds: 0) : nil
   }
 
-  /// Continues with what an earlier agent had. Only what has no effect on Vault is read again.
+  /// Restores the secret after an agent restart. It is read again only if that has no side effect in Vault.
   mutating func restore(_ value: JSONValue, _ lease: VaultLease, at now: Moment) {
     self.value = value
     self.lease = lease
@@ -80,7 +80,7 @@ struct VaultSecret: Hashable, Sendable {
     return VaultCall(target + (options.isEmpty ? "" : "?" + options.joined(separator: "&")), token: own, body: body)
   }
 
-  /// Returns a problem that is news.
+  /// Handles Vault's response. Returns an error message if it differs from the last one.
   mutating func handle(_ reply: VaultReply, at now: Moment, using random: inout RandomSource) -> String? {
     let start = schedule.finish(at: now)
     if schedule.renews, reply.isSuccess || reply.isRefusal {
@@ -115,14 +115,14 @@ struct VaultSecret: Hashable, Sendable {
   }
 
   private mutating func take(_ answer: JSONObject, from start: WallTime, using random: inout RandomSource) {
-    // Otherwise each reading would look like a change.
+    // Ignore `request_id`, or every read would look like a change.
     var unchanged = answer
     unchanged["request_id"] = value?["request_id"]
     if value != .object(unchanged) { value = .object(answer) }
     refusals = 0
     isOutdated = false
     let data = answer["data"] ?? .null
-    // What has no end is read again after four to five minutes, as in Nomad.
+    // A secret that never expires is read again after four to five minutes, as in Nomad.
     var term = random.interval(.minutes(6), .minutes(7))
     if let end = data["expiration"]?.integer, data["certificate"]?.string != nil {
       let left = Interval.seconds(end) - .nanoseconds(start.unixNanoseconds)

@@ -15,9 +15,9 @@ struct VaultSession: Hashable, Sendable {
     var isChanged = false
     /// A secret has been replaced, and the task should have its successor by then.
     var dueBy: Instant?
-    /// For an event.
+    /// The message of a task event.
     var notice: String?
-    /// A task that cannot start without it should fail with these words.
+    /// The error with which a task fails if it is still waiting to start.
     var failure: String?
   }
 
@@ -27,7 +27,7 @@ struct VaultSession: Hashable, Sendable {
   private(set) var secrets: [VaultSecret] = []
 
   static let tokenQuery = TemplateQuery(.vaultToken, "")
-  /// Calls for secrets that are under way, so that no task crowds out the others.
+  /// The limit on concurrent requests for secrets, so that no task crowds out the others.
   private static let callsMax = 4
   /// Beyond this number, secrets that no template wants are dropped at once.
   private static let keptMax = 256
@@ -110,7 +110,7 @@ struct VaultSession: Hashable, Sendable {
     if reply.status == 403 { token?.check(at: now.instant) }
     var news = SessionUpdate(isChanged: secret.value != before.value)
     if before.value != nil {
-      // The other half of what is left is for the task, to restart in.
+      // Half of the old secret's remaining lifetime is left for the task to restart in.
       if news.isChanged { news.dueBy = before.endsAt.map { now.instant + max(.zero, $0 - now.wall) / 2 } }
       news.notice = problem.map { "Vault: \(secret.query) keeps its last value, and is tried again: \($0)" }
     } else if settings.attempts > 0, secret.refusals > settings.attempts {
@@ -121,13 +121,13 @@ struct VaultSession: Hashable, Sendable {
 
   // MARK: Storing
 
-  /// A token or a secret, for the next agent.
+  /// A token or a secret as it is stored across agent restarts.
   struct Stored: Record {
     var kind = "", name = "", choice = ""
     /// The token, or Vault's JSON.
     var value = ""
     var lease: VaultLease?
-    /// Of a token that is left to expire.
+    /// The lease of a token that is left to expire.
     var expiry: VaultLease?
 
     mutating func declare(_ field: inout Fields) {

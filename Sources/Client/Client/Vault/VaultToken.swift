@@ -12,9 +12,9 @@ struct VaultToken: Hashable, Sendable {
   /// What a reply has led to.
   enum Outcome: Hashable {
     case nothing, loggedIn
-    /// It keeps trying. Not repeated while the reason stays the same.
+    /// The call failed and will be retried. Not reported again while the reason stays the same.
     case delayed(String)
-    /// The same, but Vault is not going to change its mind, and there has never been a token.
+    /// Vault has rejected the first login for a reason that is not transient.
     case refused(String)
   }
 
@@ -24,7 +24,7 @@ struct VaultToken: Hashable, Sendable {
   private(set) var lease: VaultLease?
   /// The lease of a token that is left to expire; nil if it has no end, or an earlier version of nomadd got it.
   private(set) var expiry: VaultLease?
-  /// The task waits with its start for the successor of such a token.
+  /// The task's start is waiting for the replacement of a token that was left to expire.
   private var isAwaited = false
   private(set) var isRevoked = false
   private(set) var schedule: VaultSchedule
@@ -34,15 +34,15 @@ struct VaultToken: Hashable, Sendable {
   private let identityName: String
   private var identity: String?
   private var identityEndsAt = Instant.start
-  /// How many identities it has thrown away.
+  /// The number of workload identities that have been discarded.
   private var signings = 0
   private var loggedInAt: Instant?
-  /// Between the logins that follow revocations, each of which may restart the task.
+  /// The backoff between logins after revocations, since each new token may restart the task.
   private var pauses = Backoff(minimum: .seconds(1), maximum: .minutes(1))
 
-  /// Vault takes an identity without `exp` for about three minutes.
+  /// How long an identity without `exp` is used. Vault accepts one for about three minutes.
   private static let identityLife = Interval.minutes(1)
-  /// Of the refusals of a login, these pass: Vault cannot reach the servers' keys, or the clocks differ.
+  /// Login errors that are transient: Vault cannot fetch the servers' JWKS, or the clocks differ.
   private static let passingReasons = ["signature", "keyset", "not yet valid", "expired", "in the future"]
 
   init(_ block: VaultBlock, _ settings: VaultSettings) {
@@ -57,14 +57,14 @@ struct VaultToken: Hashable, Sendable {
   var usable: String? { isRevoked ? nil : secret }
   var deadline: Instant? { schedule.renews || identity != nil ? schedule.dueAt : nil }
 
-  /// It is followed all the time, so that a login needs no server. Another `choice` gets an identity signed afresh.
+  /// The query for the login JWT. It is always watched, so that a login needs no server. A new `choice` gets a new JWT.
   var identityQuery: TemplateQuery {
     var query = TemplateQuery(.identity, identityName)
     query.choice = "login \(signings)"
     return query
   }
 
-  /// Continues with the token of an earlier agent. Renewals are not stored, so the first one is due at once.
+  /// Restores the token after an agent restart. Renewals are not stored, so the first one is due at once.
   mutating func restore(_ secret: String, _ lease: VaultLease?, expiry: VaultLease?) {
     self.secret = secret
     self.lease = lease
@@ -78,8 +78,8 @@ struct VaultToken: Hashable, Sendable {
     identityEndsAt = now + (NamedIdentity.timeToRenewal(of: token).map { $0 * 1.8 } ?? Self.identityLife)
   }
 
-  /// Whether the task may start with the token `written`. One that is left to expire is meant for the start, so it is
-  /// replaced, once for each start, when less than half of its life is left.
+  /// Whether the task may start with the token `written`. A token that is left to expire is meant for startup, so it is
+  /// replaced, once for each start, when less than half of its TTL is left.
   mutating func admitsStart(with written: String?, at now: Moment) -> Bool {
     if isAwaited {
       isAwaited = written != usable

@@ -5,7 +5,8 @@ import HTTP
 import Reactor
 import Workload
 
-/// What the checks of a client share. Made on first use: the system's CAs take time to read, and a megabyte.
+/// The TLS contexts that all checks of a client share. They are created on first use, because the system's CAs are slow
+/// to load and take a megabyte.
 final class CheckContexts {
   private var made: [Bool: TLSContext] = [:]
 
@@ -23,13 +24,13 @@ final class CheckProbe {
   private var completion: ((CheckOutcome) -> Void)?
   private var connection: PipeEndpoint?
   private var tls: TLSSession?
-  /// The request, until the handshake is done.
+  /// The request bytes, buffered until the TLS handshake is done.
   private var unsent: [UInt8] = []
   private let contexts: CheckContexts
   private var timer: DelayedCall?
   private var cancelScript: (() -> Void)?
   private var answer: [UInt8] = []
-  /// The further addresses of a name, which are tried until one takes the connection.
+  /// The remaining addresses of the host name, which are tried in turn until one accepts the connection.
   private var otherHosts: ArraySlice<IPAddress> = []
 
   private static let answerBytesMax = 64 << 10
@@ -41,7 +42,7 @@ final class CheckProbe {
     self.completion = completion
   }
 
-  /// A script runs in `task`.
+  /// Starts the check. Only a script check needs `task`, in which it runs.
   func begin(in task: (any DriverTask)?) {
     timer = DelayedCall(on: loop, after: request.timeout) { [weak self, request] in
       self?.end("no answer within \(GoDuration.text(request.timeout))")
@@ -109,7 +110,7 @@ final class CheckProbe {
 
   private var httpRequest: [UInt8] {
     var headers = request.headers.flatMap { name, values in values.map { HTTPHeader(name, $0) } }
-    // Some servers and firewalls refuse a request without one.
+    // Some servers and firewalls reject a request without a `User-Agent`.
     if !headers.contains(where: { $0.name.lowercased() == "user-agent" }) {
       headers.append(HTTPHeader("User-Agent", "nomadd"))
     }
@@ -119,8 +120,8 @@ final class CheckProbe {
       headers: headers.filter { !isHost($0) } + [HTTPHeader("Connection", "close")], body: Array(request.body.utf8))
   }
 
-  /// A check's `path` as the target of a request: without its fragment, and with all encoded that RFC 3986 does not
-  /// allow in a path or a query. What is encoded already stays, and so do brackets, which queries commonly have.
+  /// Converts a check's `path` to a request target: drops the fragment, and percent-encodes the bytes that RFC 3986
+  /// forbids in a path or query. Existing escapes are kept, and so are brackets, which are common in queries.
   static func target(_ path: String) -> String {
     let bytes = Array(path.utf8.prefix { $0 != UInt8(ascii: "#") })
     let digits = Array("0123456789ABCDEF".utf8)
@@ -159,7 +160,7 @@ final class CheckProbe {
     if answer.count > Self.answerBytesMax { end("the answer is not valid HTTP") }
   }
 
-  /// The first status that is not an interim one.
+  /// The final HTTP status of the response, skipping any 1xx status.
   private var status: Int? {
     guard request.kind == .http, answer.starts(with: "HTTP/1.".utf8) else { return nil }
     return answer.split(separator: 0x0A).lazy.filter { $0.starts(with: "HTTP/1.".utf8) }

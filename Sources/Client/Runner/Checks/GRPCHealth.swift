@@ -13,7 +13,7 @@ enum GRPCHealth {
   private static let endOfStream: UInt8 = 1
   private static let endOfHeaders: UInt8 = 4
   private static let frameHeadBytes = 9
-  /// Not compressed, two bytes long, with the status SERVING.
+  /// The gRPC message of a healthy service: uncompressed, two bytes long, with the status SERVING.
   private static let serving: [UInt8] = [0, 0, 0, 0, 2, 0x08, 1]
 
   static func encode(_ request: CheckRequest) -> [UInt8] {
@@ -44,7 +44,7 @@ enum GRPCHealth {
     return bytes
   }
 
-  /// Nil while the answer is incomplete.
+  /// Nil while the response is incomplete.
   static func outcome(_ answer: [UInt8]) -> CheckOutcome? {
     var offset = 0
     var data: [UInt8] = []

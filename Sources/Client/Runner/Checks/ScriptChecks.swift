@@ -57,7 +57,7 @@ extension DockerEngine {
       let id = (created?["Id"]?.string ?? "").filter(\.isHexDigit)
       let path = "/exec/\(id)"
       let record = "\(records)/\(Self.scriptPrefix)\(id)"
-      // A full disk is no reason for a check to fail.
+      // A write error is ignored, because a full disk must not fail the check.
       FileBytes.overwrite(record, with: Array(container.utf8))
       running = id
       step("POST", path + "/start", ["Detach": false], isOutput: true) { _ in
@@ -83,8 +83,8 @@ extension DockerEngine {
     }
   }
 
-  /// No engine has a call for this, but each tells the script's process. That number may be of another PID namespace
-  /// than the agent's, so only what is in the container's cgroup is killed.
+  /// No engine has an API to kill an exec, but each reports the script's PID. That PID may belong to another PID
+  /// namespace than the agent's, so only processes in the container's cgroup are killed.
   private func killScript(_ exec: String, in container: String, records: String) {
     ask("GET", "/exec/\(exec)/json") { [loop] result in
       if result.failure?.isUnanswered != true { unsafe unlink("\(records)/\(Self.scriptPrefix)\(exec)") }

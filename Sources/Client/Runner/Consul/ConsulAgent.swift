@@ -18,7 +18,7 @@ public final class ConsulAgent {
   private var registeredChecks = Series()
   private var timer: DelayedCall?
 
-  /// Makes the first call in the next turn. Throws a sentence if the address, or a file that the settings name, is
+  /// Makes the first request in the next turn of the loop. Throws if the address, or a file that the settings name, is
   /// unusable.
   public init(
     _ settings: ConsulSettings, on loop: Loop, notify: @escaping (ConsulMachine.Event) -> Void
@@ -35,7 +35,7 @@ public final class ConsulAgent {
     advance(after: .zero)
   }
 
-  /// Reads the token's file and the certificates again, for the calls from now on. If it throws, nothing has changed.
+  /// Reloads the token file and the certificates for future requests. On an error, the old ones stay in use.
   public func readFiles() throws(TaskFailure) {
     var token = settings.token
     if token.isEmpty, !settings.tokenFile.isEmpty {
@@ -108,7 +108,7 @@ public final class ConsulAgent {
     case .failure(let failure): return .failure(status: 0, failure.text)
     case .success(let response) where response.status == 200: return .success(result.json ?? .null)
     case .success(let response) where response.status / 100 == 3:
-      // The body repeats the path in another spelling, and the path may be made of a secret.
+      // The body is left out because it echoes the path in another encoding, and the path may contain a secret.
       return .failure(status: response.status, "a redirect, which is not followed")
     case .success(let response):
       let words = String(decoding: response.body.prefix(300), as: UTF8.self).split(whereSeparator: \.isWhitespace)

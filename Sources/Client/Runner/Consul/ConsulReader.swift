@@ -10,7 +10,7 @@ final class ConsulReader {
 
   struct Reader: Hashable {
     let task: TaskID
-    /// Different functions can need the same URL.
+    /// Part of the key, because different template functions can need the same URL.
     let query: String
   }
 
@@ -26,7 +26,7 @@ final class ConsulReader {
   private var watches: [String: Watch] = [:]
   private var blockingCount = 0
 
-  /// The client repeats its queries every minute.
+  /// A reader expires after this long. The client renews its queries every minute.
   private static let lease = Interval.seconds(90)
   /// Consul accepts 200 connections per address. Further queries are polled.
   private static let blockingMax = 100
@@ -93,7 +93,7 @@ final class ConsulReader {
     case .success(let response) where response.status == 500 && path.hasSuffix("&" + TemplateQuery.optionalParameter):
       return .success(.null)
     case .success(let response) where response.status / 100 == 3:
-      // The body repeats the path in another spelling, and the path may be made of a secret.
+      // The body is left out because it echoes the path in another encoding, and the path may contain a secret.
       problem = "returned \(response.status), a redirect; check its address, and the name for \"//\" and \"..\""
     case .success(let response) where response.status != 200:
       problem = "returned \(response.status): \(String(decoding: response.body.prefix(100), as: UTF8.self))"

@@ -1,20 +1,20 @@
 import Client
 
-/// The values with which a container stays in its allocation on Docker and on Podman. All others need the operator's
-/// consent, also those that a later engine may introduce.
+/// The values that keep a container confined to its allocation on Docker and on Podman. All others need the operator's
+/// consent, including any that a later engine may introduce.
 ///
-/// Engines fold case, split at separators and end at a NUL by rules of their own. So a value is usual only in exactly
+/// Engines fold case, split at separators and end at a NUL by rules of their own. So a value is allowed only in exactly
 /// the spelling that is listed here, or in an alphabet that has no separator.
 enum AllowedValues {
-  /// With `shared` or `rshared`, whatever else is mounted below that place appears on the host too. It stays there, and
-  /// is writable even if the container has it read-only.
+  /// `shared` and `rshared` are excluded, because any other mount below the target would appear on the host too. Such a
+  /// mount stays there, and is writable even if the container has it read-only.
   static let propagations = ["", "private", "rprivate", "slave", "rslave"]
   static let volumeOptions = propagations + words("ro rw nocopy noexec nosuid nodev cached delegated consistent")
   static let securityOptions = words("no-new-privileges no-new-privileges:true no-new-privileges=true")
   static let storageOptions = words("size inodes")
   static let logDrivers = words("json-file local k8s-file journald none syslog fluentd gelf splunk loki awslogs")
 
-  /// None names a file, a credential of the host or another driver.
+  /// None of these options names a file, a credential of the host or another driver.
   private static let logOptions = words(
     """
     max-size max-file compress mode max-buffer-size tag labels labels-regex env env-regex
@@ -35,7 +35,8 @@ enum AllowedValues {
   private static let limits = words(
     "as core cpu data fsize locks memlock msgqueue nofile nproc rss rttime sigpending stack")
 
-  /// Each acts only in its network namespace, and none changes which packets are routed or which addresses are used.
+  /// Each of these sysctls affects only its network namespace, and none changes which packets are routed or which
+  /// addresses are used.
   private static let networkSysctls = words(
     """
     net.core.somaxconn net.unix.max_dgram_qlen net.ipv4.ip_local_port_range net.ipv4.ip_local_reserved_ports
@@ -44,7 +45,7 @@ enum AllowedValues {
     net.ipv4.tcp_syncookies net.ipv4.tcp_tw_reuse net.ipv4.tcp_wmem net.ipv4.conf.all.src_valid_mark
     net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6 net.ipv6.conf.lo.disable_ipv6
     """)
-  /// Each acts only in its IPC namespace.
+  /// Each of these sysctls affects only its IPC namespace.
   private static let ipcSysctls = words(
     """
     kernel.msgmax kernel.msgmnb kernel.msgmni kernel.sem kernel.shm_rmid_forced kernel.shmall kernel.shmmax
@@ -52,11 +53,11 @@ enum AllowedValues {
     """)
 
   static func has(logOption name: String, _ value: String) -> Bool {
-    // The region becomes part of the name of the host that is sent the engine's credentials.
+    // The region becomes part of the host name to which the engine sends its credentials.
     if name == "awslogs-region" { return isWord(value, with: "-") }
     guard logAddresses.contains(name) else { return logOptions.contains(name) }
     if networkSchemes.contains(where: { value.utf8.starts(with: $0.utf8) }) { return true }
-    // A host and a port. Every address of a socket has a slash.
+    // Allow only `host:port`. A Unix socket path would contain a slash.
     return isWord(value, with: ".-_:[]") && !value.lowercased().hasPrefix("unix")
   }
 
@@ -68,8 +69,8 @@ enum AllowedValues {
     return limits.contains(plain)
   }
 
-  /// A parameter is usual only in a namespace of the container or of its group. That of another container may be the
-  /// host's. `mode` gives the value of a key such as `network_mode`, or an empty text.
+  /// A sysctl is allowed only in a namespace that belongs to the container or its group, since another container's
+  /// namespace may be the host's. `mode` returns the value of a key such as `network_mode`, or an empty string.
   static func has(sysctl name: String, mode: (String) -> String) -> Bool {
     if networkSysctls.contains(name) {
       let network = mode("network_mode")
@@ -81,10 +82,11 @@ enum AllowedValues {
     return name == "kernel.domainname" && ["", "private"].contains(mode("uts_mode"))
   }
 
-  /// A name or a number. For Podman, `keep-groups` stands for the groups of the engine.
+  /// Allows a group name or ID. For Podman, `keep-groups` stands for the groups of the engine.
   static func has(group name: String) -> Bool { isWord(name, with: "._-") && name != "keep-groups" }
 
-  /// The name of a network, or a container of this allocation, whose names end with an ID that no job chooses.
+  /// Allows a network name, or a container of this allocation. The names of those containers end with the allocation
+  /// ID, which a job cannot choose.
   static func has(networkMode mode: String, in allocation: String) -> Bool {
     let prefix = "container:"
     guard mode.utf8.starts(with: prefix.utf8) else { return mode.isEmpty || isWord(mode, with: "._-") }
@@ -92,13 +94,14 @@ enum AllowedValues {
     return isWord(name, with: "._-") && (name.hasSuffix("-\(allocation)") || name == "nomad_init_\(allocation)")
   }
 
-  /// The runtime makes a device by its path, so that must be in the container's own `/dev`, where no task writes yet.
+  /// The runtime creates a device by path, so the path must be in the container's own `/dev`, which no task can write
+  /// to yet.
   static func has(deviceTarget path: String) -> Bool {
     isWord(path, with: "/._-+:=@,#") && path.path(below: "/dev") != nil && path.path(below: "/dev/shm") == nil
   }
 
-  /// Whether files that tasks can change may be mounted there. Engines and runtimes work in these directories as root
-  /// while they start a container.
+  /// Whether files that tasks can change may be mounted at `path`. Engines and runtimes work in the excluded
+  /// directories as root while they start a container.
   static func has(mountTarget path: String, isPodman: Bool) -> Bool {
     let parts = "/\(path)".canonicalPath.pathParts
     if parts.starts(with: ["dev", "shm"]) { return true }
@@ -106,7 +109,7 @@ enum AllowedValues {
     return !["dev", "proc", "sys"].contains(top) && !(isPodman && parts == ["etc"])
   }
 
-  /// Whether it has only ASCII letters, digits and `punctuation`, and is not empty.
+  /// Whether `text` has only ASCII letters, digits and `punctuation`, and is not empty.
   private static func isWord(_ text: String, with punctuation: String) -> Bool {
     !text.isEmpty
       && text.unicodeScalars.allSatisfy {

@@ -6,7 +6,7 @@ import Workload
 
 /// Records a container's exit while the agent is down, since the engine forgets it when somebody prunes the container.
 ///
-/// A `ContainerMachine` judges the exit as the agent would. Nothing is changed in the engine.
+/// A `ContainerMachine` interprets the exit as the agent would. Nothing is changed in the engine.
 final class ContainerExitWatch {
   private(set) var hasEnded = false
   private let record: ContainerRecord

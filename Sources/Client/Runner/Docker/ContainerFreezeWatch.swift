@@ -1,8 +1,8 @@
 import Base
 import Reactor
 
-/// Reports when a container is paused, and when it goes on. The engines pause a container by freezing its cgroup, and
-/// reading that costs far less than asking them.
+/// Reports when a container is paused or resumed. The engines pause a container by freezing its cgroup, and reading the
+/// cgroup's state is far cheaper than querying the engine.
 final class ContainerFreezeWatch {
   private let loop: Loop
   private let path: String

@@ -2,46 +2,47 @@ import Base
 import Client
 import HTTP
 
-/// One run of a container, from its image to its removal: which call goes to the engine next, and what an answer
-/// means. Does no IO; `DockerTask` carries out its directives.
+/// The state machine for one run of a container, from fetching its image to removing it. It decides which request goes
+/// to the engine next and interprets the responses. It does no IO; `DockerTask` carries out its directives.
 ///
-/// Each state waits for one answer, and `deadline` says when a state that is repeated after a pause makes its call. The
-/// engine may fail at any call, and may have carried out one that it did not answer.
+/// Each state waits for one response, and `deadline` says when a delayed retry is due. Any request may fail, and the
+/// engine may have executed a request to which it did not respond.
 struct ContainerMachine {
   /// A request to the engine about `container`.
   enum Call: Hashable {
     case create, start, inspect, wait, remove
-    /// An inspection beside a wait that is still open although the container's process has ended.
+    /// Inspects the container while a `wait` request is still pending although the container's process has exited.
     case reinspect
-    /// The image's stop signal, and after this many seconds SIGKILL.
+    /// Sends the image's stop signal, and SIGKILL after this many seconds.
     case stop(seconds: Int)
     /// The task's own stop signal.
     case interrupt(String)
     case signal(String)
-    /// Lets a container go on that somebody has paused.
+    /// Resumes a container that somebody has paused.
     case unpause
   }
 
   enum Directive: Hashable {
-    /// Build the task's directory and get its image: `handleImage`, or `handleFailure`.
+    /// Build the task's directory and fetch its image, then call `handleImage` or `handleFailure`.
     case prepare
-    /// `handle(_:to:)`; for `create` also `handleFailure`, if no request can be made of the task.
+    /// Send the request and pass the response to `handle(_:to:at:)`. If a `create` request cannot be built from the
+    /// task, call `handleFailure`.
     case ask(Call)
-    /// Copy its output from now on; a second one changes nothing. `path` is the engine's log file, or empty.
+    /// Start copying the container's output, unless that has begun. `path` is the engine's log file, or empty.
     case followLogs(path: String)
-    /// The same for the files of Docker's log driver `local`, whose path the description lacks.
+    /// Like `followLogs`, for Docker's log driver `local`, whose file path is missing from the inspect response.
     case followLocalLogs
     /// Tell the job if the output of the container that has just started cannot be copied exactly.
     case checkLogs(driver: String, dropsWhenFull: Bool)
-    /// The engine names this as the container's first process: `handleProcessEnd`.
+    /// Watch the container's first process, which has this PID, and call `handleProcessEnd` when it exits.
     case watchProcess(Int32)
-    /// The running container is in a network of the engine.
+    /// Watch the firewall rules of the running container, which is in one of the engine's networks.
     case watchFirewall(EngineRules.FirewallRequirement)
-    /// The names of the volumes that the container has.
+    /// Record the names of the container's volumes for garbage collection.
     case noteVolumes([String])
-    /// `handleLogsDrained`
+    /// Copy the remaining output, then call `handleLogsDrained`.
     case drainLogs
-    /// Write the exit to the run's record: `handleExitStored`.
+    /// Write the exit to the run's record, then call `handleExitStored`.
     case store(TaskExit)
     case report(TaskReport)
     /// The last directive.
@@ -53,26 +54,26 @@ struct ContainerMachine {
     case preparing
     /// -> creating, clearing, locating, starting, removing, ended
     case creating(attempt: Int)
-    /// Removes a container of the same name, left by an earlier run or agent. `refusal` stands if there is none.
-    /// -> creating, removing, ended
+    /// Removes a container of the same name, left by an earlier run or agent. If there is no such container, the run
+    /// fails with `refusal`, if set. -> creating, removing, ended
     case clearing(attempt: Int, refusal: TaskFailure?)
     /// Asks Podman for the log file before anything is written to it, since Podman keeps no file that it has rotated.
     /// -> starting, removing
     case locating
     /// -> verifying, describing, removing
     case starting(attempt: Int)
-    /// A start that failed may have worked, and another would run the task twice. -> verifying, starting, running,
-    /// removing
+    /// Checks whether a start that reported an error has worked after all, since a retry would then run the task twice.
+    /// -> verifying, starting, running, removing
     case verifying(attempt: Int, error: String)
-    /// Asks for its log file, its address and its process. -> describing, running
+    /// Asks for the container's log file, address and PID. -> describing, running
     case describing
     /// Looks for the container of an earlier agent. -> recovering, running, draining, removing, ended
     case recovering
     /// -> running, inspecting, draining
     case running
-    /// It has exited; with no code if it is gone. -> inspecting, draining
+    /// The container has exited; `code` is nil if it has been removed. -> inspecting, draining
     case inspecting(code: Int?)
-    /// Its last output may still be on its way. -> storing
+    /// Waits for the container's last output. -> storing
     case draining(TaskExit)
     /// Once the container is gone, only the record keeps the next agent from running it again. -> removing, ended
     case storing(TaskExit)
@@ -81,48 +82,48 @@ struct ContainerMachine {
     case ended
   }
 
-  /// Runs beside the state, because the engine may be down while the task stops.
+  /// The progress of a stop. It is separate from `State`, because the engine may be down while the task stops.
   private enum Stop: Hashable {
-    /// Before the container runs, or while the engine is away.
+    /// The stop is pending, because the container is not running yet or the engine is unreachable.
     case wanted(signal: String, limit: Interval)
-    /// The engine is asked to stop it at `dueAt`; nil: it has been.
+    /// The stop request goes to the engine at `dueAt`, which is nil once the request has been sent.
     case enforcing(seconds: Int, dueAt: Instant?, failures: Int)
   }
 
-  /// Its ID, or until that is known its name, as in a path.
+  /// The container's ID or, until the ID is known, its percent-encoded name.
   private(set) var container: String
-  /// Its first process, if `wantsProcess`.
+  /// The PID of the container's first process; set only if `wantsProcess`.
   private(set) var process: Int32?
   private let task: TaskSpecification
   private let wantsProcess: Bool
   private let keepsExited: Bool
   private var isPodman = false
   private var state = State.ended
-  /// Until then the state's call is not made.
+  /// The current state's request is delayed until this time.
   private var pausedUntil: Instant?
   private var stop: Stop?
-  /// The signals that the engine has not answered, and when they and a wanted stop are sent again.
+  /// The signals whose requests got no response. They and a pending stop are retried at `resendsAt`.
   private var unsentSignals: [String] = []
   private var resendsAt: Instant?
-  /// When the container was first known to have ended, by its process or by the answer to a wait.
+  /// When the container was first known to have exited, from its process or from the response to `wait`.
   private var endedAt: Instant?
-  /// When `reinspect` is asked next.
+  /// When the next `reinspect` request is due.
   private var reinspectsAt: Instant?
-  /// The engine's text for the start of this run. It has another once somebody has restarted the container.
+  /// The engine's `StartedAt` timestamp for this run. The value changes if somebody restarts the container.
   private var startedAt: String?
-  /// The engine has taken too long to tell the exit code, and the task may not end without that.
+  /// The wait for the exit code has timed out, but the task must not end without the code.
   private var isAwaitingExitCode = false
-  /// The last call has failed without saying anything about the container.
+  /// The last request failed without revealing the container's state.
   private var isEngineAway = false
   /// The exit was decided without the engine, which is therefore not asked to remove the container either.
   private var hasGivenUp = false
-  /// What counts if the container of an earlier agent has been removed, as by `docker container prune`.
+  /// The exit to report if the container of an earlier agent has been removed, as by `docker container prune`.
   private var exitIfGone: TaskExit?
   private var directives: [Directive] = []
 
   private static let attemptsMax = 6
-  /// How long the engine has to tell about a container that has ended. An engine that restarts still knows the exit
-  /// code, one that boots with the agent takes longer, and one that has not failed may only be busy.
+  /// The timeouts for the engine to report on a container that has exited. A restarting engine still knows the exit
+  /// code, an engine that boots with the agent takes longer, and an engine that has returned no error may only be busy.
   private static let patience = (
     withCode: Interval.seconds(2), away: Interval.seconds(10), atRecovery: Interval.seconds(30),
     silent: Interval.minutes(1)
@@ -150,7 +151,7 @@ struct ContainerMachine {
     return earliest(due, dueAt)
   }
 
-  /// When the task ends without another word from the engine.
+  /// The time at which to stop waiting for the engine to report the exit.
   private var givesUpAt: Instant? {
     guard let endedAt else { return nil }
     switch state {
@@ -170,17 +171,18 @@ struct ContainerMachine {
 
   mutating func start() { enter(.preparing) }
 
-  /// The arguments are what the run's record holds. It has the container's `id` from just before the start.
+  /// The arguments come from the run's record, to which the container's `id` is written just before the start.
   mutating func recover(exit: TaskExit?, id: String? = nil, standbyExit: TaskExit? = nil) {
     container = id ?? container
-    // A lost task starts again whatever its `restart` block says, which work that may be done must not.
+    // A lost task restarts regardless of its `restart` block. A run-once task may have finished its work, so it is
+    // reported as exited instead.
     exitIfGone = standbyExit ?? (task.runsOnce && id != nil ? Self.exit(code: nil, .none) : nil)
     guard let exit else { return enter(.recovering) }
     state = .storing(exit)
     handleExitStored(true)
   }
 
-  /// An empty signal is the image's.
+  /// An empty `signal` means the image's stop signal.
   mutating func stop(signal: String, within limit: Interval, at now: Instant) {
     stop = .wanted(signal: signal, limit: limit)
     // A pull can take minutes, and continues without this task.
@@ -209,7 +211,7 @@ struct ContainerMachine {
   /// The answer to `.ask(.start)` if the agent does not let the container start. The container is removed.
   mutating func handleStartRefused(_ failure: TaskFailure) { enter(.removing(stop == nil ? .failed(failure) : .lost)) }
 
-  /// The container's first process has ended. The engine usually says so too, and with the exit code.
+  /// The container's first process has ended. The engine usually reports this too, along with the exit code.
   mutating func handleProcessEnd(at now: Instant) {
     endedAt = endedAt ?? now
     reinspectsAt = now + Self.reinspectionPause
@@ -220,7 +222,8 @@ struct ContainerMachine {
 
   mutating func handleLogsDrained() { if case .draining(let exit) = state { enter(.storing(exit)) } }
 
-  /// If it could not be stored, the container keeps it, and is left to the sweeper or to the next run.
+  /// If the exit could not be stored, the container is its only record, and is left to `DockerGarbageCollector` or to
+  /// the next run.
   mutating func handleExitStored(_ isStored: Bool) {
     guard case .storing(let exit) = state else { return }
     if isStored, !keepsExited, !hasGivenUp { enter(.removing(.exited(exit))) } else { end(.exited(exit)) }
@@ -248,7 +251,7 @@ struct ContainerMachine {
   /// `answer` is the body of the response; null if it has none.
   mutating func handle(_ answer: Result<JSONValue, EngineFailure>, to call: Call, at now: Instant) {
     switch (call, answer) {
-    // The other one of these two has been answered first.
+    // `wait` and `reinspect` race each other, and the later response is ignored.
     case (.wait, _) where !isRunning, (.reinspect, _) where !isRunning: break
     case (.reinspect, .success(let body)) where isLaterRun(body) || body["State"]?["Status"]?.string == "exited":
       enter(.draining(exit(code: body["State"]?["ExitCode"]?.integer.map { Int($0) }, describedBy: body)))
@@ -263,12 +266,12 @@ struct ContainerMachine {
       guard case .enforcing(let seconds, _, let failures) = stop else { return }
       let pause = Self.stopPauses[failure.isUnanswered ? 0 : min(failures, Self.stopPauses.count - 1)]
       stop = .enforcing(seconds: seconds, dueAt: now + pause, failures: failures + 1)
-      // Docker 20.10.24 stops a container that is paused. Podman 4.3.1 answers 500, as to most mistakes.
+      // Docker 20.10.24 stops a container that is paused. Podman 4.3.1 responds with 500, as for most errors.
       if failure.status == 500 { directives.append(.ask(.unpause)) }
     case (.unpause, .success):
       guard case .enforcing(let seconds, .some, let failures) = stop else { return }
       stop = .enforcing(seconds: seconds, dueAt: now, failures: failures)
-    // A container can outlive its engine, and must not miss a reload or its time to shut down for that.
+    // A container can outlive its engine. Retry, so that it misses neither a reload signal nor its graceful shutdown.
     case (.interrupt(let name), .failure(let failure)) where failure.isUnanswered && isRunning:
       guard case .enforcing(_, let due?, 0) = stop else { return }
       stop = .wanted(signal: name, limit: max(.zero, due - now))
@@ -304,7 +307,7 @@ struct ContainerMachine {
     case .running:
       endedAt = now
       enter(.inspecting(code: body["StatusCode"]?.integer.map { Int($0) }))
-    // Podman 4.3.1 can answer a wait with 0 for a container that somebody is removing, which is no success.
+    // Podman 4.3.1 can answer a wait with 0 for a container that somebody is removing, which does not mean success.
     case .inspecting(0) where ["removing", "stopping"].contains(status): enter(.draining(Self.exit(code: nil, .none)))
     // Podman 5.8.2 answers a wait with 0 when the monitor is killed, and the same run goes on.
     case .inspecting(0) where status == "running" && startedAt != nil && !isLaterRun(body):
@@ -325,7 +328,7 @@ struct ContainerMachine {
     case .creating(let attempt):
       let mayPass = failure.isTransient || isGone || failure.text.contains("Duplicate mount point")
       let refusal = TaskFailure(.driver, "failed to create container: \(failure.text)", isFinal: !mayPass)
-      // Where Docker answers 409 to a name that is taken, Podman 4.3.1 and 5.8.2 answer 500, as to most mistakes.
+      // For a name conflict Docker responds with 409, but Podman 4.3.1 and 5.8.2 with 500, as for most errors.
       guard isPodman, failure.status == 500, attempt < Self.attemptsMax else { return handleFailure(refusal) }
       enter(.clearing(attempt: attempt, refusal: refusal))
     case .clearing(_, let refusal?) where isGone: handleFailure(refusal)
@@ -340,12 +343,12 @@ struct ContainerMachine {
       endedAt = now
       enter(.inspecting(code: nil))
     case .inspecting(0) where isGone: enter(.draining(Self.exit(code: nil, .none)))
-    // The engine is gone, not the container.
+    // The engine is unreachable, but the container may still exist.
     case .verifying, .running: awaitEngine(until: now + .seconds(1))
     case .recovering: awaitEngine(until: now + .seconds(2))
     case .describing where failure.isUnanswered, .inspecting where failure.isUnanswered:
       awaitEngine(until: now + .seconds(1))
-    // These go on without what the engine would have said.
+    // These states can continue without the engine's response.
     case .clearing, .locating, .starting, .describing, .inspecting, .removing: succeeded(.null, at: now)
     case .preparing, .draining, .storing, .ended: break
     }
@@ -380,13 +383,14 @@ struct ContainerMachine {
     isEngineAway = true
   }
 
-  /// The container is left to the sweeper or to the next run.
+  /// Handles the timeout for the engine to report the exit. The container is left to `DockerGarbageCollector` or to the
+  /// next run.
   private mutating func giveUp() {
     if case .inspecting(let code) = state {
       hasGivenUp = true
       return enter(.draining(Self.exit(code: code, .none)))
     }
-    // An unknown exit code counts as a failure, and would run again what may have succeeded.
+    // An unknown exit code counts as a failure, and would rerun a task that may have succeeded.
     if task.runsOnce, stop == nil {
       isAwaitingExitCode = true
       let text = "The container has ended, and its engine does not answer. Waiting for the engine to tell the exit code"
@@ -404,7 +408,7 @@ struct ContainerMachine {
 
   /// `report` is nil for a container that has exited while the agent was down.
   private mutating func run(_ description: JSONValue, _ report: TaskReport?, at now: Instant) {
-    // The engine has the last word on whether the process of an earlier agent's record still counts.
+    // The engine's description overrides any conclusion drawn from the process that an earlier agent recorded.
     endedAt = nil
     reinspectsAt = nil
     isAwaitingExitCode = false
@@ -454,7 +458,7 @@ struct ContainerMachine {
   /// The log drivers that write a file that `EngineLogRecord` can read.
   static let fileLogDrivers = ["json-file", "k8s-file"]
 
-  /// Empty unless the log driver is one of those.
+  /// Empty unless the log driver is one of `fileLogDrivers`.
   private static func logPath(_ description: JSONValue) -> String {
     let driver = description["HostConfig"]?["LogConfig"]?["Type"]?.string ?? ""
     return fileLogDrivers.contains(driver) ? description["LogPath"]?.string ?? "" : ""
@@ -482,7 +486,7 @@ struct ContainerMachine {
   }
 
   private static func exit(code: Int?, _ state: JSONValue?, isLaterRun: Bool = false) -> TaskExit {
-    // Once somebody has started the container again, its state has the code 0, and the answer to a wait may have too.
+    // After an external restart, the container's state has exit code 0, and the response to `wait` may have too.
     let runsAgain = isLaterRun || state?["Running"]?.bool == true || state?["Restarting"]?.bool == true
     let described = runsAgain ? -1 : state?["ExitCode"]?.integer.map { Int($0) }
     var exit = TaskExit(code: code.flatMap { $0 > 0 ? $0 : nil } ?? described ?? code ?? -1)

@@ -1,10 +1,10 @@
 import Base
 import Reactor
 
-/// The first process of a container, which shows whether the container runs while its engine does not say.
+/// The first process of a container, which shows whether the container runs while its engine is unreachable.
 struct ContainerProcess: Hashable {
   let id: Int32
-  /// Tells the process from a later one with the same number.
+  /// The start time, which distinguishes the process from a later one with the same PID.
   let start: UInt64
 
   /// False only if the process is known to have ended.
@@ -16,7 +16,7 @@ struct ContainerProcess: Hashable {
 }
 
 extension ContainerProcess {
-  /// Nil unless the process is one of `container`. The engine may number its processes in another namespace.
+  /// Nil unless the process belongs to `container`. The engine's PIDs may be from another PID namespace.
   init?(_ id: Int32, of container: String) {
     guard let start = ProcessStatus(of: id)?.start,
       // A rootless container may have no cgroup, but the engine mounts files from a directory with its ID.
@@ -34,7 +34,7 @@ final class ContainerProcessWatch {
   private var watch: ProcessWatch?
   private var timer: DelayedCall?
 
-  /// For a host that gives no descriptor for the process.
+  /// The polling interval on a host that provides no pidfd for the process.
   private static let pollPause = Interval.seconds(2)
 
   /// `ended` may be called at once.

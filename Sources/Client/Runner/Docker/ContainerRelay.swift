@@ -16,14 +16,14 @@ public struct ContainerRelay {
   private static let pieceBytes = 32 << 10
   private static let resizeMilliseconds: Int32 = 200
   private static let inspectionMilliseconds: Int32 = 100
-  /// How often the engine is asked for the process of an abandoned program that it is still starting.
+  /// How many times to ask the engine for the PID of an abandoned program that is still starting.
   private static let killAttemptsMax = 100
 
   /// Runs a command in a container and returns its exit code, or 126 after printing why it could not. `arguments` are
   /// the engine's socket, the container, `true` for a terminal, and then the command.
   public static func run(_ arguments: [String]) -> Int32 {
     signal(SIGPIPE, SIG_IGN)
-    // A terminal that is closed sends this.
+    // Closing the terminal sends SIGHUP.
     signal(SIGHUP, SIG_IGN)
     do throws(EngineFailure) {
       guard arguments.count > 3 else { throw EngineFailure(status: 0, text: "\(word) is for internal use only") }
@@ -73,7 +73,7 @@ public struct ContainerRelay {
     return unsafe poll(&event, 1, milliseconds) > 0
   }
 
-  /// The engine may number processes in another PID namespace, so only what is in the container's cgroup is killed.
+  /// The engine's PIDs may be from another PID namespace, so only processes in the container's cgroup are killed.
   private func kill(_ path: String, in container: String) throws(EngineFailure) {
     for _ in 0..<Self.killAttemptsMax {
       let state = try ask("GET", path + "/json")
@@ -171,7 +171,7 @@ public struct ContainerRelay {
     -> Int32
   {
     let stream = Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0)
-    // Nobody else ends a relay whose engine hangs.
+    // Without a receive timeout, the relay would wait forever for an engine that hangs.
     var limit = timeval(tv_sec: Int(DockerEngine.limit.seconds), tv_usec: 0)
     unsafe setsockopt(stream, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
     var address = sockaddr_un()

@@ -69,7 +69,7 @@ extension ContainerRequest {
   }
 
   /// Podman 4.3.1 writes the fields of a mount as a line of comma-separated values and reads that again, so a path
-  /// could bring fields of its own. `body` is the finished request, since many keys and names end up in paths.
+  /// could inject fields of its own. `body` is the finished request, since many keys and names end up in paths.
   func requirePlainMounts(in body: JSONValue) throws(TaskFailure) {
     guard isPodman else { return }
     for mount in body["HostConfig"]?["Mounts"]?.array ?? [] {
@@ -79,7 +79,7 @@ extension ContainerRequest {
           .driver, "Podman cannot mount \(path.quoted), which has a comma, a quote or a control character; rename it")
       }
     }
-    // The fields of a device go the same way, with colons between them.
+    // Podman re-parses the fields of a device in the same way, with colons as separators.
     for device in body["HostConfig"]?["Devices"]?.array ?? [] {
       for path in [device["PathOnHost"]?.string, device["PathInContainer"]?.string].compactMap(\.self)
       where path.utf8.contains(UInt8(ascii: ":")) {
@@ -114,8 +114,8 @@ extension ContainerRequest {
     }
   }
 
-  /// The engine makes only the top of a mount read-only. So a read-only volume is mounted without the file systems in
-  /// it, and each of those by itself. `targets` are those of all the container's mounts.
+  /// The engine makes only the top of a mount read-only. So a read-only volume is mounted non-recursively, and each of
+  /// its submounts separately. `targets` are the targets of all the container's mounts.
   private func mounts(of volume: TaskMount, beside targets: [String]) -> [JSONValue] {
     let inner = volume.isReadOnly ? submounts(volume.source) : Submounts()
     let taken = targets.compactMap { $0.path(below: volume.destination) }.filter { !$0.isEmpty }
@@ -148,8 +148,8 @@ extension ContainerRequest {
     return "\(path):\(parts[1])\(options)"
   }
 
-  /// Relative to the task's directory; nil when it lies outside the allocation and that is not allowed. Links are
-  /// left to `PinnedMounts`.
+  /// Resolves `source` against the task's directory; nil when the result lies outside the allocation and that is not
+  /// allowed. Links are left to `PinnedMounts`.
   private func path(_ source: String) -> String? {
     let path = (source.isAbsolutePath ? source : "\(directory.task)/\(source)").canonicalPath
     return settings.allowsVolumes || AllocationPath(host: path, allocation: directory.allocation) != nil ? path : nil
@@ -229,7 +229,7 @@ extension ContainerRequest {
     if let runtime = config.texts["runtime"], !runtime.isEmpty, !settings.allowedRuntimes.contains(runtime) {
       throw .withoutConsent("requested runtime \"\(runtime)\" is not allowed", key: "runtime")
     }
-    // Podman 4.3.1 and 5.8.2 would use their default without a word, although the job may rely on a sandbox.
+    // Podman 4.3.1 and 5.8.2 would silently use their default runtime, although the job may rely on a sandbox.
     if isPodman, let runtime = config.texts["runtime"], !["", "runc", "crun"].contains(runtime) {
       throw TaskFailure(
         .driver,
@@ -269,7 +269,7 @@ extension ContainerRequest {
     let defaults = isSettled ? [] : capabilitiesThatPodmanLacks.filter { !dropped.contains($0) }
     host.add("CapAdd", names(added + defaults))
     if dropped.contains("all") { dropped = ["all"] }
-    // Docker 20.10.24 gives a capability that is in both lists. Podman 4.3.1 and 5.8.2 would refuse the container.
+    // Docker 20.10.24 grants a capability that is in both lists. Podman 4.3.1 and 5.8.2 would reject the container.
     if isPodman { dropped.removeAll { added.contains("all") ? $0 == "all" : added.contains($0) } }
     host.add("CapDrop", names(dropped))
   }

@@ -5,10 +5,11 @@ import Workload
 
 /// Containers in the network of their group.
 extension ContainerRequest {
-  /// A container's own `network_mode` wins.
+  /// The group's network; nil if there is none, or if the task overrides it with `network_mode`.
   var groupNetwork: GroupNetwork? { (config.texts["network_mode"] ?? "").isEmpty ? specification.network : nil }
 
-  /// Docker gives a container the name of the one whose network it joins. Podman 4.3.1 and 5.8.2 must be told.
+  /// Docker gives a container the hostname of the container whose network it joins. Podman 4.3.1 and 5.8.2 need it set
+  /// explicitly.
   var hostname: String? {
     let own = config.texts["hostname"] ?? ""
     return own.isEmpty && isPodman ? groupNetwork?.hostname : own
@@ -19,7 +20,7 @@ extension ContainerRequest {
     guard let network = groupNetwork else { return nil }
     let address = network.address.isEmpty ? "127.0.0.1" : network.address
     var hosts = GroupHosts(own: "\(address) \(network.hostname)")
-    // Only Podman lets a container in another's network have a name of its own.
+    // Only Podman lets a container that joins another container's network have its own hostname.
     if isPodman, let hostname, hostname != network.hostname { hosts.extra.append("\(address) \(hostname)") }
     for entry in config.extraHosts {
       let parts = entry.split(separator: ":", maxSplits: 1).map(String.init)
@@ -33,7 +34,7 @@ extension ContainerRequest {
 
   // MARK: Name servers
 
-  /// What the keys of the task's `config` say about name servers.
+  /// The DNS settings in the task's `config`.
   private var askedResolver: ResolverSettings {
     var asked = ResolverSettings()
     asked.servers = config.dnsServers.filter { IPAddress($0) != nil }
@@ -42,7 +43,7 @@ extension ContainerRequest {
     return asked
   }
 
-  /// The names of those keys, as far as the task sets them.
+  /// The names of the `dns_*` keys that the task sets.
   var resolverKeys: [String] {
     let asked = askedResolver
     let lists = [
@@ -60,7 +61,7 @@ extension ContainerRequest {
   /// Whether the container's `resolv.conf` is a file in the task's directory.
   var hasResolver: Bool { specification.hasResolver || needsOwnResolver }
 
-  /// The task's keys, and for the rest the host's settings; nil if the container needs no file from them.
+  /// The task's DNS settings, completed from the host's; nil if no `resolv.conf` needs to be generated from them.
   private var ownResolver: ResolverSettings? {
     guard needsOwnResolver, !hasOwnMount(at: HostResolver.path) else { return nil }
     return askedResolver.completed(by: HostResolver.forOtherNetworks())
@@ -70,7 +71,7 @@ extension ContainerRequest {
     ownResolver.map { TaskSpecification.File(path: TaskSpecification.resolverPath, bytes: Array($0.file.utf8)) }
   }
 
-  /// The text of an event, if that file has no name server although the host has one.
+  /// The text of a task event if the generated `resolv.conf` has no name server although the host has one.
   var resolverWarning: String? { HostResolver.warning(about: ownResolver, of: specification) }
 }
 

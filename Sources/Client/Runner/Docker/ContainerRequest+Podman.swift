@@ -3,7 +3,7 @@ import Client
 import HTTP
 import Workload
 
-/// Where Podman's API gives a request another meaning than Docker's. Seen with Podman 4.3.1 and 5.8.2.
+/// Workarounds for requests that Podman's API interprets differently from Docker's. Seen with Podman 4.3.1 and 5.8.2.
 extension ContainerRequest {
   /// Docker's default, in seconds. Without one, `podman stop` of 4.3.1 kills a container at once.
   static let engineStopTimeout: Int64 = 10
@@ -11,7 +11,7 @@ extension ContainerRequest {
   /// Docker sets this to 0 in each network namespace that it makes, so that any user can bind a port below 1024.
   static let lowestPortSysctl = "net.ipv4.ip_unprivileged_port_start"
 
-  /// Those of the job, and on Podman what Docker would add.
+  /// The job's sysctls and, on Podman, the sysctls that Docker would add by default.
   var sysctls: NameMap<String> {
     let mode = config.texts["network_mode"] ?? ""
     let joinsAnother =
@@ -25,8 +25,8 @@ extension ContainerRequest {
     return result
   }
 
-  /// Those of Docker's defaults that Podman 5.8.2 does not give, for a task of the driver `docker` that runs as root.
-  /// Another user would be able to use whatever is added on Podman, and on Docker it is not.
+  /// Docker's default capabilities that Podman 5.8.2 does not grant, for a `docker` task that runs as root. Other users
+  /// get none, because they could use added capabilities on Podman but not on Docker.
   var capabilitiesThatPodmanLacks: [String] {
     let user = (specification.user.isEmpty ? imageUser : specification.user).prefix { $0 != ":" }
     guard isPodman, specification.driver == "docker", ["", "0", "root"].contains(user) else { return [] }
@@ -36,11 +36,12 @@ extension ContainerRequest {
   /// Podman creates a container with a `tag` for its log file, and then fails to start it without naming the reason.
   func dropsLogTag(for driver: String?) -> Bool { isPodman && driver != "journald" }
 
-  /// Call it after `addFiles`.
+  /// Must be called after `addFiles`.
   func adaptMountsToPodman(_ host: inout Members) throws(TaskFailure) {
     guard isPodman else { return }
     try requireSources()
-    // An entry of `Mounts` lacks the file systems below its source, and one of `Binds` has them, as both do on Docker.
+    // On Podman, an entry of `Binds` includes the submounts of its source and an entry of `Mounts` does not. On Docker,
+    // both do.
     var binds = host.object["Binds"]?.array ?? []
     var mounts: [JSONValue] = []
     for mount in host.object["Mounts"]?.array ?? [] {
@@ -56,10 +57,10 @@ extension ContainerRequest {
     if host.object["Mounts"] != nil { host.object["Mounts"] = .array(mounts) }
   }
 
-  /// Podman makes a missing source as an empty directory, where Docker refuses the container.
+  /// Podman creates a missing source as an empty directory, whereas Docker rejects the container.
   private func requireSources() throws(TaskFailure) {
     let own = config.mounts.filter { $0.type == "bind" && $0.source.isAbsolutePath }.map(\.source)
-    // A job without consent to the host's paths has been refused by now, so it learns nothing about them here.
+    // A job that may not mount host paths was rejected earlier, so it cannot use this error to probe them.
     guard let missing = (specification.mounts.map(\.source) + own).first(where: isMissing) else { return }
     throw TaskFailure(.driver, "bind source path does not exist: \(missing)")
   }

@@ -18,10 +18,10 @@ struct TmpfsMount {
 }
 
 extension ContainerRequest {
-  /// Those that the job names, and those that Podman 4.3.1 and 5.8.2 would add to a read-only root.
+  /// The tmpfs mounts that the job names, and those that Podman 4.3.1 and 5.8.2 would add to a read-only root.
   var tmpfsMounts: [TmpfsMount] {
     let named = config.mounts.filter { $0.type == "tmpfs" }.map {
-      // Podman compares targets as texts, and would add its own `/tmp` to a `/tmp/`.
+      // Podman compares targets as strings, and would add its own `/tmp` to a `/tmp/`.
       TmpfsMount(
         target: $0.target.isAbsolutePath ? $0.target.canonicalPath : $0.target, isReadOnly: $0.isReadOnly,
         bytes: $0.tmpfsSize,
@@ -31,10 +31,10 @@ extension ContainerRequest {
     return named + ["/run", "/tmp", "/var/tmp"].filter { !hasOwnMount(at: $0) }.map { TmpfsMount(target: $0) }
   }
 
-  /// The `Tmpfs` of the request; empty for Docker, which gets them in `Mounts`.
+  /// The `Tmpfs` of the request; empty for Docker, which gets tmpfs mounts in `Mounts`.
   ///
-  /// By default Podman has a tmpfs filled with what lay at its target. That copy is made as root and by paths, and the
-  /// target may be in a directory that other tasks can change. Only in this field can it be turned off.
+  /// By default Podman fills a tmpfs with the previous contents of its target. That copy is made as root and by paths,
+  /// and the target may be in a directory that other tasks can change. Only this field can turn the copy off.
   func podmanTmpfs() throws(TaskFailure) -> NameMap<String> {
     var result = NameMap<String>()
     for mount in tmpfsMounts {

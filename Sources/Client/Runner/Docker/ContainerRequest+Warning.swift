@@ -2,7 +2,7 @@ import Base
 import Client
 
 extension ContainerRequest {
-  /// The text of an event that names the keys of the task's `config` that have no effect; nil if all have.
+  /// The text of an event that names the keys of the task's `config` that have no effect; nil if there are none.
   var warning: String? {
     let sentences = ignoredKeys.filter { !$0.keys.isEmpty }.map { "\($0.keys.joined(separator: ", ")) (\($0.reason))" }
     return sentences.isEmpty ? nil : "Ignored in config: " + sentences.joined(separator: "; ")
@@ -57,7 +57,7 @@ extension ContainerRequest {
     return Set(uses.filter(\.isIgnored).map(\.key)).sorted()
   }
 
-  /// Seen with 4.3.1 and 5.8.2, which accept these without a word.
+  /// The keys that Podman accepts and silently ignores, as seen with 4.3.1 and 5.8.2.
   private var keysThatPodmanDrops: [String] {
     guard isPodman else { return [] }
     let volumes = config.mounts.filter { $0.type == "volume" }

@@ -21,7 +21,7 @@ struct ContainerRequest {
   var reachesStore = false
   /// The image's `USER`; empty if it has none.
   var imageUser = ""
-  /// Whether the engine is a Podman that the `PingSysctl` suits.
+  /// Whether the engine is a Podman whose containers should get the `PingSysctl`.
   var needsPingSysctl = false
 
   var isPodman: Bool { podmanVersion != nil }
@@ -81,7 +81,7 @@ struct ContainerRequest {
 
   var image: String { config.image.hasPrefix("https://") ? String(config.image.dropFirst(8)) : config.image }
 
-  /// An empty list clears the image's entrypoint, except on Podman 4.3.1, which does so only for one empty word.
+  /// An empty list clears the image's entrypoint, except on Podman 4.3.1, which does so only for `[""]`.
   private var entrypoint: [String]? { config.entrypoint == [] && isOldPodman ? [""] : config.entrypoint }
 
   private func command() throws(TaskFailure) -> [String] {
@@ -150,7 +150,8 @@ struct ContainerRequest {
     }
     var endpoint = Members()
     endpoint.add("MacAddress", config.texts["mac_address"]?.lowercased())
-    // In a group's network Docker 20.10.24 drops these, and Podman 4.3.1 and 5.8.2 refuse them. An event names them.
+    // In a group's network Docker 20.10.24 ignores these keys, and Podman 4.3.1 and 5.8.2 reject them. An event names
+    // them.
     if groupNetwork == nil {
       endpoint.add("Aliases", config.networkAliases)
       var addresses = Members()
@@ -184,7 +185,7 @@ struct ContainerRequest {
       if limit > reserved { host.add("MemoryReservation", reserved) }
     }
     if settings.hasSwappiness { host.object["MemorySwappiness"] = 0 }
-    // Only Podman's jobs have these.
+    // Only tasks of the `podman` driver have these keys.
     host.add("MemoryReservation", config.numbers["memory_reservation"] ?? 0)
     host.add("MemorySwap", config.numbers["memory_swap"] ?? 0)
     host.add("MemorySwappiness", config.numbers["memory_swappiness"] ?? 0)
@@ -217,7 +218,7 @@ struct ContainerRequest {
     return (max(period, Int64(min(longer.rounded(), 1_000_000))), 1000)
   }
 
-  /// Those of `cpuset_cpus` that the task may use: neither reserved for others nor outside its own `cores`.
+  /// The cores in `cpuset_cpus` that the task may use: neither reserved for others nor outside its own `cores`.
   private func cores() throws(TaskFailure) -> [UInt16] {
     guard let text = config.texts["cpuset_cpus"], !text.isEmpty else { return specification.cores }
     guard let wanted = [UInt16](coreList: text) else {
@@ -252,13 +253,13 @@ struct ContainerRequest {
   private func addRest(to host: inout Members) throws(TaskFailure) {
     host.add("NetworkMode", networkMode)
     if !hasResolver {
-      // Invalid addresses are skipped, as in Nomad.
+      // Invalid addresses are skipped, as in Nomad: see the case `dns-server-bad` in Tests/Runner/Corpus/docker.jsonl.
       host.add("Dns", config.dnsServers.filter { IPAddress($0) != nil })
       host.add("DnsSearch", config.dnsSearches)
       host.add("DnsOptions", config.dnsOptions)
     }
     if groupNetwork == nil {
-      // Podman 4.3.1 would write that word into /etc/hosts, in the place of the address.
+      // Podman 4.3.1 would write `host-gateway` literally into /etc/hosts, in the place of the address.
       if isOldPodman, let entry = config.extraHosts.first(where: { $0.hasSuffix(":host-gateway") }) {
         throw TaskFailure(.driver, "extra_hosts has \(entry.quoted), which needs Podman 5; give the host's address")
       }
@@ -276,8 +277,9 @@ struct ContainerRequest {
     host.object["LogConfig"] = logConfig
   }
 
-  /// What the engine keeps is all that can be copied after the agent and its standby were both away, or slower than the
-  /// container. So by default it keeps about as much as the task's `logs` block, and no more than 100 MB.
+  /// The size of each of the engine's two log files. If the agent and its standby logger are both down or fall behind,
+  /// only output that the engine has kept can still be copied. So by default the engine keeps about as much as the
+  /// task's `logs` block, and at most 100 MB.
   private var logMegabytes: Int {
     guard settings.collectsLogs(of: specification) else { return 2 }
     return min(50, max(10, min(specification.logFiles, 100) * min(specification.logFileMB, 100) / 2))
@@ -305,13 +307,13 @@ struct ContainerRequest {
     if isDefault { options = settings.logOptions ?? ["max-file": "2", "max-size": "\(logMegabytes)m"] }
     if raisesLogSize { options["max-size"] = "\(logMegabytes)m" }
     if dropsLogCompression { options["compress"] = "false" }
-    // Docker's `json-file` replaces what is not UTF-8. It is still the better one to read through the API, where
-    // 20.10.24 drops the break after a line of 16 KB or more from a `local` log.
+    // Docker's `json-file` replaces invalid UTF-8. It is still the better driver to read through the API, where
+    // 20.10.24 drops the newline after a line of 16 KB or more from a `local` log.
     if isDefault, settings.logOptions == nil, isCollected, reachesStore, !isPodman {
       type = "local"
       options["compress"] = "false"
     }
-    // Without a second file, Docker truncates the first, whatever has been read of it.
+    // Without a second file, Docker truncates the first, even if it has not been read yet.
     if isCollected, type == "json-file", options["max-size"] != nil, options["max-file"] == nil {
       options["max-file"] = "2"
     }

@@ -2,15 +2,15 @@ import Base
 import Client
 import Workload
 
-/// What Nomad passes to the engine unchecked, although it leads out of the allocation. The keys that Nomad guards too
-/// are checked in `ContainerRequest`, where their refusals begin with Nomad's words.
+/// Checks the keys that Nomad passes to the engine unchecked, although they let a task escape its allocation. The keys
+/// that Nomad also guards are checked in `ContainerRequest`, where the errors begin with Nomad's message.
 extension DockerConfig {
-  /// Refuses what the operator has not allowed. It runs before any file of the host is read for the task.
+  /// Rejects values that the operator has not allowed. This check runs before any host file is read for the task.
   func requireConsent(of settings: DockerSettings, in directory: TaskDirectory, of allocation: AllocationID)
     throws(TaskFailure)
   {
     if !settings.allowsVolumes { try refuseHostFiles(in: directory, settings) }
-    // A privileged container has all that follows.
+    // Allowing privileged containers implies everything that is checked below.
     guard !settings.allowsPrivileged else { return }
     for device in devices where !device.hostPath.isEmpty {
       guard Self.isAllowed(device: device.hostPath, settings) else {
@@ -56,7 +56,8 @@ extension DockerConfig {
     {
       throw .withoutConsent("the network \(mode.quoted) is not allowed", key: "network_mode")
     }
-    // With the address of another container, a bridge sends that one's packets here. No engine refuses it.
+    // A container that takes another container's MAC address receives its packets from the bridge. No engine prevents
+    // this.
     if let address = texts["mac_address"], !address.isEmpty,
       !settings.allowedCapabilities.contains(where: ["all", "net_admin"].contains)
     {

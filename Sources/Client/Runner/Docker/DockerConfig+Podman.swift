@@ -18,7 +18,7 @@ extension DockerConfig {
       switch (name, value) {
       case ("image", .text(let image)):
         let isArchive = ["docker-archive:", "oci-archive:"].contains { image.utf8.starts(with: $0.utf8) }
-        // A name may follow the path, but the archive knows its own.
+        // An image name may follow the path. It is ignored, because the archive contains the name.
         if isArchive { archive = image.fields(separatedBy: ":")[1] }
         config[name] = .text(archive.isEmpty ? String(image.trimmingPrefix("docker://")) : "archive")
       case ("entrypoint", .text): config[name] = .list([value])
@@ -75,7 +75,7 @@ extension DockerConfig {
     return result
   }
 
-  /// A number with `b`, `k`, `m` or `g`; without, bytes. -1 lifts a limit.
+  /// Parses a number of bytes with an optional suffix `b`, `k`, `m` or `g`. -1 means unlimited.
   private static func bytes(_ name: String, _ value: DriverValue) throws(TaskFailure) -> Int64 {
     let text = try value.text(name).lowercased()
     guard !text.isEmpty else { return 0 }

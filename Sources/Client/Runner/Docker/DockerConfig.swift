@@ -17,7 +17,7 @@ struct DockerConfig {
     var driver = ""
     var driverOptions: NameMap<String> = [:]
 
-    /// Whether it says how its volume is to be made.
+    /// Whether the mount has options for creating its volume.
     var hasVolumeSettings: Bool { !driver.isEmpty || !driverOptions.isEmpty || !labels.isEmpty }
   }
 
@@ -60,9 +60,9 @@ struct DockerConfig {
   var password = ""
   var hasNoHealthCheck = false
   var pullTimeout: Interval?
-  /// Podman's `docker-archive:PATH`: the file that has the image, which is named only once it is loaded.
+  /// The path in Podman's `docker-archive:PATH`. The image's name is known only once the archive is loaded.
   var hostArchive = ""
-  /// The job was written for Podman, whose own command looks up an image without a registry in `registries.conf`.
+  /// The job was written for Podman, whose CLI looks up an image without a registry in `registries.conf`.
   var expectsShortNames = false
   /// Keys that the job sets and that nomadd has no use for.
   var unusedKeys: [String] = []
@@ -99,7 +99,7 @@ struct DockerConfig {
     }
   }
 
-  /// The sources of its bind mounts, as the job gives them: absolute, or relative to the task's directory.
+  /// The sources of the task's bind mounts, as the job gives them: absolute, or relative to the task's directory.
   var hostSources: [String] {
     (volumeDriver.isEmpty ? volumes.map { $0.fields(separatedBy: ":")[0] } : [])
       + mounts.filter { $0.type == "bind" }.map(\.source)

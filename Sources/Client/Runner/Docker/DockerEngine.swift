@@ -5,7 +5,7 @@ import Reactor
 
 /// Why an engine request failed.
 struct EngineFailure: Error {
-  /// 0: no answer.
+  /// The HTTP status; 0 if there was no response.
   var status: Int
   var text: String
 
@@ -54,7 +54,7 @@ final class DockerEngine {
     return request
   }
 
-  /// Removes a container, whether or not it runs, together with the volumes that have no name of a user's choice.
+  /// Removes a container, whether or not it runs, together with its anonymous volumes.
   func remove(
     container: String, within limit: Interval = DockerEngine.limit,
     completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
@@ -69,7 +69,7 @@ final class DockerEngine {
     let head = (["POST \(path) HTTP/1.1"] + headers + ["", ""]).joined(separator: "\r\n")
     let request = EndpointRequest(on: loop, stream: nil, completion: completion)
     request.connectionErrorPrefix = connectionErrorPrefix
-    // A second for each megabyte is enough for a memory card.
+    // A timeout of one second per megabyte is enough even for an SD card.
     request.begin(socket, Array(head.utf8), within: Self.limit + .seconds(min(size >> 20, 86_400)))
     request.send(file, 0..<size)
   }
@@ -77,18 +77,18 @@ final class DockerEngine {
 
 /// One request to the engine, to Consul or to Vault. Kept alive by its connection until it ends.
 final class EndpointRequest {
-  /// For callers that need the headers of an error.
+  /// Delivers an error status as a normal response, for callers that need its headers.
   var acceptsAnyStatus = false
-  /// Names the peer, which the words of the system for a failed connection do not.
+  /// Names the peer in connection errors, since the system's error message does not.
   var connectionErrorPrefix = ""
   /// The `CONNECT` that asks a proxy for a tunnel, before TLS begins. Set it before `begin`.
   var tunnelRequest: [UInt8]?
-  /// The proxy's answer so far; nil once the tunnel is open, and without one.
+  /// The proxy's response so far; nil once the tunnel is open, or if there is no proxy.
   private var tunnelAnswer: [UInt8]?
   private let loop: Loop
   private var parser: HTTPClient
   private var tls: TLSSession?
-  /// The request, until the handshake is done.
+  /// The request bytes, buffered until the TLS handshake is done.
   private var unsent: [UInt8] = []
   private let stream: (([UInt8]) -> Void)?
   private var completion: ((Result<HTTPResponse, EngineFailure>) -> Void)?
@@ -161,7 +161,7 @@ final class EndpointRequest {
     timer = nil
   }
 
-  /// The peer is silent until the handshake begins, so nothing follows the head of an answer that opens the tunnel.
+  /// The peer is silent until the handshake begins, so nothing follows the headers of a successful `CONNECT` response.
   private func openTunnel(_ bytes: [UInt8], _ tls: TLSSession) {
     let answer = (tunnelAnswer ?? []) + bytes
     tunnelAnswer = answer

@@ -8,7 +8,7 @@ import Reactor
 /// starts.
 final class DockerFirewallRepair {
   var warn: (String) -> Void = { _ in }
-  /// Why the lost rules have not been put back; nil if nothing is known against it.
+  /// Why the lost rules could not be restored; nil if no attempt has failed.
   private(set) var obstacle: String?
   private let path: String
   private let socket: String
@@ -32,7 +32,7 @@ final class DockerFirewallRepair {
   /// The subnets whose rules can be put back.
   var subnets: [IPNetwork] { copy?.rules.subnets ?? [] }
 
-  /// Changes when Docker restarts. It may then have been told to leave the firewall alone.
+  /// Identifies the current run of dockerd. After a restart, Docker may be configured to leave the firewall alone.
   private var engineRun: String {
     let process = FileBytes.read("/var/run/docker.pid")?.filter(\.isNumber) ?? ""
     return "# \(HostSystem.bootID ?? "") \(process) \(FileTree.status(socket)?.st_mtim.tv_sec ?? 0)"
@@ -55,7 +55,7 @@ final class DockerFirewallRepair {
     obstacle = nil
     guard copy?.rules != rules || copy?.run != run else { return }
     copy = (rules, run)
-    // If this fails, the next agent only reports a flush that happened before its start.
+    // If this fails, the next agent can report a flush that happened before its start, but not repair it.
     FileBytes.replace(path, with: Array("\(run)\n\(rules.saved)".utf8))
   }
 
@@ -76,7 +76,7 @@ final class DockerFirewallRepair {
     }
   }
 
-  /// Blocks.
+  /// Blocks the calling thread.
   private static func write(_ rules: DockerRules) throws(TaskFailure) {
     try HostNetwork.exclusively { () throws(TaskFailure) in
       let saved = try HostNetwork.savedFirewall()

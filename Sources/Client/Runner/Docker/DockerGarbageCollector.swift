@@ -17,12 +17,12 @@ final class DockerGarbageCollector {
   var spared: Set<AllocationID> = []
   /// The ID of each current task's image, which may have no container yet.
   var heldImages: [TaskID: String] = [:]
-  /// By a container's ID, what is called once if it runs without any network.
+  /// Callbacks by container ID. Each is called once if its container is found running without any network.
   var disconnections: [String: () -> Void] = [:]
   private let loop: Loop
   private let settings: RunnerSettings
   private let engine: DockerEngine
-  /// By the image's ID. `names` are those under which this client has fetched it.
+  /// The images that this client has fetched, by ID, with the names under which it fetched them.
   private var images: NameMap<(lastUse: Instant, names: [String])> = [:]
   private var volumes: Set<String>
   /// Before this, tasks may still be waiting to be recovered.
@@ -53,7 +53,7 @@ final class DockerGarbageCollector {
 
   func recordUse(of image: String) { images[image]?.lastUse = loop.now }
 
-  /// These are removed once no container has them.
+  /// Tracks these volumes, to remove them once no container uses them.
   func adopt(volumes names: [String]) {
     guard !volumes.isSuperset(of: names) else { return }
     volumes.formUnion(names)
@@ -69,7 +69,7 @@ final class DockerGarbageCollector {
     max(intervalMin, min(settings.docker.imageDelay ?? .minutes(1), .minutes(1)))
   }
 
-  /// Removals that the engine refuses are retried in the next sweep.
+  /// Removals that the engine rejects are retried in the next collection.
   private func schedule(after pause: Interval) {
     timer = DelayedCall(on: loop, after: pause) { [weak self] in
       self?.request = self?.engine.ask("GET", "/containers/json?all=1") { [weak self] in
@@ -130,7 +130,7 @@ final class DockerGarbageCollector {
     return !hasDirectory || (loop.now >= settledAt && !isKept)
   }
 
-  /// The engine refuses to remove a volume that a container has got since the list was made.
+  /// A stale list is harmless, because the engine refuses to remove a volume that is in use.
   private func sweepVolumes(_ containers: [JSONValue]) {
     let used = containers.flatMap { $0["Mounts"]?.array ?? [] }.compactMap { $0["Name"]?.string }
     for volume in volumes.subtracting(used).sorted() {
@@ -154,8 +154,9 @@ final class DockerGarbageCollector {
     }
   }
 
-  /// Takes away each name that is still the image's, and with the last of them goes the image. So one that the operator
-  /// has under another name stays, and one that was pulled under two names does not, as it would if asked for by ID.
+  /// Removes each of `names` that still refers to the image; the engine deletes the image with its last name. This
+  /// keeps an image that the operator has tagged with another name. It also removes an image that was pulled under two
+  /// names, which a removal by ID would not.
   private func remove(image: String, names: ArraySlice<String>, hasRemovedName: Bool) {
     guard let name = names.first else {
       return hasRemovedName ? forget(image: image) : removeIfUntagged(image: image)

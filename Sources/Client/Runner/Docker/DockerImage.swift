@@ -2,7 +2,7 @@
 struct DockerImage: Hashable {
   /// As written in the job, without `https://`.
   var name: String
-  /// With its registry.
+  /// Includes the registry.
   var repository: String
   /// A tag or a digest.
   var tag: String

@@ -42,7 +42,7 @@ struct DockerRules: Equatable, Sendable {
     rules.removeAll { rule in Self.bridge(of: rule).map { !exists($0) } ?? false }
   }
 
-  /// Forgets the ports that none of `containers`, the answer to `/containers/json`, has at that address any more.
+  /// Forgets the ports that none of `containers`, the response to `/containers/json`, has at that address any more.
   mutating func keepPorts(of containers: [JSONValue]) {
     var open: Set<[String]> = []
     for container in containers {
@@ -64,7 +64,7 @@ struct DockerRules: Equatable, Sendable {
   }
 
   /// The input for `iptables-restore --noflush` that brings these rules back into the firewall `saved`. They come after
-  /// the host's own. From the first that a chain lacks, all are written anew, which keeps their order.
+  /// the host's own. Each chain's rules are rewritten from the first missing rule onwards, which keeps their order.
   func script(restoringInto saved: String) -> String {
     let current = FirewallRules(saved: saved) { _ in true }
     let present = Set(current.rules)

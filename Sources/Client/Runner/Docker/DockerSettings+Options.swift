@@ -86,7 +86,7 @@ extension DockerSettings {
 }
 
 extension RunnerSettings {
-  /// Features that are unavailable on this machine, one sentence each.
+  /// Features that are unavailable on this host, one sentence each.
   public var limitations: [String] {
     var list = [network.obstacle, docker.obstacle].compactMap(\.self)
     if getuid() != 0 {

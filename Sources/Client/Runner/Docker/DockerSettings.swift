@@ -6,7 +6,7 @@ import Workload
 public struct DockerSettings: Sendable {
   /// The engine's socket; empty: no Docker.
   public var socket = "/var/run/docker.sock"
-  /// Host paths and named volumes.
+  /// Whether tasks may mount host paths and named volumes.
   public var allowsVolumes = false
   /// Whether tasks may ask for `privileged` containers.
   public var allowsPrivileged = false
@@ -23,12 +23,12 @@ public struct DockerSettings: Sendable {
     "/dev/dvb/*",
     "/dev/snd", "/dev/snd/*", "/dev/ttyUSB*", "/dev/ttyACM*", "/dev/ttyAMA*", "/dev/ttyS*", "/dev/serial/*",
   ]
-  /// Patterns for the entries of `security_opt` that may loosen a container.
+  /// Patterns for the entries of `security_opt` that may weaken a container's isolation.
   var allowedSecurityOptions: [String] = []
   /// Patterns for the names in `TaskSpecification.labels`.
   var extraLabels: [String] = []
   var selinuxLabel = ""
-  /// Default and maximum; 0: none.
+  /// The default and the maximum for `pids_limit`; 0 means unlimited.
   var processLimit: Int64 = 0
   /// The drivers whose plugin has `disable_log_collection`.
   var driversWithoutLogs: Set<String> = []
@@ -37,7 +37,7 @@ public struct DockerSettings: Sendable {
   /// The path of `nomadd-entrypoint`; nil: unknown.
   var entrypointProgram: String?
   var logType = "json-file"
-  /// Nil: as `ContainerRequest` finds fit for each task.
+  /// If nil, `ContainerRequest` chooses the options for each task.
   var logOptions: NameMap<String>?
   /// Docker's `config.json`, and the name of a credential helper.
   var credentialsFile = ""
@@ -51,11 +51,11 @@ public struct DockerSettings: Sendable {
   var removesExitedContainers = true
   /// Total MHz of all cores.
   public var cpuTotal: Int64 = 0
-  /// The number of this machine's cores.
+  /// The number of CPU cores of the host.
   public var coreCount: Int64 = 1
   /// The kernel supports `memory.swappiness`, as with cgroups v1.
   public var hasSwappiness = false
-  /// SELinux is enabled on this machine.
+  /// SELinux is enabled on this host.
   var hasSELinux = false
 
   public init() {}

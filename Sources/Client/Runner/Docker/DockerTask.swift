@@ -30,7 +30,7 @@ final class DockerTask: DriverTask {
   private var machine: ContainerMachine
   private var outages: DockerOutages
   private var isPerforming = false
-  /// What `prepare` has found, and the image.
+  /// The request and the image that `prepare` has produced.
   private var prepared: (request: ContainerRequest, image: ImageStore.Found)?
   private var wait: EndpointRequest?
   /// Known once the engine has answered.
@@ -60,7 +60,7 @@ final class DockerTask: DriverTask {
     allocations = settings.allocations
     trustedPorts = settings.trustedPorts
     directory = TaskDirectory(settings.allocations, specification.id)
-    // With volumes, a job can name any directory anyway.
+    // With volumes enabled, a job can name any directory anyway.
     let isExposed = specification.hasExposedPaths && !settings.docker.allowsVolumes
     pins = PinnedMounts(settings.allocations, specification.id, pins: isExposed)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
@@ -73,7 +73,7 @@ final class DockerTask: DriverTask {
   func start() { step { $0.start() } }
 
   func recover() {
-    // An earlier version may have started it.
+    // An earlier version of nomadd may have started the container without recording its mounts.
     if let config = try? DockerConfig(of: specification) { directory.recordMounts(of: config.hostSources) }
     if let process = record.process { watch(process) }
     if record.container != nil { standby.watch(specification.id) }
@@ -122,7 +122,8 @@ final class DockerTask: DriverTask {
 
   private var now: Instant { loop.moment.instant }
 
-  /// An answer that comes at once waits for the directive that is being carried out.
+  /// Feeds an input to the state machine and performs its directives. A reentrant call leaves its directives to the
+  /// outer call.
   private func step(_ input: (inout ContainerMachine) -> Void) {
     input(&machine)
     guard !isPerforming else { return }
@@ -175,7 +176,7 @@ final class DockerTask: DriverTask {
   }
 
   /// The parent of a container's first process is `conmon`, without which its output and its exit code are lost. Podman
-  /// 4.3.1 goes on calling such a container running.
+  /// 4.3.1 still reports such a container as running.
   private func watchMonitor(of process: ContainerProcess) {
     let ended = { [weak self] in
       if let self, process.isAlive { step { $0.handleMonitorEnd() } }
@@ -266,7 +267,7 @@ final class DockerTask: DriverTask {
     case .wait: wait = engine.ask("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
     case .remove: engine.remove(container: machine.container, completion: finish)
     case .stop(let seconds):
-      // The answer comes when the container has exited, and a second request would send it a second signal.
+      // The response arrives only when the container has exited, and a retry would signal it a second time.
       let limit = DockerEngine.limit + .seconds(Int64(Int32(clamping: seconds)))
       engine.ask("POST", path + "/stop?t=\(seconds)", within: limit, completion: finish)
     case .unpause: engine.ask("POST", path + "/unpause", completion: finish)
@@ -287,7 +288,7 @@ final class DockerTask: DriverTask {
     }
   }
 
-  /// Refuses the start for what Podman has added to the container, unless the operator allows privileged ones.
+  /// Rejects the start if Podman has added unsafe settings to the container, unless privileged containers are allowed.
   private func judgeAdditions(
     failed: @escaping (Result<HTTPResponse, EngineFailure>) -> Void, then next: @escaping () -> Void
   ) {
@@ -327,7 +328,7 @@ final class DockerTask: DriverTask {
     }
   }
 
-  /// The engine leaves a volume that exists as it is.
+  /// Creates the volumes in turn. The engine leaves an existing volume unchanged.
   private func create(
     volumes: ArraySlice<JSONValue>, failed: @escaping (Result<HTTPResponse, EngineFailure>) -> Void,
     then next: @escaping () -> Void
@@ -424,7 +425,7 @@ final class DockerTask: DriverTask {
       specification, LogSource(container: machine.container, path: path, isPodman: isPodman, hasTerminal: hasTerminal))
   }
 
-  /// No mark in the task's logs can show what is lost in these ways, so an event says beforehand that it may happen.
+  /// Warns with a task event if the log configuration can lose output, since such a loss cannot be marked in the logs.
   private func checkLogs(driver: String, dropsWhenFull: Bool) {
     guard !direct.isActive, settings.collectsLogs(of: specification), driver != "none" else { return }
     let viaAPI = "through the engine's API, which skips what the log has dropped"
@@ -441,8 +442,8 @@ final class DockerTask: DriverTask {
     report(.message("The task's logs may miss lines: \(reason)", details: [:]))
   }
 
-  /// The place of a loss is unknown, so the task gets an event, and its logs get no mark. Podman's service has no part
-  /// in the output.
+  /// Reports a dockerd outage with a task event. The logs get no marker, because the position of the loss is unknown.
+  /// Podman is exempt, since output does not pass through its service.
   private func reportOutage(after call: ContainerMachine.Call, failure: EngineFailure?) {
     guard !isPodman, !direct.isActive, settings.collectsLogs(of: specification) else { return }
     let time = now
@@ -454,7 +455,8 @@ final class DockerTask: DriverTask {
     report(.message(DockerOutages.message, details: [:]))
   }
 
-  /// The engine makes up 64 hexadecimal digits for a volume that an image or a job asks for without naming it.
+  /// The engine generates a name of 64 hexadecimal digits for a volume that an image or a job asks for without naming
+  /// it.
   private func isAnonymous(volume name: String) -> Bool {
     guard name.utf8.count == 64, name.allSatisfy(\.isHexDigit), let config = try? DockerConfig(of: specification)
     else { return false }

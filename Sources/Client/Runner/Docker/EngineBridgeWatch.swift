@@ -2,7 +2,7 @@ import Base
 import Client
 import Reactor
 
-/// Has the `EngineBridges` repaired from time to time, and tells the containers that stay cut off. The engines do not
+/// Periodically repairs the `EngineBridges`, and notifies the tasks whose containers stay cut off. The engines do not
 /// notice when a bridge loses its address, as it can at a restart of the host's network service.
 final class EngineBridgeWatch {
   private struct Entry {
@@ -35,7 +35,8 @@ final class EngineBridgeWatch {
   private var isClosed = false
 
   private static let comparisonInterval = Interval.seconds(10)
-  /// A fault must last this long, because devices also go while a container ends or its network is reloaded.
+  /// A fault must last this long to be reported, because devices also disappear while a container ends or its network
+  /// is reloaded.
   private static let patience = Interval.seconds(5)
 
   init(_ settings: RunnerSettings, on loop: Loop) {

@@ -2,10 +2,10 @@ import Base
 import Client
 import Reactor
 
-/// The addresses that the agent has seen on the bridges of an engine, and their repair. Blocks.
+/// The addresses that the agent has seen on the bridges of an engine, and their repair. The methods block.
 ///
-/// Only an address that was seen is restored, and only on the same device. The engine's word would not do: the gateway
-/// of a network may be a router, whose address the host must never take.
+/// Only an address that was seen is restored, and only on the same device. The gateway address that the engine reports
+/// is not enough: the gateway of a network may be a router, whose address the host must never take.
 struct EngineBridges: Equatable, Sendable {
   /// A running container in networks of the engine.
   struct Container: Sendable {
@@ -13,7 +13,7 @@ struct EngineBridges: Equatable, Sendable {
     let process: ContainerProcess?
   }
 
-  /// What cuts a container off, and has not been repaired.
+  /// An unrepaired fault that cuts a container off from its network.
   struct Fault: Sendable {
     /// The container's device on the host is down, or is on no bridge.
     var isDetached = false
@@ -23,7 +23,7 @@ struct EngineBridges: Equatable, Sendable {
 
   private struct Bridge: Equatable, Sendable {
     let address: HostNetwork.Address
-    /// Tells the device from a later one of the same name.
+    /// The interface index, which distinguishes the device from a later one of the same name.
     let index: Int
   }
 

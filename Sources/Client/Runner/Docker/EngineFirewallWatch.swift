@@ -12,7 +12,7 @@ final class EngineFirewallWatch {
   enum Finding {
     /// The rules have been seen for the first time.
     case mapped
-    /// On Podman this is the last finding. On Docker it comes once for each loss.
+    /// The rules are gone. Podman containers get no further findings; Docker containers get this once for each loss.
     case lost
   }
 
@@ -43,7 +43,7 @@ final class EngineFirewallWatch {
   private var toolsInUse: Set<EngineRules.Tool> = []
   private var hasWarned = false
   private var isClosed = false
-  /// From then on comparisons go on without a container.
+  /// Once this is true, comparisons continue even while there are no containers.
   private var hasSeenDockerRules = false
 
   /// A comparison starts one process for each tool.
@@ -64,7 +64,7 @@ final class EngineFirewallWatch {
     """
   }
 
-  /// Looks at Docker's rules before there is a container, because none with ports can start without them.
+  /// Checks Docker's rules before any container exists, because a container with ports cannot start without them.
   func begin() { if !isComparing { compare() } }
 
   func close() {
@@ -73,8 +73,8 @@ final class EngineFirewallWatch {
     timer?.cancel()
   }
 
-  /// Unless the running container `wasMapped`, it is dropped if it has no rules now: an engine needs none for a
-  /// rootless container, or in a network such as `macvlan`.
+  /// Watches a running container. Unless `wasMapped` is true, the container is no longer watched if it has no rules
+  /// now: an engine needs none for a rootless container, or in a network such as `macvlan`.
   func add(
     _ container: String, need: EngineRules.FirewallRequirement, wasMapped: Bool, notify: @escaping (Finding) -> Void
   ) {
@@ -87,7 +87,7 @@ final class EngineFirewallWatch {
   private func compare() {
     timer?.cancel()
     isComparing = true
-    // The rules of a container that is added meanwhile may be younger than what is read.
+    // Fix the list now: a container that is added during the read may have rules that the read misses.
     let containers = entries.keys.sorted()
     let tools = entries.values.allSatisfy(\.need.isDocker) ? [.iptables] : EngineRules.Tool.allCases
     loop.submitWork { () -> [RulesResult] in
@@ -140,7 +140,7 @@ final class EngineFirewallWatch {
     return repair.subnets.contains { $0.contains(address) }
   }
 
-  /// A host need not have both tools. But while one fails that has shown a container's rules, nothing counts as lost.
+  /// A host need not have both tools. But no rules count as lost while a tool that has listed some before is failing.
   private func finishComparison(of containers: [String], _ readings: [RulesResult]) {
     var served: Set<String> = []
     var failures: [(tool: EngineRules.Tool, text: String)] = []

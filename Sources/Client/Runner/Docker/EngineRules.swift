@@ -8,7 +8,7 @@ struct EngineRules: Sendable {
   enum Tool: CaseIterable, Sendable {
     case iptables, nft
 
-    /// Blocks.
+    /// Blocks the calling thread.
     func read() throws(TaskFailure) -> EngineRules {
       switch self {
       case .iptables:
@@ -23,19 +23,19 @@ struct EngineRules: Sendable {
 
   /// What a container needs the firewall for.
   struct FirewallRequirement: Hashable, Sendable {
-    /// In a network of the engine; nil if it has none.
+    /// The container's address in a network of the engine; nil if it has none.
     let address: IPAddress?
     let hasPorts: Bool
     var isDocker = false
-    /// Those of all its networks.
+    /// The gateways of all the container's networks.
     var gateways: [IPAddress] = []
   }
 
   /// Contains the IDs, or else the addresses, of the containers to which ports lead.
   private let targets: Set<String>
-  /// Those that can reach other hosts.
+  /// Podman's subnets that can reach other hosts.
   private let masqueraded: [IPNetwork]
-  /// The same for Docker.
+  /// Docker's subnets that can reach other hosts.
   private(set) var dockerSubnets: [IPNetwork] = []
   /// Nil unless `Tool.iptables` has read the firewall.
   private(set) var docker: DockerRules?
@@ -75,7 +75,8 @@ struct EngineRules: Sendable {
     }
   }
 
-  /// A container of Podman with ports is judged by those, and any other by its way out.
+  /// Whether the container's rules exist: the port mappings for a Podman container with ports, and otherwise the
+  /// masquerading of its subnet.
   func meet(_ need: FirewallRequirement, of container: String) -> Bool {
     if need.hasPorts, targets.contains(container) { return true }
     guard let address = need.address else { return false }
@@ -89,8 +90,8 @@ struct EngineRules: Sendable {
 }
 
 extension EngineRules.FirewallRequirement {
-  /// From the engine's description of a container. Nil if that is in no network of the engine, or in that of another
-  /// container: the client itself repairs the network of a group.
+  /// Reads the engine's description of a container. Nil if the container is in no network of the engine, or in another
+  /// container's network: the client itself repairs the network of a group.
   init?(_ description: JSONValue) {
     guard description["HostConfig"]?["NetworkMode"]?.string?.contains(":") != true else { return nil }
     let networks = description["NetworkSettings"]?["Networks"]?.object?.sorted.members ?? []

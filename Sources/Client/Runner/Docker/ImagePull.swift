@@ -4,7 +4,7 @@ import Reactor
 
 /// One image pull, shared by all tasks that are waiting for it.
 final class ImagePull {
-  /// Tasks with other credentials must neither benefit from these nor fail because of them.
+  /// The key includes the credentials, so that no task benefits from, or fails because of, another task's login.
   struct Key: Hashable {
     let image: DockerImage
     let credentials: RegistryCredentials

@@ -10,7 +10,7 @@ final class ImageStore {
   /// An image that the engine has.
   struct Found {
     let id: String
-    /// Its `USER`; empty if it has none.
+    /// The image's `USER`; empty if it has none.
     let user: String
     let entrypoint: [JSONValue]
     let command: [JSONValue]
@@ -19,14 +19,14 @@ final class ImageStore {
   typealias Completion = (Result<Found, TaskFailure>) -> Void
 
   let garbageCollector: DockerGarbageCollector
-  /// The major version of the engine that last told an image's ID, if that was Podman.
+  /// Podman's major version, from the last successful image lookup; nil for Docker.
   private(set) var podmanVersion: Int?
   private let loop: Loop
   private let settings: DockerSettings
   private let allocations: String
   private let engine: DockerEngine
   private var pulls: [ImagePull.Key: ImagePull] = [:]
-  /// The first one is under way, and the others wait for it.
+  /// The queue of archive loads. Only the first is in progress.
   private var loads: [() -> Void] = []
   private var isClosed = false
 
@@ -48,8 +48,8 @@ final class ImageStore {
     guard !config.hostArchive.isEmpty || config.texts["load"]?.isEmpty == false else {
       return fetch(config, in: directory, note: note, completion: completion)
     }
-    // The engine tells only the name of what it has loaded, and any other archive may take that name. So no load
-    // begins before the previous one has its image's ID.
+    // The engine reports only the name of a loaded image, and any other archive may take that name. So no load begins
+    // before the previous one has its image's ID.
     let enqueue = { [self] in
       loads.append { [self] in
         fetch(config, in: directory, note: note) { [self] result in
@@ -62,7 +62,7 @@ final class ImageStore {
     }
     let image = DockerImage(config.image)
     guard config.hostArchive.isEmpty, !image.isLatest, !config.flags.contains("force_pull") else { return enqueue() }
-    // A task whose image is there does not wait for the archives of others.
+    // A task whose image is already present does not queue behind other tasks' archives.
     identify(image) { local, _ in
       guard let local else { return enqueue() }
       note(Self.ignoredLoad)
@@ -173,7 +173,8 @@ final class ImageStore {
     }
   }
 
-  /// Gives the images that the engine finds in the archive: at least one. Those that it lacked are removed later.
+  /// Loads the archive and returns its images, at least one. Images that are new to the engine are garbage collected
+  /// later.
   private func load(
     _ path: String, _ directory: TaskDirectory, completion: @escaping (Result<[Found], TaskFailure>) -> Void
   ) {
@@ -197,7 +198,7 @@ final class ImageStore {
     }
   }
 
-  /// The last word of such a line is a name, an ID, or on Podman several names with commas between them.
+  /// The last word of a "Loaded image" line is a name, an ID, or on Podman several names with commas between them.
   private static func loadedImages(in lines: [JSONValue]) -> [DockerImage] {
     let texts = lines.compactMap { $0["stream"]?.string }.filter { $0.hasPrefix("Loaded image") }
     let words = texts.compactMap { $0.split(whereSeparator: \.isWhitespace).last }

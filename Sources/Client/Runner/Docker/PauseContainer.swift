@@ -4,7 +4,8 @@ import HTTP
 import Reactor
 import Workload
 
-/// The container that owns the network namespace of a group, because the engine lets containers join no other kind.
+/// The container that owns the network namespace of a group, because the engine lets containers join only a namespace
+/// that another container owns.
 struct PauseContainer {
   struct Running: Sendable {
     let id: String
@@ -16,13 +17,13 @@ struct PauseContainer {
 
   private let allocation: AllocationID
   private let engine: DockerEngine
-  /// Holds the ID of the image that this agent has imported. Its name would not do, because any job can `load` an
-  /// image of that name.
+  /// The file that holds the ID of the image that this agent has imported. The image's name cannot be trusted, because
+  /// any job can `load` an image of that name.
   private let imageRecord: String
   private let allocations: String
 
   /// The label that has the agent's directory of allocations. Other agents may share the engine, and this container has
-  /// no mount that would show whose it is.
+  /// no mount that would show which agent owns it.
   static let ownerLabel = "nomadd.alloc_dir"
 
   init(_ allocation: AllocationID, _ engine: DockerEngine, _ settings: RunnerSettings) {
@@ -41,7 +42,8 @@ struct PauseContainer {
     inspect { result in
       guard case .failure(let failure) = result, !failure.isUnanswered else { return completion(result) }
       remove { isGone in
-        // Podman 4.3.1 and 5.8.2 keep a container that others have joined. A start gives it a new namespace too.
+        // Podman 4.3.1 and 5.8.2 refuse to remove a container that others have joined. Starting it again gives it a new
+        // namespace too.
         guard isGone else { return start(completion) }
         guard let image = FileBytes.read(imageRecord).flatMap(PauseImage.id) else {
           return importImage(hostname: hostname, completion)

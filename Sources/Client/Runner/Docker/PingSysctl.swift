@@ -2,7 +2,7 @@ import Base
 import Glibc
 import Reactor
 
-/// The setting that lets every group send pings without the capability `net_raw`. Docker 20.10.24 makes it in each
+/// The setting that lets every group send pings without the capability `net_raw`. Docker 20.10.24 sets it in each
 /// network namespace, and Podman 4.3.1 and 5.8.2 do not.
 enum PingSysctl {
   static let name = "net.ipv4.ping_group_range"
@@ -10,8 +10,8 @@ enum PingSysctl {
 
   private static let configuration = "/etc/containers/containers.conf"
 
-  /// Whether the Podman at `socket` is asked for it. The kernel refuses groups that a user namespace lacks, so no
-  /// container would start in one. A range that the operator has chosen stays too.
+  /// Whether to request the sysctl from the Podman at `socket`. False with user namespaces, where the kernel rejects
+  /// unmapped groups and no container would start. Also false if the operator has configured a range.
   static func suitsPodman(at socket: String) -> Bool {
     guard FoundFile(onHost: socket)?.status?.st_uid == 0,
       FileBytes.read("/proc/self/gid_map")?.contains("\(UInt32.max)") != false

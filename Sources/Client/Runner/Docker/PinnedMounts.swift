@@ -4,11 +4,12 @@ import HTTP
 import Reactor
 import Workload
 
-/// The sources of a container's mounts. Each one in the allocation is opened part by part, at every start.
+/// Protects the sources of a container's mounts from symlink races. At every start, each source in the allocation is
+/// opened one path component at a time.
 ///
-/// The engine resolves a source by its path, and later. Where another task could put a link there meanwhile, the open
-/// file is mounted where no task can reach it, and the engine gets that place. An agent that may not mount, such as
-/// an ordinary user's, passes on only the sources that no other task can replace.
+/// The engine resolves a source later, by path. If another task could swap in a symlink meanwhile, the source is
+/// pinned: the open file is bind-mounted where no task can reach it, and the engine gets that path. An agent that may
+/// not mount, such as an unprivileged one, passes on only the sources that no other task can replace.
 final class PinnedMounts {
   private let parent: String
   private let directory: TaskDirectory
@@ -18,12 +19,12 @@ final class PinnedMounts {
   private var resolved: [String: AllocationPath] = [:]
 
   private static let prefix = ".mounts."
-  /// Each one is opened on the loop.
+  /// The number of sources is limited, because each is opened on the event loop.
   static let sourcesMax = 256
 
   /// Without `pins`, sources are only checked.
   init(_ allocations: String, _ id: TaskID, pins: Bool) {
-    // It keeps local users out, because a mount shows the permissions of its source.
+    // This private directory keeps local users out, because a mount shows the permissions of its source.
     parent = "\(allocations)/\(Self.prefix)\(id.task.fields(separatedBy: "/").joined(separator: "_"))-\(id.allocation)"
     directory = TaskDirectory(allocations, id)
     self.pins = pins
@@ -163,17 +164,18 @@ final class PinnedMounts {
     do throws(AllocationTree.Failure) {
       file = try directory.tree.resolve(path, links: isStandard ? .refused : .followed, creates: creates && !isStandard)
     } catch {
-      // The engine has its own words for that.
+      // Let the engine report the missing source with its own error message.
       if error == .system(ENOENT), !pins, !creates, !isStandard { return source }
       throw TaskFailure(.driver, "cannot mount \(source): \(error.reason)", isFinal: error == .escapes)
     }
-    // Its mode is all that keeps the local users out, and a container's root could change that.
+    // The mode of the allocation's directory is all that keeps the local users out, and a container's root could change
+    // that.
     guard !file.path.parts.isEmpty else {
       throw .withoutConsent("the allocation's directory cannot be mounted as a whole; mount its parts", key: "volumes")
     }
     resolved[source] = file.path
     guard pins else { return source }
-    // Private, or releasing it would also unmount a `secrets/` below the source.
+    // The mount must be private, or releasing it would also unmount a `secrets/` below the source.
     if let place = try bind(file, as: source, isRecursive: true, propagation: MS_PRIVATE) {
       resolved[place] = file.path
       return place
@@ -183,7 +185,7 @@ final class PinnedMounts {
     return source
   }
 
-  /// Pins one file system of a read-only host volume, without those in it. Tasks of any job that may write to the
+  /// Pins one file system of a read-only host volume, without its submounts. Tasks of any job that may write to the
   /// volume can rename the directories on the way to it.
   private func pin(_ source: String, inOneOf volumes: [String], followsHost: Bool) throws(TaskFailure) -> String {
     let expected = volumes.compactMap { volume -> String? in
@@ -216,7 +218,7 @@ final class PinnedMounts {
   }
 
   /// Whether no other task can replace a part of the path, given that all tasks of the group are held to this rule.
-  /// Then none of them has another's directory, and the task's own container does not run yet.
+  /// Then none of them mounts another task's directory, and the task's own container does not run yet.
   private func isOutOfReach(_ path: AllocationPath) throws(TaskFailure) -> Bool {
     if path.parts == ["alloc"] || path.parts == [GroupHosts.name] { return true }
     let own = try directory.path("").description

@@ -2,13 +2,13 @@ import Base
 import Client
 import HTTP
 
-/// What Podman has made of a container by itself, from its command and its image. Docker's API can turn none of it
-/// off, so the container is judged between its creation and its start, by Podman's own description.
+/// Checks the settings that Podman adds to a container on its own, based on the command and the image. Docker's API
+/// cannot turn them off, so the container is inspected through Podman's own API between its creation and its start.
 enum PodmanAdditions {
-  /// The request for that description.
+  /// The API path that inspects a container.
   static func path(ofContainer name: String) -> String { "/v4.0.0/libpod/containers/\(name)/json" }
 
-  /// The request for the image that the described container was made of. The container is created by the image's name,
+  /// The API path that inspects the described container's image by ID. The container is created by the image's name,
   /// under which another job may have put another image since that name was looked up.
   static func path(ofImageIn description: JSONValue) -> String? {
     guard let id = description["Image"]?.string?.trimmingPrefix("sha256:"), !id.isEmpty, id.allSatisfy(\.isHexDigit)
@@ -36,8 +36,8 @@ enum PodmanAdditions {
     return nil
   }
 
-  /// The same for its image. Podman 4.3.1 passes an image's annotations to the runtime, which takes those with these
-  /// prefixes as orders. Podman 5.8.2 passes none.
+  /// Like `refusal(ofContainer:)`, for the container's image. Podman 4.3.1 passes an image's annotations to the
+  /// runtime, which obeys annotations with these prefixes. Podman 5.8.2 passes none.
   static func refusal(ofImage description: JSONValue) -> TaskFailure? {
     let prefixes = ["org.systemd.", "run.oci.", "org.criu.", "cdi.k8s.io"]
     let names = (description["Annotations"]?.object?.members ?? []).map(\.name)

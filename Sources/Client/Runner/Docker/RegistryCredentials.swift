@@ -7,9 +7,9 @@ import Reactor
 struct RegistryCredentials: Hashable, Sendable {
   var user = ""
   var password = ""
-  /// The engine exchanges this one for a token of the registry.
+  /// An identity token, which the engine exchanges for a registry token.
   var token = ""
-  /// This one goes to the registry as it is.
+  /// A bearer token that is sent to the registry unchanged.
   var registryToken = ""
 
   var headers: [HTTPHeader] {
@@ -25,13 +25,12 @@ struct RegistryCredentials: Hashable, Sendable {
     ]
   }
 
-  /// The operator's credentials, from Docker's `config.json` or else from the plugin's helper. Blocks.
+  /// Looks up the operator's credentials in Docker's `config.json`, or else with the plugin's helper. This call blocks.
   ///
-  /// As the command of Docker 20.10.24 does, it uses the first that the file has of: the registry's entry in
-  /// `credHelpers`, `credsStore`, and the registry's entry in `auths`. An empty entry in `credHelpers` means `auths`.
-  /// So does a helper that fails. Where `auths` has no login either, Docker pulls without one; this throws, and leaves
-  /// that choice to `auth_soft_fail`.
-  /// `run` calls a helper's program with an input.
+  /// Like the CLI of Docker 20.10.24, it uses the first of these that the file has: the registry's entry in
+  /// `credHelpers`, `credsStore`, and the registry's entry in `auths`. An empty entry in `credHelpers` or a failing
+  /// helper falls back to `auths`. If the helper fails and `auths` has no login, Docker pulls anonymously; this
+  /// function throws, and leaves that choice to `auth_soft_fail`. `run` runs a helper program with the given input.
   static func find(
     for image: DockerImage, _ settings: DockerSettings,
     run: (String, [UInt8]) -> ProgramCall = { ProgramCall([$0, "get"], input: $1) }
@@ -74,7 +73,8 @@ struct RegistryCredentials: Hashable, Sendable {
     return (longest ?? candidates.first)?.value ?? JSONValue.null
   }
 
-  /// What a registry's login is stored under. For Docker Hub, `docker login` uses the first and Podman the second.
+  /// The keys under which a registry's login is stored. For Docker Hub, `docker login` uses the first and Podman the
+  /// second.
   private static func addresses(of registry: String) -> [String] {
     registry == "docker.io" ? ["https://index.docker.io/v1/", registry] : [registry]
   }
@@ -86,10 +86,10 @@ struct RegistryCredentials: Hashable, Sendable {
     let program = "docker-credential-" + helper
     for address in addresses(of: host(image.repository)) {
       let run = call(program, Array(address.utf8))
-      // These words are how the helpers' protocol says that.
+      // In the credential helper protocol, this message means that there is no login.
       if run.output.starts(with: "credentials not found".utf8) { continue }
       guard run.isSuccess, let answer = EndpointRequest.json(run.output) else {
-        // By that protocol, the reason of a failure is on standard output. An answer there would hold a password.
+        // A helper reports errors on standard output. JSON there may contain a password, so it is not quoted.
         let isReason = !run.isSuccess && !run.output.contains(UInt8(ascii: "{"))
         let reason = isReason ? String(decoding: run.output.prefix(300), as: UTF8.self) : ""
         throw TaskFailure(
@@ -103,7 +103,7 @@ struct RegistryCredentials: Hashable, Sendable {
   }
 
   private static func read(_ entry: JSONValue) throws(TaskFailure) -> RegistryCredentials {
-    // Docker 20.10.24 reads these names in any case.
+    // Docker 20.10.24 matches these keys case-insensitively.
     let text = { (name: String) in entry.object?.members.last { $0.name.lowercased() == name }?.value.string ?? "" }
     var result = RegistryCredentials(user: text("username"), password: text("password"), token: text("identitytoken"))
     result.registryToken = text("registrytoken")

@@ -4,17 +4,17 @@ import Client
 struct Submounts {
   /// False only if it is certain that there are none.
   var exist = false
-  /// Those that a container gets, relative to the directory, outer ones first.
+  /// The submounts that a container gets, relative to the directory, outer ones first.
   var shown: [String] = []
 
-  /// The mounts of containers come and go, and may be hundreds.
+  /// Mounts below these directories are skipped, because containers' mounts come and go and may number hundreds.
   private static let engineDirectories = [
     "/var/lib/docker", "/var/lib/containers", "/run/docker", "/run/containerd", "/run/containers",
   ]
 
   init() {}
 
-  /// Looks at the host. Nothing is shown of what is mounted for tasks, below `allocations`.
+  /// Reads the host's mount table. The mounts of tasks, below `allocations`, are left out.
   init(in directory: String, allocations: String) {
     guard let source = FoundFile(onHost: directory)?.place else { return }
     guard let points = MountPoint.all else {
@@ -27,7 +27,7 @@ struct Submounts {
       guard let path = point.path.path(below: source), !path.isEmpty else { continue }
       exist = true
       let isOfTask = skipped.contains { point.path.path(below: $0)?.isEmpty == false }
-      // One that lies under another mount has no path. Looking at an automount would mount it.
+      // A mount that is covered by another is unreachable by path. Opening an automount point would trigger it.
       if !isOfTask, !["nsfs", "autofs"].contains(point.type), FoundFile(onHost: point.path) != nil {
         paths.insert(path)
       }

@@ -78,7 +78,7 @@ struct ArtifactSource {
     url = base.replacing(" ", with: "%20") + (passed.isEmpty ? "" : "?" + passed.joined(separator: "&"))
   }
 
-  /// Refuses a password that the tools would take for a host, a port or a path, and so show in their arguments and
+  /// Rejects a password that the tools would mistake for a host, a port or a path, and so show in their arguments and
   /// errors. `location` is the source after its scheme.
   private static func checkLogin(in location: Substring, _ scheme: String, isGit: Bool) throws(TaskFailure) {
     let authority = location.prefix { !"/?#".contains($0) }

@@ -11,7 +11,7 @@ struct FetchRequest {
   var limits = FetchSettings()
   /// If not empty, the source is the ephemeral disk of these tasks.
   var diskTasks: [String] = []
-  /// For a disk behind HTTPS.
+  /// The TLS credentials for fetching a disk over HTTPS.
   var credentials: NodeCredentials?
   /// The SHA-256 of the other node's public key, in Base64; empty if that node has not named its key.
   var nodeKey = ""

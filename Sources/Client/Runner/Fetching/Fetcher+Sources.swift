@@ -13,7 +13,7 @@ extension Fetcher {
     let checksum = source.options["checksum"] ?? ""
     try get(source.url, to: Self.download, bytesMax: request.limits.downloadBytesMax)
     if isResponseEncoded {
-      // Some servers call every `.tar.gz` encoded, and its checksum is that of the bytes as they were sent.
+      // Some servers label every `.tar.gz` as gzip-encoded, although its checksum covers the bytes as they were sent.
       if !checksum.isEmpty, (try? verify(checksum)) != nil { return }
       try decode(Self.download, bytesMax: request.limits.downloadBytesMax)
     }
@@ -21,7 +21,7 @@ extension Fetcher {
   }
 
   /// Object stores send `Content-Encoding: gzip` unasked. A job that asks for an encoding gets the bytes as they are.
-  /// curl's `--compressed` would fail on the values that are no encoding, such as `UTF-8`.
+  /// curl's `--compressed` would fail on invalid encodings, such as `UTF-8`.
   private var isResponseEncoded: Bool {
     guard !request.artifact.headers.contains(where: { $0.name.lowercased() == "accept-encoding" }) else { return false }
     let text = FileBytes.read(Self.responseHeaders, maximum: 1 << 20) ?? ""
@@ -113,7 +113,7 @@ extension Fetcher {
     throw TaskFailure(.setup, "the checksum file has no entry for \(source.name.quoted)")
   }
 
-  /// `stage` is the absolute path of the working directory, which takes the secrets that git needs.
+  /// `stage` is the absolute path of the working directory, where the secrets that git needs are written.
   func clone(in stage: String) throws(TaskFailure) {
     var environment = [
       "GIT_ALLOW_PROTOCOL": "http:https:ssh:git", "GIT_TERMINAL_PROMPT": "0", "GIT_SSH_COMMAND": "ssh -o BatchMode=yes",

@@ -33,7 +33,7 @@ struct Fetcher {
   static let download = "download"
   static let tree = "tree"
   private static let diskRetrySeconds: [UInt32] = [1, 2, 4, 8, 15]
-  /// The exit codes of `curl` for a connection that was refused, cut short, closed without an answer, or reset.
+  /// The exit codes of `curl` for a connection that was refused, cut short, closed without a response, or reset.
   private static let connectionFailures: [Int32] = [7, 18, 52, 55, 56]
   /// curl's exit code for a certificate that it cannot verify.
   static let certificateFailure: Int32 = 60

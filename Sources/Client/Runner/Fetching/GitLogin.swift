@@ -7,7 +7,7 @@ import HTTP
 struct GitLogin {
   /// The URL without user and password.
   let url: String
-  /// What a credential helper answers.
+  /// The login in the output format of a git credential helper.
   let answer: [UInt8]
   /// Scheme, host and port. Submodules and redirects to other places do not get the login.
   private let origin: String
@@ -45,7 +45,7 @@ struct GitLogin {
     url = scheme + text(bytes[(at + 1)...])
   }
 
-  /// Options for git. The empty helper drops those of the agent's user, which would store the job's password.
+  /// Options for git. The empty helper disables the helpers of the agent's user, which would store the job's password.
   var options: [String] {
     let setting = "credential.\(origin).helper="
     return ["-c", setting, "-c", setting + "!f() { test \"$1\" != get || cat \"$\(Self.variable)\"; }; f"]

@@ -1,6 +1,6 @@
 import HTTP
 
-/// How this client proves itself to the HTTPS port of another, from which it fetches an ephemeral disk.
+/// The mTLS credentials with which this client fetches an ephemeral disk from another client's HTTPS port.
 public struct NodeCredentials: Hashable, Sendable {
   /// Absolute paths; the first is empty if the system's CAs are trusted.
   let caFile, certFile, keyFile: String
@@ -21,10 +21,10 @@ public struct NodeCredentials: Hashable, Sendable {
 
   var json: JSONValue { .array(([caFile, certFile, keyFile] + names).map(JSONValue.string)) }
 
-  /// The URL and curl's options for asking `https://<address>/...` under this name.
+  /// The URL and curl's options for requesting `https://<address>/...` while verifying the certificate against `name`.
   func request(_ url: String, as name: String) -> (url: String, options: [String]) {
     var options = ["--cert", certFile.replacing(":", with: "\\:"), "--key", keyFile]
-    // Without a path of its own, curl would trust the system's CAs as well.
+    // Without an explicit `--capath`, curl would trust the system's CAs as well.
     if !caFile.isEmpty { options += ["--cacert", caFile, "--capath", "/dev/null"] }
     let rest = url.dropFirst("https://".count)
     let address = rest.prefix { $0 != "/" }

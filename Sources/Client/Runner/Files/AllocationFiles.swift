@@ -8,7 +8,7 @@ import Workload
 public protocol FileReceiver: AnyObject {
   /// The complete reply, or the failure.
   func answerFiles(_ id: FileQueryID, _ result: Result<[UInt8], FileFailure>)
-  /// False: `.resume` follows when the reader can take more.
+  /// Sends a chunk. A result of false pauses the stream until `.resume` says that the reader can take more.
   func sendFile(_ id: FileReaderID, _ payload: [UInt8]) -> Bool
   /// A program has read this many more bytes of its input.
   func recordRead(_ count: Int, by id: FileReaderID)
@@ -60,7 +60,7 @@ public final class AllocationFiles {
     }
   }
 
-  /// Begins what the client has asked for. Results go to the receiver.
+  /// Starts to carry out a directive of the client. Results go to the receiver.
   public func perform(_ directive: FileDirective) {
     switch directive {
     case .ask(let id, .usage(let allocation, let tasks)): measure(allocation, tasks, for: id)

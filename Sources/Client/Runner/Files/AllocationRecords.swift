@@ -5,26 +5,26 @@ import Reactor
 import Wire
 import Workload
 
-/// Allocation state saved for the next run of the agent: one small file each.
+/// Allocation state saved for the next run of the agent, in one small file per allocation.
 ///
-/// A file has the record, zeros, and then `mark`, the record's length and its CRC-32. The zeros are room for a full
-/// disk, where the file is overwritten instead of replaced. Files of earlier versions have only the record.
+/// A file has the record, zeros, and then `mark`, the record's length and its CRC-32. The zeros reserve space for when
+/// the disk is full and the file must be overwritten in place. Files of earlier versions have only the record.
 ///
-/// A record that cannot be brought up to date is emptied, which needs no room. The servers may hear of an end that it
-/// lacks, so the next agent must ask them before it starts a task.
+/// A record that cannot be updated is truncated, which needs no space. The servers may learn of a task exit that the
+/// record lacks, so the next agent must ask them before it starts a task.
 ///
-/// The loop does not wait for the disk: files are synchronised on another thread, within a second or on request.
+/// The loop does not wait for the disk: files are fsynced on another thread, within a second or on request.
 public final class AllocationRecords {
-  /// Receives a sentence when an allocation cannot be saved.
+  /// Receives a warning when an allocation cannot be saved.
   var warn: (String) -> Void = { _ in }
   private let directory: String
   private let loop: Loop
-  /// What is tried again every second.
+  /// The records whose write has failed. They are retried every second.
   private var unwritten: [AllocationID: (record: [UInt8], failure: TaskFailure)] = [:]
   private var unsynchronised: Set<AllocationID> = []
   private var timer: DelayedCall?
   private var isSynchronising = false
-  /// Those who wait for the next synchronisation.
+  /// The callbacks that wait for the next fsync.
   private var waiting: [() -> Void] = []
 
   private static let mark = Array("nomadd:1".utf8)
@@ -49,7 +49,7 @@ public final class AllocationRecords {
     return Set(names.compactMap { $0.fields(separatedBy: ".").prefix(2).compactMap { AllocationID($0) }.first })
   }
 
-  /// Nil removes the record.
+  /// Saves the allocation's record, or removes it if `record` is nil.
   public func store(_ id: AllocationID, _ record: [UInt8]?) {
     let hadFailed = unwritten.removeValue(forKey: id) != nil
     guard let record else {
@@ -68,7 +68,8 @@ public final class AllocationRecords {
     timer = DelayedCall(on: loop, after: .seconds(1)) { [weak self] in self?.catchUp() }
   }
 
-  /// Why the allocation's record is out of date. The next agent would start its tasks a second time.
+  /// Retries a failed write, and returns the error if the record is still stale. With a stale record, the next agent
+  /// would start the tasks a second time.
   func failure(of id: AllocationID) -> TaskFailure? {
     if let record = unwritten[id]?.record { store(id, record) }
     return unwritten[id]?.failure
@@ -83,7 +84,7 @@ public final class AllocationRecords {
     waiting = []
   }
 
-  /// Calls `completion` when all that was stored so far has reached the disk. Requests share one wait for it.
+  /// Calls `completion` when every record stored so far is on disk. Concurrent requests share one round of fsyncs.
   func synchronise(_ completion: @escaping () -> Void) {
     waiting.append(completion)
     flush()
@@ -140,7 +141,7 @@ public final class AllocationRecords {
     return bytes
   }
 
-  /// Nil if it is damaged. A file that was cut short has no trailer, and is left to the decoder.
+  /// Nil if the record is corrupt. A file that was cut short has no trailer, and is left to the decoder.
   private static func unwrap(_ bytes: [UInt8]) -> [UInt8]? {
     if bytes.isEmpty { return nil }
     guard bytes.count >= trailerBytes, bytes.suffix(trailerBytes).starts(with: mark) else { return bytes }

@@ -7,7 +7,7 @@ import Workload
 struct AllocationTree: Sendable {
   enum Links {
     case refused
-    /// Those that stay inside the allocation are resolved here.
+    /// Links that stay inside the allocation are resolved by this type, not by the kernel.
     case followed
   }
 
@@ -25,7 +25,7 @@ struct AllocationTree: Sendable {
 
   let root: String
 
-  /// Parts that are opened for one path, those of links included.
+  /// The limit on the components opened for one path, including the components of link targets.
   private static let stepsMax = 255
 
   init(_ allocations: String, _ id: AllocationID) { root = "\(allocations)/\(id)" }
@@ -44,7 +44,7 @@ struct AllocationTree: Sendable {
     for _ in 0...Self.stepsMax {
       guard let part = rest.popFirst() else { return current }
       guard let place = current.path.appending(part) else { throw .escapes }
-      // Only a link has this part. The kernel's `..` is wherever a task has moved the directory by now.
+      // `..` can only come from a link target. Restart from the root, since a task may have moved this directory.
       if part == ".." {
         current = top
         rest = (place.parts + Array(rest))[...]

@@ -18,11 +18,12 @@ public func runArchiver(arguments: [String]) -> Int32 {
 
 /// Writes an ephemeral disk as a tar archive in the POSIX format. Blocks.
 ///
-/// Tasks may change the disk meanwhile, also those of other jobs that were handed a descriptor. So each entry is opened
-/// once, from the descriptor of its directory and without following a link, and all that is archived of it comes from
-/// that descriptor. The `tar` programs go by paths. Names are bytes, since they need not be UTF-8.
+/// Tasks may change the disk meanwhile, including tasks of other jobs that were handed a descriptor. So each entry is
+/// opened once, from the descriptor of its directory and without following a link, and its content and metadata come
+/// from that descriptor. The `tar` programs are unsuitable, because they open files by path. Names are bytes, since
+/// they need not be UTF-8.
 struct DiskArchive {
-  /// The command of the agent's program that calls `runArchiver`.
+  /// The `nomadd` subcommand that calls `runArchiver`.
   static let word = "task-archiver"
 
   private struct Inode: Hashable {
@@ -46,7 +47,7 @@ struct DiskArchive {
   private static let nestingMax = 400
 
   private let output: ([UInt8]) -> Bool
-  /// The first path of each file that has several.
+  /// The first path of each file that has several hard links.
   private var firstPaths: [Inode: [UInt8]] = [:]
 
   /// `output` takes the archive piece by piece. It returns false and sets `errno` on failure.
@@ -94,7 +95,7 @@ struct DiskArchive {
       if name.elementsEqual(".".utf8) || name.elementsEqual("..".utf8) { continue }
       let inner = path + [UInt8(ascii: "/")] + name
       guard let entry = FoundFile(bytes: name, in: directory) else {
-        // It has been deleted since the directory was read.
+        // The entry has been deleted since the directory was read.
         if errno == ENOENT { continue }
         throw Self.failure(inner)
       }

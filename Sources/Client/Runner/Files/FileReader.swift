@@ -145,7 +145,7 @@ struct FileReader: Sendable {
   private func numbers(_ task: String, _ stream: String) -> [Int] {
     let logs = try? tree.find("alloc/logs", for: "open")
     let prefix = "\(task).\(stream)."
-    // The task can put links and directories here, which are no logs.
+    // The task can put links and directories here, which are not logs.
     return logs?.withLink { place in
       FileTree.numbers(in: place, after: prefix).filter {
         FileTree.status("\(place)/\(prefix)\($0)").map { $0.st_mode & S_IFMT } == S_IFREG

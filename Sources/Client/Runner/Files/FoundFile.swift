@@ -3,10 +3,10 @@ import Glibc
 
 /// An open file, closed when this value is destroyed.
 ///
-/// It begins as a mere reference to the file, because opening a named pipe can block and opening a device can do harm.
+/// The file is first opened with `O_PATH`, because opening a named pipe can block and opening a device can do harm.
 final class FoundFile: Sendable {
   let descriptor: Int32
-  /// Where it is in its allocation, after links. The root for a file of the host.
+  /// The file's path in its allocation, with links resolved; `.root` for a host file.
   let path: AllocationPath
 
   /// `O_PATH`: opens even unreadable files, without side effects.
@@ -18,12 +18,12 @@ final class FoundFile: Sendable {
     self.path = path
   }
 
-  /// A link is opened itself. Nil sets `errno`.
+  /// Opens a symlink itself, without following it. Returns nil and sets `errno` on failure.
   convenience init?(_ name: String, in directory: Int32, path: AllocationPath = .root) {
     self.init(descriptor: unsafe openat(directory, name, Self.pathOnly | O_NOFOLLOW | O_CLOEXEC), path: path)
   }
 
-  /// The same for a name that need not be UTF-8.
+  /// Like `init(_:in:path:)`, for a name that need not be UTF-8.
   convenience init?(bytes name: [UInt8], in directory: FoundFile) {
     let text = name.map { CChar(truncatingIfNeeded: $0) } + [0]
     let descriptor = withExtendedLifetime(directory) {
@@ -32,13 +32,13 @@ final class FoundFile: Sendable {
     self.init(descriptor: descriptor, path: .root)
   }
 
-  /// Follows links. Nil sets `errno`.
+  /// Follows links. Returns nil and sets `errno` on failure.
   convenience init?(onHost name: String) {
     self.init(descriptor: unsafe open(name, Self.pathOnly | O_CLOEXEC), path: .root)
   }
 
   deinit {
-    // It may go away between a failed call and the look at its reason.
+    // Preserve `errno`, because this value may be destroyed between a failed call and the check of its error.
     let code = errno
     close(descriptor)
     errno = code
@@ -50,8 +50,8 @@ final class FoundFile: Sendable {
     return FoundFile(descriptor: unsafe open(link, O_RDONLY | O_NONBLOCK | O_CLOEXEC), path: path)
   }
 
-  /// A new descriptor, which the caller closes. Nil unless it is a regular file with one name: a task could have made
-  /// a second name for a file of the host.
+  /// Returns a new descriptor, which the caller closes. Nil unless this is a regular file with a link count of 1,
+  /// because a task could have hard-linked a host file.
   func openForWriting() -> Int32? {
     guard kind == S_IFREG, status?.st_nlink == 1 else { return nil }
     let descriptor = withLink { unsafe open($0, O_WRONLY | O_NONBLOCK | O_CLOEXEC) }

@@ -6,19 +6,21 @@ import Reactor
 /// Carries one output stream of a process to its log files. The supervisor copies it, so the agent may be down.
 ///
 /// It is a named pipe that the process also holds open for reading. So if the supervisor is killed, the process gets no
-/// error, and the agent hands the pipe to the next one. The kernel buffers 64 KiB meanwhile; then the writer blocks.
+/// error, and the agent hands the pipe to the next supervisor. The kernel buffers 64 KiB meanwhile; then the writer
+/// blocks.
 final class LogPipe {
   private let path: String
   private let stream: String
   private let record: String
   private let containerDirectory: String?
-  /// The socket to which a container sends the pipe to its engine, until a supervisor has it.
+  /// The socket on which the container passes the descriptor of the engine's pipe. Held until a supervisor takes it.
   private var mailbox: Int32?
   private let directory: TaskDirectory
   private let layout: TaskLog.Layout
   private let supervisor: [String]
   private let loop: Loop
-  /// Never read. It keeps what is in the pipe when neither the process nor a supervisor is left. -1: nothing to copy.
+  /// A read end that is never read. It preserves the buffered output when neither the process nor a supervisor is left.
+  /// -1 if there is nothing to copy.
   private var reader: Int32 = -1
   private var connection: PipeEndpoint?
   private var retry: DelayedCall?
@@ -61,7 +63,7 @@ final class LogPipe {
     throw TaskDirectory.failure("open \(path)")
   }
 
-  /// Makes sure that a supervisor copies the pipe, if there is one. Those of earlier versions did not.
+  /// Makes sure that a supervisor copies the pipe, if the pipe exists. The supervisors of earlier versions did not.
   func resume() {
     reader = unsafe Glibc.open(path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC)
     if reader >= 0 { handOver() }
@@ -75,7 +77,7 @@ final class LogPipe {
     limit = DelayedCall(on: loop, after: .seconds(5)) { [weak self] in self?.end() }
   }
 
-  /// The copying goes on without the agent.
+  /// Detaches from the pipe. The supervisor continues to copy the output without the agent.
   func close() {
     connection?.close()
     retry?.cancel()

@@ -2,7 +2,7 @@ import Base
 import Client
 import Workload
 
-/// Reads the times of one log file, whose format is in `LogTimes.h`. A task may have replaced them, so no link is
+/// Reads the timestamps of one log file, whose format is in `LogTimes.h`. A task may have replaced them, so no link is
 /// followed, and the work is bounded whatever they hold.
 struct LogTimes {
   private let file: FoundFile
@@ -19,7 +19,7 @@ struct LogTimes {
     self.file = file
   }
 
-  /// Gives `output` its times. If there are too many, it loses its end instead, but never all of its text.
+  /// Adds the timestamps to `output`. If there are too many, its text is shortened, but never to nothing.
   func fill(_ output: inout TimedOutput) {
     for entry in entries(from: lastIndex(notAfter: output.offset), count: Self.countMax) {
       let offset = Int(clamping: max(0, entry.offset - output.offset))

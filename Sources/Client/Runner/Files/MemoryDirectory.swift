@@ -2,11 +2,11 @@ import Base
 import Crypto
 import Glibc
 
-/// A client's private directory on a tmpfs. What is in it outlives the agent, but reaches no disk and ends with a
-/// reboot.
+/// A client's private directory on a tmpfs. Its contents outlive the agent, but are never written to disk and are lost
+/// at a reboot.
 public enum MemoryDirectory {
   /// Finds or makes the directory of the node with this secret, which keeps others from guessing its name. Nil if the
-  /// machine has no such place.
+  /// host has no suitable tmpfs.
   public static func path(forNode secret: String) -> String? {
     let mounts = FileBytes.read("/proc/self/mounts", maximum: 16 << 20) ?? ""
     let name = (Digest.sha256.of(Array(("memory " + secret).utf8)) ?? []).prefix(12).map { String($0, radix: 16) }

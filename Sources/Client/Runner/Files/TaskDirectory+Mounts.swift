@@ -18,13 +18,13 @@ struct GroupHosts {
   ]
 }
 
-/// Single files that containers mount. A mount stays with the file that it was made of, so these are never replaced.
+/// Single files that containers mount. A bind mount stays with its original inode, so these files are never replaced.
 extension TaskDirectory {
   /// Lists the files of the allocation that are mounted by themselves, with a NUL after each path.
   private var mountedFiles: String { allocation + "/.mounted-files" }
 
-  /// From now on, `write` changes those of `sources` that are files in place. Relative ones are in the task's
-  /// directory.
+  /// Records which of `sources` are regular files, so that `write` updates them in place from now on. Relative paths
+  /// start in the task's directory.
   func recordMounts(of sources: [String]) {
     let known = mountedPaths
     var paths = known
@@ -36,7 +36,7 @@ extension TaskDirectory {
       else { continue }
       paths.append(file.path.description)
     }
-    // The list only grows, so it is whole at every moment.
+    // The list only grows, so overwriting it in place never loses an entry.
     if paths != known { FileBytes.overwrite(mountedFiles, with: paths.flatMap { Array($0.utf8) + [0] }) }
   }
 
@@ -47,8 +47,8 @@ extension TaskDirectory {
     return (FileBytes.read(mountedFiles, maximum: 4 << 20) ?? "").fields(separatedBy: "\0").filter { !$0.isEmpty }
   }
 
-  /// Adds what the group's `/etc/hosts` lacks. What containers have written there stays, unless the group's address
-  /// has changed.
+  /// Adds the lines that the group's `/etc/hosts` lacks. Lines that containers have written are kept, unless the
+  /// group's address has changed.
   func share(_ hosts: GroupHosts) throws(TaskFailure) {
     let path = "\(allocation)/\(GroupHosts.name)"
     let present = FileBytes.read(path, maximum: 1 << 20) ?? ""

@@ -25,7 +25,7 @@ extension TaskDirectory {
     throw Self.failure("mount \(task)/secrets")
   }
 
-  /// The same for `private/`, which only the agent enters. Call it after `mountSecrets`.
+  /// Mounts a tmpfs on `private/`, which only the agent can enter. Call it after `mountSecrets`.
   func mountPrivate() throws(TaskFailure) {
     try withParent(of: TaskSpecification.vaultTokenPath) { _, _ in }
     let own = try open("")

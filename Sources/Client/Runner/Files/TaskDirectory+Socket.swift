@@ -3,9 +3,9 @@ import Glibc
 import Reactor
 
 extension TaskDirectory {
-  /// Makes `secrets/api.sock` anew, open to all users, and returns the listening descriptor.
+  /// Recreates `secrets/api.sock`, open to all users, and returns the listening descriptor.
   ///
-  /// The directory is the task's, so no link in it is followed. The way through `/proc` also keeps the name within the
+  /// The directory is the task's, so no link in it is followed. Going through `/proc` also keeps the name within the
   /// 108 bytes of a socket's address.
   func listenForAPI() throws(TaskFailure) -> Int32 {
     if (try? open("secrets"))?.kind != S_IFDIR { try build([]) }
@@ -16,7 +16,7 @@ extension TaskDirectory {
     guard let descriptor = secrets.withLink({ HostSystem.listen(atPath: "\($0)/\(name)") }) else {
       throw Self.failure(operation)
     }
-    // A second name would mean that the task has put a socket of somebody else's in its place.
+    // A second hard link would mean that the task has swapped in somebody else's socket.
     guard let made = FoundFile(name, in: secrets.descriptor), made.kind == S_IFSOCK, made.status?.st_nlink == 1,
       made.withLink({ unsafe chmod($0, 0o666) }) == 0
     else {

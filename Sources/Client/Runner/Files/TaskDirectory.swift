@@ -25,7 +25,7 @@ struct TaskDirectory: Sendable {
   var allocation: String { tree.root }
   var task: String { "\(allocation)/\(name)" }
 
-  /// The place of a path that is relative to the task's directory.
+  /// Converts a path relative to the task's directory into a path in the allocation.
   func path(_ relative: String) throws(TaskFailure) -> AllocationPath {
     guard let own = AllocationPath(task: name) else {
       throw TaskFailure(.setup, "\(name.quoted) cannot be the name of a task's directory")
@@ -42,7 +42,7 @@ struct TaskDirectory: Sendable {
     }
   }
 
-  /// Whether containers get it without asking, so that it must never be a link.
+  /// Whether `place` is mounted into containers by default, and so must never be a symlink.
   func isStandard(_ place: AllocationPath) -> Bool {
     ["../alloc", Self.logs, "", "local", "secrets"].contains {
       (try? path($0))?.description == place.description
@@ -228,7 +228,8 @@ enum FileBytes {
     close(descriptor)
   }
 
-  /// Writes over the beginning of a file, which needs no room if it is long enough. Sets `errno` on failure.
+  /// Writes over the beginning of a file, which needs no free space if the file is long enough. Sets `errno` on
+  /// failure.
   @discardableResult static func overwrite(_ path: String, with bytes: [UInt8]) -> Bool {
     let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { return false }

@@ -13,7 +13,7 @@ struct TaskRecords {
     name = "\(id.allocation).\(id.task)"
   }
 
-  /// Also that of the task's other files here.
+  /// The common path prefix of the task's records and its other state files.
   var prefix: String { "\(directory)/\(name)" }
 
   /// The file that says how much of a container's output has been copied.
@@ -33,15 +33,15 @@ struct TaskRecords {
     if run > 0 { unsafe unlink(path(run - 1)) }
   }
 
-  /// For a task whose allocation has lost its own record.
+  /// The highest run that has a record. Used for a task whose allocation has lost its own record.
   var newestRun: UInt64? { FileTree.numbers(in: directory, after: name + ".").last.map { UInt64($0) } }
 }
 
-/// The record of a container's run. It gets the exit before the engine is told to forget it.
+/// The record of a container's run. The exit is written to it before the container is removed.
 struct ContainerRecord {
   let path: String
 
-  /// The room is taken at the start, and the exit overwrites it, which works on a full disk.
+  /// The record's space is reserved at the start and overwritten in place, which works on a full disk.
   private static let size = 256
   private static let mappedMark = "mapped"
 
@@ -49,15 +49,18 @@ struct ContainerRecord {
     guard write("container") else { throw TaskDirectory.failure("write \(path)") }
   }
 
-  /// Anybody may rename a container, so the next agent looks for its ID. If this fails, it looks for the name.
+  /// Anybody may rename a container, so the next agent looks for its ID. If this write fails, that agent looks for the
+  /// name.
   func note(container id: String) { _ = write("container \(id)") }
 
-  /// On a second line, which earlier versions do not read. If this fails, the next agent relies on the engine alone.
+  /// Records the process on a second line, which earlier versions do not read. If this fails, the next agent relies on
+  /// the engine alone.
   func note(_ process: ContainerProcess, of container: String) {
     _ = write("container \(container)\nprocess \(process.id) \(process.start)\n\(wasMapped ? Self.mappedMark : "")")
   }
 
-  /// On a third line. If this fails, the next agent does not notice rules that were lost while no agent ran.
+  /// Records on a third line that the firewall has rules for the container. If this fails, the next agent does not
+  /// notice rules that were lost while no agent ran.
   func recordMapped() { _ = write((lines + [""]).prefix(2).joined(separator: "\n") + "\n" + Self.mappedMark) }
 
   /// Whether the firewall was seen to have rules for the container.
@@ -87,8 +90,8 @@ struct ContainerRecord {
 
   var exit: TaskExit? { Self.exit(in: lines[0]) }
 
-  /// On a fourth line, because the next agent still has to copy the container's last output. If this fails, that agent
-  /// relies on the engine alone.
+  /// Records an exit that the standby logger saw. It goes on a separate, fourth line, because the next agent still has
+  /// to copy the container's last output. If this fails, that agent relies on the engine alone.
   func note(standbyExit exit: TaskExit) {
     guard container != nil else { return }
     _ = write((lines + ["", ""]).prefix(3).joined(separator: "\n") + "\n" + Self.line(of: exit))

@@ -2,7 +2,7 @@ import Base
 import Client
 import Workload
 
-/// The host's IPv4 firewall as `iptables-save` prints it, and the changes that bring the rules of allocations in order.
+/// The host's IPv4 firewall as `iptables-save` prints it, and the changes that repair the rules of allocations.
 ///
 /// What the CNI plugins 1.1.1 write for an allocation:
 ///
@@ -13,7 +13,8 @@ import Workload
 ///
 /// The agent adds `loopbackGuards` for each bridge.
 ///
-/// Their `CHECK` cannot stand in for this comparison: that of `portmap` fails on an intact network without IPv6.
+/// The plugins' `CHECK` command cannot replace this comparison, because in `portmap` it fails on an intact network
+/// without IPv6.
 struct FirewallRules: Hashable, Sendable {
   struct Rule: Hashable, Sendable {
     let table: String
@@ -45,7 +46,7 @@ struct FirewallRules: Hashable, Sendable {
       table == "mangle" && chain == "PREROUTING" && text.hasSuffix(FirewallRules.loopbackGuardEnding)
     }
 
-    /// These are put before all others of their chain.
+    /// Whether the rule is inserted at the top of its chain instead of being appended.
     fileprivate var comesFirst: Bool {
       ["CNI-FORWARD", "CNI-HOSTPORT-MASQ"].contains(value(of: "-j")) || (chain == "CNI-FORWARD" && isShared)
         || isLoopbackGuard
@@ -103,7 +104,7 @@ struct FirewallRules: Hashable, Sendable {
   /// The form that `init(saved:)` reads.
   static func saved(_ rules: [Rule]) -> String { rules.map { "*\($0.table)\n-A \($0.chain) \($0.text)\n" }.joined() }
 
-  // MARK: Whose they are
+  // MARK: Ownership
 
   /// The allocations that have rules for one of these networks, sorted.
   func allocations(in networks: [String]) -> [AllocationID] {
@@ -128,7 +129,7 @@ struct FirewallRules: Hashable, Sendable {
     return Set(named.map { String($0.prefix { $0 != "/" && $0 != ":" }) })
   }
 
-  /// What all allocations need. Of the chain for operators, that is only the rule that admits traffic to the bridge.
+  /// The rules that all allocations need. In the admin chain, that is only the rule that admits traffic to the bridge.
   func sharedRules(bridge: String) -> [Rule] {
     rules.filter { rule in
       guard rule.chain == NetworkSettings.adminChain else { return rule.isShared }
@@ -143,13 +144,13 @@ struct FirewallRules: Hashable, Sendable {
   // MARK: Changing them
 
   /// The input for `iptables-restore --noflush` that replaces rules, in one step for each table. An allocation's chains
-  /// go with the last rule that jumps to them.
+  /// are deleted with the last rule that jumps to them.
   func script(removing old: [Rule], adding new: [Rule] = []) -> String {
     var lines: [String] = []
     for table in Set((old + new).map(\.table)).sorted() {
       let removed = old.filter { $0.table == table }
       let added = new.filter { $0.table == table }
-      // The targets that are no chains, such as `DNAT`, have no hyphen.
+      // The targets that are not chains, such as `DNAT`, have no hyphen.
       let needed =
         added.map(\.chain) + added.compactMap { $0.value(of: "-j") }.filter { $0.contains("-") || $0 == "DOCKER" }
       let missing = Set(needed).subtracting(Self.builtInChains).subtracting(chains[table] ?? [])

@@ -14,9 +14,9 @@ final class GroupNetworks {
   private let steps = SerialSteps()
   private let report: (AllocationID, NetworkReport) -> Void
   var warn: (String) -> Void = { _ in }
-  /// The networks that must go, and have not gone yet.
+  /// The allocations whose networks are still to be removed.
   private var ending: Set<AllocationID> = []
-  /// Those of the last comparison.
+  /// The errors of the last comparison.
   private var failures: [String] = []
   private var timer: DelayedCall?
 
@@ -119,7 +119,7 @@ final class GroupNetworks {
   }
 
   private func compare() {
-    // Their pause containers could not be removed.
+    // Retry the networks whose pause containers could not be removed.
     for id in ending.sorted() { disconnect(id) }
     steps.enqueue { [self] in
       loop.submitWork { [settings, ending] () -> NetworkReconciler in

@@ -68,7 +68,7 @@ enum HostNetwork {
     ownAddresses?.contains { IPAddress.v4($0.host) == IPAddress(address) } ?? true
   }
 
-  /// Includes those of devices that are down. Nil if the kernel cannot be asked.
+  /// The host's IPv4 addresses, including those of devices that are down. Nil if the kernel cannot be asked.
   static var ownAddresses: [Address]? {
     var found: [Address] = []
     var list: UnsafeMutablePointer<ifaddrs>?
@@ -96,7 +96,7 @@ enum HostNetwork {
     let descriptor = socket(AF_INET, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard descriptor >= 0 else { return nil }
     defer { close(descriptor) }
-    // A `struct ifreq`: 16 bytes for the name, and then the answer.
+    // A `struct ifreq`: 16 bytes for the name, and then the result.
     var request = [UInt8](repeating: 0, count: 40)
     for (index, byte) in device.utf8.prefix(15).enumerated() { request[index] = byte }
     return unsafe request.withUnsafeMutableBytes { bytes in

@@ -5,8 +5,8 @@ import HTTP
 import Reactor
 import Workload
 
-/// Comparing a complete network with its record, and restoring what others have removed or changed. The inside of
-/// the namespace is compared only if no task may change it: one that does, such as a VPN, means to.
+/// Comparing a complete network with its record, and restoring what others have removed or changed. The inside of the
+/// namespace is compared only if no task may change it: a task such as a VPN changes it on purpose.
 extension NetworkAttachment {
   /// Whether the plugins have all succeeded, and the namespace has not gone since, as it does at a reboot.
   var isLive: Bool { record["completeFor"] != nil && NetworkNamespace.exists(path) }
@@ -16,14 +16,14 @@ extension NetworkAttachment {
     return interfaces.filter { $0["sandbox"] == nil }.compactMap { $0["name"]?.string }
   }
 
-  /// The host's ends of the cables into the namespace. Their names are random, and they go when the namespace does.
+  /// The host ends of the veth pairs into the namespace. Their names are random, and they vanish with the namespace.
   private var cables: [String] { hostDevices.filter { $0.hasPrefix("veth") } }
 
   private func plugin(ofType type: String) -> JSONValue? { plugins.first { $0["type"]?.string == type } }
 
   /// Gives the namespace its file again if that was deleted while tasks run in it. Returns whether it has done so.
   func restoreNamespace() throws(TaskFailure) -> Bool {
-    // The kernel reuses the inode of a namespace that is gone, so a cable must show that this one is not.
+    // The kernel reuses the inode of a destroyed namespace, so a veth device must prove that this one still exists.
     guard record["completeFor"] != nil, !NetworkNamespace.exists(path), let inode = record["namespace"]?.string,
       let cable = cables.first, try Self.device(cable) != nil,
       let process = UInt64(inode).flatMap({ HostNetwork.processesByNamespace()[$0] }),
@@ -52,8 +52,8 @@ extension NetworkAttachment {
     return missing.hasPrefix("route") ? "its namespace had lost a route" : "its namespace had lost the \(missing)"
   }
 
-  /// Notes the addresses and routes that the namespace has now as those that it should have. Plugins other than
-  /// `bridge` may have a daemon that changes them.
+  /// Records the namespace's current addresses and routes as the desired state. Plugins other than `bridge` may have a
+  /// daemon that changes them.
   mutating func recordInside() throws(TaskFailure) {
     guard record["comparesInside"]?.bool == true, bridgeName != nil else { return }
     record["inside"] = .array(try HostNetwork.addressesAndRoutes(in: path).map(JSONValue.string))
@@ -71,11 +71,11 @@ extension NetworkAttachment {
     }
   }
 
-  /// Turns the bridge's own switch for forwarding on, which `ip_forward` does not show. Returns whether it was off.
+  /// Enables the bridge's own `forwarding` sysctl, which `ip_forward` does not reflect. Returns whether it was off.
   func restoreForwarding() throws(TaskFailure) -> Bool {
     guard needsForwarding, let bridgeName else { return false }
     let file = "/proc/sys/net/ipv4/conf/\(bridgeName)/forwarding"
-    // Turning `ip_forward` on sets the switches of all devices.
+    // Turning `ip_forward` on enables forwarding on all devices.
     guard FileBytes.read(file) == "0\n", FileBytes.read(HostNetwork.forwardingSwitch) != "0\n" else { return false }
     guard FileBytes.overwrite(file, with: Array("1".utf8)) else {
       throw TaskDirectory.failure("turn forwarding on for the bridge \(bridgeName)")
@@ -101,7 +101,8 @@ extension NetworkAttachment {
   }
 
   /// Calls the plugins again in the same namespace, so that the tasks keep their sockets, and if possible their
-  /// address. Until it has succeeded the record says that it has begun, so a failed or interrupted attempt is repeated.
+  /// address. The record marks the repair as in progress until it succeeds, so a failed or interrupted attempt is
+  /// retried.
   mutating func reconnect() throws(TaskFailure) {
     let arguments = record["arguments"]?.string ?? "IgnoreUnknown=true"
     record["isReconnecting"] = true
@@ -109,7 +110,7 @@ extension NetworkAttachment {
     var next = self
     next.record["isReconnecting"] = nil
     if isBridge { next.record["plugins"] = .array(settings.withCurrentSubnet(plugins)) }
-    // Plugins fail to delete what is gone already. What matters is whether they can add it.
+    // `DEL` fails for resources that are already gone. Only the result of `ADD` matters.
     _ = deletePlugins()
     do throws(TaskFailure) {
       // `host-local` takes the address to give from the argument `IP`.
@@ -136,12 +137,12 @@ extension NetworkAttachment {
     return true
   }
 
-  /// Whether the host must forward packets for it.
+  /// Whether the host must forward packets for this network.
   var needsForwarding: Bool { plugin(ofType: "bridge")?["isGateway"]?.bool == true }
 
   // MARK: The firewall
 
-  /// What the plugins have written; nil if an earlier version of the agent has made the network.
+  /// The rules that the plugins have written; nil if an earlier version of the agent has made the network.
   var recordedRules: (own: [FirewallRules.Rule], shared: [FirewallRules.Rule])? {
     guard let own = record["ownRules"]?.string, let shared = record["sharedRules"]?.string else { return nil }
     // The records of earlier versions lack the guards.
@@ -154,7 +155,8 @@ extension NetworkAttachment {
     return FirewallRules.loopbackGuards(bridge: bridgeName)
   }
 
-  /// Call it before the plugins, which open the way from the bridge to the host's loopback addresses.
+  /// Adds the missing loopback guards. Must run before the plugins, which make the host's loopback addresses reachable
+  /// from the bridge.
   func guardLoopback() throws(TaskFailure) {
     let guards = loopbackGuards
     guard !guards.isEmpty else { return }
@@ -165,18 +167,18 @@ extension NetworkAttachment {
     }
   }
 
-  /// Notes the rules that the network has now as those that it should have. Call `store` afterwards.
+  /// Records the network's current rules as the desired state. Call `store` afterwards.
   mutating func recordRules(in firewall: FirewallRules) {
     let own = firewall.rules(of: allocation, address: address)
     record["ownRules"] = .string(FirewallRules.saved(own))
     record["sharedRules"] = .string(
       FirewallRules.saved(own.isEmpty ? [] : firewall.sharedRules(bridge: settings.bridgeName)))
-    // If the file has just been deleted, the former inode is all that can bring it back.
+    // If the namespace's file has just been deleted, keep the recorded inode, which is needed to restore it.
     if let inode = HostNetwork.inode(of: path) { record["namespace"] = .string("\(inode)") }
   }
 
-  /// A UDP sender that keeps its port would otherwise keep, for as long as it sends, the translation that it got while
-  /// the rules were different.
+  /// Deletes the network's UDP conntrack entries. A sender with a fixed source port would otherwise keep its stale NAT
+  /// translation for as long as it sends.
   func resetFlows() throws(TaskFailure) {
     let mappings = plugins.flatMap { $0["runtimeConfig"]?["portMappings"]?.array ?? [] }
     let ports = mappings.compactMap { $0["hostPort"]?.integer.flatMap { UInt16(exactly: $0) } }

@@ -16,7 +16,8 @@ struct NetworkAttachment: Sendable {
   private let trustedPorts: [PortHolder]
 
   private static let recordPrefix = "network."
-  /// Has a copy of each record. Like the namespaces, the copies outlast the agent's data directory but not a reboot.
+  /// The directory with a copy of each record. Like the namespaces, the copies outlast the agent's data directory but
+  /// not a reboot.
   private static let copies = "/var/run/nomadd-networks"
 
   init(_ allocation: AllocationID, _ settings: RunnerSettings) {
@@ -49,19 +50,19 @@ struct NetworkAttachment: Sendable {
   }
 
   var exists: Bool { record["owner"] != nil || FileTree.status(file) != nil }
-  /// Also if the record is damaged.
+  /// Whether the network has a pause container. Assumed to be true if the record is corrupt.
   var hasContainer: Bool { record["hasContainer"]?.bool ?? exists }
   var path: String { HostNetwork.namespace(of: allocation) }
   var plugins: [JSONValue] { record["plugins"]?.array ?? [] }
 
-  /// Whether it is of the mode `bridge`.
+  /// Whether the network's mode is `bridge`.
   var isBridge: Bool {
     plugins.contains {
       $0["name"]?.string == NetworkSettings.bridgeNetwork && $0["bridge"]?.string == settings.bridgeName
     }
   }
 
-  /// Its IPv4 address; empty if it has none.
+  /// The allocation's IPv4 address; empty if it has none.
   var address: String {
     let addresses = (record["result"]?["ips"]?.array ?? []).compactMap { $0["address"]?.string?.prefix { $0 != "/" } }
     return String(addresses.first { !$0.hasPrefix("127.") && !$0.contains(":") } ?? "")
@@ -125,7 +126,7 @@ struct NetworkAttachment: Sendable {
     return network
   }
 
-  /// Keeps the namespace that `source` refers to at `path`, or a new one if that is empty.
+  /// Bind-mounts the namespace `source` at `path`, or a new namespace if `source` is empty.
   func keepNamespace(_ source: String) throws(TaskFailure) {
     unsafe mkdir(HostNetwork.namespaces, 0o755)
     do throws(LoopError) { try NetworkNamespace.keep(source, at: path) } catch { throw TaskFailure(.setup, "\(error)") }
@@ -150,7 +151,7 @@ struct NetworkAttachment: Sendable {
     }
   }
 
-  /// Returns what could not be removed.
+  /// Calls `DEL` on the plugins in reverse order, and returns their error messages.
   func deletePlugins() -> [String] {
     var failures: [String] = []
     for plugin in plugins.reversed() {
@@ -159,11 +160,11 @@ struct NetworkAttachment: Sendable {
     return failures
   }
 
-  /// Returns what could not be removed.
+  /// Tears down the network and its namespace, and returns the plugins' error messages.
   func undo() -> [String] {
     defer { NetworkNamespace.release(path) }
     let failures = deletePlugins()
-    // A kernel that does not list its flows must not keep a network from being forgotten.
+    // A kernel that cannot list its conntrack entries must not block the network's removal.
     try? resetFlows()
     return failures
   }

@@ -7,18 +7,18 @@ import Workload
 
 /// One comparison of the host's devices, firewall and address leases with the networks that should exist. Blocks.
 ///
-/// Other agents on the host, Nomad's too, use the same bridge and the same names. So what belongs to an unknown
-/// allocation is removed only if that has no namespace in `/var/run/netns` and no process has its address.
+/// Other agents on the host, Nomad's too, use the same bridge and the same names. So the rules and leases of an unknown
+/// allocation are removed only if it has no namespace in `/var/run/netns` and no process has its address.
 struct NetworkReconciler: Sendable {
   /// What was repaired or removed, as lines for the log.
   private(set) var changes: [String] = []
-  /// What could not be done.
+  /// The repairs and removals that failed, as lines for the log.
   private(set) var failures: [String] = []
-  /// The networks that have another address after their repair.
+  /// The networks whose address changed in a repair.
   private(set) var moved: [AllocationID: GroupNetwork] = [:]
 
   private let settings: RunnerSettings
-  /// The addresses that processes have, once they were needed.
+  /// A cache of the addresses in the network namespaces of all processes, filled on first use.
   private var addressesInUse: Set<String>?
 
   /// `host-local` writes a lease before the address is put on a device.
@@ -26,7 +26,7 @@ struct NetworkReconciler: Sendable {
 
   init(_ settings: RunnerSettings) { self.settings = settings }
 
-  /// Repairs the networks of `allocations`, and removes what belongs to none.
+  /// Repairs the networks of `allocations`, and removes stale rules and leases.
   mutating func reconcile(_ allocations: [AllocationID]) {
     var live: [NetworkAttachment] = []
     for id in allocations {
@@ -53,7 +53,7 @@ struct NetworkReconciler: Sendable {
     }
   }
 
-  /// Before a network is made: an allocation that has ended must not keep one of its ports or addresses.
+  /// Runs before a network is created, so that no ended allocation still holds one of the new ports or addresses.
   mutating func clear() {
     removeStaleLeases()
     // If the firewall cannot be read, the plugins that need it say so.

@@ -4,10 +4,10 @@ import HTTP
 import Wire
 import Workload
 
-/// The networks available to groups on this machine, as lists of CNI plugins.
+/// The networks available to groups on this host, as lists of CNI plugins.
 extension NetworkSettings {
   private static let bridgePlugins = ["bridge", "firewall", "host-local", "loopback", "portmap"]
-  /// What plugins call the network of the mode `bridge`.
+  /// The CNI network name for the mode `bridge`.
   static let bridgeNetwork = "nomad"
   /// Where operators put their own rules.
   static let adminChain = "NOMAD-ADMIN"
@@ -33,7 +33,7 @@ extension NetworkSettings {
       + [NodeAttribute("nomad.bridge.hairpin_mode", "\(usesHairpin)")]
   }
 
-  /// What plugins call the networks: in the comments of their rules, and the directories of their leases.
+  /// The CNI network names, which appear in the comments of firewall rules and in the paths of leases.
   var networkNames: [String] { [Self.bridgeNetwork] + operatorLists.names }
 
   /// Where `host-local` keeps the leases of all networks.
@@ -91,8 +91,8 @@ extension NetworkSettings {
 
   /// The value of `CNI_ARGS`.
   ///
-  /// All jobs share the bridge, and with the address of another allocation a job would take that one off it. So the
-  /// bridge's plugins get only the agent's own arguments. They have no use for any others but these two.
+  /// All jobs share the bridge, and a job could cut another allocation off by claiming its address. So the bridge's
+  /// plugins get only the agent's own arguments. The only other arguments that they would use are `IP` and `MAC`.
   func arguments(for request: NetworkRequest) throws(TaskFailure) -> String {
     let isBridge = request.mode == "bridge"
     if isBridge, let name = request.arguments.names.first(where: ["IP", "MAC"].contains) {
@@ -119,8 +119,8 @@ extension NetworkSettings {
     ]
   }
 
-  /// Packets that do not fit the host's way out get lost wherever ICMP is filtered. A larger MTU than Ethernet's is not
-  /// followed, because the groups that are on the bridge already would drop such frames.
+  /// Packets that exceed the MTU of the host's default route are lost wherever ICMP is filtered. The value is capped at
+  /// Ethernet's MTU, because the groups that are already on the bridge would drop larger frames.
   private static var bridgeMTU: Int64 { Int64(min(HostNetwork.defaultRouteMTU ?? 1500, 1500)) }
 
   private var bridge: JSONValue {

@@ -3,11 +3,11 @@ import Client
 import Glibc
 import Workload
 
-/// A program that has a port of the host.
+/// A program that listens on a port of the host.
 ///
 /// A CNI plugin maps a port with a rule of the firewall, which takes its traffic away from a program that listens
 /// there, also on loopback. Unlike `bind`, it does not fail. Docker 20.10.24 does fail, but only after its rule has
-/// been in force for a moment. So the agent looks first.
+/// been in force for a moment. So the agent checks for listeners first.
 public struct PortHolder: Hashable, Sendable {
   /// Where the program is reached; an unspecified host stands for all addresses.
   public let address: SocketAddress
@@ -19,7 +19,7 @@ public struct PortHolder: Hashable, Sendable {
     self.name = name
   }
 
-  /// A line of `/proc/net/tcp` or the like for a socket that waits for peers.
+  /// A line of `/proc/net/tcp` or the like for a listening socket.
   struct Listener: Hashable {
     let address: SocketAddress
     let user: String
@@ -27,7 +27,7 @@ public struct PortHolder: Hashable, Sendable {
   }
 
   /// Throws if mapping the ports would take one from a program that listens now, or from one of `trusted`, which may be
-  /// down for the moment. With `everywhere` they are mapped on all addresses, otherwise each on its own. Blocks.
+  /// down for the moment. With `everywhere` they are mapped on all addresses, otherwise each on its `hostIP`. Blocks.
   static func requireFree(_ ports: [AllocatedPort], everywhere: Bool, trusted: [PortHolder]) throws(TaskFailure) {
     guard !ports.isEmpty else { return }
     let tables = [("tcp", listening), ("tcp6", listening), ("udp", unconnected), ("udp6", unconnected)]

@@ -1,7 +1,7 @@
 /// The agent's log and audit log, whose rotated files have names that the configuration does not know.
 enum AgentLogFiles {
-  /// What must be covered for a task with these host `volumes`. A directory that holds only such files is covered as a
-  /// whole, and so also for files that are made later, unless it is itself one of the volumes.
+  /// The log paths to hide from a task with these host `volumes`. A directory that holds only such files is covered as
+  /// a whole, which also hides files that are created later, unless it is itself one of the volumes.
   static func hiddenPaths(of logs: [String], volumes: [String]) -> [String] {
     let byDirectory = Dictionary(grouping: logs) { log in log.lastIndex(of: "/").map { String(log[...$0]) } ?? "./" }
     let offered = volumes.map { FoundFile(onHost: $0)?.place }

@@ -32,14 +32,14 @@ struct ControlGroup: Sendable {
     isUnified ? "\(root)/\(parentName)" : "\(root)/\(controller)/\(parentName)"
   }
 
-  /// Returns false if the agent cannot use the controller on this machine.
+  /// Returns false if the agent cannot use the controller on this host.
   static func enable(_ controller: String) -> Bool {
     let parent = parent(controller)
     guard makeDirectory(parent), unsafe access("\(parent)/cgroup.procs", W_OK) == 0 else { return false }
     return !isUnified || [root, parent].allSatisfy { set("\($0)/cgroup.subtree_control", "+\(controller)") }
   }
 
-  /// Returns the directories to join; empty where the machine has no such controller.
+  /// Returns the directories to join; empty where the host has no such controller.
   func make(for task: TaskSpecification) throws(TaskFailure) -> (memory: String, cpu: String) {
     _ = remove()
     // With cgroups v2 a group tracks its processes even without the controller, which small boards disable.
@@ -86,7 +86,7 @@ struct ControlGroup: Sendable {
   /// Does nothing where the group has no cpuset.
   func setCores(_ cores: [UInt16]) { Self.set("\(cpuset)/cpuset.cpus", cores.coreList) }
 
-  /// Programs read their own limits there, whatever the agent's umask is.
+  /// Creates a world-readable cgroup regardless of the agent's umask, because programs read their own limits there.
   private static func makeDirectory(_ path: String) -> Bool {
     guard unsafe mkdir(path, 0o755) == 0 else { return errno == EEXIST }
     return unsafe chmod(path, 0o755) == 0

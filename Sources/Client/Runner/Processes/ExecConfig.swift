@@ -58,10 +58,10 @@ struct ExecConfig {
     return own
   }
 
-  /// The capabilities that the task has, and those that none of its processes can exceed; all without `cap_`.
+  /// The task's effective capabilities and its bounding set, named without `cap_`.
   ///
-  /// Root has all that are allowed. Any other user may listen on low ports, and has only what the task adds to that:
-  /// most of the usual capabilities are rights over root's files, or ways to become root.
+  /// Root gets all default capabilities that are allowed. Any other user gets only `net_bind_service` and the task's
+  /// `cap_add`, because most default capabilities grant access to root's files or a way to become root.
   func capabilities(isRoot: Bool, within restrictions: TaskRestrictions) throws(TaskFailure) -> (
     held: [String], bounding: [String]
   ) {
@@ -90,8 +90,8 @@ struct ExecConfig {
     return (Set(held + wanted).sorted(), Set(kept + wanted).sorted())
   }
 
-  /// The path inside the task, wherever the file comes from: below `/local`, below the root, or for a mere name in the
-  /// usual directories and then in those of `path`, the task's `PATH`.
+  /// Finds the command, and returns its path as the task sees it. The search covers `/local`, the root and, for a bare
+  /// name, the standard directories and then `path`, which is the task's `PATH`.
   func program(in directory: TaskDirectory, _ tree: TaskTree, path: String? = nil) throws(TaskFailure) -> String {
     let isPath = command.unicodeScalars.contains("/")
     let searched = ["/usr/local/bin", "/usr/bin", "/bin"] + (path ?? "").fields(separatedBy: ":").prefix(64)

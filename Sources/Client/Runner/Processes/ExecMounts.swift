@@ -11,12 +11,13 @@ struct ExecMounts {
   private(set) var tree: TaskTree
   let root: String
 
-  /// Begins with what every task has. The runtime finds the task's directory at `root`, and the shared one at `shared`.
+  /// Begins with the mounts that every task has. The runtime finds the task's directory at `root`, and the shared one
+  /// at `shared`.
   init(_ directory: TaskDirectory, root: String, shared: String, views: HostViews) throws(TaskFailure) {
     self.root = root
     self.views = views
     self.views.taskPaths = [root, shared]
-    // With the `LinkBarrier` this only names the cause. Without, it is all that protects the host.
+    // With the `LinkBarrier`, this check only improves the error. Without it, this check alone protects the host.
     if let devices = FoundFile(bytes: Array("dev".utf8), in: try directory.open("")), devices.kind != S_IFDIR {
       throw TaskFailure(.setup, "\(directory.task)/dev is no longer a directory")
     }

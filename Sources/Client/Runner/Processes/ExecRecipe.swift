@@ -13,7 +13,7 @@ struct ExecRecipe: ProcessRecipe {
   let agentProgram: String
   /// The runtime's state directory.
   let state: String
-  /// Where the description of the container goes instead, because the environment in it may have secrets.
+  /// A tmpfs directory for the container's `config.json`, because the environment in it may contain secrets.
   let memory: String?
   /// Maps host paths to paths inside the task.
   let hostPaths: [String: String]
@@ -122,7 +122,7 @@ struct ExecRecipe: ProcessRecipe {
       ],
       "cwd": .string(config.workDirectory.isEmpty ? "/" : config.workDirectory),
       "env": .array(environment.map { .string("\($0.name)=\($0.value)") }),
-      // The host's set-user-ID programs are in sight, and a container of the same group can make more.
+      // The task can see the host's setuid programs, and a container of the same group can create more.
       "noNewPrivileges": true,
       "terminal": false,
       "user": [

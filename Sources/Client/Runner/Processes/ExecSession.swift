@@ -9,7 +9,7 @@ import Reactor
 /// Its streams are polled every few milliseconds instead of being watched, so an unread stream simply waits. Without a
 /// terminal, each is a pipe, because a socket cannot be opened as `/dev/stdout`.
 final class ExecSession {
-  /// Told how many bytes of input have been passed on or dropped.
+  /// Called with the number of input bytes that have been passed on or dropped.
   var consumed: (Int) -> Void = { _ in }
   /// The task of an `alloc exec`.
   var task: TaskID?
@@ -17,7 +17,7 @@ final class ExecSession {
   private let record: String
   private let send: ([UInt8]) -> Bool
   private let ended: (FileFailure?) -> Void
-  /// Our ends; -1: closed.
+  /// The agent's ends of the output streams; -1 once closed.
   private var main: Int32 = -1
   private var errors: Int32 = -1
   /// A terminal takes its input through `main` instead.
@@ -38,7 +38,7 @@ final class ExecSession {
   private static let shortest = Interval.milliseconds(2)
   private static let longest = Interval.milliseconds(50)
   private static let pieceBytes = 32 << 10
-  /// For one turn of the loop: a program can write faster than it is read.
+  /// The limit on reads per turn of the loop, since a program can write faster than it is read.
   private static let piecesMax = 16
 
   init(
@@ -167,7 +167,7 @@ final class ExecSession {
     pollSoon()
   }
 
-  /// For a program that gets no input, and would otherwise wait for some.
+  /// Closes standard input, so that a program that gets no input does not wait for any.
   func endInput() { isInputEnded = true }
 
   /// The reader has caught up.

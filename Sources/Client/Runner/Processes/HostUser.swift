@@ -11,7 +11,7 @@ struct HostUser {
   /// Nil if the host has no such user.
   init?(named name: String) { unsafe self.init(name.isEmpty ? nil : getpwnam(name)) }
 
-  /// Whom a task of `exec` or `raw_exec` runs as; nil if the host has no such user.
+  /// The user that a task of `exec` or `raw_exec` runs as; nil if the host has no such user.
   init?(of task: TaskSpecification) {
     let name = task.user.isEmpty ? DriverCapabilities(of: task.driver).defaultUser : task.user
     unsafe self.init(name.isEmpty ? getpwuid(getuid()) : getpwnam(name))
@@ -25,7 +25,7 @@ struct HostUser {
     home = unsafe String(cString: entry.pw_dir)
   }
 
-  /// Why a task cannot run as a user that the host lacks, in Nomad's words.
+  /// The error for a user that does not exist on the host, with Nomad's message.
   static func unknown(_ name: String) -> TaskFailure {
     TaskFailure(.driver, "failed host user validation: failed to identify user \"\(name)\": user: unknown user \(name)")
   }
@@ -33,7 +33,7 @@ struct HostUser {
   /// Lets the user open the pipe again, as `/dev/stdout` does. If that is refused, the descriptor still works.
   func takeOwnership(ofPipe descriptor: Int32) { _ = fchown(descriptor, id, gid_t.max) }
 
-  /// Its own group, and those that list it as a member.
+  /// The user's primary and supplementary groups.
   var groups: [UInt32] {
     var count: Int32 = 64
     var list = [gid_t](repeating: 0, count: Int(count))

@@ -35,7 +35,7 @@ struct HostViews {
   struct View: Hashable {
     let source: String
     let isReadOnly: Bool
-    /// Where the runtime will mount something else in it.
+    /// Where the runtime will mount something else inside the view.
     var mountPoints: [Entry] = []
   }
 
@@ -45,7 +45,7 @@ struct HostViews {
     let isDirectory: Bool
   }
 
-  /// The command of the agent's program that calls `runTaskMounts`.
+  /// The `nomadd` subcommand that calls `runTaskMounts`.
   static let word = "task-mounts"
 
   /// An existing directory, on which the views are put.
@@ -70,7 +70,7 @@ struct HostViews {
   /// The runtime cannot make a mount point in a read-only view by itself.
   mutating func addMountPoint(_ entry: Entry, to number: Int) { views[number].mountPoints.append(entry) }
 
-  /// What follows `word`, to make the views and then run `command`.
+  /// The arguments after the subcommand `word` that create the views and then run `command`.
   func arguments(running command: [String]) -> [String] {
     var pairs = hiddenPaths.map { ["hide", $0] } + taskPaths.map { ["task", $0] }
     for view in views {
@@ -136,7 +136,7 @@ struct HostViews {
     guard file.withLink({ unsafe mount($0, place, nil, UInt(MS_BIND | MS_REC), nil) }) == 0 else {
       throw TaskDirectory.failure("mount \(given)")
     }
-    // Outer ones come first, and leave nothing of the inner ones to cover.
+    // Sorting puts parents first, and a covered parent already hides the paths below it.
     for path in hiddenPaths.sorted() {
       if let rest = path.path(below: source) { try Self.cover("\(place)/\(rest)".canonicalPath, as: path) }
     }
@@ -162,7 +162,7 @@ struct HostViews {
     where point.options.contains(name) {
       flags |= UInt(flag)
     }
-    // These errors mean that it lies under another mount, or has just been unmounted.
+    // These errors mean that the mount lies under another mount, or has just been unmounted.
     guard unsafe mount(nil, point.path, nil, flags, nil) == 0 || [ENOENT, ENOTDIR, EINVAL].contains(errno) else {
       throw TaskDirectory.failure("make \(point.path) read-only")
     }

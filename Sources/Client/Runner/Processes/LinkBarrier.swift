@@ -13,7 +13,7 @@ import Reactor
 ///
 /// Linux before 5.14 cannot do that. There the task starts without a barrier.
 enum LinkBarrier {
-  /// Follows `HostViews.word`, and is followed by the task's root.
+  /// The flag that selects the hook. It comes after `HostViews.word` and before the task's root.
   static let liftingWord = "--follow-links"
 
   /// The hooks of the runtime's specification. `directory` is that of the `HostViews`.

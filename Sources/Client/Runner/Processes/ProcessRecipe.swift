@@ -25,13 +25,14 @@ struct ProcessCommand {
   /// As in `ProcessRequest`.
   var network = ""
   var pidFile = ""
-  /// It is a `ContainerRelay`, which ends when its streams are closed. Killing it would leave its program running.
+  /// Whether the program is a `ContainerRelay`, which ends when its streams are closed. Killing the relay would leave
+  /// the command in the container running.
   var isRelay = false
 }
 
 /// The `raw_exec` driver: the process is the task.
 struct RawExecRecipe: ProcessRecipe {
-  /// The operator's patterns, which count besides the task's own.
+  /// The operator's patterns, which apply in addition to the task's own.
   var deniedVariables: [String] = []
 
   func command(_ task: TaskSpecification, in directory: TaskDirectory) throws(TaskFailure) -> ProcessCommand {

@@ -2,13 +2,13 @@
 struct ProcessStatus: Equatable {
   let parent: Int32
   let session: Int32
-  /// Hundredths of a second.
+  /// CPU time, in hundredths of a second.
   let user: UInt64
   let system: UInt64
   /// Hundredths of a second after boot.
   let start: UInt64
   let residentPages: UInt64
-  /// All its threads have exited, and it waits to be reaped.
+  /// Whether the process is a zombie: all its threads have exited, and it waits to be reaped.
   let hasEnded: Bool
 
   /// Nil if the process is gone, or the file cannot be read.
@@ -17,7 +17,8 @@ struct ProcessStatus: Equatable {
     self.init(line: line)
   }
 
-  /// A process chooses the name in parentheses. Read as text, its end could join the parenthesis into one character.
+  /// Parses bytes, because a process chooses the name in parentheses. In a `String`, the end of that name could merge
+  /// with the closing parenthesis into one grapheme cluster.
   init?(line: [UInt8]) {
     guard let end = line.lastIndex(of: UInt8(ascii: ")")) else { return nil }
     let fields = line[(end + 1)...].split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) }

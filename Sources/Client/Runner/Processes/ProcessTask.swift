@@ -101,7 +101,7 @@ final class ProcessTask: DriverTask {
     output.resume()
     errors.resume()
     guard let found = ProcessRecord(line) else {
-      // Whatever is running cannot be followed without the record, and must not run beside the next attempt.
+      // Without the record, surviving processes cannot be tracked, and they must not run beside the next attempt.
       isUnrecorded = FileTree.isDirectory(directory.task)
       let unknown = TaskExit(code: -1, message: "exit code unknown: the task's record was damaged")
       return end(FileTree.status(record) == nil ? .lost : .exited(unknown))

@@ -75,7 +75,7 @@ final class ProgramRun {
     }
   }
 
-  /// What `runc exec` has started is in another process group, and would outlive it.
+  /// Kills the whole process tree. The child of `runc exec` is in another process group, and would outlive `runc`.
   private func timeOut(on loop: Loop) {
     guard !isRelay, let id = process?.id else { return finish(.success(-1)) }
     process?.close()
@@ -108,7 +108,7 @@ final class ProgramRun {
     if isRelay { unsafe unlink(record) } else { Self.kill(record) }
   }
 
-  /// Also kills what `runc exec` has started, which is in another process group. Blocks.
+  /// Also kills the child of `runc exec`, which is in another process group. Blocks.
   static func killWithChildren(_ record: String) {
     if case .running(let process, let start, _, _) = ProcessRecord(FileBytes.read(record) ?? ""),
       ProcessStatus(of: process)?.start == start

@@ -7,7 +7,7 @@ struct RawExecConfig {
   var command = ""
   var arguments: [String] = []
   var workDirectory = ""
-  /// Patterns.
+  /// The glob patterns of `denied_envvars`.
   var deniedVariables: [String] = []
   var outOfMemoryScore = 0
 

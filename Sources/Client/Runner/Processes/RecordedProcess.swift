@@ -26,7 +26,7 @@ final class RecordedProcess {
     supervisor = parent
   }
 
-  /// Why a process failed to start, from the supervisor's answer.
+  /// Why a process failed to start, from the supervisor's response.
   static func reason(_ line: String) -> String {
     line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "the task supervisor was killed"
   }
@@ -35,7 +35,7 @@ final class RecordedProcess {
   /// They are known by their environment. Blocks.
   static func killUnrecorded(below directory: String) {
     let variable = Array("NOMAD_TASK_DIR=\(directory)/".utf8)
-    // Another round finds what was forked during the last.
+    // Each round finds the processes that were forked during the previous one.
     for _ in 0..<10 {
       let found = FileTree.numbers(in: "/proc", after: "").map { Int32(clamping: $0) }.filter { id in
         let environment = FileBytes.readAll("/proc/\(id)/environ", maximum: 4 << 20) ?? []

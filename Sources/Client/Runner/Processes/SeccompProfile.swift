@@ -1,10 +1,11 @@
 import HTTP
 
-/// The system calls that `exec` tasks cannot make: those that container engines withhold, because they reach what no
-/// namespace divides, or open large parts of the kernel to attack. As there, a capability brings its calls back.
+/// The system calls that `exec` tasks cannot make. Container engines block the same calls, because they reach resources
+/// that no namespace isolates, or expose large parts of the kernel to attack. As in those engines, a capability
+/// re-enables the calls that belong to it.
 enum SeccompProfile {
-  /// By the capability that allows them; none allows those under the empty name. The runtime skips the calls that a
-  /// machine does not have.
+  /// The blocked calls, keyed by the capability that allows them. Calls under the empty key are never allowed. The
+  /// runtime skips calls that the host does not have.
   private static let withheld: KeyValuePairs<String, [String]> = [
     "": [
       "add_key", "keyctl", "request_key", "io_uring_setup", "io_uring_enter", "io_uring_register", "userfaultfd",
@@ -53,7 +54,7 @@ enum SeccompProfile {
     return ["architectures": architectures, "defaultAction": "SCMP_ACT_ALLOW", "syscalls": .array(rules)]
   }
 
-  /// Refuses a call whose first argument has `value` in the bits of `mask`.
+  /// A rule that rejects a call whose first argument has `value` in the bits of `mask`.
   private static func refusal(of call: String, mask: Int64, value: Int64) -> JSONValue {
     let test: JSONValue = [
       "index": 0, "op": "SCMP_CMP_MASKED_EQ", "value": .integer(mask), "valueTwo": .integer(value),

@@ -11,7 +11,7 @@ import Reactor
 struct ShadowDirectories {
   /// An empty directory that no task can reach.
   private let scratch: String
-  /// Those of the tmpfs that have been made.
+  /// The device numbers of the tmpfs mounts created so far.
   private var devices: Set<dev_t> = []
 
   /// Each entry takes a mount, and the kernel allows 100,000 in a namespace.
@@ -19,9 +19,11 @@ struct ShadowDirectories {
 
   init(scratch: String) { self.scratch = scratch }
 
-  /// Makes sure of a directory or a file at `path` below `view`. Follows no link: a volume may be writable for others.
+  /// Ensures that a directory or a file exists at `path` below `view`. Follows no link: a volume may be writable for
+  /// others.
   ///
-  /// A file is always made anew, because the kernel drops a mount on a file of the host when the host replaces that.
+  /// A file is always made anew, because the kernel drops a mount on a file of the host when the host replaces the
+  /// file.
   mutating func makeMountPoint(_ path: String, isDirectory: Bool, in view: String) throws(TaskFailure) {
     let operation = "make the mount point \(path)"
     let parts = path.pathParts

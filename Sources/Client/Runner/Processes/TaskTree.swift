@@ -4,8 +4,8 @@ import Glibc
 /// The files of an `exec` task as it will see them: its directory, with directories of the host and volumes mounted in
 /// it. Links lead where they will for the task.
 ///
-/// Tasks can change their directories at any time, so this tells what is likely, and no guard may depend on it. Paths
-/// are opened part by part, so that no link makes the agent look outside the tree.
+/// Tasks can change their directories at any time, so this is only a prediction, and no security check may depend on
+/// it. Paths are opened part by part, so that no link makes the agent look outside the tree.
 struct TaskTree {
   /// Where a path leads.
   struct Place {
@@ -13,7 +13,7 @@ struct TaskTree {
     let path: String
     /// Nil if nothing is there.
     let file: FoundFile?
-    /// The read-only view that it is in, by the number that `mount` was given, and its path there.
+    /// The read-only view that contains the file, by the number that `mount` was given, and the file's path there.
     let view: (number: Int, path: String)?
   }
 
@@ -21,7 +21,7 @@ struct TaskTree {
   private let hiddenPaths: [String]
   private var mounts: [String: (source: FoundFile?, view: Int?)] = [:]
 
-  /// For one path, with the parts of all its links.
+  /// The limit on the components of one path, including the components of link targets.
   private static let partsMax = 256
 
   /// The directories among `hiddenPaths`, which are host paths without links, appear empty.
@@ -37,7 +37,7 @@ struct TaskTree {
     mounts[path] = (source, view)
   }
 
-  /// Nil if the path has too many parts or links, or leads through something that is no directory.
+  /// Nil if the path has too many parts or links, or leads through something that is not a directory.
   func resolve(_ path: String) -> Place? {
     let top = Place(path: "/", file: root, view: nil)
     var way: [Place] = []

@@ -14,9 +14,9 @@ extension Evaluator {
 
   /// The text that a client will interpolate: the reference wrapped in `${` and `}`.
   ///
-  /// If it is already written that way in a string, the delimiters are taken from there, spaces included. Nomad looks
-  /// for the closing brace from the character *after* the next one, and copies what precedes each further brace. So
-  /// braces after `${...}` are duplicated, and jobs depend on that.
+  /// If the reference is already written that way in a string, the delimiters are taken from there, spaces included.
+  /// Closing braces after `${...}` are duplicated, because Nomad does that and jobs depend on it: `"${attr.x}}"`
+  /// becomes `${attr.x}}}` (recorded in `Tests/JobFile/Corpus/expressions.jsonl`).
   private func clientReference(_ range: Range<Int>) -> String {
     func isWhitespace(_ offset: Int) -> Bool { [0x20, 0x09, 0x0A, 0x0D].contains(source[offset]) }
     var start = range.lowerBound - 1

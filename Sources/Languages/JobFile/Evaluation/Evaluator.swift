@@ -71,7 +71,7 @@ struct Evaluator {
   mutating func value(of expression: Expression, in scope: Scope) -> Value {
     let value = compute(expression, in: scope)
     guard clientVariable != nil else { return value }
-    // A client evaluates on its loop, so whatever may be done with a value is paid for in advance.
+    // A client evaluates on its event loop, so the cost of any later use of the value is charged in advance.
     return mayContinue(expression.range, cost: expression.range.count / 64 + value.handlingSteps) ? value : .unknown
   }
 
@@ -131,7 +131,7 @@ struct Evaluator {
     }
     let key = value(of: item.key, in: scope)
     if case .null = key {
-      // Nomad reports this at the value, not the key.
+      // Nomad reports this at the value, not the key (recorded in `Tests/JobFile/Corpus/expressions.jsonl`).
       diagnose("Null value as key", "Can't use a null value as a key.", item.value.range)
       return nil
     }

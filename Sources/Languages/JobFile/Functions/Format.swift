@@ -8,7 +8,7 @@ struct Format {
   private var text = ""
   private var offset = 0
 
-  /// Wider than any real column.
+  /// The limit on a verb's width and precision, far above any practical use.
   private static let widthMax = 1 << 16
 
   static func text(_ format: String, _ arguments: [Value]) throws(FunctionError) -> String {

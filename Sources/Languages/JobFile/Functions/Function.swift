@@ -56,7 +56,7 @@ struct FunctionEnvironment: Sendable {
   /// The cost of a call beyond the size of its result, in evaluator steps.
   var cost = 0
 
-  /// Each step doubles the time; 12 is a quarter of a second.
+  /// The highest `bcrypt` cost allowed. Each increment doubles the time, and 12 takes a quarter of a second.
   var bcryptCostMax: Int { files == nil ? 12 : 31 }
 
   /// A few functions produce large output from small input; none may exhaust memory.

@@ -11,7 +11,7 @@ public struct JobFileSystem: Sendable {
   public var read: @Sendable (String) -> Result<[UInt8], Problem>
   /// All files (no directories) below a directory, relative to it, in any order.
   public var list: @Sendable (String) -> [String]
-  /// What relative paths are made absolute with.
+  /// The base for making relative paths absolute.
   public var currentDirectory: String
   /// What `~` in a path stands for.
   public var homeDirectory: String

@@ -7,7 +7,7 @@ import CYAML
     case scalar(String, isPlain: Bool)
     case alias(String)
     case sequence, mapping, document
-    /// Of a sequence, a mapping or a document.
+    /// The end of a sequence, a mapping or a document.
     case end
     case endOfText
   }
@@ -17,17 +17,17 @@ import CYAML
     var anchor: String?
     /// In its long form, such as `tag:yaml.org,2002:str`.
     var tag: String?
-    /// From 0.
+    /// Zero-based.
     var line: Int
   }
 
   private let parser = UnsafeMutablePointer<yaml_parser_t>.allocate(capacity: 1)
-  /// The parser points into it.
+  /// The text's bytes, which must outlive the parser that points into them.
   private let input: UnsafeMutableBufferPointer<UInt8>
   private let isReady: Bool
 
   init(_ text: String) {
-    // One more, so that an empty text has an address too.
+    // One extra byte gives an empty text a valid address too.
     unsafe input = .allocate(capacity: text.utf8.count + 1)
     _ = unsafe input.initialize(from: text.utf8)
     isReady = unsafe yaml_parser_initialize(parser) == 1
@@ -40,7 +40,7 @@ import CYAML
     unsafe input.deallocate()
   }
 
-  /// Throws libyaml's words for a syntax error.
+  /// Throws libyaml's message for a syntax error.
   func next() throws(FunctionError) -> Event {
     var event = unsafe yaml_event_t()
     guard isReady, unsafe yaml_parser_parse(parser, &event) == 1 else { throw .call(problem) }
@@ -73,7 +73,7 @@ import CYAML
   private var problem: String {
     guard isReady, let words = unsafe parser.pointee.problem else { return "out of memory" }
     let mark = unsafe parser.pointee.problem_mark
-    // Nomad names no place in the first line.
+    // Nomad omits the location for an error in the first line.
     let place = mark.line == 0 ? "" : "on line \(mark.line + 1), column \(mark.column + 1): "
     return place + (unsafe String(cString: words))
   }

@@ -2,7 +2,7 @@
 struct YAMLReader {
   private let events: YAMLEvents
   private var anchors: [String: Value] = [:]
-  /// The weight that aliases may still add. Nested ones grow exponentially.
+  /// The total size that aliases may still add. Nested aliases grow exponentially.
   private var budget = 100_000
 
   private static let nestingMax = 64
@@ -10,7 +10,7 @@ struct YAMLReader {
   private static let ownTags = "tag:yaml.org,2002:"
 
   static func value(_ text: String) throws(FunctionError) -> Value {
-    // A document needs none, and each makes all tags dearer.
+    // A document needs no `%TAG` directive, and each one makes every tag slower to parse.
     guard text.parts(separatedBy: "%TAG").count <= directivesMax else { throw .call("too many %TAG directives") }
     var reader = YAMLReader(events: YAMLEvents(text))
     guard case .document = try reader.events.next().kind else {
@@ -20,7 +20,7 @@ struct YAMLReader {
     // The end of the document.
     _ = try reader.events.next()
     let rest = try reader.events.next()
-    // Nomad counts this line from 1, and points at the one before.
+    // Nomad reports the line before the extra content (recorded in `Tests/JobFile/Corpus/expressions.jsonl`).
     guard case .endOfText = rest.kind else {
       throw .call("on line \(rest.line), column 1: unexpected extra content after value")
     }

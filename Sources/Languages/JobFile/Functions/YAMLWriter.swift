@@ -10,7 +10,7 @@ enum YAMLWriter {
 
   private struct Block {
     var text: String
-    /// It cannot follow its key on the same line.
+    /// Whether the value cannot follow its key on the same line.
     var startsOnNewLine = false
   }
 

@@ -33,7 +33,7 @@ enum APIJob {
     var object = schema.unsetBlock
     // In source order, because the first error is reported.
     for member in given.members where member.value != .null {
-      // What neither job files nor the command's own output have is the servers' business.
+      // Skip the fields that only servers set, which appear neither in job files nor in the CLI's output.
       guard let field = schema.field(member.name), field.fileName != nil || field.unset != .omitted else { continue }
       object.put(field.postedName, try Self.member(member.value, field, schema, path: "\(path).\(field.postedName)"))
     }

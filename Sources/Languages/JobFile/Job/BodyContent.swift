@@ -33,7 +33,7 @@ struct BodyContent {
 struct BodySchema {
   struct BlockType {
     var name: String
-    /// The word for its label, if it has one.
+    /// The name of the block's label in error messages; nil if it takes no label.
     var label: String?
   }
 

@@ -1,22 +1,22 @@
-/// The keys that nomadd's drivers accept in a task's `config`, and which of them need the operator's consent. Tests of
-/// `Runner` hold both against the drivers.
+/// The keys that nomadd's drivers accept in a task's `config`, and which of them the operator must enable. The tests of
+/// `Runner` check both against the drivers.
 public struct DriverKeys: Sendable {
   /// What the operator must set before a task may use a key to reach beyond its allocation.
   public struct RequiredSetting: Sendable {
-    /// The uses of the key that need it, as the subject of a sentence.
+    /// The uses of the key that need the setting, worded as the subject of `remedy`.
     public var uses: String
     /// The setting's path in the `config` of the plugin's block.
     public var setting: String
-    /// The label of that block.
+    /// The label of the `plugin` block.
     public var plugin = "docker"
 
     /// Tells a job's author what to ask the operator for.
     public var remedy: String { "\(uses) needs \(setting) in the client's plugin \"\(plugin)\"" }
   }
 
-  /// Arguments, and blocks whose keys are the user's own, with which a task stays in its allocation at any value.
+  /// The arguments and free-form blocks that keep a task confined to its allocation, whatever their values.
   public var confined: [String]
-  /// The arguments and blocks with which it can leave. What is declared for a block covers the keys in it.
+  /// The arguments and blocks that can let a task reach outside its allocation. A block's entry covers all its keys.
   public var guarded: [String: RequiredSetting] = [:]
   /// Blocks with fixed keys. Each is in `confined` or in `guarded` too.
   public var blocks: [String: DriverKeys] = [:]
@@ -26,7 +26,7 @@ public struct DriverKeys: Sendable {
   /// Arguments and blocks, in a stable order.
   public var names: [String] { confined + guarded.keys.sorted() }
 
-  /// By the name of the driver.
+  /// The keys of each driver, by driver name.
   public static let all: [String: DriverKeys] = ["raw_exec": rawExec, "exec": exec, "docker": docker, "podman": podman]
 
   /// The driver confines nothing, so it is off as a whole until the operator enables it.

@@ -14,8 +14,8 @@ public enum DriverText {
     return .number(number.isInfinite ? number : number.rounded(number.isNegative ? .up : .down))
   }
 
-  /// `variable` receives full names, such as `attr.kernel.name`. `steps` is how many may be taken, each about a
-  /// microsecond; those taken are subtracted, and it is negative if they were too few. Parsing is not counted.
+  /// Evaluates `text`. `variable` receives full names, such as `attr.kernel.name`. `steps` is the budget, at about a
+  /// microsecond per step; it is reduced by the steps taken, and ends negative if exceeded. Parsing is not counted.
   public static func evaluate(
     _ text: String, steps: inout Int, variable: @escaping (String) -> String?
   ) -> Result<String, JobFileError> {
@@ -37,7 +37,7 @@ public enum DriverText {
 }
 
 extension Value {
-  /// What converting, comparing or printing it may take. Finding the shortest digits of a fraction is slow.
+  /// The cost of converting, comparing or printing the value. Finding the shortest digits of a fraction is slow.
   var handlingSteps: Int {
     switch self {
     case .unknown, .null, .bool: 0

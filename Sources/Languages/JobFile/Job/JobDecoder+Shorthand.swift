@@ -1,7 +1,7 @@
 import JSON
 import JobSchema
 
-/// What a job file may say more briefly than the API.
+/// Expands the shorthand forms of job files into the API's fields.
 extension JobDecoder {
   /// Turns the label, and the fields that only job files have, into those of the API.
   mutating func expandShorthand(in object: inout JSONObject, _ schema: BlockSchema, of block: BodyContent.Block) {
@@ -76,7 +76,8 @@ extension JobGroup {
     let secrets = self.secrets
     changeEach(\.tasks) { task in
       task.fill(\.vault, vault)
-      // As in Nomad, a task with its own secrets gets them twice instead of the group's.
+      // As in Nomad, a task with its own secrets gets them twice instead of the group's (the case `secret-inherit` in
+      // `Tests/JobFile/Corpus/language.jsonl`).
       if !secrets.isEmpty { task.secrets = task.secrets.isEmpty ? secrets : task.secrets + task.secrets }
     }
   }
@@ -131,7 +132,7 @@ extension Affinity {
 }
 
 extension BlockSchema {
-  /// What the command posts for a block that sets nothing.
+  /// The JSON that the CLI posts for a block that sets nothing.
   var unsetBlock: JSONObject {
     JSONObject(
       members: declared.compactMap { field in

@@ -1,8 +1,8 @@
 /// Why a job file is rejected.
 public struct JobFileError: Error, Hashable, Sendable {
-  /// The problems that were found, each with its place.
   public var diagnostics: [SourceDiagnostic]
-  /// For errors in syntax or in free-form content, Nomad shows the first one and counts the others.
+  /// For errors in syntax or in free-form content, Nomad shows the first one and counts the others (recorded in
+  /// `Tests/JobFile/Corpus`).
   private var showsFirstOnly: Bool
   /// The start of the message.
   private var prefix: String
@@ -24,7 +24,7 @@ public struct JobFileError: Error, Hashable, Sendable {
     )
   }
 
-  /// What the command prints after `Error getting job struct: `.
+  /// The text that the CLI prints after `Error getting job struct: `.
   public func commandText(file name: String) -> String {
     diagnostics.isEmpty ? text : "Error parsing job file from \(name):\n\(text)"
   }

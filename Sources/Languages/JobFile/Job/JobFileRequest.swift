@@ -12,11 +12,10 @@ public struct JobFileRequest: Sendable {
     case api
   }
 
-  /// For messages, without its directory.
+  /// The file name for error messages, without its directory.
   public var name: String
   /// The file's content, not yet parsed.
   public var bytes: [UInt8]
-  /// The syntax that `bytes` are read in.
   public var format = Format.language
   /// `name=value` from the command line, in order. One without `=` is ignored.
   public var arguments: [String] = []
@@ -40,7 +39,7 @@ public struct JobFileRequest: Sendable {
   /// The job as it is posted to the API: fields that the file omits are null or empty, for the server to fill in.
   public func parse() -> Result<JSONObject, JobFileError> { parseWithIgnoredKeys().map(\.job) }
 
-  /// The same job, and the keys of its `constraint` blocks that leave no trace in it, as with Nomad 1.11.3.
+  /// Like `parse`, but also returns the keys of `constraint` blocks that are accepted and ignored, as in Nomad 1.11.3.
   public func parseWithIgnoredKeys() -> Result<(job: JSONObject, ignoredKeys: [String]), JobFileError> {
     do {
       guard format == .api else { return .success(try job()) }

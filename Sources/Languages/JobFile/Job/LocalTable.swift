@@ -2,9 +2,9 @@
 struct LocalTable {
   private struct Local {
     var expression: Expression
-    /// The names it uses; `nil` stands for all of them, as in `keys(local)`.
+    /// The locals that the expression uses; `nil` stands for all of them, as in `keys(local)`.
     var used: Set<String?>
-    /// How many of them are not evaluated yet.
+    /// The number of used locals that are not evaluated yet.
     var missing = 0
     var waiting: [String] = []
 

@@ -17,7 +17,7 @@ struct Variable {
   struct Assignment {
     var value: Value
     var origin: Origin
-    /// As printed.
+    /// The source location as it is printed.
     var place: String
   }
 

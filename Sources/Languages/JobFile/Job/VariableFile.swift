@@ -1,6 +1,6 @@
 /// Values for variables: `name = literal`, or a JSON object.
 public struct VariableFile: Hashable, Sendable {
-  /// For messages.
+  /// The file name for error messages.
   public var name: String
   /// The file's content, not yet parsed.
   public var bytes: [UInt8]

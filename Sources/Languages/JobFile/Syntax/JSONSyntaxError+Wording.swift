@@ -9,7 +9,7 @@ extension JSONNode {
 }
 
 extension JSONSyntaxError {
-  /// As Nomad words it for a job file or a variable file.
+  /// The error in Nomad's style for a job or variable file (see `json-broken` in `Tests/JobFile/Corpus`).
   func diagnostic(in source: SourceText) -> SourceDiagnostic {
     func at(_ offset: Int, _ summary: String, _ detail: String) -> SourceDiagnostic {
       SourceDiagnostic(summary, detail, at: source.place(offset..<min(offset + 1, source.bytes.count)))
@@ -56,7 +56,7 @@ extension JSONSyntaxError {
     }
   }
 
-  /// As `jsondecode` words it.
+  /// The error message of `jsondecode`.
   func brief(in source: SourceText) -> String {
     if expected == .depth { return "nested too deeply" }
     if expected == .end { return "extraneous data after JSON object" }

@@ -41,7 +41,7 @@ extension Parser {
       case .openDirective(let trims): item = try directive(token, trims: trims)
       case .end:
         throw fail("Unterminated template string", "No closing marker was found for the string.", token.range)
-      // Already reported, but they add to the error count again.
+      // `checkTokens` has already reported these tokens, but they add to the error count again.
       case .quotedNewline, .invalidEncoding, .invalid: throw fail("Invalid template", "", token.range)
       default: throw fail("Unbalanced template", "This is not expected within a string.", token.range)
       }

@@ -91,7 +91,7 @@ struct Scanner {
       }
       end += 1
     }
-    // If unterminated, it is a division.
+    // The slash of an unterminated comment is scanned as a division.
     add(.slash, 1)
   }
 

@@ -1,6 +1,6 @@
 /// The result of evaluating an expression.
 indirect enum Value: Hashable, Sendable {
-  /// After an error that has been reported.
+  /// The value of an expression whose error has already been reported.
   case unknown
   case null
   case bool(Bool)
@@ -34,7 +34,7 @@ indirect enum Value: Hashable, Sendable {
     }
   }
 
-  /// Of lists, sets and tuples.
+  /// The elements of a list, set or tuple; nil for other values.
   var elements: [Value]? {
     switch self {
     case .list(let elements, _), .set(let elements, _), .tuple(let elements): elements
@@ -42,7 +42,7 @@ indirect enum Value: Hashable, Sendable {
     }
   }
 
-  /// Of maps and objects.
+  /// The members of a map or object; nil for other values.
   var members: [Member]? {
     switch self {
     case .map(let members, _), .object(let members): members
@@ -50,7 +50,7 @@ indirect enum Value: Hashable, Sendable {
     }
   }
 
-  /// No part of it is missing because of an error.
+  /// Whether no part of the value is unknown because of an error.
   var isKnown: Bool {
     switch self {
     case .unknown: false

@@ -7,18 +7,16 @@ public struct Alert: Hashable, Sendable {
     case firing, resolved, test
   }
 
-  /// What the notification says about the problem.
   public var status = Status.firing
-  /// That of its verdict, which stays the same for as long as the problem lasts.
+  /// The diagnostic's key, which stays the same for as long as the problem lasts.
   public var key: String
-  /// How urgent the problem is, or was.
   public var severity: Diagnostic.Severity
-  /// As in the verdict. The subject of a job outside the default namespace is `job@namespace`.
+  /// As in the diagnostic. The subject of a job outside the default namespace is `job@namespace`.
   public var subject: String, summary: String, cause = "", remedy = ""
   /// How often in a row the problem has come back soon after its end was announced.
   var relapses = 0
 
-  /// A job's ID can be very long, and what was announced is kept in the replicated state.
+  /// A job's ID can be very long, and announced alerts are kept in the replicated state.
   private static let subjectBytesMax = 200
   /// One job must not make a notification too large for its receiver.
   private static let sentenceBytesMax = 1000
@@ -30,7 +28,7 @@ public struct Alert: Hashable, Sendable {
     self.summary = summary.asClause.withoutControls.clipped(toBytes: Self.sentenceBytesMax)
   }
 
-  /// The alert for a verdict.
+  /// The alert for a diagnostic.
   public init(_ diagnostic: Diagnostic) {
     let scope = ["", "default"].contains(diagnostic.namespace) ? "" : "@" + diagnostic.namespace
     self.init(key: diagnostic.key, diagnostic.severity, diagnostic.subject + scope, diagnostic.summary)
@@ -38,8 +36,8 @@ public struct Alert: Hashable, Sendable {
     remedy = diagnostic.remedy.withoutControls.clipped(toBytes: Self.sentenceBytesMax)
   }
 
-  /// The alert for servers without a leader; nil if they have one, or have never had one. It keeps its key and its
-  /// severity while the reason changes.
+  /// The alert for servers without a leader; nil if they have one, or have never had one. The alert keeps its key and
+  /// its severity while the reason changes.
   public init?(outageOf cluster: Overview.Cluster) {
     guard cluster.state == .leaderless || cluster.state == .forming && cluster.hasFormed,
       var diagnostic = cluster.diagnostic
@@ -49,7 +47,7 @@ public struct Alert: Hashable, Sendable {
     self.init(diagnostic)
   }
 
-  /// What `nomad operator test-alert` sends.
+  /// The alert that `nomad operator test-alert` sends.
   public static func test(from server: String) -> Alert {
     var alert = Alert(key: "test", .notice, server, "This is a test. Notifications from this server arrive here.")
     alert.status = .test
@@ -65,7 +63,7 @@ public struct Alert: Hashable, Sendable {
     ]
   }
 
-  /// What the next leader needs in order to announce the end of the problem.
+  /// The fields that the next leader needs in order to announce the end of the problem.
   public var stored: JSONValue {
     [
       "Key": .string(key), "Severity": .string(severity.rawValue), "Subject": .string(subject),
@@ -84,8 +82,8 @@ public struct Alert: Hashable, Sendable {
 }
 
 extension String {
-  /// Jobs and nodes choose words of an alert. With a control character they could forge a line, steer the receiver's
-  /// terminal, or end the environment variable that a command gets.
+  /// Jobs and nodes supply part of an alert's text. With a control character they could forge a line, control the
+  /// receiver's terminal, or end the environment variable that a command gets.
   fileprivate var withoutControls: String {
     String(UnicodeScalarView(unicodeScalars.map { $0.isControl ? " " : $0 }))
   }

@@ -2,9 +2,9 @@ import Base
 
 /// Decides when the beginning and the end of a problem are announced. It does no input or output.
 ///
-/// Calling order: pass all current problems to `handleProblems` every `Policy.checkInterval`. Deliver what that
-/// returns as one notification, and then call `handleDelivery`. After a success, keep `announced` where the machine's
-/// successor finds it.
+/// Calling order: pass all current problems to `handleProblems` every `Policy.checkInterval`. Deliver the returned
+/// alerts as one notification, and then call `handleDelivery`. After a success, keep `announced` where the next leader
+/// finds it.
 public struct AlertMachine: Sendable {
   /// Which problems are announced, and when.
   public struct Policy: Hashable, Sendable {
@@ -17,14 +17,14 @@ public struct AlertMachine: Sendable {
 
     public init() {}
 
-    /// How often the problems are to be looked at.
+    /// How often `handleProblems` must be called.
     public var checkInterval: Interval { min(.seconds(5), min(delay, resolveDelay) / 2) }
   }
 
   private struct Problem {
-    /// In the words in which it was last seen.
+    /// The most recently observed form of the problem.
     var alert: Alert
-    /// As the receiver has it; nil until it has.
+    /// The alert as it was last delivered; nil before the first delivery.
     var announced: Alert?
     var seenAt: Instant
     var presentFor = Interval.zero
@@ -48,7 +48,7 @@ public struct AlertMachine: Sendable {
   private static let relapseWindow = Interval.hours(1)
   private static let retryDelayMax = Interval.minutes(5)
 
-  /// `announced` is that of the predecessor. These problems count as present until `now`.
+  /// `announced` holds the alerts that the previous leader announced. These problems count as present until `now`.
   public init(_ policy: Policy, announced: [Alert] = [], at now: Instant) {
     self.policy = policy
     checkedAt = now
@@ -57,12 +57,12 @@ public struct AlertMachine: Sendable {
     }
   }
 
-  /// The problems of which the receiver knows the beginning and not the end, by key.
+  /// The alerts that were announced as firing and not yet as resolved, sorted by key.
   public var announced: [Alert] { problems.keys.sorted().compactMap { problems[$0]?.announced } }
 
   /// Returns the notification that is due, or nothing. `current` has the worst first.
   public mutating func handleProblems(_ current: [Alert], at now: Instant) -> [Alert] {
-    // Nobody knows what was the case while this process was suspended.
+    // Time during which this process was suspended does not count, because nothing was observed.
     let elapsed = min(now - checkedAt, policy.checkInterval * 2)
     checkedAt = now
     resolved = resolved.filter { now - $0.value.at < Self.relapseWindow }
@@ -88,8 +88,8 @@ public struct AlertMachine: Sendable {
     return underWay
   }
 
-  /// The outcome of the last notification. After a failure nothing counts as announced, so the next one says it again,
-  /// together with what has happened since.
+  /// The outcome of the last notification. After a failure nothing counts as announced, so the next notification
+  /// repeats these alerts along with any new ones.
   public mutating func handleDelivery(succeeded: Bool, at now: Instant) {
     defer { underWay = [] }
     guard succeeded else {
@@ -116,7 +116,7 @@ public struct AlertMachine: Sendable {
       problems[alert.key] = Problem(alert: alert, seenAt: now)
       return
     }
-    // Two verdicts can have one key, and the worse one comes first.
+    // Two diagnostics can have one key, and the worse one comes first.
     guard problem.seenAt < now else { return }
     alert.relapses = problem.alert.relapses
     problem.alert = alert
@@ -125,7 +125,7 @@ public struct AlertMachine: Sendable {
     problems[alert.key] = problem
   }
 
-  /// It has lasted long enough, or has become worse than the receiver knows.
+  /// Whether the problem has lasted long enough to announce, or has become more severe than was announced.
   private func isNews(_ problem: Problem) -> Bool {
     problem.announced.map { problem.alert.severity.rank < $0.severity.rank } ?? (problem.presentFor >= policy.delay)
   }
@@ -135,7 +135,7 @@ public struct AlertMachine: Sendable {
     return now - problem.seenAt >= max(policy.resolveDelay, min(doubled, Self.relapseWindow))
   }
 
-  /// The worst first, and those that have ended last.
+  /// The alerts that are due: the most severe first, and resolved ones last.
   private func news(at now: Instant) -> [Alert] {
     var byRank: [[Alert]] = [[], [], [], []]
     for key in problems.keys.sorted() {

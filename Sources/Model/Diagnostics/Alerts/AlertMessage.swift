@@ -61,7 +61,7 @@ public struct AlertMessage: Sendable {
         "Region": .string(region), "Server": .string(server), "Title": .string(title), "Text": .string(text),
         "Alerts": .array(alerts.map(\.json)),
       ]
-    // Whoever may submit a job chooses some of these words, and must not be able to mention a whole channel.
+    // Job submitters control part of this text, and must not be able to mention a whole channel.
     case .slack: json = ["text": .string(Self.escapedForSlack(title + "\n" + text))]
     case .discord: json = ["content": .string(title + "\n" + text), "allowed_mentions": ["parse": []]]
     }

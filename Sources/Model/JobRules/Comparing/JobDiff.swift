@@ -32,7 +32,6 @@ public struct JobDiff: Hashable, Sendable {
   public struct Object: Hashable, Sendable {
     /// The kind of block as the diff prints it, such as `Resources`.
     public var name: String
-    /// Whether it was added, deleted, edited or left alone.
     public var change: Change
     /// The differences in its own plain values.
     public var fields: [Field] = []
@@ -44,7 +43,6 @@ public struct JobDiff: Hashable, Sendable {
   public struct Task: Hashable, Sendable {
     /// The task's name, by which old and new are paired.
     public var name: String
-    /// Whether it was added, deleted, edited or left alone.
     public var change: Change
     /// The differences in its own plain values.
     public var fields: [Field]
@@ -58,13 +56,11 @@ public struct JobDiff: Hashable, Sendable {
   public struct Group: Hashable, Sendable {
     /// The group's name, by which old and new are paired.
     public var name: String
-    /// Whether it was added, deleted, edited or left alone.
     public var change: Change
     /// The differences in its own plain values.
     public var fields: [Field]
     /// The differences in the blocks inside it.
     public var objects: [Object]
-    /// The differences in the group's tasks.
     public var tasks: [Task]
     /// The number of allocations per kind of update; `nil` when the scheduler was not run.
     public var updates: [Update]?
@@ -74,13 +70,10 @@ public struct JobDiff: Hashable, Sendable {
   public struct Update: Hashable, Sendable {
     /// The kind of update as `job plan` prints it, such as `in-place update`.
     public var label: String
-    /// The number of allocations.
     public var count: Int64
   }
 
-  /// The job's ID.
   public var id: String
-  /// Whether it was added, deleted, edited or left alone.
   public var change: Change
   /// The differences in its own plain values.
   public var fields: [Field]

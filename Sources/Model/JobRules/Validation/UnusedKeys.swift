@@ -3,7 +3,7 @@ import JSON
 import JobSchema
 
 /// The keys that a job sets and that do nothing, at all or in that place. They are accepted, because Nomad 1.11.3
-/// accepts most of them, and named, so that nobody relies on them.
+/// accepts most of them, but produce warnings, so that nobody relies on them.
 ///
 /// This works on the job as it is posted, since servers drop some of these keys before they validate it. A value that
 /// servers fill in is no reason to warn: a stored job may be posted again.
@@ -14,7 +14,7 @@ public struct UnusedKeys {
   private var listed: [String] = []
   private var unlistedCount = 0
 
-  /// One for each key and place, up to a hundred. A last one then counts the others.
+  /// One warning for each key and place, up to `sentencesMax`, followed by a count of the rest.
   public var sentences: [String] {
     listed + (unlistedCount > 0 ? ["\(unlistedCount) more keys have no effect"] : [])
   }

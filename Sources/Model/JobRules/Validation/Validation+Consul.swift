@@ -3,7 +3,7 @@ import JobSchema
 
 /// Keys of `service`, `check`, `consul`, `vault` and `template` blocks that are accepted, but would do nothing.
 extension Validation {
-  /// One sentence for each such key, so that none is dropped without a word.
+  /// One warning for each such key, so that none is ignored silently.
   static func unusedKeyWarnings(in group: JobGroup) -> [String] {
     var warnings: [String] = []
     let place = "group \(group.name.quoted)"

@@ -3,7 +3,7 @@ import JSON
 import JobSchema
 
 extension Validation {
-  /// What clients decode.
+  /// The deepest nesting of a task's `config` that clients decode.
   private static let configDepthMax = 16
 
   /// `disk` is the group's ephemeral disk size in MB.

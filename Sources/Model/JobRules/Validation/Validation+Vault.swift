@@ -4,7 +4,7 @@ import JobSchema
 
 /// `vault` and `secret` blocks.
 extension Validation {
-  /// What is wrong with them anywhere.
+  /// The errors in a task's `vault` and `secret` blocks that do not depend on the server configuration.
   static func errors(inSecretsOf task: JobTask) -> ErrorList {
     var list = ErrorList()
     if let vault = task.vault {
@@ -37,7 +37,8 @@ extension Validation {
     return list
   }
 
-  /// What keeps them from working with these servers. Nomad takes a task without an identity, which then never starts.
+  /// The errors in `vault` blocks that depend on the server configuration. Nomad accepts a task without an identity,
+  /// which then never starts.
   func vaultErrors(in tasks: [JobTask]) -> ErrorList {
     var list = ErrorList()
     let blocks = tasks.compactMap { $0.vault }

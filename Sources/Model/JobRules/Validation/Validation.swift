@@ -8,15 +8,15 @@ extension Admission {
     return ValidationResult(errors: validation.errors(in: job).texts, warnings: validation.warnings(about: job))
   }
 
-  /// What is wrong with a constraint that is not part of a job, as one text; nil if nothing is.
+  /// The errors in a constraint that is not part of a job, as one string; nil if it is valid.
   public func error(in constraint: Constraint, _ context: ValidationContext) -> String? {
     let errors = Validation(settings: settings, context: context, type: "").errors(inConstraint: constraint)
     return errors.isEmpty ? nil : errors.text
   }
 }
 
-/// The job validation rules. Messages match Nomad's, since users search for them; where none was recorded, the wording
-/// is ours.
+/// The job validation rules. Messages match those recorded from Nomad (Tests/JobRules/Corpus/validation.jsonl), since
+/// users search for them; where none was recorded, the wording is ours.
 struct Validation {
   let settings: AdmissionSettings
   let context: ValidationContext
@@ -40,7 +40,7 @@ struct Validation {
     list.add("Job datacenter must be non-empty string", if: datacenters.contains(""))
     let groups = job.groups
     list.add("Missing job task groups", if: groups.isEmpty)
-    // Every list of jobs repeats them.
+    // The size is limited because every job list includes the datacenters.
     list.add(
       "Job datacenters are limited to 65536 bytes in total", if: datacenters.reduce(0) { $0 + $1.utf8.count } > 65_536)
     list.add(placement(job.constraints, job.affinities, job.spreads).texts)

@@ -2,7 +2,7 @@ import Base
 import JSON
 import Records
 
-/// A service's part in Consul's service mesh. Only Nomad's clients run it.
+/// A service's Consul Connect settings. Only Nomad clients support them.
 public final class ConnectFields: BlockFields {
   public static let declaration = BlockDeclaration(ConnectFields(), "ConsulConnect")
 
@@ -15,7 +15,7 @@ public final class ConnectFields: BlockFields {
   /// Overrides fields of the proxy's task.
   public let sidecarTask = value("SidecarTask", "sidecar_task", .block(sidecarTaskSchema)).passedOn
 
-  /// Its members become those of a task.
+  /// The schema of `sidecar_task`, whose members become fields of the proxy's task.
   public static let sidecarTaskSchema = BlockSchema(
     "SidecarTask",
     [
@@ -31,11 +31,11 @@ public final class ConnectFields: BlockFields {
 public final class SidecarServiceFields: BlockFields {
   public static let declaration = BlockDeclaration(SidecarServiceFields(), "ConsulSidecarService")
 
-  /// By default those of the service.
+  /// Defaults to the service's tags.
   public let tags = texts("Tags", "tags")
   /// The label of the proxy's port.
   public let port = text("Port", "port").zero
-  /// What the proxy does.
+  /// The configuration of the sidecar proxy.
   public let proxy = block("Proxy", "proxy", ProxyFields.self)
   /// Consul does not test the proxy's port.
   public let disablesCheck = flag("DisableDefaultTCPCheck", "disable_default_tcp_check").zero
@@ -43,13 +43,13 @@ public final class SidecarServiceFields: BlockFields {
   public let meta = textMap("Meta", "meta")
 }
 
-/// What a sidecar proxy does.
+/// The configuration of a sidecar proxy.
 public final class ProxyFields: BlockFields {
   public static let declaration = BlockDeclaration(ProxyFields(), "ConsulProxy")
 
   /// Where the service listens.
   public let localAddress = text("LocalServiceAddress", "local_service_address").zero
-  /// On which port.
+  /// The port on which the service listens.
   public let localPort = integer("LocalServicePort", "local_service_port").zero
   /// Paths that can be reached from outside the mesh.
   public let expose = block("Expose", "expose", ExposeFields.self)
@@ -59,7 +59,7 @@ public final class ProxyFields: BlockFields {
   public let upstreams = value("Upstreams", "upstreams", .blocks(upstreamSchema))
   /// Sends all traffic through the proxy.
   public let transparent = value("TransparentProxy", "transparent_proxy", .block(transparentSchema)).passedOn
-  /// Only the proxy reads it.
+  /// Opaque configuration for the proxy.
   public let config = tree("Config", "config")
 
   private static let upstreamSchema = BlockSchema(
@@ -91,7 +91,7 @@ public final class ExposeFields: BlockFields {
 
   /// An older name of `Paths`; ignored.
   public let legacyPaths = value("Path", nil, .any).stage(.posted)
-  /// A check with `expose` adds one.
+  /// A check with `expose` adds a path.
   public let paths = blocks("Paths", "path", ExposedPathFields.self)
 }
 
@@ -99,7 +99,7 @@ public final class ExposeFields: BlockFields {
 public final class ExposedPathFields: BlockFields {
   public static let declaration = BlockDeclaration(ExposedPathFields(), "ConsulExposePath")
 
-  /// Of the HTTP or gRPC request.
+  /// The path of the HTTP or gRPC request.
   public let path = text("Path", "path").zero
   /// `http` or `http2`.
   public let scheme = text("Protocol", "protocol").zero
@@ -113,7 +113,7 @@ public final class ExposedPathFields: BlockFields {
 public final class GatewayFields: BlockFields {
   public static let declaration = BlockDeclaration(GatewayFields(), "ConsulGateway")
 
-  /// What its proxy does.
+  /// The configuration of the gateway's proxy.
   let proxy = value("Proxy", "proxy", .block(proxySchema))
   /// For traffic into the mesh.
   let ingress = value("Ingress", "ingress", .block(ingressSchema))

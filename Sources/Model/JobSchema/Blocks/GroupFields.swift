@@ -19,15 +19,15 @@ public final class GroupFields: BlockFields {
   public let affinities = blocks("Affinities", "affinity", AffinityFields.self).inPlace.diff(2, as: "Affinity")
   /// How the allocations are distributed.
   public let spreads = blocks("Spreads", "spread", SpreadFields.self).inPlace.hiddenInDiffs
-  /// What runs. Adding or removing one replaces the allocations.
+  /// The group's tasks. Adding or removing a task replaces the allocations.
   public let tasks = blocks("Tasks", "task", TaskFields.self).byField.hiddenInDiffs
-  /// What its tasks may mount.
+  /// The volumes that the group's tasks may mount.
   public let volumes = table("Volumes", "volume", VolumeFields.self).diff(13, as: "Volume")
   /// Inherited by the tasks, field by field.
   public let restartPolicy = block("RestartPolicy", "restart", RestartFields.self).inPlace.diff(3)
   /// What happens to failed allocations.
   public let reschedulePolicy = block("ReschedulePolicy", "reschedule", RescheduleFields.self).inPlace.diff(5)
-  /// What happens when a node is cut off.
+  /// What happens when a node is disconnected.
   public let disconnectBlock = block("Disconnect", "disconnect", DisconnectFields.self).inPlace.diff(9)
   /// The disk that the tasks share.
   public let disk = part("EphemeralDisk", "ephemeral_disk", DiskFields.self).diff(6)
@@ -39,9 +39,9 @@ public final class GroupFields: BlockFields {
   public let networks = blocks("Networks", "network", NetworkFields.self).diff(10, as: "Network")
   /// Given to its tasks as `NOMAD_META_...`.
   public let meta = textMap("Meta", "meta", .either)
-  /// What the group offers to others.
+  /// The services that the group registers.
   public let services = blocks("Services", "service", ServiceFields.self).byField.diff(12, as: "Service", by: "Name")
-  /// The time between withdrawing its services and stopping its tasks.
+  /// The time between deregistering the group's services and stopping its tasks.
   public let shutdownDelay = duration("ShutdownDelay", "shutdown_delay").optional.inPlace
   /// Replaced by `disconnect` in Nomad 1.8.
   public let legacyStopAfter = duration("StopAfterClientDisconnect", "stop_after_client_disconnect").optional
@@ -65,7 +65,7 @@ public final class GroupFields: BlockFields {
 }
 
 extension JobGroup {
-  /// What happens when a node is cut off, also for jobs that were stored before Nomad 1.8.
+  /// What happens when a node is disconnected, also for jobs that were stored before Nomad 1.8.
   public var disconnect: DisconnectStrategy? {
     if let block = self.disconnectBlock { return block }
     guard has(\.legacyLostAfter) || has(\.legacyStopAfter) || self.legacyPreventsReplacement else { return nil }
@@ -105,13 +105,13 @@ public typealias VolumeRequest = JobBlock<VolumeFields>
 public final class VolumeFields: BlockFields {
   public static let declaration = BlockDeclaration(VolumeFields(), "VolumeRequest")
 
-  /// What a `volume_mount` calls it.
+  /// The name by which a `volume_mount` refers to the volume.
   public let name = blockLabel("Name")
   /// `host` or `csi`; a volume of any other type is dropped.
   public let type = text("Type", "type").zero
-  /// What the node calls it.
+  /// The volume's name on the node.
   public let source = text("Source", "source").zero
-  /// No task may write to it.
+  /// No task may write to the volume.
   public let isReadOnly = flag("ReadOnly", "read_only").zero
   /// A replacement gets the same volume.
   public let isSticky = flag("Sticky", "sticky").zero
@@ -131,20 +131,20 @@ public final class VolumeFields: BlockFields {
 /// The `scaling` block of a group or a task.
 public typealias ScalingBlock = JobBlock<ScalingFields>
 
-/// Bounds and a policy for an autoscaler. That of a task has the label `cpu` or `mem`.
+/// Bounds and a policy for an autoscaler. A task's block has the label `cpu` or `mem`.
 public final class ScalingFields: BlockFields {
   public static let declaration = BlockDeclaration(ScalingFields(isOfTask: false), "ScalingPolicy", .briefInDiffs)
   static let ofTask = BlockDeclaration(ScalingFields(isOfTask: true), "ScalingPolicy", [.briefInDiffs, .labelled])
 
-  /// Whether an autoscaler should act on it.
+  /// Whether an autoscaler should act on the policy.
   public let isEnabled = flag("Enabled", "enabled").or(true)
   /// The lowest value; for a group, by default its count.
   public let least = integer64("Min", "min")
-  /// Only the autoscaler reads it.
+  /// Opaque configuration for the autoscaler.
   public let policy = tree("Policy", "policy").diff(1)
   /// Kept across the versions of the job.
   public let id = text("ID").zero.hiddenInDiffs
-  /// That of the job counts.
+  /// Ignored; the job's namespace applies.
   public let namespace = text("Namespace").zero.orNull.stage(.posted)
   /// The namespace, job, group and task; set by the server.
   public let target = textMap("Target").hiddenInDiffs

@@ -13,7 +13,7 @@ public final class JobFields: BlockFields {
   public let id = text("ID", "id").inPlace.hiddenInDiffs
   /// The name that is shown; by default the ID.
   public let name = text("Name", "name").inPlace
-  /// The region whose servers run the job; `global` means that of the agent that is asked.
+  /// The region whose servers run the job; `global` means the region of the agent that receives the job.
   public let region = text("Region", "region").orIfEmpty("global").inPlace
   /// The namespace, which must exist.
   public let namespace = text("Namespace", "namespace").orIfEmpty("default").inPlace
@@ -21,11 +21,11 @@ public final class JobFields: BlockFields {
   public let typeName = text("Type", "type").or("service").inPlace
   /// From 1 to `job_max_priority`; higher ones are placed first.
   public let priority = integer("Priority", "priority").or(50).inPlace
-  /// Stored and not used: what fits is placed.
+  /// Stored but ignored: the allocations that fit are always placed.
   public let isAllAtOnce = flag("AllAtOnce", "all_at_once").inPlace
-  /// Where it may run. `*` matches any string.
+  /// Where the job may run. `*` matches any string.
   public let datacenters = texts("Datacenters", "datacenters").or(["*"]).stage(.leader).inPlace.diff(1)
-  /// The pool of nodes that it may use, which must exist.
+  /// The pool of nodes that the job may use, which must exist.
   public let nodePool = text("NodePool", "node_pool").orIfEmpty("default").stage(.leader).inPlace
   /// Conditions on the nodes of all groups.
   public let constraints = blocks("Constraints", "constraint", ConstraintFields.self).inPlace.diff(2, as: "Constraint")
@@ -33,15 +33,15 @@ public final class JobFields: BlockFields {
   public let affinities = blocks("Affinities", "affinity", AffinityFields.self).inPlace.diff(3, as: "Affinity")
   /// How the allocations of all groups are distributed.
   public let spreads = blocks("Spreads", "spread", SpreadFields.self).inPlace.hiddenInDiffs
-  /// What is placed.
+  /// The job's task groups.
   public let groups = blocks("TaskGroups", "group", GroupFields.self).byField.hiddenInDiffs
   /// Inherited by the groups, field by field.
   public let update = part("Update", "update", UpdateFields.self).stage(.late).inPlace.hiddenInDiffs
-  /// Refused: it needs Nomad Enterprise.
+  /// Rejected, because multiregion jobs need Nomad Enterprise.
   public let multiregion = value("Multiregion", "multiregion", .block(multiregionSchema)).passedOn.inPlace.diff(6)
-  /// Makes it a parent that launches a child on a schedule.
+  /// Makes the job a parent that launches a child on a schedule.
   public let periodic = block("Periodic", "periodic", PeriodicFields.self).inPlace.diff(4)
-  /// Makes it a parent whose children are dispatched on request.
+  /// Makes the job a parent whose children are dispatched on request.
   public let parameterized = block("ParameterizedJob", "parameterized", ParameterizedFields.self).inPlace.diff(5)
   /// Inherited by the groups, field by field.
   public let reschedule = block("Reschedule", "reschedule", RescheduleFields.self).stage(.posted).inPlace
@@ -49,41 +49,41 @@ public final class JobFields: BlockFields {
   public let migrate = block("Migrate", "migrate", MigrateFields.self).stage(.posted).inPlace
   /// Given to all tasks as `NOMAD_META_...`.
   public let meta = textMap("Meta", "meta", .either)
-  /// A description and links, for Nomad's web page.
+  /// A description and links, for Nomad's web UI.
   public let userInterface = block("UI", "ui", UserInterfaceFields.self).inPlace.diff(7)
   /// A task outside any group gets a group of its own, named after it.
   public let looseTasks = blocks("tasks", "task", TaskFields.self).stage(.file)
   /// Inherited by the tasks that have none.
   public let vault = block("vault", "vault", VaultFields.self).stage(.file).duplicates(.rejectedByType)
-  /// Added to those of every task.
+  /// Added to the secrets of every task.
   public let secrets = blocks("secrets", "secret", SecretFields.self).stage(.file)
-  /// It is the child of a parameterized job.
+  /// The job is the child of a parameterized job.
   public let isDispatched = flag("Dispatched").zero.stage(.managed).inPlace
-  /// It was stopped, and has no running allocations.
+  /// The job was stopped, and has no running allocations.
   public let isStopped = flag("Stop").inPlace
   /// A deployment of this version has succeeded.
   public let isStable = flag("Stable").stage(.managed).inPlace.hiddenInDiffs
   /// `pending`, `running` or `dead`.
   public let status = text("Status").stage(.managed).inPlace.hiddenInDiffs
-  /// More about the status.
+  /// A human-readable explanation of the status.
   public let statusDescription = text("StatusDescription").stage(.managed).inPlace.hiddenInDiffs
-  /// The periodic or parameterized job that it is a child of.
+  /// The periodic or parameterized job that this job is a child of.
   public let parentID = text("ParentID").inPlace
-  /// Of the dispatch that created it; empty if there was none.
+  /// The token of the dispatch request that created the job; empty if there was none.
   public let idempotencyToken = text("DispatchIdempotencyToken").stage(.leader).inPlace
-  /// Of a dispatched job: compressed with Snappy, in base64.
+  /// The payload of a dispatched job: compressed with Snappy, in base64.
   public let storedPayload = text("Payload").orNull.inPlace
   /// Stored and not used.
   public let consulNamespace = text("ConsulNamespace").inPlace
   /// Stored and not used.
   public let vaultNamespace = text("VaultNamespace").inPlace
-  /// Of older clients; never stored.
+  /// Sent by older API clients; never stored.
   public let consulToken = text("ConsulToken").orNull.omitted.stage(.posted).inPlace
-  /// Of older clients; never stored.
+  /// Sent by older API clients; never stored.
   public let vaultToken = text("VaultToken").orNull.omitted.stage(.posted).inPlace
-  /// The accessor of the token that submitted it.
+  /// The accessor of the token that submitted the job.
   public let tokenID = text("NomadTokenID").stage(.managed).inPlace.hiddenInDiffs
-  /// nomadd only: the name that this token had then.
+  /// nomadd only: the name of the submitting token at the time.
   public let submittedBy = text("SubmittedBy").orNull.own.stage(.managed).inPlace.hiddenInDiffs
   /// Counts the changes, from 0.
   public let version = counter("Version").stage(.managed).inPlace.hiddenInDiffs
@@ -142,7 +142,7 @@ public final class PeriodicFields: BlockFields {
 /// A job's `parameterized` block.
 public typealias ParameterizedBlock = JobBlock<ParameterizedFields>
 
-/// What a dispatch may and must bring.
+/// The payload and meta keys that a dispatch request may or must provide.
 public final class ParameterizedFields: BlockFields {
   public static let declaration = BlockDeclaration(ParameterizedFields(), "ParameterizedJobConfig")
 
@@ -150,11 +150,11 @@ public final class ParameterizedFields: BlockFields {
   public let payload = text("Payload", "payload").zero.orIfEmpty("optional")
   /// The keys that a dispatch must give.
   public let requiredMeta = texts("MetaRequired", "meta_required")
-  /// The keys that it may give.
+  /// The keys that a dispatch may give.
   public let optionalMeta = texts("MetaOptional", "meta_optional")
 }
 
-/// What people are shown about a job.
+/// A job's `ui` block: a description and links for the web UI.
 public final class UserInterfaceFields: BlockFields {
   public static let declaration = BlockDeclaration(UserInterfaceFields(), "JobUIConfig")
 
@@ -173,7 +173,7 @@ public final class VersionTagFields: BlockFields {
 
   /// Unique among the versions of the job.
   public let name = text("Name").zero
-  /// For people.
+  /// A human-readable description of the version.
   public let description = text("Description").zero
   /// In nanoseconds since 1970.
   public let time = integer64("TaggedTime").zero

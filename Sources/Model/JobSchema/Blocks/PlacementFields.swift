@@ -13,7 +13,7 @@ public final class ConstraintFields: BlockFields {
   public let left = text("LTarget", "attribute").zero
   /// The right side.
   public let right = text("RTarget", "value").zero
-  /// How they are compared; `=` if a job file does not say.
+  /// How the two sides are compared; `=` if a job file does not say.
   public let operand = text("Operand", "operator")
   /// Short for this operator and a value.
   public let version = text("version", "version").optional.stage(.file)
@@ -38,7 +38,7 @@ public final class ConstraintFields: BlockFields {
 }
 
 extension Constraint {
-  /// In the stored form.
+  /// Creates a constraint in the stored form.
   public init(left: String = "", operand: String, right: String = "") {
     self.init {
       $0.left = left
@@ -59,7 +59,7 @@ public final class AffinityFields: BlockFields {
   public let left = text("LTarget", "attribute").zero
   /// The right side.
   public let right = text("RTarget", "value").zero
-  /// How they are compared; `=` if a job file does not say.
+  /// How the two sides are compared; `=` if a job file does not say.
   public let operand = text("Operand", "operator")
   /// From -100 to 100. A negative weight avoids matching nodes.
   public let weight = integer("Weight", "weight").or(50)
@@ -78,7 +78,7 @@ public final class AffinityFields: BlockFields {
 }
 
 extension Affinity {
-  /// What a node must satisfy to get the weight.
+  /// The constraint that a node must satisfy to get the weight.
   public var condition: Constraint { Constraint(left: self.left, operand: self.operand, right: self.right) }
 }
 
@@ -103,7 +103,7 @@ public final class SpreadTargetFields: BlockFields {
 
   /// A value of the attribute.
   public let value = blockLabel("Value")
-  /// Of the allocations.
+  /// The share of the allocations that this value should get.
   public let percent = integer("Percent", "percent").zero
 }
 
@@ -132,17 +132,17 @@ public final class ResourcesFields: BlockFields {
   public let numa = block("NUMA", "numa", NUMAFields.self).passedOn
   /// The size of the secrets directory in MB, which is added to the memory.
   public let secretsMB = integer("SecretsMB", "secrets").stage(.late)
-  /// Without a replacement.
+  /// Obsolete and ignored.
   public let iops = integer("IOPS", "iops").stage(.obsolete)
 }
 
-/// Which cores and memory belong together.
+/// A task's NUMA requirements.
 public final class NUMAFields: BlockFields {
   public static let declaration = BlockDeclaration(NUMAFields(), "NUMAResource")
 
   /// `none`, `prefer` or `require`.
   public let affinity = text("Affinity", "affinity").zero
-  /// The devices that must be near.
+  /// The devices that must be on the task's NUMA node.
   public let devices = texts("Devices", "devices")
 }
 
@@ -155,7 +155,7 @@ public final class DeviceFields: BlockFields {
 
   /// `type`, `vendor/type` or `vendor/type/name`.
   public let name = blockLabel("Name")
-  /// How many.
+  /// The number of device instances.
   public let count = integer("Count", "count").or(1)
   /// Conditions on the devices.
   public let constraints = blocks("Constraints", "constraint", ConstraintFields.self)
@@ -172,7 +172,7 @@ public final class NetworkFields: BlockFields {
 
   /// `host` (also when empty), `bridge`, `none` or `cni/NAME`.
   public let mode = text("Mode", "mode").zero
-  /// The scheduler chooses it.
+  /// Ignored; the scheduler chooses the interface.
   public let device = text("Device", "device").zero.orNull.stage(.obsolete)
   /// Describes the networks of nodes, not requests.
   public let cidr = text("CIDR", "cidr").zero.orNull
@@ -188,7 +188,7 @@ public final class NetworkFields: BlockFields {
   public let hostname = text("Hostname", "hostname").zero
   /// Deprecated.
   public let megabits = integer("MBits", "mbits").orNull.stage(.late)
-  /// What CNI plugins are told.
+  /// Arguments for CNI plugins.
   public let cni = block("CNI", "cni", CNIFields.self).diff(4)
   /// The ports, static or dynamic.
   public let portBlocks = blocks("ports", "port", PortFields.self).stage(.file)
@@ -206,7 +206,7 @@ public typealias PortBlock = JobBlock<PortFields>
 public final class PortFields: BlockFields {
   public static let declaration = BlockDeclaration(PortFields(), "Port", .omitsEmpty)
 
-  /// What services and `NOMAD_PORT_...` call it.
+  /// The name by which services and `NOMAD_PORT_...` refer to the port.
   public let label = blockLabel("Label")
   /// The port of the host; without it the scheduler chooses one.
   public let value = integer("Value", "static").zero.orNull
@@ -230,7 +230,7 @@ public final class ResolverFields: BlockFields {
   public let options = texts("Options", "options")
 }
 
-/// What CNI plugins are told.
+/// Arguments for CNI plugins.
 public final class CNIFields: BlockFields {
   public static let declaration = BlockDeclaration(CNIFields(), "CNIConfig")
 

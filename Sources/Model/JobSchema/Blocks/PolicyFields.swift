@@ -15,17 +15,17 @@ public final class UpdateFields: BlockFields {
   public let maxParallel = integer("MaxParallel", "max_parallel")
   /// What makes an allocation healthy: `checks`, `task_states` or `manual`.
   public let healthCheck = text("HealthCheck", "health_check")
-  /// For how long that must hold.
+  /// How long an allocation must pass `health_check` to count as healthy.
   public let minHealthyTime = duration("MinHealthyTime", "min_healthy_time")
   /// When an allocation that is not healthy counts as unhealthy.
   public let healthyDeadline = duration("HealthyDeadline", "healthy_deadline")
-  /// When a deployment fails in which no allocation has become healthy.
+  /// How long a deployment may go without a newly healthy allocation before it fails.
   public let progressDeadline = duration("ProgressDeadline", "progress_deadline")
   /// How many new allocations run beside the old ones until promotion; for system jobs, a percentage of nodes.
   public let canary = integer("Canary", "canary")
   /// A failed deployment brings back the last stable version.
   public let autoRevert = flag("AutoRevert", "auto_revert")
-  /// Healthy canaries are promoted without being asked.
+  /// Healthy canaries are promoted automatically.
   public let autoPromote = flag("AutoPromote", "auto_promote")
 }
 
@@ -92,7 +92,7 @@ public final class MigrateFields: BlockFields {
   public let maxParallel = integer("MaxParallel", "max_parallel").or(1)
   /// What makes a replacement healthy: `checks` or `task_states`.
   public let healthCheck = text("HealthCheck", "health_check").or("checks")
-  /// For how long that must hold.
+  /// How long a replacement must pass `health_check` to count as healthy.
   public let minHealthyTime = duration("MinHealthyTime", "min_healthy_time").or(.seconds(10))
   /// When a replacement that is not healthy counts as unhealthy.
   public let healthyDeadline = duration("HealthyDeadline", "healthy_deadline").or(.minutes(5))
@@ -101,7 +101,7 @@ public final class MigrateFields: BlockFields {
 /// A group's `disconnect` block.
 public typealias DisconnectStrategy = JobBlock<DisconnectFields>
 
-/// What happens to a group's allocations on a node that is cut off.
+/// What happens to a group's allocations on a node that is disconnected.
 public final class DisconnectFields: BlockFields {
   public static let declaration = BlockDeclaration(DisconnectFields(), "DisconnectStrategy")
 
@@ -119,7 +119,8 @@ public final class DisconnectFields: BlockFields {
   public let stopOnClientAfter = duration("StopOnClientAfter", "stop_on_client_after").optional
   /// Whether the allocation is replaced meanwhile.
   public let wantsReplacement = flag("Replace", "replace").optional.or(true)
-  /// Which one stays when the node is back: `best_score`, `keep_original`, `keep_replacement` or `longest_running`.
+  /// Which allocation stays when the node reconnects: `best_score`, `keep_original`, `keep_replacement` or
+  /// `longest_running`.
   public let reconcile = word("Reconcile", "reconcile", other: Reconcile.bestScore).orIfEmpty(.bestScore)
 }
 

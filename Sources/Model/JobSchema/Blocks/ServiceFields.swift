@@ -11,7 +11,7 @@ public final class ServiceFields: BlockFields {
 
   /// A DNS label; by default the names of job, group and task.
   public let name = text("Name", "name").zero.inPlace
-  /// For those who look it up.
+  /// The tags with which the service is registered.
   public let tags = texts("Tags", "tags").inPlace.diff(1)
   /// Replace `tags` while the allocation is a canary.
   public let canaryTags = texts("CanaryTags", "canary_tags").inPlace.diff(2)
@@ -21,13 +21,13 @@ public final class ServiceFields: BlockFields {
   public let port = text("PortLabel", "port").zero.inPlace
   /// Whose address is published: `auto`, `host`, `driver`, `alloc` or `alloc_ipv6`.
   public let addressMode = text("AddressMode", "address_mode").zero.orIfEmpty("auto").inPlace
-  /// Published instead.
+  /// A custom address to register for the service.
   public let address = text("Address", "address").zero.inPlace
-  /// What says whether it is healthy.
+  /// The service's health checks.
   public let checks = blocks("Checks", "check", CheckFields.self).inPlace.diff(3, as: "Check", by: "Name")
   /// Inherited by the checks, field by field.
   public let checkRestart = block("CheckRestart", "check_restart", CheckRestartFields.self).stage(.posted).inPlace
-  /// Its part in Consul's service mesh.
+  /// The service's Consul Connect settings.
   public let connect = block("Connect", "connect", ConnectFields.self)
   /// Published in Consul.
   public let meta = textMap("Meta", "meta").inPlace
@@ -39,15 +39,15 @@ public final class ServiceFields: BlockFields {
   public let task = text("TaskName", "task").zero.inPlace
   /// Inherited by the checks.
   public let onUpdate = text("OnUpdate", "on_update").zero.orIfEmpty("require_healthy").inPlace
-  /// The token with which Nomad's clients register it in Consul.
+  /// The workload identity with which Nomad clients register the service in Consul.
   public let identity = block("Identity", "identity", IdentityFields.self).inPlace
-  /// Its weights in Consul's DNS.
+  /// The service's weights in Consul's DNS.
   public let weights = block("Weights", "weights", WeightsFields.self).inPlace
-  /// Where it is registered: `consul` or `nomad`.
+  /// Where the service is registered: `consul` or `nomad`.
   public let provider = text("Provider", "provider").zero.orIfEmpty("consul").inPlace
   /// Any other than `default` needs Nomad Enterprise.
   public let cluster = text("Cluster", "cluster").zero.orIfEmpty("default").inPlace
-  /// Its kind in Consul.
+  /// The service's kind in Consul.
   public let kind = text("Kind", "kind").zero.inPlace
   /// Set by the server.
   public let namespace = text("Namespace").omitted.stage(.leader).inPlace
@@ -57,16 +57,16 @@ public final class ServiceFields: BlockFields {
 public final class WeightsFields: BlockFields {
   public static let declaration = BlockDeclaration(WeightsFields(), "ServiceWeights")
 
-  /// While its checks pass.
+  /// The weight while the service's checks pass.
   public let passing = integer64("Passing", "passing").zero.or(1)
-  /// While one of them warns.
+  /// The weight while a check is in the warning state.
   public let warning = integer64("Warning", "warning").zero.or(1)
 }
 
 /// A `check` block.
 public typealias CheckBlock = JobBlock<CheckFields>
 
-/// A repeated test of a service.
+/// A health check of a service.
 public final class CheckFields: BlockFields {
   public static let declaration = BlockDeclaration(CheckFields(), "ServiceCheck")
 
@@ -76,35 +76,35 @@ public final class CheckFields: BlockFields {
   public let type = text("Type", "type").zero
   /// The program of a script check.
   public let command = text("Command", "command").zero
-  /// Its arguments.
+  /// The arguments of `command`.
   public let arguments = texts("Args", "args")
-  /// Of an HTTP request.
+  /// The request path of an HTTP check.
   public let path = text("Path", "path").zero
   /// `http` or `https`.
   public let scheme = text("Protocol", "protocol").zero
-  /// By default that of the service.
+  /// Defaults to the service's port.
   public let port = text("PortLabel", "port").zero
-  /// It reaches the service through the Connect proxy.
+  /// The check reaches the service through the Connect proxy.
   public let isExposed = flag("Expose", "expose").zero
   /// Whose address is tested: `host`, `driver` or `alloc`.
   public let addressMode = text("AddressMode", "address_mode").zero
   /// Ignored.
   public let advertise = text("Advertise").zero.stage(.posted)
-  /// Between two tests; at least a second.
+  /// The time between two runs of the check; at least a second.
   public let interval = duration("Interval", "interval").zero
-  /// Of one test; at least a second.
+  /// The timeout of one run; at least a second.
   public let timeout = duration("Timeout", "timeout").zero
-  /// In Consul, before the first test: `passing`, `warning` or `critical`.
+  /// The status in Consul before the first run: `passing`, `warning` or `critical`.
   public let initialStatus = text("InitialStatus", "initial_status").zero
-  /// For people.
+  /// Free-form notes for operators.
   public let notes = text("Notes", "notes").zero
   /// The name that the certificate must have.
   public let serverName = text("TLSServerName", "tls_server_name").zero
   /// The certificate is not verified.
   public let skipsVerification = flag("TLSSkipVerify", "tls_skip_verify").zero
-  /// Of an HTTP request.
+  /// The request headers of an HTTP check.
   public let headers = textLists("Header", "header")
-  /// Of an HTTP request; `GET` if empty.
+  /// The request method of an HTTP check; `GET` if empty.
   public let method = text("Method", "method").zero
   /// When failures restart the task.
   public let checkRestart = block("CheckRestart", "check_restart", CheckRestartFields.self)
@@ -116,13 +116,13 @@ public final class CheckFields: BlockFields {
   public let task = text("TaskName", "task").zero
   /// How many successes in a row Consul waits for.
   public let successesBeforePassing = integer("SuccessBeforePassing", "success_before_passing").zero
-  /// After how many failures in a row Consul calls it critical.
+  /// After how many failures in a row Consul marks the check critical.
   public let failuresBeforeCritical = integer("FailuresBeforeCritical", "failures_before_critical").zero
   /// After how many failures in a row Consul warns.
   public let failuresBeforeWarning = integer("FailuresBeforeWarning", "failures_before_warning").zero
-  /// Of an HTTP request.
+  /// The request body of an HTTP check.
   public let body = text("Body", "body").zero
-  /// What it means for a deployment: `require_healthy`, `ignore_warnings` or `ignore`.
+  /// How the check affects deployment health: `require_healthy`, `ignore_warnings` or `ignore`.
   public let onUpdate = text("OnUpdate", "on_update").zero.orIfEmpty("require_healthy")
 }
 

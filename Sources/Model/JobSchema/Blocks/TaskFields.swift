@@ -11,13 +11,13 @@ public final class TaskFields: BlockFields {
 
   /// Unique within the group.
   public let name = blockLabel("Name").hiddenInDiffs
-  /// What runs it, such as `docker` or `exec`.
+  /// The task driver, such as `docker` or `exec`.
   public let driver = text("Driver", "driver").zero
-  /// Who runs it.
+  /// The OS user that the task runs as.
   public let user = text("User", "user").zero
-  /// When it runs, if it is not a main task.
+  /// When the task runs, if it is not a main task.
   public let lifecycle = block("Lifecycle", "lifecycle", LifecycleFields.self).inPlace.hiddenInDiffs
-  /// Only the driver reads it.
+  /// Opaque configuration for the task driver.
   public let config = tree("Config", "config").diff(3)
   /// Conditions on the nodes.
   public let constraints = blocks("Constraints", "constraint", ConstraintFields.self).inPlace.diff(1, as: "Constraint")
@@ -25,37 +25,37 @@ public final class TaskFields: BlockFields {
   public let affinities = blocks("Affinities", "affinity", AffinityFields.self).inPlace.diff(2, as: "Affinity")
   /// Environment variables.
   public let environment = textMap("Env", "env", .either)
-  /// What the task offers to others.
+  /// The services that the task registers.
   public let services = blocks("Services", "service", ServiceFields.self).inPlace.diff(8, as: "Service", by: "Name")
-  /// What is reserved for it.
+  /// The resources reserved for the task.
   public let resources = part("Resources", "resources", ResourcesFields.self).diff(4)
   /// Overrides the group's, field by field.
   public let restartPolicy = block("RestartPolicy", "restart", RestartFields.self).byField.hiddenInDiffs
-  /// Given to it as `NOMAD_META_...`.
+  /// Given to the task as `NOMAD_META_...`.
   public let meta = textMap("Meta", "meta", .either)
   /// The time between `kill_signal` and SIGKILL.
   public let killTimeout = duration("KillTimeout", "kill_timeout").or(.seconds(5)).inPlace
   /// How much of its output is kept.
   public let logs = part("LogConfig", "logs", LogFields.self).byField.diff(5)
-  /// What is downloaded before it starts.
+  /// Files that are downloaded before the task starts.
   public let artifacts = blocks("Artifacts", "artifact", ArtifactFields.self).diff(7, as: "Artifact")
-  /// Its access to Vault.
+  /// The task's access to Vault.
   public let vault = block("Vault", "vault", VaultFields.self).diff(9)
   /// Which Consul its services use.
   public let consul = block("Consul", "consul", ConsulFields.self).passedOn.diff(11)
-  /// Files and variables that are rendered for it.
+  /// Files and variables that are rendered for the task.
   public let templates = blocks("Templates", "template", TemplateFields.self).diff(12, as: "Template", by: "DestPath")
-  /// Where it finds the payload of a dispatch.
+  /// Where the task finds the payload of a dispatch.
   public let dispatchPayload = block("DispatchPayload", "dispatch_payload", PayloadFields.self).inPlace.diff(6)
-  /// Where it finds the group's volumes.
+  /// Where the task finds the group's volumes.
   public let volumeMounts = blocks("VolumeMounts", "volume_mount", MountFields.self).diff(16, as: "VolumeMount")
-  /// Makes it a storage plugin of Nomad's clients.
+  /// Makes the task a CSI plugin, which only Nomad clients support.
   public let storagePlugin = value("CSIPluginConfig", "csi_plugin", .block(storagePluginSchema)).omitted
-  /// When it ends, the other tasks are stopped.
+  /// When the leader task ends, the other tasks are stopped.
   public let isLeader = flag("Leader", "leader").zero.inPlace
-  /// The time between withdrawing its services and stopping it.
+  /// The time between deregistering the task's services and stopping it.
   public let shutdownDelay = duration("ShutdownDelay", "shutdown_delay").zero.inPlace
-  /// The signal that asks it to stop; by default the driver's.
+  /// The signal that asks the task to stop; by default the driver's.
   public let killSignal = text("KillSignal", "kill_signal").zero.inPlace
   /// nomadd only: exit codes that count as success besides 0, such as `[24]` for `rsync`.
   public let successExitCodes = integers("SuccessExitCodes", "success_exit_codes").own
@@ -69,13 +69,13 @@ public final class TaskFields: BlockFields {
   public let identity = part("Identity", nil, IdentityFields.self).stage(.leader).diff(13)
   /// The other `identity` blocks.
   public let identities = blocks("Identities", nil, IdentityFields.self).diff(14, as: "Identity", by: "Name")
-  /// Tokens that say who the task is.
+  /// The task's workload identities.
   public let identityBlocks = blocks("identities", "identity", IdentityFields.self).stage(.file)
   /// Commands for `nomad job action`.
   public let actions = blocks("Actions", "action", ActionFields.self).inPlace.diff(15, as: "Action", by: "Name")
-  /// Values that a provider fetches for it.
+  /// Values that a provider fetches for the task.
   public let secrets = blocks("Secrets", "secret", SecretFields.self).diff(10, as: "Secret", by: "Name")
-  /// Refused: it needs Nomad Enterprise.
+  /// Rejected, because task schedules need Nomad Enterprise.
   public let schedule = value("Schedule", "schedule", .block(scheduleSchema)).passedOn.inPlace.diff(17)
 
   private static let storagePluginSchema = BlockSchema(
@@ -91,10 +91,10 @@ public final class TaskFields: BlockFields {
 }
 
 extension JobTask {
-  /// Its default identity is exposed in its environment or in a file.
+  /// Whether the task's default identity is exposed in its environment or in a file.
   public var seesIdentity: Bool { self.identity.isExposed }
 
-  /// It has templates or secrets, for which its client may read variables and services.
+  /// Whether the task has templates or secrets, for which its client may read variables and services.
   public var readsCluster: Bool { !self[json: \.templates].isZero || !self[json: \.secrets].isZero }
 }
 
@@ -110,7 +110,7 @@ public final class LifecycleFields: BlockFields {
 
   /// `prestart`, `poststart` or `poststop`.
   public let hook = word("Hook", "hook", other: Hook.none).zero.required
-  /// It keeps running alongside the main tasks.
+  /// The task keeps running alongside the main tasks.
   public let isSidecar = flag("Sidecar", "sidecar").zero
 }
 
@@ -135,7 +135,7 @@ public typealias ArtifactBlock = JobBlock<ArtifactFields>
 public final class ArtifactFields: BlockFields {
   public static let declaration = BlockDeclaration(ArtifactFields(), "TaskArtifact")
 
-  /// Its URL.
+  /// The URL to download.
   public let source = text("GetterSource", "source")
   /// Such as `checksum` and `archive`.
   public let options = textMap("GetterOptions", "options")
@@ -160,7 +160,7 @@ public final class VaultFields: BlockFields {
 
   /// Ignored; the role decides.
   public let policies = texts("Policies", "policies").stage(.posted)
-  /// The role that it logs in with.
+  /// The role that the task logs in with.
   public let role = text("Role", "role").zero
   /// A namespace of Vault Enterprise.
   public let namespace = text("Namespace", "namespace")
@@ -202,21 +202,21 @@ public final class TemplateFields: BlockFields {
   public let changeScript = block("ChangeScript", "change_script", ChangeScriptFields.self)
   /// For the mode `signal`.
   public let changeSignal = text("ChangeSignal", "change_signal")
-  /// It is not rendered again.
+  /// The template is rendered only once.
   public let isOnce = flag("Once", "once")
   /// The longest random wait before a change is acted on.
   public let splay = duration("Splay", "splay").or(.seconds(5)).preset(.seconds(5))
-  /// Of the file, in octal.
+  /// The file mode, in octal.
   public let permissions = text("Perms", "perms").or("0644").preset("0644")
-  /// The number of the file's owner.
+  /// The UID of the file's owner.
   public let user = integer64("Uid", "uid").optional
-  /// The number of the file's group.
+  /// The GID of the file's group.
   public let group = integer64("Gid", "gid").optional
   /// Begins an action.
   public let leftDelimiter = text("LeftDelim", "left_delimiter").or("{{")
   /// Ends an action.
   public let rightDelimiter = text("RightDelim", "right_delimiter").or("}}")
-  /// Its lines `NAME=value` become environment variables.
+  /// The rendered lines `NAME=value` become environment variables.
   public let setsEnvironment = flag("Envvars", "env")
   /// Stored and not used.
   public let vaultGrace = duration("VaultGrace", "vault_grace")
@@ -230,28 +230,28 @@ public final class TemplateFields: BlockFields {
 public final class WaitFields: BlockFields {
   public static let declaration = BlockDeclaration(WaitFields(), "WaitConfig")
 
-  /// After the latest change.
+  /// The minimum wait, counted from the latest change.
   public let least = duration("Min", "min").optional
-  /// After the first change.
+  /// The maximum wait, counted from the first change.
   public let most = duration("Max", "max").optional
 }
 
 /// A `change_script` block.
 public typealias ChangeScriptBlock = JobBlock<ChangeScriptFields>
 
-/// What runs in a task when its template has changed.
+/// The script that runs in a task when its template has changed.
 public final class ChangeScriptFields: BlockFields {
   public static let declaration = BlockDeclaration(ChangeScriptFields(), "ChangeScript")
 
   /// The program.
   public let command = text("Command", "command")
-  /// Its arguments.
+  /// The arguments of `command`.
   public let arguments = texts("Args", "args").preset([])
-  /// When it is killed.
+  /// The script is killed after this time.
   public let timeout = duration("Timeout", "timeout").or(.seconds(5)).preset(.seconds(5))
-  /// If it fails, so does the task.
+  /// If the script fails, so does the task.
   public let failsTask = flag("FailOnError", "fail_on_error").zero
-  /// It also runs when the task has started.
+  /// The script also runs when the task has started.
   public let runsAtStart = flag("RunOnFirstRender", "run_on_first_render").zero
 }
 
@@ -274,7 +274,7 @@ public final class MountFields: BlockFields {
   public let volume = text("Volume", "volume")
   /// The path inside the task.
   public let destination = text("Destination", "destination")
-  /// The task may not write to it.
+  /// The task may not write to the volume.
   public let isReadOnly = flag("ReadOnly", "read_only")
   /// `private`, `host-to-task` or `bidirectional`.
   public let propagation = text("PropagationMode", "propagation_mode").or("private")
@@ -285,25 +285,25 @@ public final class MountFields: BlockFields {
 /// An `identity` block.
 public typealias IdentityBlock = JobBlock<IdentityFields>
 
-/// A token, signed by the servers, that says who a task or a service is.
+/// A workload identity: a JWT, signed by the servers, that identifies a task or a service.
 public final class IdentityFields: BlockFields {
   public static let declaration = BlockDeclaration(IdentityFields(), "WorkloadIdentity")
 
-  /// Without one it is the default identity, which the servers accept.
+  /// An unnamed block configures the default identity, which the servers accept.
   public let name = text("Name", "name").zero
-  /// Who should accept it.
+  /// The JWT's `aud` claim.
   public let audience = texts("Audience", "aud")
   /// What a new token causes: `noop`, `restart` or `signal`.
   public let changeMode = text("ChangeMode", "change_mode").zero
   /// For the mode `signal`.
   public let changeSignal = text("ChangeSignal", "change_signal").zero
-  /// It is in `NOMAD_TOKEN`, or `NOMAD_TOKEN_NAME`.
+  /// The JWT is in `NOMAD_TOKEN`, or `NOMAD_TOKEN_NAME`.
   public let isInEnvironment = flag("Env", "env").zero
-  /// It is written to a file.
+  /// The JWT is written to a file.
   public let isInFile = flag("File", "file").zero
-  /// Of that file; by default in the `secrets` directory.
+  /// The path of the JWT file; by default in the `secrets` directory.
   public let path = text("Filepath", "filepath").zero
-  /// The service that it is for.
+  /// The service that the identity is for.
   public let serviceName = text("ServiceName", "service_name").zero
   /// How long a token is valid; 0: for ever.
   public let lifetime = duration("TTL", "ttl").zero
@@ -327,7 +327,7 @@ public final class ActionFields: BlockFields {
   public let name = blockLabel("Name")
   /// The program.
   public let command = text("Command", "command").zero
-  /// Its arguments.
+  /// The arguments of `command`.
   public let arguments = texts("Args", "args")
 }
 
@@ -335,13 +335,13 @@ public final class ActionFields: BlockFields {
 public final class SecretFields: BlockFields {
   public static let declaration = BlockDeclaration(SecretFields(), "Secret")
 
-  /// What `${secret.NAME.KEY}` calls it.
+  /// The `NAME` in `${secret.NAME.KEY}`.
   public let name = blockLabel("Name")
   /// `nomad`, `vault` or a plugin.
   public let provider = text("Provider", "provider").zero
-  /// Where the provider keeps it.
+  /// Where the provider keeps the secret.
   public let path = text("Path", "path").zero
-  /// Only the provider reads it.
+  /// Opaque configuration for the provider.
   public let config = tree("Config", "config")
   /// The environment of a plugin.
   public let environment = textMap("Env", "env")

@@ -20,7 +20,7 @@ public struct AutopilotConfiguration: Record, Hashable, Sendable {
   public var disableUpgradeMigration = false
   /// A setting of Nomad Enterprise.
   public var enableCustomUpgrades = false
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
   /// For a check-and-set the index that the stored configuration must have.
   public var modifyIndex: UInt64 = 0

@@ -31,7 +31,7 @@ public struct NodeUpdateResponse: Record, Hashable, Sendable {
   public var signedIdentity = ""
   /// nomadd only: the ID of the cluster, in the reply to a registration or a heartbeat.
   public var cluster = ""
-  /// nomadd only: beside `cluster`, the ID that Raft compares; empty if it has none.
+  /// nomadd only: the cluster ID that Raft compares, sent along with `cluster`; empty if Raft has none.
   public var raftCluster = ""
 
   public init() {}

@@ -12,9 +12,9 @@ public struct ServerMember: Record, Sendable {
   public var status = "none"
   /// What the member announces about itself, such as `region` and `dc`.
   public var tags: NameMap<String> = [:]
-  /// The versions of each protocol that it understands, and the one that it speaks.
+  /// The range of memberlist protocol versions that the member understands, and the version that it speaks.
   public var memberlist = (oldest: 0, newest: 0, current: 0)
-  /// The Serf protocol versions that it speaks. Nomad's `DelegateMin`, `DelegateMax` and `DelegateCur`.
+  /// The Serf protocol versions that the member speaks. Nomad's `DelegateMin`, `DelegateMax` and `DelegateCur`.
   public var serf = (oldest: 0, newest: 0, current: 0)
 
   public init() {}
@@ -55,7 +55,7 @@ public struct MemberList: Record, Sendable {
   }
 }
 
-/// A server of Raft's configuration. A request names it by one of these.
+/// A server of Raft's configuration. A request names it by its ID or its address.
 public struct RaftPeer: Record, Sendable {
   /// The server's ID in Raft's configuration.
   public var id = ""
@@ -89,13 +89,10 @@ public struct RaftConfigurationReply: Record, Sendable {
 
 /// A server in Raft's configuration.
 public struct RaftServerReport: Record, Sendable {
-  /// Its Raft ID and address.
   public var peer = RaftPeer()
-  /// In gossip.
+  /// The server's name in gossip.
   public var name = ""
-  /// Whether this server leads the region.
   public var isLeader = false
-  /// Whether it counts in elections and for commits.
   public var isVoter = false
   /// A number, or `unknown`.
   public var raftProtocol = ""
@@ -130,13 +127,13 @@ public struct LeadershipTransferReply: Record, Sendable {
 
 /// The reply to `Operator.ServerHealth`.
 public struct ClusterHealthReply: Record, Sendable {
-  /// Autopilot's verdict on the servers as a whole.
+  /// Whether autopilot considers the cluster healthy.
   public var isHealthy = false
   /// How many voters can fail.
   public var failureTolerance = 0
   /// One report for each server of Raft's configuration.
   public var servers: [ServerHealthReport] = []
-  /// Its Raft ID.
+  /// The leader's Raft ID.
   public var leader = ""
 
   public init() {}
@@ -152,23 +149,20 @@ public struct ClusterHealthReply: Record, Sendable {
 
 /// A server as the leader sees it.
 public struct ServerHealthReport: Record, Sendable {
-  /// Its Raft ID and address.
   public var peer = RaftPeer()
-  /// In gossip.
+  /// The server's name in gossip.
   public var name = ""
   /// The version that the server announces in gossip.
   public var version = ""
-  /// 1 alive, 2 leaving, 3 left, 4 failed; 0 if gossip does not know it.
+  /// The Serf status: 1 alive, 2 leaving, 3 left, 4 failed; 0 if gossip does not know the server.
   public var status = 0
-  /// Whether this server leads the region.
   public var isLeader = false
-  /// Whether it counts in elections and for commits.
   public var isVoter = false
-  /// Whether it meets autopilot's conditions for a healthy server.
+  /// Whether the server meets autopilot's conditions for a healthy server.
   public var isHealthy = false
   /// When `isHealthy` last changed.
   public var stableSince = GoTime.zero
-  /// The time since it was last in contact with the leader.
+  /// The time since the server was last in contact with the leader.
   public var lastContact = Interval.zero
   /// The index of its last log entry, as far as the leader knows.
   public var lastIndex: UInt64 = 0

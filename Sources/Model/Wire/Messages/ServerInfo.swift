@@ -8,7 +8,6 @@ public struct ServerInfo: Record, Hashable, Sendable {
   public var rpcMajorVersion: Int32 = 0
   /// Nomad's `RPCMinorVersion`; our servers announce 1.
   public var rpcMinorVersion: Int32 = 0
-  /// The datacenter that the server is in.
   public var datacenter = ""
 
   /// A server that announces RPC version 1.1.

@@ -6,7 +6,6 @@ import Base
 public struct StreamPiece: Record, Hashable, Sendable {
   /// The error that ends a stream: Nomad's `RpcError`.
   public struct Failure: Record, Hashable, Sendable {
-    /// The message as the caller reads it.
     public var text = ""
     /// An HTTP status; nil if the error has none.
     public var code: Int64?

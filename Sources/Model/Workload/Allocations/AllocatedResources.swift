@@ -7,7 +7,7 @@ public struct AllocatedResources: Record, Hashable, Sendable {
   public struct Task: Record, Hashable, Sendable {
     /// MHz.
     public var cpu: Int64 = 0
-    /// The numbers of the cores that are reserved for it; empty for none.
+    /// The numbers of the cores that are reserved for the task; empty for none.
     public var cores: [UInt16] = []
     /// The memory reserved for the task, in MiB.
     public var memoryMB: Int64 = 0

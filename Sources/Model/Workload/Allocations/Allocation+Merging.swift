@@ -4,7 +4,7 @@ import Wire
 // Merges updates into stored allocations. Must match Nomad, so that all servers have the same state.
 
 extension Allocation {
-  /// The record after a plan has written it. `old` is what is stored; nil: it is new.
+  /// The record after a plan has written it. `old` is the stored record, or nil for a new allocation.
   public func planned(over old: Allocation?, job planJob: Job?, at index: UInt64) -> Allocation {
     var new = self
     new.addResourceSum()
@@ -57,7 +57,7 @@ extension Allocation {
     setHealth(isHealthy, timestamp: reported.timestamp, at: index)
   }
 
-  /// Records the verdict on its health, with the log index of the change. Whether it is a canary stays as it is.
+  /// Records the allocation's deployment health and the log index of the change. The canary flag is preserved.
   public mutating func setHealth(_ isHealthy: Bool, timestamp: GoTime, at index: UInt64) {
     var health = health ?? AllocationHealth()
     health.isHealthy = isHealthy

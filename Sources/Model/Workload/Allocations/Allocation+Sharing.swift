@@ -21,13 +21,13 @@ extension Allocation {
     set { origin.value.job = newValue }
   }
 
-  /// The evaluation that placed it or last updated it.
+  /// The evaluation that placed or last updated the allocation.
   public var evaluationID: EvaluationID? {
     get { origin.value.evaluationID }
     set { origin.value.evaluationID = newValue }
   }
 
-  /// Nil if it belongs to no deployment.
+  /// Nil if the allocation belongs to no deployment.
   public var deploymentID: DeploymentID? {
     get { origin.value.deploymentID }
     set { origin.value.deploymentID = newValue }
@@ -39,7 +39,7 @@ extension Allocation {
     set { origin.value.signingKeyID = newValue }
   }
 
-  /// The reason for `desiredStatus`, for people.
+  /// A human-readable reason for `desiredStatus`.
   public var desiredDescription: String {
     get { extras.value.desiredDescription }
     set { extras.value.desiredDescription = newValue }
@@ -51,19 +51,19 @@ extension Allocation {
     set { extras.value.statusChanges = newValue }
   }
 
-  /// The allocation that it replaces; nil for none.
+  /// The allocation that this one replaces; nil for none.
   public var previousAllocation: AllocationID? {
     get { extras.value.previousAllocation }
     set { extras.value.previousAllocation = newValue }
   }
 
-  /// The allocation that replaces it; nil for none.
+  /// The allocation that replaces this one; nil for none.
   public var nextAllocation: AllocationID? {
     get { extras.value.nextAllocation }
     set { extras.value.nextAllocation = newValue }
   }
 
-  /// Nil if no rescheduling led to it.
+  /// Nil if no rescheduling led to this allocation.
   public var rescheduleTracker: RescheduleTracker? {
     get { extras.value.rescheduleTracker }
     set { extras.value.rescheduleTracker = newValue }
@@ -75,19 +75,20 @@ extension Allocation {
     set { extras.value.followUpEvaluation = newValue }
   }
 
-  /// The allocations that were evicted to make room for it.
+  /// The allocations that were evicted to make room for this one.
   public var preemptedAllocations: [AllocationID] {
     get { extras.value.preemptedAllocations }
     set { extras.value.preemptedAllocations = newValue }
   }
 
-  /// The allocation for which it was evicted; nil if it was not.
+  /// The allocation for which this one was evicted; nil if it was not.
   public var preemptedBy: AllocationID? {
     get { extras.value.preemptedBy }
     set { extras.value.preemptedBy = newValue }
   }
 
-  /// What its client has last reported, the worst first. Always empty from Nomad's clients and under Nomad's servers.
+  /// The failing checks that the client last reported, the worst first. Always empty from Nomad's clients and under
+  /// Nomad's servers.
   public var failingChecks: [FailingCheck] {
     get { extras.value.failingChecks }
     set {
@@ -109,17 +110,17 @@ extension Allocation {
     set { states = Patched(newValue) }
   }
 
-  /// Where its group can be reached, as its client has reported it.
+  /// The allocation's network address, as reported by its client.
   public var networkStatus: Encoded<NetworkStatus> {
     get { network.encoded }
     set { network = Patched(newValue) }
   }
 
-  /// The resources that it holds on its node.
+  /// The resources that the allocation holds on its node.
   public var claim: ResourceClaim { held.value }
 
   /// Uses the memory of `other` for the parts that are equal in both. The value does not change. Returns whether they
-  /// share what a plan has in common, the job included.
+  /// share their `Origin`, which includes the job.
   @discardableResult
   public mutating func shareStorage(with other: Allocation) -> Bool {
     held.share(with: other.held)
@@ -128,14 +129,13 @@ extension Allocation {
   }
 }
 
-/// Parts of recent allocations, whose memory later ones use where they are similar. It only saves memory, so all pools
-/// are equal.
+/// Deduplicates memory between similar allocations. A pool affects no value, so all pools compare equal.
 public struct AllocationPool: Hashable, Sendable {
   private var allocated = PatchBases()
   private var placements = PatchBases()
   private var states = PatchBases()
   private var networks = PatchBases()
-  /// By length. Clients use a handful of short ones.
+  /// Interned client descriptions, by length. Clients use only a handful of short texts.
   private var descriptions = [String](repeating: "", count: 64)
 
   /// An empty pool.

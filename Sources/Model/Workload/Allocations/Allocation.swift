@@ -6,7 +6,7 @@ import Wire
 /// A server holds a million of them, so only what differs between the allocations of a plan is stored here. The rest
 /// is in parts that equal allocations share, and what servers never look into stays encoded.
 public struct Allocation: Record, Hashable, Sendable {
-  /// What the allocations of one group have in common when one plan has written them.
+  /// The fields that the allocations of one group have in common when one plan has written them.
   struct Origin: Hashable, Sendable {
     static let empty = Shared(Origin())
 
@@ -22,7 +22,7 @@ public struct Allocation: Record, Hashable, Sendable {
     var job: Job?
   }
 
-  /// What most running allocations lack.
+  /// The fields that most running allocations lack.
   struct Extras: Hashable, Sendable {
     static let empty = Shared(Extras())
 
@@ -45,18 +45,18 @@ public struct Allocation: Record, Hashable, Sendable {
   public var id = AllocationID.zero
   /// `JOB.GROUP[INDEX]`
   public var name = ""
-  /// The name that its node had when it was placed.
+  /// The node's name at the time of placement.
   public var nodeName = ""
-  /// The node that it is placed on; nil if the record names none.
+  /// The node that the allocation is placed on; nil if the record names none.
   public var nodeID: RecordID<NodeProfile>?
 
-  /// What the servers want; `clientStatus` says what is the case.
+  /// Set by the servers; `clientStatus` is the actual state.
   public var desiredStatus = DesiredStatus.run
-  /// What the scheduler is asked to do with it, such as migrate. Nomad's `DesiredTransition`.
+  /// What the scheduler is asked to do with the allocation, such as migrate. Nomad's `DesiredTransition`.
   public var transition = DesiredTransition()
-  /// How it is doing: reported by its client, or set by servers that lost the node.
+  /// Reported by the client, or set by the servers when the node is lost or disconnected.
   public var clientStatus = ClientStatus.pending
-  /// The reason for `clientStatus`, for people.
+  /// A human-readable reason for `clientStatus`.
   public var clientDescription = ""
   /// A nomadd client begins the description with this, and goes on with the reason, while the tasks run but Consul
   /// sends them no traffic.
@@ -65,12 +65,13 @@ public struct Allocation: Record, Hashable, Sendable {
   public static let pausedContainerPrefix = serviceProblemPrefix + "a container is paused: "
   /// How a nomadd client begins the description while a check that it runs itself keeps failing.
   public static let checkProblemPrefix = serviceProblemPrefix + "a check fails: "
-  /// Begins the description of a running allocation that is well, except that a template names something absent.
+  /// Begins the description of a running allocation that is healthy, except that a template names something absent.
   public static let templateProblemPrefix = "Tasks are running; "
   /// The description of an allocation that its `max_run_duration` has ended.
   public static let expiredDescription = "allocation exceeded max_run_duration"
 
-  /// Whether it is batch work that reads as complete, but was ended by `max_run_duration` or a drain's deadline.
+  /// Whether this is a batch allocation that reads as complete, but was ended by `max_run_duration` or a drain's
+  /// deadline.
   public var wasCutShort: Bool {
     clientStatus == .complete && (transition.isNotReplaced == true || clientDescription == Self.expiredDescription)
   }
@@ -78,15 +79,15 @@ public struct Allocation: Record, Hashable, Sendable {
   /// `DeploymentStatus`; nil while nothing is recorded.
   public var health: AllocationHealth?
 
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
-  /// The Raft index of the entry that last changed it.
+  /// The Raft index of the entry that last changed the record.
   public var modifyIndex: UInt64 = 0
   /// The last change that the client has to see.
   public var allocModifyIndex: UInt64 = 0
-  /// When it was created, by the wall clock of the server that did so.
+  /// Taken from the wall clock of the server that created the record.
   public var createTime = WallTime(unixNanoseconds: 0)
-  /// When it last changed, by the wall clock of the server that changed it.
+  /// Taken from the wall clock of the server that last changed the record.
   public var modifyTime = WallTime(unixNanoseconds: 0)
 
   var origin = Origin.empty
@@ -172,7 +173,7 @@ public struct Allocation: Record, Hashable, Sendable {
       + extras.value.rest.bytes.count
   }
 
-  /// The allocation for everybody but its client.
+  /// The allocation without its signed identities, which only its own client may see.
   public var withoutIdentities: Allocation {
     var copy = self
     if hasIdentities { copy.identities = Encoded() }
@@ -232,13 +233,13 @@ public struct Allocation: Record, Hashable, Sendable {
 
   /// The allocated resources; nil if the record has none.
   public func resources() -> AllocatedResources? { try? allocated.encoded.decoded() }
-  /// Why it is on its node; nil if the record does not say.
+  /// The metrics of the allocation's placement; nil if the record has none.
   public func metric() -> PlacementMetric? { try? placement.encoded.decoded() }
 
-  /// Whether it carries signed workload identities.
+  /// Whether the allocation carries signed workload identities.
   public var hasIdentities: Bool { !identities.isEmptyValue }
-  /// Whether it has identities that are not stored: a server signs them whenever its client fetches it.
+  /// Whether the allocation has identities that are not stored: a server signs them whenever its client fetches it.
   public var awaitsSignatures: Bool { !signingKeyID.isEmpty && !hasIdentities }
-  /// The token that the servers signed for a task.
+  /// The JWT that the servers signed for a task.
   public func identity(of task: String) -> String? { (try? identities.decoded())?[task] }
 }

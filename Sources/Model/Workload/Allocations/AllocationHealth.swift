@@ -5,11 +5,11 @@ import Wire
 public struct AllocationHealth: Record, Hashable, Sendable {
   /// Nil: not known yet.
   public var isHealthy: Bool?
-  /// When the verdict was made; the zero time before that.
+  /// When the health was determined; the zero time before that.
   public var timestamp = GoTime.zero
-  /// Whether it was placed as a canary and has not been promoted.
+  /// Whether the allocation was placed as a canary and has not been promoted.
   public var isCanary = false
-  /// The Raft index of the entry that last changed it.
+  /// The Raft index of the entry that last changed the record.
   public var modifyIndex: UInt64 = 0
 
   public init(isCanary: Bool) { self.isCanary = isCanary }

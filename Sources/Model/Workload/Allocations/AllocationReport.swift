@@ -12,9 +12,9 @@ public struct AllocationReport: Record, Hashable, Sendable {
   public var description = ""
   /// By task name.
   public var tasks: NameMap<TaskState> = [:]
-  /// Nomad's clients always send it, and some versions of the command expect it.
+  /// Nomad's clients always send this field, and some versions of the CLI expect it.
   public var network = NetworkStatus()
-  /// Nil if the client has nothing to say about it.
+  /// Nil if the client has no deployment health to report.
   public var health: AllocationHealth?
   /// The worst first. Nomad's servers ignore them.
   public var failingChecks: [FailingCheck] = []

@@ -1,7 +1,7 @@
 import Wire
 
-/// What lists show of an allocation. Nomad's `AllocListStub`, in replies such as that of `Alloc.List`. It is only
-/// written.
+/// An allocation in a list. Nomad's `AllocListStub`, in replies such as that of `Alloc.List`. This type is only
+/// encoded, never decoded.
 public struct AllocationStub: Record, Sendable {
   private var whole = Allocation()
 
@@ -10,7 +10,7 @@ public struct AllocationStub: Record, Sendable {
   /// With the task states, and without the allocated resources.
   public init(_ allocation: Allocation) { whole = allocation }
 
-  /// Appends the stub of an allocation without copying that, which would take as long as all the rest.
+  /// Appends the stub of an allocation without copying the allocation, which would take as long as the encoding.
   public static func pack(
     _ whole: Allocation, withResources: Bool, withTaskStates: Bool, only selection: FieldSelection = .all,
     into out: inout [UInt8]

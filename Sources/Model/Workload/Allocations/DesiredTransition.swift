@@ -12,7 +12,7 @@ public struct DesiredTransition: Record, Hashable, Sendable {
   public var forcesReschedule: Bool?
   /// True stops the tasks without their `shutdown_delay`; nil leaves it unset.
   public var skipsShutdownDelay: Bool?
-  /// If stopped at a drain deadline, it counts as done and is not replaced.
+  /// If stopped at a drain deadline, the allocation counts as done and is not replaced.
   public var isNotReplaced: Bool?
 
   public init() {}

@@ -20,7 +20,7 @@ public struct DesiredUpdates: Record, Hashable, Sendable {
   public var canary = 0
   /// Other allocations that are evicted to make room.
   public var preemptions = 0
-  /// Allocations whose node is cut off.
+  /// Allocations whose node is disconnected.
   public var disconnect = 0
   /// Allocations whose node is back.
   public var reconnect = 0

@@ -5,7 +5,7 @@ import Wire
 ///
 /// It never holds the output of the check, which may have secrets in it and stays on the client.
 public struct FailingCheck: Record, Hashable, Sendable {
-  /// What the failure means. In each case DNS does not name the instance.
+  /// What the failure means. In each case DNS omits the instance.
   public enum Kind: String, WireEnum, Sendable {
     /// The instance should be serving.
     case unhealthy
@@ -15,7 +15,6 @@ public struct FailingCheck: Record, Hashable, Sendable {
     case unready
   }
 
-  /// What the failure means.
   public var kind = Kind.unhealthy
   /// The ID of the service's registration.
   public var serviceID = ""

@@ -13,7 +13,7 @@ public struct LegacyResources: Record, Hashable, Sendable {
   /// The networks with their ports.
   public var networks: [NetworkResource] = []
 
-  /// Also the zeros of the rarer fields are written, as in a node. Allocations save those bytes.
+  /// Whether rarely used fields are encoded even when zero, as in a node. Allocations omit them to save space.
   var isComplete = false
 
   public init() {}

@@ -4,7 +4,7 @@ import Wire
 /// An `Encoded` value, held as its differences from a similar one. The metrics or task states of two allocations
 /// mostly differ in an ID and a few numbers, which have a fixed width.
 struct Patched<Value: WireValue>: WireValue, Hashable, Sendable {
-  /// As long as the value.
+  /// The bytes that `patches` apply to, which have the same length as the value.
   private var base: [UInt8] = []
   /// Each is an offset of two bytes, and the eight bytes that belong there.
   private var patches: [UInt8] = []
@@ -27,7 +27,8 @@ struct Patched<Value: WireValue>: WireValue, Hashable, Sendable {
     }
   }
 
-  /// Gives up its own bytes for one of `bases`, or becomes one of them. The value does not change.
+  /// Stores the value as patches to one of `bases` if that is similar, or else adds it to `bases`. The value does not
+  /// change.
   mutating func share(with bases: inout PatchBases) {
     guard patches.isEmpty, PatchBases.lengths.contains(base.count) else { return }
     guard let other = bases.byLength[base.count], let found = Self.patches(from: other.bytes, to: base.bytes) else {
@@ -39,7 +40,7 @@ struct Patched<Value: WireValue>: WireValue, Hashable, Sendable {
     patches = found
   }
 
-  /// Nil if they would save less than half. Precondition: both have the same length, at least eight bytes.
+  /// Nil if the patches would save less than half. Precondition: both have the same length, at least eight bytes.
   private static func patches(from old: RawSpan, to new: RawSpan) -> [UInt8]? {
     var patches: [UInt8] = []
     var next = 0

@@ -5,7 +5,7 @@ import Wire
 public struct StatusChange: Record, Hashable, Sendable {
   /// 0: the client status, the only one there is.
   public var kind: UInt8 = 0
-  /// The new client status, as its word on the wire.
+  /// The new client status, spelled as on the wire.
   public var value = ""
   /// When the status changed.
   public var time = GoTime.zero

@@ -5,7 +5,7 @@ import Wire
 public struct TaskEvent: Record, Hashable, Sendable {
   /// Usually a `TaskEventType`; tools match on these strings.
   public var type = ""
-  /// When it happened, by the wall clock.
+  /// When the event happened, by the wall clock.
   public var time = WallTime(unixNanoseconds: 0)
   /// Human-readable.
   public var message = ""
@@ -74,7 +74,7 @@ extension TaskState {
   /// How many events a client keeps for a task.
   public static let eventsMax = 10
 
-  /// None if they cannot be decoded.
+  /// The task's events; empty if they cannot be decoded.
   public func decodedEvents() -> [TaskEvent] { (try? events.decoded()) ?? [] }
 
   /// Adds an event, dropping the oldest ones.

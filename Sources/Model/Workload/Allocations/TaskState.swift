@@ -9,17 +9,16 @@ public struct TaskState: Record, Hashable, Sendable {
     case unset = ""
   }
 
-  /// Whether the task is pending, running or dead.
   public var state = State.unset
   /// Final: the task will not be started again.
   public var hasFailed = false
-  /// How often it has been restarted in this allocation.
+  /// How often the task has been restarted in this allocation.
   public var restarts: UInt64 = 0
-  /// The zero time if it never was restarted.
+  /// The zero time if the task was never restarted.
   public var lastRestart = GoTime.zero
-  /// The zero time until it has started.
+  /// The zero time until the task has started.
   public var startedAt = GoTime.zero
-  /// The zero time until it has ended.
+  /// The zero time until the task has ended.
   public var finishedAt = GoTime.zero
   /// The last `eventsMax`, oldest first.
   public var events = Encoded<[TaskEvent]>()

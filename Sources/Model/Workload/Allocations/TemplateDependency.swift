@@ -13,9 +13,8 @@ public struct TemplateDependency: Hashable, Sendable {
     case deniedList = "denied_list"
   }
 
-  /// Why the template has no data.
   public let reason: Reason
-  /// Of the variable.
+  /// The variable's path and namespace.
   public let path: String, namespace: String
 
   public init(_ reason: Reason, path: String, namespace: String) {
@@ -30,7 +29,7 @@ public struct TemplateDependency: Hashable, Sendable {
     self.init(reason, path: event.details["variable_path"] ?? "", namespace: event.details["variable_namespace"] ?? "")
   }
 
-  /// For the task event.
+  /// The dependency as `Details` of a task event.
   public var details: NameMap<String> {
     ["template_need": reason.rawValue, "variable_namespace": namespace, "variable_path": path]
   }

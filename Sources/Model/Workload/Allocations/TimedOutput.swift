@@ -22,7 +22,8 @@ public struct OutputTime: Record, Hashable, Sendable {
 }
 
 /// A payload of `FileSystem.Logs` for a request with `NomaddTimes`. Nomad's agents ignore that field and send plain
-/// text, so this begins with bytes that no text has. A task can forge one there, and thereby lie only about itself.
+/// text, so this begins with bytes that no text has. On a Nomad client a task can forge such a payload, which falsifies
+/// only its own log.
 public struct TimedOutput: Record, Sendable {
   /// A part of one log file.
   public var text: [UInt8] = []
@@ -49,7 +50,7 @@ public struct TimedOutput: Record, Sendable {
     self = output
   }
 
-  /// What `init(payload:)` reads.
+  /// The encoded form that `init(payload:)` reads.
   public var payload: [UInt8] { Self.signature + packed }
 
   public mutating func declare(_ field: inout Fields) {

@@ -11,17 +11,17 @@ public struct HostVolume: Record, Hashable, Sendable {
     /// `file-system` or `block-device`.
     public var attachmentMode = "file-system"
 
-    /// The mode in which a job has a volume for itself.
+    /// The mode that allows only one writer at a time.
     public static let singleWriter = "single-node-single-writer"
     /// The mode of jobs that only read.
     public static let readerOnly = "single-node-reader-only"
-    /// All that a host volume can have.
+    /// All access modes that a host volume can have.
     public static let accessModes = [readerOnly, "single-node-writer", singleWriter, "single-node-multi-writer"]
 
-    /// What a volume has if it names none.
+    /// The default capability, for a volume that declares none.
     public init() {}
 
-    /// What a job's `volume` block asks for, with the defaults for what it leaves out.
+    /// The capability that a job's `volume` block asks for, with the defaults for what it leaves out.
     public init(_ request: VolumeRequest) {
       if request.isReadOnly { accessMode = Self.readerOnly }
       if !request.accessMode.isEmpty { accessMode = request.accessMode }
@@ -34,7 +34,7 @@ public struct HostVolume: Record, Hashable, Sendable {
     }
   }
 
-  /// A condition for the node on which it is created.
+  /// A constraint on the node on which the volume is created.
   public struct NodeCondition: Record, Hashable, Sendable {
     private var left = ""
     private var operand = ""
@@ -48,20 +48,20 @@ public struct HostVolume: Record, Hashable, Sendable {
       field("RTarget", &right)
     }
 
-    /// As a job would have it.
+    /// The condition as a job constraint.
     public var constraint: Constraint { Constraint(left: left, operand: operand, right: right) }
   }
 
-  /// Its node has not reported it yet.
+  /// The state of a volume that its node has not reported yet.
   public static let pending = "pending"
-  /// Its node offers it.
+  /// The state of a volume that its node offers.
   public static let ready = "ready"
-  /// Its node no longer offers it, or is gone.
+  /// The state of a volume whose node no longer offers it, or is gone.
   public static let unavailable = "unavailable"
 
-  /// All that its node knows of it.
+  /// The fields that the volume's node knows.
   public var site = VolumeSite()
-  /// That of its node; in a request, the pool in which to look for one.
+  /// The pool of the volume's node; in a request, the pool from which to choose a node.
   public var nodePool = ""
   /// For choosing a node.
   public var conditions: [NodeCondition] = []
@@ -74,7 +74,7 @@ public struct HostVolume: Record, Hashable, Sendable {
   /// By the leader's clock.
   public var modifyTime = WallTime(unixNanoseconds: 0)
   public var indexes = RecordIndexes()
-  /// Those that use it. Only in the reply of `HostVolume.Get`.
+  /// The allocations that use the volume. Only in the reply of `HostVolume.Get`.
   public var allocations = Encoded<[AllocationStub]>()
 
   public init() {}
@@ -91,9 +91,9 @@ public struct HostVolume: Record, Hashable, Sendable {
     field("State", &state)
   }
 
-  /// Its ID, in its namespace.
+  /// The record's ID and namespace.
   public var key: ScopedName { ScopedName(site.id, in: site.namespace) }
-  /// Nil if the ID is not valid.
+  /// The volume's node; nil if the node ID is invalid.
   public var node: NodeID? { try? NodeID(site.nodeID) }
 }
 
@@ -125,9 +125,9 @@ public struct HostVolumeStub: Record, Sendable {
 public struct VolumeSite: Record, Hashable, Sendable {
   /// A UUID.
   public var id = ""
-  /// What jobs give as `source`. Unique on the node.
+  /// The name that jobs give as `source`. Unique on the node.
   public var name = ""
-  /// Only jobs of this namespace can use it.
+  /// Only jobs of this namespace can use the volume.
   public var namespace = ""
   /// Empty in a request that leaves the choice to the servers.
   public var nodeID = ""
@@ -135,9 +135,9 @@ public struct VolumeSite: Record, Hashable, Sendable {
   public var plugin = ""
   /// For the plugin.
   public var parameters: NameMap<String> = [:]
-  /// What the plugin is asked for; 0 for any size.
+  /// The minimum capacity requested from the plugin; 0 for any size.
   public var bytesMin: Int64 = 0
-  /// What the plugin is asked for; 0 for any size.
+  /// The maximum capacity requested from the plugin; 0 for any size.
   public var bytesMax: Int64 = 0
   /// The size that the plugin reported; 0 if it is not known.
   public var bytes: Int64 = 0
@@ -178,11 +178,11 @@ public struct VolumeSite: Record, Hashable, Sendable {
 public struct VolumeClaim: Record, Hashable, Sendable {
   /// A UUID.
   public var id = ""
-  /// Whose claim it is.
+  /// The job that holds the claim.
   public var job = JobKey()
   /// The name of the task group.
   public var group = ""
-  /// The latest one that was placed on the volume.
+  /// The latest allocation that was placed on the volume.
   public var allocationID = ""
   /// A volume in the job's namespace.
   public var volumeID = ""
@@ -212,7 +212,8 @@ extension VolumeRequest {
 }
 
 extension Allocation {
-  /// The blocks with which it asks for the host volume of this name; none once it has ended on its client.
+  /// The `volume` blocks with which the allocation asks for the host volume of this name; none once it has ended on its
+  /// client.
   public func requests(forVolume name: String) -> [VolumeRequest] {
     guard !clientStatus.hasEnded else { return [] }
     return group?.volumes.values.filter { $0.type == "host" && $0.sourceName(forIndex: index ?? 0) == name } ?? []

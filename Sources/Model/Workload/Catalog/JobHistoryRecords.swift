@@ -24,13 +24,11 @@ public struct JobSource: Record, Hashable, Sendable {
 
 /// The source of one job version. Nomad's `JobSubmission`: in a job's registration, and in snapshots.
 public struct JobSubmission: Record, Hashable, Sendable {
-  /// The namespace and ID of the job that it is about.
   public var job = JobKey()
   /// The version of the job that this source produced.
   public var version: UInt64 = 0
   /// The job's `JobModifyIndex` at that version.
   public var jobModifyIndex: UInt64 = 0
-  /// The file as it was submitted.
   public var source = JobSource()
   private var rest = EncodedFields()
 
@@ -65,7 +63,6 @@ public struct VersionTag: Record, Hashable, Sendable {
 
 /// `Job.TagVersion`, and its log entry.
 public struct VersionTagChange: Record, Hashable, Sendable {
-  /// The namespace and ID of the job that it is about.
   public var job = JobKey()
   /// The tag's name.
   public var name = ""
@@ -73,7 +70,7 @@ public struct VersionTagChange: Record, Hashable, Sendable {
   public var tag: VersionTag?
   /// The version of the job that the change is about.
   public var version: UInt64 = 0
-  /// The current version is meant. Nomad before 2.0 does not know it.
+  /// Selects the current version. Nomad before 2.0 does not know this field.
   public var isLatest = false
 
   public init() {}
@@ -91,7 +88,7 @@ public struct VersionTagChange: Record, Hashable, Sendable {
 /// A request to scale a group. Only people and autoscalers read what it says. Nomad's `ScalingEvent`, in a
 /// `ScalingEventChange` and in `JobScalingEvents`.
 public struct ScalingEvent: Record, Hashable, Sendable {
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
   private var rest = EncodedFields()
 
@@ -105,11 +102,9 @@ public struct ScalingEvent: Record, Hashable, Sendable {
 
 /// The log entry that adds a scaling event.
 public struct ScalingEventChange: Record, Hashable, Sendable {
-  /// The namespace and ID of the job that it is about.
   public var job = JobKey()
   /// The name of the group that was scaled.
   public var group = ""
-  /// What is added to the group's history.
   public var event = ScalingEvent()
 
   public init() {}
@@ -124,11 +119,10 @@ public struct ScalingEventChange: Record, Hashable, Sendable {
 
 /// The last scaling events of a job. Nomad's `JobScalingEvents`, a record of snapshots.
 public struct JobScalingEvents: Record, Hashable, Sendable {
-  /// The namespace and ID of the job that it is about.
   public var job = JobKey()
   /// By group, newest first.
   public var events: NameMap<[ScalingEvent]> = [:]
-  /// The Raft index of the entry that last changed it.
+  /// The Raft index of the entry that last changed the record.
   public var modifyIndex: UInt64 = 0
   private var rest = EncodedFields()
 

@@ -13,7 +13,7 @@ public struct Namespace: Record, Hashable, Sendable {
   public var description = ""
   /// The operator's own keys and values; nil if there are none.
   public var meta: NameMap<String>?
-  /// Nomad compares it to see what it must replicate to other regions.
+  /// Nomad compares hashes to decide what to replicate to other regions.
   public var hash: [UInt8] = []
   public var indexes = RecordIndexes()
   /// Settings of other editions and versions.

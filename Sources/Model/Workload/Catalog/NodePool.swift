@@ -6,12 +6,12 @@ import Wire
 public struct NodePool: Record, Hashable, Sendable {
   /// Unique in the region.
   public var name = ""
-  /// Of the identities of its nodes.
+  /// The TTL of the node identities in this pool.
   public var identityLifetime = Interval.zero
   public var description = ""
   /// The operator's own keys and values; nil if there are none.
   public var meta: NameMap<String>?
-  /// Nomad compares it to see what it must replicate to other regions.
+  /// Nomad compares hashes to decide what to replicate to other regions.
   public var hash: [UInt8] = []
   public var indexes = RecordIndexes()
   /// Settings of other editions and versions.
@@ -40,7 +40,7 @@ public struct NodePool: Record, Hashable, Sendable {
     indexes = RecordIndexes(at: 1)
   }
 
-  /// The life of a node's identity where its pool sets none.
+  /// The TTL of a node's identity where its pool sets none.
   public static let defaultIdentityLifetime = Interval.hours(24)
 
   /// Kept outside the table: Nomad before 1.6 cannot restore a snapshot that holds a node pool.

@@ -2,9 +2,9 @@ import Wire
 
 /// The log entries that created a record and that last changed it.
 public struct RecordIndexes: Record, Hashable, Sendable {
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var create: UInt64 = 0
-  /// The Raft index of the entry that last changed it.
+  /// The Raft index of the entry that last changed the record.
   public var modify: UInt64 = 0
 
   public init() {}
@@ -14,7 +14,7 @@ public struct RecordIndexes: Record, Hashable, Sendable {
     field("ModifyIndex", &modify)
   }
 
-  /// Those of a record that is written at `index` in place of `old`.
+  /// The indexes of a record that is written at `index` in place of `old`.
   public init(at index: UInt64, replacing old: RecordIndexes? = nil) {
     create = old?.create ?? index
     modify = index

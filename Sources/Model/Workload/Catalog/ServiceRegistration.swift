@@ -3,7 +3,7 @@ import Wire
 /// One instance of a service. Nomad's `ServiceRegistration`: in the RPCs of that name, log entries of type 47 and
 /// snapshots.
 public struct ServiceRegistration: Record, Hashable, Sendable {
-  /// Its ID, in its namespace.
+  /// The record's ID and namespace.
   public var key = ScopedName("", in: "")
   /// The service's name, which all its instances share.
   public var name = ""
@@ -41,7 +41,7 @@ public struct ServiceRegistration: Record, Hashable, Sendable {
     field.rest(&rest)
   }
 
-  /// The service that it is an instance of.
+  /// The service that this registration is an instance of.
   public var service: ScopedName { ScopedName(name, in: key.namespace) }
   /// Nil if `allocationID` is invalid.
   public var allocation: AllocationID? { AllocationID(allocationID) }

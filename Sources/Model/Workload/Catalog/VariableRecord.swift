@@ -5,7 +5,7 @@ import Wire
 /// `VariableEncrypted` and `VariableDecrypted` in one.
 public struct VariableRecord: Record, Hashable, Sendable {
   public var key = ScopedName("", in: "")
-  /// Nil if it is not locked.
+  /// Nil if the variable is not locked.
   public var lock: VariableLock?
   /// The root key that encrypted `data`.
   public var keyID = ""
@@ -13,9 +13,9 @@ public struct VariableRecord: Record, Hashable, Sendable {
   public var data: [UInt8] = []
   /// The plain items; nil in the state.
   public var items: NameMap<String>?
-  /// When it was created, by the wall clock of the server that did so.
+  /// Taken from the wall clock of the server that created the record.
   public var createTime = WallTime(unixNanoseconds: 0)
-  /// When it last changed, by the wall clock of the server that changed it.
+  /// Taken from the wall clock of the server that last changed the record.
   public var modifyTime = WallTime(unixNanoseconds: 0)
   public var indexes = RecordIndexes()
   private var rest = EncodedFields()
@@ -40,7 +40,7 @@ public struct VariableRecord: Record, Hashable, Sendable {
   /// The lock, if somebody holds it.
   public var heldLock: VariableLock? { lock?.id.isEmpty == false ? lock : nil }
 
-  /// Without its content, in either form.
+  /// The variable without its content, whether encrypted or plain.
   public var metadata: VariableRecord {
     var copy = self
     copy.keyID = ""
@@ -64,7 +64,7 @@ public struct VariableRecord: Record, Hashable, Sendable {
     }
   }
 
-  /// As it is shown to those who may not know who holds it.
+  /// The variable for callers that may not see its lock.
   public var withoutLock: VariableRecord {
     var copy = self
     copy.lock = nil
@@ -72,7 +72,7 @@ public struct VariableRecord: Record, Hashable, Sendable {
   }
 }
 
-/// Whoever knows its ID holds it. Nomad's `VariableLock`, a field of a variable.
+/// A lock on a variable, held by any caller that knows the lock's ID. Nomad's `VariableLock`, a field of a variable.
 public struct VariableLock: Record, Hashable, Sendable {
   /// The secret that renews and releases the lock.
   public var id = ""
@@ -98,9 +98,9 @@ public enum VariableOperation: String, Sendable {
   case acquireLock = "lock-acquire"
   case releaseLock = "lock-release"
 
-  /// Whether it removes the variable, with or without a check of its index.
+  /// Whether the operation removes the variable, with or without a check of its index.
   public var deletes: Bool { self == .delete || self == .checkedDelete }
-  /// Whether it is a check-and-set, which applies only if the caller knows the variable's modify index.
+  /// Whether the operation is a check-and-set, which applies only if the caller knows the variable's modify index.
   public var isChecked: Bool { self == .checkedSet || self == .checkedDelete }
 }
 

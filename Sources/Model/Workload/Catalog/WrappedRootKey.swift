@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// What anybody may know about a root key. Nomad's `RootKeyMeta`, in the replies of `Keyring.*`.
+/// The non-secret metadata of a root key. Nomad's `RootKeyMeta`, in the replies of `Keyring.*`.
 public struct RootKeyMetadata: Record, Hashable, Sendable {
   /// The key's UUID, by which ciphertexts and signed identities name it.
   public var id = ""
@@ -9,7 +9,7 @@ public struct RootKeyMetadata: Record, Hashable, Sendable {
   public var algorithm = ""
   /// `active`, `inactive`, `rekeying`, `prepublished` or `deprecated`.
   public var state = ""
-  /// When it was created, by the wall clock of the server that did so.
+  /// Taken from the wall clock of the server that created the record.
   public var createTime = WallTime(unixNanoseconds: 0)
   /// When a prepublished key becomes active.
   public var publishTime = WallTime(unixNanoseconds: 0)
@@ -34,8 +34,8 @@ public struct WrappedRootKey: Record, Hashable, Sendable {
   public var metadata = RootKeyMetadata()
   /// The secret, once for each provider.
   public var wrapped: [WrappedSecret] = []
-  /// Created by Nomad 1.4 to 1.8, which keep the secret in files. nomadd adds it to the record; they ignore it. The
-  /// type of the entry or the snapshot record says so.
+  /// Created by Nomad 1.4 to 1.8, which keep the secret in files. nomadd adds the secret to the record, where those
+  /// versions ignore it. The flag is derived from the type of the log entry or snapshot record.
   public var isLegacy = false
   private var rest = EncodedFields()
 
@@ -52,9 +52,10 @@ public struct WrappedRootKey: Record, Hashable, Sendable {
   public var state: String { metadata.state }
   /// Whether this is the key that encrypts and signs from now on.
   public var isActive: Bool { state == "active" }
-  /// It comes with an RSA key, or must stay active because the Nomad version that created it could not read a new one.
+  /// Whether the root key comes with an RSA key, or must stay active because the Nomad version that created it could
+  /// not read a new one.
   public var signsIdentities: Bool { wrapped.contains { isLegacy || $0.signingKey != nil } }
-  /// The log does not hold the key that unwraps it.
+  /// Whether the key encryption key is held outside the Raft log.
   public var isExternal: Bool { wrapped.allSatisfy(\.wrappingKey.isEmpty) }
 }
 
@@ -64,7 +65,7 @@ public struct WrappedSecret: Record, Hashable, Sendable {
   public var provider = ""
   /// Tells apart providers of one kind. Nomad's `ProviderID`.
   public var providerID = ""
-  /// Empty if an external key service has it.
+  /// The key encryption key; empty if an external KMS holds it.
   public var wrappingKey: [UInt8] = []
   /// The root key itself, sealed. Nomad's `WrappedDataEncryptionKey`.
   public var encryptionKey: SealedKey?
@@ -129,7 +130,7 @@ public struct RootKeyChange: Record, Hashable, Sendable {
   }
 }
 
-/// What verifies the identities that a root key has signed, in the reply to `Keyring.ListPublic`.
+/// The public key that verifies the identities that a root key has signed, in the reply to `Keyring.ListPublic`.
 public struct PublicRootKey: Record, Sendable {
   /// The key's UUID, by which ciphertexts and signed identities name it.
   public var id = ""
@@ -137,9 +138,9 @@ public struct PublicRootKey: Record, Sendable {
   public var algorithm = ""
   /// PKCS #1 for RSA, or the 32 bytes of Ed25519.
   public var bytes: [UInt8] = []
-  /// As a key set says it.
+  /// The JWK `use` parameter.
   public var use = "sig"
-  /// When it was created, by the wall clock of the server that did so.
+  /// Taken from the wall clock of the server that created the record.
   public var createTime = WallTime(unixNanoseconds: 0)
 
   public init() {}
@@ -159,7 +160,7 @@ public struct OpenIDProvider: Record, Sendable {
   public var issuer = ""
   /// Where the public keys are published. Nomad's `JWKS`.
   public var keySetURL = ""
-  /// What it supports; the defaults are ours.
+  /// The supported signing algorithms; the defaults are nomadd's.
   public var algorithms = ["RS256", "EdDSA"]
   /// OpenID Connect's `response_types_supported`.
   public var responseTypes = ["code"]

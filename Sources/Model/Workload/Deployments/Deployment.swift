@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// Where a deployment stands, as its word on the wire.
+/// The status of a deployment, spelled as on the wire.
 public enum DeploymentStatus: String, WireEnum, Sendable {
   case running, paused, successful, failed, cancelled
   // Multi-region jobs only.
@@ -16,7 +16,6 @@ public enum DeploymentStatus: String, WireEnum, Sendable {
 public struct Deployment: Record, Hashable, Sendable {
   /// A UUID, unique in the region.
   public var id = DeploymentID.zero
-  /// The namespace and ID of the job that it is about.
   public var jobKey = JobKey(id: "")
   /// The version of the job that is rolled out.
   public var jobVersion: UInt64 = 0
@@ -28,19 +27,18 @@ public struct Deployment: Record, Hashable, Sendable {
   public var jobCreateIndex: UInt64 = 0
   /// By group name.
   public var groups: NameMap<DeploymentGroup> = [:]
-  /// Whether the rollout goes on, waits or has ended.
   public var status = DeploymentStatus.running
-  /// Explains the status to people; may be empty.
+  /// A human-readable explanation of the status; may be empty.
   public var statusDescription = ""
-  /// The priority of the evaluations that it causes.
+  /// The priority of the evaluations that the deployment causes.
   public var priority = 0
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
-  /// The Raft index of the entry that last changed it.
+  /// The Raft index of the entry that last changed the record.
   public var modifyIndex: UInt64 = 0
-  /// When it was created, by the wall clock of the server that did so.
+  /// Taken from the wall clock of the server that created the record.
   public var createTime = WallTime(unixNanoseconds: 0)
-  /// When it last changed, by the wall clock of the server that changed it.
+  /// Taken from the wall clock of the server that last changed the record.
   public var modifyTime = WallTime(unixNanoseconds: 0)
   private var rest = EncodedFields()
 
@@ -76,7 +74,7 @@ public struct Deployment: Record, Hashable, Sendable {
     jobCreateIndex = job.createIndex
   }
 
-  /// Whether it is for this version of this job, and not for an earlier job with the same ID.
+  /// Whether the deployment is for this version of this job, and not for an earlier job with the same ID.
   public func isFor(_ job: Job) -> Bool { jobCreateIndex == job.createIndex && jobVersion == job.version }
 
   /// Canaries were placed but have not been promoted.

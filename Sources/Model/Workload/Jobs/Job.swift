@@ -10,7 +10,7 @@ import Wire
 public struct Job: Sendable {
   /// As shown by the CLI; computed by every server from allocations and evaluations (`JobStatus`).
   public var status = ""
-  /// Explains the status to people; may be empty.
+  /// A human-readable explanation of the status; may be empty.
   public var statusDescription = ""
   /// A deployment of this version has succeeded.
   public var isStable = false
@@ -18,9 +18,9 @@ public struct Job: Sendable {
   public var version: UInt64 = 0
   /// When this version was submitted.
   public var submitTime = WallTime(unixNanoseconds: 0)
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
-  /// The Raft index of the entry that last changed it.
+  /// The Raft index of the entry that last changed the record.
   public var modifyIndex: UInt64 = 0
   /// The index of the last specification change; status and stability do not affect it.
   public var jobModifyIndex: UInt64 = 0
@@ -33,7 +33,7 @@ public struct Job: Sendable {
     specification.definition[dynamicMember: path]
   }
 
-  /// Its namespace and ID.
+  /// The job's namespace and ID.
   public var key: JobKey { specification.key }
   /// Which scheduler places the job.
   public var type: JobType { specification.type }
@@ -49,7 +49,7 @@ public struct Job: Sendable {
 
   /// The payload of a dispatched job.
   public var payload: [UInt8] {
-    // It was encoded from bytes, or checked when the job was dispatched.
+    // The payload was encoded from bytes, or checked when the job was dispatched.
     let stored = (try? Base64.decode(self.storedPayload)) ?? []
     return Snappy.expand(stored.bytes) ?? stored
   }

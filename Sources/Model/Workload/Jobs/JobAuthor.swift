@@ -1,7 +1,7 @@
 import JSON
 import Wire
 
-/// Who has made a version of a job. Both parts are empty without ACLs.
+/// The submitter of a version of a job. Both parts are empty without ACLs.
 public struct JobAuthor: Hashable, Sendable {
   /// The name that the token had then, or a description of another kind of caller.
   public var name: String
@@ -18,7 +18,7 @@ public struct JobAuthor: Hashable, Sendable {
 }
 
 extension JobDefinition {
-  /// Who has made this version. A job without an author is stored exactly as Nomad stores it.
+  /// The submitter of this version. A job without an author is stored exactly as Nomad stores it.
   public var author: JobAuthor {
     get { JobAuthor(name: self.submittedBy, accessorID: self.tokenID) }
     set {
@@ -38,7 +38,7 @@ extension Job {
     return copy ?? self
   }
 
-  /// The copy of this version that a failed deployment goes back to. Its author has not asked for that.
+  /// The copy of this version that a failed deployment reverts to. Any author is replaced by `auto_revert`.
   public var automaticallyReverted: Job {
     specification.definition.author.isEmpty ? untagged : untagged.written(by: JobAuthor(name: "auto_revert"))
   }

@@ -6,7 +6,7 @@ public struct JobComponent: Sendable {
   public let kind: String
   /// The name of the group, task or service, or the value of the driver's option.
   public let name: String
-  /// The names of the group and the task that it lies in, as far as it does.
+  /// The names of the enclosing group and task, if any.
   public let scope: [String]
 }
 

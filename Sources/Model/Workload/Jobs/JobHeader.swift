@@ -27,20 +27,20 @@ final class JobHeader: Sendable {
 extension Job {
   /// The name that is shown; by default the ID.
   public var name: String { specification.header.name }
-  /// Where it may run. `*` matches any string.
+  /// Where the job may run. `*` matches any string.
   public var datacenters: [String] { specification.header.datacenters }
   /// Empty in a job from before node pools.
   public var nodePool: String { specification.header.nodePool }
-  /// The ID of the periodic or parameterized job that has launched it; empty for none.
+  /// The ID of the periodic or parameterized job that has launched this job; empty for none.
   public var parentID: String { specification.header.parentID }
-  /// Jobs with a higher one are placed first.
+  /// Jobs with a higher priority are placed first.
   public var priority: Int { specification.header.priority }
-  /// Whether an operator has stopped it.
+  /// Whether an operator has stopped the job.
   public var isStopped: Bool { specification.header.isStopped }
-  /// Whether it has a `periodic` block, enabled or not.
+  /// Whether the job has a `periodic` block, enabled or not.
   public var isPeriodic: Bool { specification.header.isPeriodic }
-  /// Whether it has a `parameterized` block.
+  /// Whether the job has a `parameterized` block.
   public var isParameterized: Bool { specification.header.isParameterized }
-  /// Whether it is a child of a parameterized job.
+  /// Whether the job is a child of a parameterized job.
   public var isDispatched: Bool { specification.header.isDispatched }
 }

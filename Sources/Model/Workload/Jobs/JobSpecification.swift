@@ -1,6 +1,6 @@
 import Base
 import JSON
-// Whoever reads a job needs its fields.
+// Re-exported, because all code that reads a job needs its field declarations.
 @_exported import JobSchema
 import Synchronization
 import Wire
@@ -13,18 +13,18 @@ public enum JobType: String, WireEnum, Sendable {
 
   /// One allocation on every feasible node, instead of a fixed count.
   public var runsEverywhere: Bool { self == .system || self == .sysbatch }
-  /// Its allocations are done once they succeed.
+  /// Whether allocations of this type are done once they succeed.
   public var ends: Bool { self == .batch || self == .sysbatch }
 }
 
 /// One version of a job as submitted, without the state that servers maintain. The fields of `JobFields` are its
 /// properties.
 ///
-/// It is decoded when it is first looked into. Snapshots and plans repeat a job many times, and those copies are only
-/// compared with the one that is known.
+/// The specification is decoded on first access. Snapshots and plans repeat a job many times, and those copies are only
+/// compared with the stored one.
 @dynamicMemberLookup
 public final class JobSpecification: Sendable {
-  /// The tree, and what is asked of it for each allocation.
+  /// The decoded tree, and the values that are read from it for each allocation.
   private final class Decoded: Sendable {
     let definition: JobDefinition
     let groups: [JobGroup]
@@ -43,9 +43,7 @@ public final class JobSpecification: Sendable {
   public let encoded: [UInt8]
   /// The number of pairs in `encoded`.
   let members: Int
-  /// Selects its scheduler.
   public let type: JobType
-  /// Its namespace and ID.
   public let key: JobKey
   // `AtomicLazyReference` would be slower than a lock: in Swift 6.3 it looks up its type's metadata at every load.
   private let cache: Mutex<Decoded?>
@@ -69,7 +67,7 @@ public final class JobSpecification: Sendable {
     tree.members.reserveCapacity(members)
     let encoded = encoded
     var reader = MessagePackReader(encoded.bytes)
-    // Ends with the bytes: nothing else can fail in a value that could be skipped.
+    // The loop ends only at the end of the bytes: every value was skipped successfully before, so it can be decoded.
     while let name = try? reader.readString(), let member = try? JSONObject.Member(ofJob: name, &reader) {
       tree.members.append(member)
     }
@@ -86,7 +84,7 @@ public final class JobSpecification: Sendable {
   /// The fields that lists show and that decide how a job is scheduled.
   var header: JobHeader { decoded.header }
 
-  /// What a fuzzy search finds inside the job. It is collected at the first search.
+  /// The names that a fuzzy search can find in the job, collected at the first search.
   public var components: [JobComponent] {
     if let known = componentCache.withLock({ $0 }) { return known.all }
     let components = JobComponents(of: groups)
@@ -139,6 +137,6 @@ public final class JobSpecification: Sendable {
 }
 
 extension JobDefinition {
-  /// Its namespace and ID.
+  /// The job's namespace and ID.
   public var key: JobKey { JobKey(namespace: has(\.namespace) ? self.namespace : "default", id: self.id) }
 }

@@ -1,6 +1,6 @@
 import Wire
 
-/// What lists show of a job. It is only written. Nomad's `JobListStub`, in the reply of `Job.List`.
+/// A job in a list, which is only encoded, never decoded. Nomad's `JobListStub`, in the reply of `Job.List`.
 public struct JobStub: Record, Sendable {
   private var job: Job?
   private var summary: JobSummary?

@@ -72,15 +72,14 @@ public struct JobSummary: Record, Hashable, Sendable {
     }
   }
 
-  /// The namespace and ID of the job that it is about.
   public var jobKey = JobKey(id: "")
   /// By group name.
   public var groups: NameMap<Counts> = [:]
   /// All zero for a job that launches no others.
   public var children = Children()
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
-  /// The Raft index of the entry that last changed it.
+  /// The Raft index of the entry that last changed the record.
   public var modifyIndex: UInt64 = 0
 
   /// A summary with zero counts for each of the job's groups, created at the log index `index`.

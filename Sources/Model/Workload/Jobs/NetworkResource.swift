@@ -42,7 +42,7 @@ public struct NetworkResource: Record, Hashable, Sendable {
   }
 }
 
-/// What goes into the `resolv.conf` of a group. Nomad's `DNSConfig`, in a `NetworkResource`.
+/// The contents of the `resolv.conf` of a group. Nomad's `DNSConfig`, in a `NetworkResource`.
 public struct ResolverSettings: Record, Hashable, Sendable {
   /// The addresses of name servers.
   public var servers: [String] = []

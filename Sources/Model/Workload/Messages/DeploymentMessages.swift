@@ -3,7 +3,7 @@ import Wire
 
 /// An update to one deployment (types 14, 15 and 16).
 public struct DeploymentChange: WorkMessage {
-  /// After reading, that of `update` if the message has none of its own.
+  /// After decoding, falls back to the ID in `update` if the message has none.
   public var id: DeploymentID?
   /// Nil leaves the status as it is.
   public var update: DeploymentUpdate?
@@ -13,7 +13,7 @@ public struct DeploymentChange: WorkMessage {
   public var healthy: [AllocationID] = []
   /// Allocations to be marked as unhealthy.
   public var unhealthy: [AllocationID] = []
-  /// When it happened.
+  /// When the change happened.
   public var time = GoTime.zero
   /// The job version to register if the deployment rolls back.
   public var job: Job?
@@ -54,7 +54,6 @@ public struct DeploymentDeletion: WorkMessage {
 
 /// Whether a version of a job is known to be good (type 18).
 public struct JobStability: WorkMessage {
-  /// The namespace and ID of the job that it is about.
   public var key = JobKey(id: "")
   /// The version of the job that is marked.
   public var version: UInt64 = 0

@@ -2,13 +2,13 @@ import Base
 import Wire
 
 // The requests about nodes, which are also the bodies of their log entries. `pack(with:into:)` adds the options. IDs
-// stay text, because each request has its own words for one that is missing or invalid.
+// stay text, because each request has its own error message for an ID that is missing or invalid.
 
 /// `Node.Register` (type 0).
 public struct NodeRegistration: Record, Sendable {
   /// The node's whole record, as its client describes it.
   public var node = Encoded<Node>()
-  /// What to add to the node's events, if anything.
+  /// An event to add to the node's events, if any.
   public var event = Encoded<NodeEvent>()
   /// Set by the leader when the node's pool does not exist yet.
   public var createsPool = false
@@ -25,9 +25,8 @@ public struct NodeRegistration: Record, Sendable {
 
 /// A request that names one node: `Node.Deregister` (type 1), `Node.Evaluate`, `Node.GetNode`, `Node.GetClientAllocs`.
 public struct NodeRequest: Record, Sendable {
-  /// The UUID of the node that it is about.
   public var nodeID = ""
-  /// Only where a client asks for itself.
+  /// Set only when a client asks about its own node.
   public var secretID = ""
 
   public init() {}
@@ -57,13 +56,12 @@ public struct NodeBatchDeregistration: Record, Sendable {
 
 /// `Node.UpdateStatus`, the heartbeat (type 2).
 public struct NodeStatusUpdate: Record, Sendable {
-  /// The UUID of the node that it is about.
   public var nodeID = ""
   /// One of `Node.initializing`, `ready`, `down` and `disconnected`.
   public var status = ""
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0
-  /// What to add to the node's events, if anything.
+  /// An event to add to the node's events, if any.
   public var event = Encoded<NodeEvent>()
 
   public init() {}
@@ -82,13 +80,12 @@ public struct NodeStatusUpdate: Record, Sendable {
 
 /// `Node.UpdateEligibility` (type 28).
 public struct NodeEligibilityUpdate: Record, Sendable {
-  /// The UUID of the node that it is about.
   public var nodeID = ""
   /// `Node.eligible` or `Node.ineligible`.
   public var eligibility = ""
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0
-  /// What to add to the node's events, if anything.
+  /// An event to add to the node's events, if any.
   public var event = Encoded<NodeEvent>()
 
   public init() {}
@@ -122,7 +119,6 @@ public struct DrainUpdate: Record, Sendable {
 
 /// `Node.UpdateDrain` (type 3).
 public struct NodeDrainUpdate: Record, Sendable {
-  /// The UUID of the node that it is about.
   public var nodeID = ""
   /// The drain to start, change or end.
   public var drain = DrainUpdate()
@@ -130,7 +126,7 @@ public struct NodeDrainUpdate: Record, Sendable {
   public var meta: NameMap<String> = [:]
   /// Unix seconds; the leader sets it.
   public var updatedAt: Int64 = 0
-  /// What to add to the node's events, if anything.
+  /// An event to add to the node's events, if any.
   public var event = Encoded<NodeEvent>()
 
   public init() {}
@@ -153,7 +149,7 @@ public struct NodeDrainUpdate: Record, Sendable {
 
 /// Drains that end together (type 29).
 public struct DrainBatch: Record, Sendable {
-  /// Both by node ID.
+  /// By node ID.
   public var updates: NameMap<DrainUpdate> = [:]
   /// By node ID.
   public var events: NameMap<Encoded<NodeEvent>> = [:]

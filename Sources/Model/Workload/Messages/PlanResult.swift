@@ -5,9 +5,8 @@ import Wire
 public struct PlanResult: Record, Sendable {
   /// An allocation to stop.
   public struct Ending: Record, Sendable {
-    /// The existing allocation that is to end.
     public var id = AllocationID.zero
-    /// Why it is stopped, for people.
+    /// A human-readable reason for the stop.
     public var description = ""
     /// Nil leaves the client status as it is.
     public var clientStatus: ClientStatus?
@@ -108,7 +107,6 @@ public struct PlanResult: Record, Sendable {
 public struct DeploymentUpdate: Record, Hashable, Sendable {
   /// The deployment to change.
   public var id = DeploymentID.zero
-  /// The status that it gets.
   public var status = DeploymentStatus.running
   public var description = ""
 

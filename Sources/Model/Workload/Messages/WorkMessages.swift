@@ -45,7 +45,6 @@ public struct JobRegistration: WorkMessage {
 
 /// A job is stopped, or deleted with everything that belongs to it (type 5).
 public struct JobDeregistration: WorkMessage {
-  /// The namespace and ID of the job that it is about.
   public var key = JobKey(id: "")
   /// True deletes the job; false only stops it.
   public var purges = false
@@ -53,9 +52,10 @@ public struct JobDeregistration: WorkMessage {
   public var skipsShutdownDelay = false
   /// Stored with the change, to stop the job's allocations; nil for none.
   public var evaluation: Evaluation?
-  /// Of the stopped version; zero from Nomad before 1.7.
+  /// The submit time of the stopped version; zero from Nomad before 1.7.
   public var submitTime = WallTime(unixNanoseconds: 0)
-  /// Who stops it; nomadd only. If it is empty, the stopped version keeps the author of the one before.
+  /// The caller that stops the job; nomadd only. If it is empty, the stopped version keeps the author of the one
+  /// before.
   public var author = JobAuthor()
 
   public init() {}

@@ -7,7 +7,7 @@ public protocol WriteReply: Record, Sendable {
   mutating func written(at index: UInt64)
 }
 
-/// What the replies have in common whose write may have made an evaluation. Alone, it is the reply to `Periodic.Force`.
+/// The common fields of replies to writes that may create an evaluation. Alone, it is the reply to `Periodic.Force`.
 public struct EvaluationReply: WriteReply {
   /// Empty if there is none.
   public var evaluation = ""
@@ -130,13 +130,13 @@ public struct JobValidationReply: Record, Sendable {
 public struct JobPlanReply: Record, Sendable {
   /// What the scheduler would do to each group, as counts.
   public var annotations = PlanAnnotations()
-  /// Those that the plan would leave for later.
+  /// The follow-up evaluations that the plan would create.
   public var evaluations: [Evaluation] = []
   /// A `JobDiff`, if it was asked for.
   public var diff: JSONValue = nil
   /// Why allocations could not be placed, by group.
   public var failedGroups: NameMap<PlacementMetric> = [:]
-  /// Of the stored job; 0 for a new one.
+  /// The `JobModifyIndex` of the stored job; 0 for a new one.
   public var jobModifyIndex: UInt64 = 0
   /// When a periodic job would launch next; nil for others. Nomad's `NextPeriodicLaunch`.
   public var nextLaunch: GoTime?

@@ -4,7 +4,7 @@ import Wire
 /// How a node is drained, with the times that the leader has set. Nomad's `DrainStrategy`: in a node, and in
 /// `Node.UpdateDrain`.
 public struct DrainStrategy: Record, Hashable, Sendable {
-  /// From the start. Zero: no deadline. Negative: force the drain immediately.
+  /// Counted from the start of the drain. Zero: no deadline. Negative: force the drain immediately.
   public var deadline = Interval.zero
   /// Whether the allocations of system jobs are left running.
   public var ignoresSystemJobs = false

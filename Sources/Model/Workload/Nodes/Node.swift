@@ -4,8 +4,8 @@ import Wire
 /// The record of one client node. Nomad's `Node`: in `Node.Register`, its log entry, snapshots and the reply of
 /// `Node.GetNode`.
 ///
-/// What the store changes and queries read is decoded. The large parts stay as the client encoded them, fields of any
-/// version included; `NodeProfile` decodes them for the scheduler.
+/// The fields that the store changes or that queries read are decoded. The large parts stay as the client encoded them,
+/// fields of any version included; `NodeProfile` decodes them for the scheduler.
 public struct Node: Record, Hashable, Sendable {
   /// Zero unless the record was read and `spelledID` is valid.
   public private(set) var id = NodeID(high: 0, low: 0)
@@ -13,7 +13,7 @@ public struct Node: Record, Hashable, Sendable {
   public var spelledID = ""
   /// Proves that a request comes from this node.
   public var secretID = ""
-  /// The node's name, for people; unlike its ID it need not be unique.
+  /// The node's display name; unlike its ID it need not be unique.
   public var name = ""
   /// Matched against the `datacenters` of jobs.
   public var datacenter = ""
@@ -28,13 +28,13 @@ public struct Node: Record, Hashable, Sendable {
   /// The attribute `nomad.version`, once the record was read.
   public private(set) var version = ""
 
-  /// What the client found out about its machine, for `${attr.*}`.
+  /// The client's fingerprint of its host, for `${attr.*}`.
   public var attributes = Encoded<NameMap<String>>()
   /// The operator's keys and values, for `${meta.*}`.
   public var meta = Encoded<NameMap<String>>()
   var drivers = Encoded<NameMap<DriverReport>>()
   var hostVolumes = Encoded<NameMap<NodeVolume>>()
-  /// Its dynamic volumes are forgotten when it is removed.
+  /// Whether the node's dynamic host volumes are removed from the state along with the node.
   public var takesVolumesAlong = false
   /// `NodeResources` on the wire.
   public var capacity = Encoded<NodeCapacity>()
@@ -45,7 +45,7 @@ public struct Node: Record, Hashable, Sendable {
 
   /// One of `Node.initializing`, `ready`, `down` and `disconnected`.
   public var status = ""
-  /// Explains the status to people; may be empty.
+  /// A human-readable explanation of the status; may be empty.
   public var statusDescription = ""
   /// Unix seconds.
   public var statusUpdatedAt: Int64 = 0
@@ -57,9 +57,9 @@ public struct Node: Record, Hashable, Sendable {
   public var lastDrain = Encoded<LastDrain>()
   /// The last `eventsMax`, oldest first.
   public var events = Encoded<[NodeEvent]>()
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
-  /// The Raft index of the entry that last changed it.
+  /// The Raft index of the entry that last changed the record.
   public var modifyIndex: UInt64 = 0
   /// Fields of newer versions that survive a registration; nil when the record never had them.
   public var lastMissedHeartbeatIndex: UInt64?
@@ -111,7 +111,7 @@ public struct Node: Record, Hashable, Sendable {
     version = try readAttribute("nomad.version") ?? ""
   }
 
-  /// The IDs of the dynamic volumes that it offers, by their names. Decodes them; empty if that fails.
+  /// The IDs of the dynamic volumes that the node offers, by their names. Decodes them; empty if that fails.
   public var volumeIDs: NameMap<String> {
     NameMap(((try? hostVolumes.decoded()) ?? [:]).filter { !$0.value.id.isEmpty }.map { ($0.name, $0.value.id) })
   }
@@ -121,10 +121,10 @@ public struct Node: Record, Hashable, Sendable {
     NameMap(((try? drivers.decoded()) ?? [:]).filter { !$0.value.isHealthy }.map { ($0.name, $0.value) })
   }
 
-  /// The static and dynamic host volumes that it offers, by their names. Decodes them; empty if that fails.
+  /// The static and dynamic host volumes that the node offers, by their names. Decodes them; empty if that fails.
   public var offeredVolumes: NameMap<NodeVolume> { (try? hostVolumes.decoded()) ?? [:] }
 
-  /// Whether it has a drain strategy.
+  /// Whether the node has a drain strategy.
   public var isDraining: Bool { !drainStrategy.isEmptyValue }
 
   /// The record for readers other than the region's servers.

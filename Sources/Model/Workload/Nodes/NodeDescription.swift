@@ -1,20 +1,20 @@
 import Base
 import Wire
 
-/// What our client agent reports about its machine. Encoded as a complete node of Nomad 1.1 with its 28 fields,
-/// including every struct that a server or a command reads.
+/// The description of its host that a nomadd client registers. Encoded as a complete node of Nomad 1.1 with its 28
+/// fields, including every struct that a server or the CLI reads.
 public struct NodeDescription: Hashable, Sendable {
   /// A UUID of 36 characters.
   public var id: String
   /// Proves that a request comes from this node.
   public var secretID: String
-  /// The node's name, for people; unlike its ID it need not be unique.
+  /// The node's display name; unlike its ID it need not be unique.
   public var name: String
   /// Matched against the `datacenters` of jobs.
   public var datacenter: String
   /// The operator's `node_class`, for constraints; empty for none.
   public var nodeClass = ""
-  /// Sent only when not empty, because older servers do not know it.
+  /// Sent only when not empty, because older servers do not know this field.
   public var nodePool = ""
   /// `ip:port`
   public var httpAddress: String
@@ -33,7 +33,7 @@ public struct NodeDescription: Hashable, Sendable {
   public var cores: UInt16 = 0
   /// Nil: all.
   public var reservableCores: [UInt16]?
-  /// What is kept back from the scheduler.
+  /// The resources that are withheld from the scheduler.
   public var reserved = NodeReservation()
   /// The directories of the host that jobs may mount.
   public var volumes: [NodeVolume] = []
@@ -142,7 +142,7 @@ public struct NodeDescription: Hashable, Sendable {
   }
 }
 
-/// Since Nomad 1.7, servers place `cores` by this.
+/// The CPU topology, from which servers since Nomad 1.7 assign `cores`.
 private struct ProcessorTopology: Record {
   struct Core: Record {
     var id: UInt16 = 0

@@ -1,20 +1,19 @@
 import Base
 import Wire
 
-/// What a server holds of all that one client has written: its registration, its reports and its services.
+/// A digest of a server's copy of the data that one client has written: its registration, its reports and its services.
 ///
-/// The servers' state can go back: a backup is restored, a cluster is recovered from a server that lacked the last
+/// The servers' state can roll back: a backup is restored, a cluster is recovered from a server that lacked the last
 /// writes, or a data directory is put back from a copy. No server can know of all these cases, but in each of them its
 /// state is loaded anew. A server therefore sends this digest with the allocation list whenever its `epoch` is not the
-/// one that the client names, and the client repeats what differs. Nomad's agents ignore both fields.
+/// one that the client names, and the client resends the data that differs. Nomad's agents ignore both fields.
 public struct NodeDigest: Record, Hashable, Sendable {
   /// An allocation of the node that has not ended, as far as the server knows.
   public struct Entry: Record, Hashable, Sendable {
-    /// The allocation's ID.
     public var id = AllocationID.zero
     /// A checksum of the last report; equal to `AllocationReport.checksum` of that report.
     public var report: UInt64 = 0
-    /// The IDs of its services in the catalogue.
+    /// The IDs of its services in the catalog.
     public var services: [String] = []
 
     public init() {}
@@ -36,7 +35,7 @@ public struct NodeDigest: Record, Hashable, Sendable {
 
   /// The field of `Node.GetClientAllocs` in which a client names the last epoch that it has seen.
   public static var epochField: StaticString { "DigestEpoch" }
-  /// What a client names before it has seen any epoch. Zero asks for no digest.
+  /// The epoch that a client sends before it has seen any. Zero asks for no digest.
   public static let noEpoch: UInt64 = 1
 
   /// Differs between servers, and changes when a server loads its state or another agent registers as the node.
@@ -72,7 +71,7 @@ extension Node {
 }
 
 extension AllocationReport {
-  /// What `NodeDigest.Entry.report` is once a server has stored this report.
+  /// The value of `NodeDigest.Entry.report` once a server has stored this report.
   public var checksum: UInt64 { reportChecksum(status, health, failingChecks, tasks: tasks.packed) }
 }
 

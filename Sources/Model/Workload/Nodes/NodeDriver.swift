@@ -1,17 +1,17 @@
 import Base
 import Wire
 
-/// A driver of a client: what its tasks can run with. Schedulers place tasks where their driver is healthy.
+/// A task driver of a client. Schedulers place tasks where their driver is healthy.
 public struct NodeDriver: Hashable, Sendable {
   /// As tasks name it in `driver`, such as `docker`.
   public var name: String
   /// `driver.docker.version` and the like.
   public var attributes: [NodeAttribute] = []
-  /// Whether what the driver needs was found on the machine.
+  /// Whether the driver's prerequisites were found on the host.
   public var isDetected = true
   /// Whether the driver can start tasks now.
   public var isHealthy = true
-  /// The state of its health, for people.
+  /// A human-readable description of the driver's health.
   public var description = "Healthy"
   /// When this state was recorded. Nomad's `UpdateTime`.
   public var updatedAt = GoTime.zero
@@ -35,13 +35,13 @@ public struct NodeDriver: Hashable, Sendable {
 
 /// A driver as the record of its node has it. Nomad's `DriverInfo`.
 public struct DriverReport: Record, Hashable, Sendable {
-  /// What the driver found out, such as its version.
+  /// The driver's fingerprint, such as its version.
   public var attributes: NameMap<String> = [:]
-  /// Whether what the driver needs was found on the machine.
+  /// Whether the driver's prerequisites were found on the host.
   public var isDetected = false
   /// Whether the driver can start tasks now.
   public var isHealthy = false
-  /// The state of its health, for people.
+  /// A human-readable description of the driver's health.
   public var description = ""
   /// When this state was recorded. Nomad's `UpdateTime`.
   public var updatedAt = GoTime.zero

@@ -4,15 +4,15 @@ import Wire
 /// Something that happened to a node, as `nomad node status` lists it. Nomad's `NodeEvent`: in a node, and in the log
 /// entries that change one.
 public struct NodeEvent: Record, Hashable, Sendable {
-  /// What happened, for people; the usual texts are the constants of this type.
+  /// A human-readable message; the usual texts are the constants of this type.
   public var message = ""
-  /// Where it comes from, such as `NodeEvent.cluster` or `NodeEvent.drain`.
+  /// The source of the event, such as `NodeEvent.cluster` or `NodeEvent.drain`.
   public var subsystem = ""
   /// Further facts by name; nil if there are none.
   public var details: NameMap<String>?
-  /// When it happened, by the wall clock.
+  /// When the event happened, by the wall clock.
   public var time = GoTime.zero
-  /// The Raft index of the entry that created it.
+  /// The Raft index of the entry that created the record.
   public var createIndex: UInt64 = 0
   private var rest = EncodedFields()
 
@@ -71,7 +71,7 @@ extension Node {
   public var silentSince: WallTime? {
     guard status == Self.ready else { return nil }
     let decisive = [NodeEvent.stoppedAnswering, NodeEvent.answersAgain, NodeEvent.heartbeatMissed]
-    // Events that cannot be read are not ours.
+    // Events that cannot be decoded were not written by nomadd.
     let last = (try? events.decoded())?.last { decisive.contains($0.message) }
     return last?.message == NodeEvent.stoppedAnswering ? last?.time.wall : nil
   }

@@ -1,24 +1,24 @@
 import Base
 import Wire
 
-/// A network interface of a client, as schedulers and commands see it.
+/// A network interface of a client, as schedulers and the CLI see it.
 public struct NodeNetwork: Hashable, Sendable {
   /// The name of the interface, such as `eth0`.
   public var device: String
   /// Empty if the interface has none.
   public var hardwareAddress = ""
-  /// Its speed, in megabits per second.
+  /// The link speed, in megabits per second.
   public var megabits: Int64 = 1000
   /// The IP addresses that the interface has.
   public var addresses: [IPAddress] = []
   /// Further networks of the node whose main interface this is.
   public var named: [NamedNetwork] = []
-  /// What groups can ask for besides `host`: `bridge`, `cni/NAME`.
+  /// The network modes that groups can ask for besides `host`: `bridge`, `cni/NAME`.
   public var groupModes: [String] = []
 
   public init(device: String) { self.device = device }
 
-  /// One for each address, and one for each mode of groups.
+  /// One network for each address, and one for each of `groupModes`.
   var resources: [NetworkResource] {
     guard !addresses.isEmpty else { return [] }
     let hosts = addresses.map { address in
@@ -38,7 +38,7 @@ public struct NodeNetwork: Hashable, Sendable {
       }
   }
 
-  /// This one, and those of the named networks.
+  /// This interface, and the interfaces of the named host networks.
   var interfaces: [NetworkInterface] {
     guard !addresses.isEmpty else { return [] }
     return [interface(alias: "default", reservedPorts: "")]

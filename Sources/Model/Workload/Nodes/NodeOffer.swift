@@ -2,13 +2,13 @@ import Wire
 
 /// A directory of a node that jobs may mount. Nomad's `ClientHostVolumeConfig`, in the record of a node.
 public struct NodeVolume: Record, Hashable, Sendable {
-  /// What the `source` of a job's `volume` block asks for.
+  /// The name that the `source` of a job's `volume` block asks for.
   public var name = ""
   /// The directory on the host.
   public var path = ""
   /// Whether tasks may only read it, whatever their job asks.
   public var isReadOnly = false
-  /// That of a dynamic volume; empty for one from the agent's configuration.
+  /// The ID of a dynamic volume; empty for one from the agent's configuration.
   public var id = ""
 
   /// `id` is only for a dynamic volume.
@@ -31,9 +31,9 @@ public struct NodeVolume: Record, Hashable, Sendable {
 
 /// Which jobs can use a dynamic volume.
 public struct VolumeOffer: Hashable, Sendable {
-  /// Empty while none can.
+  /// The namespace whose jobs may use the volume; empty while the servers have no record of it.
   public private(set) var namespace = ""
-  /// A job must ask for one of them.
+  /// A job must request one of these capabilities.
   public private(set) var capabilities: [HostVolume.Capability] = []
 
   /// Nil: the servers have no record of the volume.
@@ -45,7 +45,7 @@ public struct VolumeOffer: Hashable, Sendable {
   }
 }
 
-/// What a node keeps back from the scheduler. Nomad's `NodeReservedResources`, in the record of a node.
+/// The resources that a node withholds from the scheduler. Nomad's `NodeReservedResources`, in the record of a node.
 public struct NodeReservation: Record, Hashable, Sendable {
   /// MHz.
   public var cpu: Int64 = 0
@@ -74,7 +74,7 @@ public struct NodeReservation: Record, Hashable, Sendable {
 /// Addresses that a port can ask for by name, with `host_network`. Nomad's `ClientHostNetworkConfig`, in the record of
 /// a node.
 public struct NamedNetwork: Record, Hashable, Sendable {
-  /// What the `host_network` of a job's port asks for.
+  /// The name that the `host_network` of a job's port asks for.
   public var name = ""
   /// In CIDR notation; empty if it is not given.
   public var range = ""
@@ -102,13 +102,13 @@ public struct NamedNetwork: Record, Hashable, Sendable {
   }
 }
 
-/// What a node has: Nomad's `NodeResources`.
+/// A node's total resources: Nomad's `NodeResources`.
 public struct NodeCapacity: Record, Hashable, Sendable {
   /// MHz of all cores.
   public var cpu: Int64 = 0
   /// The number of processor cores. Nomad's `TotalCpuCores`.
   public var coreCount: UInt16 = 0
-  /// Those that tasks may reserve.
+  /// The cores that tasks may reserve.
   public var cores: [UInt16] = []
   /// All the node's memory in MiB, the reserved part included.
   public var memoryMB: Int64 = 0
@@ -124,7 +124,7 @@ public struct NodeCapacity: Record, Hashable, Sendable {
   public var interfaces: [NetworkInterface] = []
   /// The devices that tasks can ask for, grouped by kind.
   public var devices: [NodeResources.Devices] = []
-  /// Only Nomad's schedulers read it.
+  /// The CPU topology, which only Nomad's schedulers read.
   public var processors = Encoded<Untyped>()
 
   public init() {}

@@ -5,7 +5,7 @@ import Wire
 ///
 /// Derived from the record that a client registered. Nothing is written back: the record itself stays with its table.
 public struct NodeProfile: Hashable, Sendable {
-  /// A node's status, as its word on the wire.
+  /// A node's status, spelled as on the wire.
   public enum Status: String, Sendable {
     case initializing, ready, down, disconnected
     case unset = ""
@@ -13,7 +13,7 @@ public struct NodeProfile: Hashable, Sendable {
 
   /// The node's UUID.
   public var id: RecordID<NodeProfile>
-  /// The node's name, for people; unlike its ID it need not be unique.
+  /// The node's display name; unlike its ID it need not be unique.
   public var name = ""
   /// Matched against the `datacenters` of jobs.
   public var datacenter = ""
@@ -21,7 +21,6 @@ public struct NodeProfile: Hashable, Sendable {
   public var pool = "default"
   /// The operator's `node_class`, for constraints; empty for none.
   public var nodeClass = ""
-  /// The node's status as the servers have recorded it.
   public var status = Status.unset
   /// False if the node is closed to new allocations.
   public var isEligible = true
@@ -35,11 +34,12 @@ public struct NodeProfile: Hashable, Sendable {
   public var drivers: NameMap<Bool> = [:]
   /// By name: whether the volume is read-only.
   public var hostVolumes: NameMap<Bool> = [:]
-  /// By name, for the dynamic ones among them.
+  /// The IDs of the dynamic host volumes, by name.
   public var volumeIDs: NameMap<String> = [:]
-  /// For the same names. The node's record does not have this: `StateStore.profile` fills it in.
+  /// Which jobs may use each volume of `volumeIDs`. The node's record does not have this: `StateStore.profile` fills it
+  /// in.
   public var dynamicVolumes: NameMap<VolumeOffer> = [:]
-  /// What the node has, and what it keeps back.
+  /// The node's total and reserved resources.
   public var resources = NodeResources()
 
   public init(id: RecordID<NodeProfile>, name: String) {

@@ -9,7 +9,6 @@ public struct NodeResources: Hashable, Sendable {
     public var alias: String
     /// The host's IP address, as text.
     public var address: String
-    /// Reserved ports.
     public var reservedPorts: PortRanges
 
     public init(alias: String, address: String, reservedPorts: PortRanges = PortRanges()) {

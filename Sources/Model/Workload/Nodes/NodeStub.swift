@@ -20,8 +20,8 @@ public struct NodeStubFields: Record, Hashable, Sendable {
   }
 }
 
-/// What lists show of a node: the 17 fields of Nomad 1.1, and `Attributes` and `NodePool` where the record or the
-/// caller has them, which older callers skip. It is only written.
+/// A node in a list: the 17 fields of Nomad 1.1, and `Attributes` and `NodePool` where the record or the caller has
+/// them, which older callers skip. This type is only encoded, never decoded.
 public struct NodeStub: Record, Sendable {
   private var whole = Node()
   private var wanted = NodeStubFields()
@@ -33,7 +33,7 @@ public struct NodeStub: Record, Sendable {
 
   public init() {}
 
-  /// Appends the stub of a node without copying that, which would take as long as all the rest.
+  /// Appends the stub of a node without copying the node, which would take as long as the encoding.
   public static func pack(_ whole: Node, _ wanted: NodeStubFields, into out: inout [UInt8]) {
     Fields.write(into: &out) { declare(whole, wanted, &$0) }
   }

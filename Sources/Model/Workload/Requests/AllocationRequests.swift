@@ -33,7 +33,7 @@ public struct AllocationStopRequest: Record, Sendable {
   public var id = ""
   /// Whether tasks are stopped without waiting for `shutdown_delay`. Nomad's `NoShutdownDelay`.
   public var skipsShutdownDelay = false
-  /// It counts as a failure for its reschedule policy.
+  /// The stop counts as a failure for the allocation's reschedule policy.
   public var reschedules = false
 
   public init() {}
@@ -55,7 +55,7 @@ public struct AllocationRequest: Record, Sendable {
   public var allocation = ""
   /// Empty: all tasks.
   public var task = ""
-  /// The name under which a restart has `task`.
+  /// The task's name in a restart request, which uses `TaskName` instead of `Task`.
   public var taskName = ""
   /// A restart includes the tasks that have ended.
   public var isAllTasks = false
@@ -77,7 +77,7 @@ public struct AllocationRequest: Record, Sendable {
   public var wantsTimes = false
   /// Whether the stream stays open for what is written later.
   public var follows = false
-  /// What to run in the task, unless it is the `action` of the job `jobID`.
+  /// The command to run in the task, unless `action` is set.
   public var command: [String] = []
   /// The name of a job's `action` to run; empty for a plain command.
   public var action = ""

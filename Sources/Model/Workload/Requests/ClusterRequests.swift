@@ -18,7 +18,6 @@ public struct NodeListRequest: Record, Sendable {
 
 /// `NodeMeta.Apply`.
 public struct NodeMetaApplyRequest: Record, Sendable {
-  /// The UUID of the node that it is about.
   public var nodeID = ""
   /// Nil unsets a key.
   public var meta: NameMap<String?> = [:]
@@ -86,7 +85,7 @@ public struct SearchRequest: Record, Sendable {
 public struct EventSubscription: Record, Sendable {
   /// Keys by topic.
   public var topics: [String: [String]] = [:]
-  /// Of the first event.
+  /// The Raft index at which the stream starts.
   public var index: UInt64 = 0
 
   public init() {}
@@ -132,7 +131,7 @@ public struct LockRenewal: Record, Sendable {
 
 /// `Keyring.Rotate`.
 public struct KeyRotation: Record, Sendable {
-  /// Empty: the only one.
+  /// Empty selects the only supported algorithm.
   public var algorithm = ""
   /// All variables are encrypted again.
   public var isFull = false
@@ -152,7 +151,7 @@ public struct KeyRotation: Record, Sendable {
 public struct KeyDeletion: Record, Sendable {
   /// The UUID of the root key to delete.
   public var keyID = ""
-  /// Even if it is in use.
+  /// Deletes the key even if it is in use.
   public var isForced = false
 
   public init() {}

@@ -39,7 +39,7 @@ public struct JobStatusesRequest: Record, Sendable {
 public struct NamespacedID: Record, Sendable {
   /// The job's ID, which may differ from its name.
   public var id = ""
-  /// Empty: that of the request.
+  /// Empty means the request's namespace.
   public var namespace = ""
 
   public init() {}
@@ -53,7 +53,7 @@ public struct NamespacedID: Record, Sendable {
 /// A read about one job, such as `Job.GetJob`; also `Periodic.Force`.
 public struct JobQuery: Record, Sendable {
   public var jobID = ""
-  /// Also what belonged to an earlier job with this ID.
+  /// Whether to include the records of an earlier job with the same ID.
   public var includesEarlier = false
   /// For `Job.GetJobSubmission`.
   public var version: UInt64 = 0
@@ -91,7 +91,7 @@ public struct JobVersionsRequest: Record, Sendable {
 
 /// `Job.Register`, `Job.Plan` and `Job.Validate`.
 public struct JobRegisterRequest: Record, Sendable {
-  /// As it came: its fields are not checked yet.
+  /// The job as it was received; its fields are not validated yet.
   public var job: JobDefinition?
   /// The job file, to be kept with the version; nil if not sent. Nomad's `Submission`.
   public var source: JobSource?
@@ -109,7 +109,8 @@ public struct JobRegisterRequest: Record, Sendable {
   public var preservesResources = false
   /// For `Job.Plan`.
   public var wantsDiff = false
-  /// nomadd only: the job's priority stands in for the region's default, because old leaders reject a job without.
+  /// nomadd only: the job set no priority, and carries a placeholder for the region's default, because old leaders
+  /// reject a job without one.
   public var lacksPriority = false
   /// nomadd only: the job comes from `Admission.submitted`.
   public var isMerged = false
@@ -137,7 +138,7 @@ public struct JobRegisterRequest: Record, Sendable {
 /// `Job.Deregister`.
 public struct JobDeregisterRequest: Record, Sendable {
   public var jobID = ""
-  /// The job is forgotten, and not only stopped.
+  /// The job is deleted, and not only stopped.
   public var purges = false
   /// In all regions of a multiregion job.
   public var isGlobal = false
@@ -193,7 +194,7 @@ public struct JobVersionRequest: Record, Sendable {
 
 /// `Scaling.ListPolicies`. Empty fields select all.
 public struct ScalingPolicyListRequest: Record, Sendable {
-  /// Selects those of one job; empty for all.
+  /// Selects the policies of one job; empty for all.
   public var jobID = ""
   /// A prefix.
   public var type = ""
@@ -237,7 +238,7 @@ public struct DeploymentRequest: Record, Sendable {
 public struct EvaluationQuery: Record, Sendable {
   /// The UUID of the evaluation to read.
   public var id = ""
-  /// Also those before and after it.
+  /// Whether to include the evaluations that led to this one or followed from it.
   public var withRelated = false
 
   public init() {}
@@ -250,9 +251,9 @@ public struct EvaluationQuery: Record, Sendable {
 
 /// `Eval.List`. Empty fields select all.
 public struct EvaluationListRequest: Record, Sendable {
-  /// Selects those of one job; empty for all.
+  /// Selects the evaluations of one job; empty for all.
   public var jobID = ""
-  /// Selects those with one status, such as `blocked`; empty for all.
+  /// Selects the evaluations with one status, such as `blocked`; empty for all.
   public var status = ""
 
   public init() {}

@@ -1,14 +1,14 @@
 import Wire
 
-/// A field that several requests have, or that is all there is to one. Who sends a request, who checks its permission
-/// and who serves it name the field through this, so they cannot disagree.
+/// A field that several requests share, or the only field of a request. The sender, the permission check and the
+/// handler all name the field through this type, so they cannot disagree.
 public struct RequestField<Value: WireValue>: Sendable {
-  /// On the wire.
+  /// The key on the wire.
   public let name: StaticString
 }
 
 extension RequestField<String> {
-  /// In the request's namespace.
+  /// The ID of a job in the request's namespace.
   public static let jobID = Self(name: "JobID")
   /// The UUID of the allocation that a request is about.
   public static let allocationID = Self(name: "AllocID")
@@ -18,13 +18,13 @@ extension RequestField<String> {
   public static let deploymentID = Self(name: "DeploymentID")
   /// The UUID of the node that a request is about.
   public static let nodeID = Self(name: "NodeID")
-  /// Of a root key.
+  /// The ID of a root key.
   public static let keyID = Self(name: "KeyID")
-  /// Of a service registration, a volume or a scaling policy.
+  /// The ID of a service registration, a volume or a scaling policy.
   public static let id = Self(name: "ID")
-  /// Of a namespace or a node pool.
+  /// The name of a namespace or a node pool.
   public static let name = Self(name: "Name")
-  /// Of a variable.
+  /// The path of a variable.
   public static let path = Self(name: "Path")
 }
 

@@ -15,7 +15,7 @@ public struct VolumeUpsert: Record, Sendable {
 /// Names a volume or a claim to delete: the request of `HostVolume.Delete` and `TaskGroupHostVolumeClaim.Delete`, and
 /// the log entries of types 76 and 77.
 public struct VolumeDeletion: Record, Sendable {
-  /// Of the volume or claim.
+  /// The namespace of the volume or claim.
   public var namespace = ""
   /// Empty for a claim.
   public var volumeID = ""

@@ -7,17 +7,17 @@ import Joining
 import Reactor
 import Wire
 
-/// What an agent finds of `nomadd init` and `nomadd join` when it starts.
+/// The credentials and join state that `nomadd init` or `nomadd join` has stored, as loaded at agent startup.
 struct StoredMembership {
   var machines = ClusterMembership()
-  /// On servers.
+  /// Nil on clients.
   var managementSecret: String?
   var signInSecret: String?
   var origin: ServerOrigin?
   var acceptsJoiners: Bool { managementSecret != nil }
 
-  /// A server whose certificate is due, damaged, lacks one of its addresses or is not of the CA that signs now, signs a
-  /// new one here, before it is first shown.
+  /// Loads the files. Before its first handshake, a server reissues its own certificate if that is due for renewal, is
+  /// damaged, lacks one of the server's addresses or was not issued by the current CA.
   init(_ configuration: AgentConfiguration, _ resolved: ResolvedAddresses, at now: Moment) throws(StartFailure) {
     let tls = configuration.tls
     if configuration.serverDirectory != nil, configuration.isServer, !tls.rpc, !configuration.acl.isEnabled {
@@ -29,7 +29,7 @@ struct StoredMembership {
             + "open the cluster")
       }
     }
-    // Whatever is wrong with these files is reported when they are loaded for TLS.
+    // Errors in these files are reported when they are loaded for TLS.
     guard tls.rpc, var certificate = try? SmallFile(tls.certFile).certificate(), certificate.isRenewable,
       let key = try? SmallFile(tls.keyFile).decoded(PrivateKey.init(pem:)),
       let trusted = try? SmallFile(tls.caFile).decoded(Certificate.all(inPEM:)),
@@ -58,7 +58,7 @@ struct StoredMembership {
       let update = try CertificateUpdate(
         signedBy: authority, stored: authority, key: key.publicKey, hosts: names.hosts, addresses: names.addresses,
         at: now.wall)
-      // The renewal tries again if this fails, and says why.
+      // If storing fails, `CertificateRenewal` retries later and logs the error.
       if update.isNeeded(having: certificate, trusting: trusted, at: now.wall) || !certificate.isSigned(by: issuer),
         configuration.store(update, trusting: trusted) == nil
       {
@@ -78,7 +78,7 @@ struct StoredMembership {
 }
 
 extension AgentConfiguration {
-  /// By which a server may be reached.
+  /// The DNS names and IP addresses that a server's certificate must cover.
   func certificateNames(_ resolved: ResolvedAddresses) -> (hosts: [String], addresses: [IPAddress]) {
     let advertised = [advertise.http, advertise.rpc].compactMap {
       if case .name(let name, _) = $0 { name } else { nil }
@@ -89,7 +89,7 @@ extension AgentConfiguration {
     )
   }
 
-  /// Replaces the files that the update changes; returns why that has failed. `known` is what `tls.ca_file` holds.
+  /// Replaces the files that the update changes, and returns the error, if any. `known` are the CAs in `tls.ca_file`.
   fileprivate func store(_ update: CertificateUpdate, trusting known: [Certificate]) -> String? {
     for (file, text) in update.files(trusting: known) {
       do {
@@ -106,7 +106,7 @@ extension AgentConfiguration {
   }
 }
 
-/// These files are small and rarely written, so that is done on the loop.
+/// Stores certificates and join token uses. The files are small and rarely change, so they are written on the loop.
 extension AgentShell {
   func store(_ update: CertificateUpdate) {
     var failure: String?
@@ -126,7 +126,7 @@ extension AgentShell {
     var failure: String?
     do {
       let secrets = try ServerSecrets(configuration)
-      // The first server is known by its file, so no other may make one of that name.
+      // The existence of `usesFile` identifies the first server, so no other server may create it.
       let file = SmallFile.exists(secrets.usesFile.path) ? secrets.usesFile : secrets.boundUsesFile
       try file.replace(uses.packed)
     } catch {

@@ -17,9 +17,9 @@ struct BackupSeed {
   let path: String
   /// Nil for a file of `nomad operator snapshot save`, which holds no keys and names no region.
   let backup: ClusterBackup?
-  /// Tells a repeated command from one that names another backup.
+  /// Distinguishes a repeat of the same command from a restore of a different backup.
   let digest: String
-  /// How many servers voted when it was made.
+  /// The number of Raft voters when the backup was taken.
   let voters: Int
   private let archive: Spool
 
@@ -53,11 +53,11 @@ struct BackupSeed {
     return try decoder.finish()
   }
 
-  /// Makes the snapshot the state of a cluster of this server alone, and returns that state. `beforeWriting` is called
-  /// when the state has proved readable. Precondition: the server has no log, and does not run.
+  /// Installs the snapshot as the state of a single-server cluster, and returns that state. `beforeWriting` is called
+  /// once the state has been decoded. Precondition: the server has no log and is not running.
   ///
-  /// The server and the Raft cluster get new IDs, so that lost servers which come back are kept out. The cluster ID in
-  /// the state stays, so that the clients find their own cluster again.
+  /// The server and the Raft cluster get new IDs, so that lost servers which come back are rejected. The cluster ID in
+  /// the state is kept, so that the clients recognize their cluster.
   func plant(in given: AgentConfiguration, beforeWriting: () throws -> Void) throws -> StateStore {
     let secrets = try ServerSecrets(given)
     let storage = try ServerStorage(directory: secrets.directory)
@@ -73,7 +73,7 @@ struct BackupSeed {
     guard saved.index.value < Int64.max, saved.term.value < Int64.max else {
       throw StartFailure(sentence: "the backup \(path) has an impossible index or term; name another file")
     }
-    // A state with records that only Nomad can write out again stays as it is.
+    // A state with records that only Nomad can encode is left unmodified.
     if state.canSnapshot {
       state.awaitNodes(in: given.region, at: Loop.wallNow())
       state.skipLaunches(until: Loop.wallNow())

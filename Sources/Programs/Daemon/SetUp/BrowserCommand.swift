@@ -22,10 +22,10 @@ extension Command {
     ])
 }
 
-/// `nomadd browser-ca`
+/// `nomadd browser-ca`: prints the CA certificate with name constraints.
 ///
-/// The agents' own copy of the CA stays without limits, because the names of servers that join later are not known, and
-/// one name outside the limits would make their whole certificate invalid.
+/// The agents' own copy of the CA has no name constraints, because the names of servers that join later are unknown,
+/// and one name outside the constraints would invalidate their whole certificate.
 func printBrowserAuthority(_ flags: Flags) throws {
   guard flags.arguments.isEmpty else { throw FlagError.misuse("name further hosts with --for") }
   let configuration = try SetUpDirectory(flags).configuration(flags)

@@ -4,34 +4,33 @@ import Crypto
 import Durable
 import Joining
 
-/// `init --federate-with`: a further region gets the CA and the gossip key of the first, and a token of its own with
-/// which it copies the ACLs.
+/// `init --federate-with`: a new region gets the first region's CA and gossip key, and its own ACL replication token.
 struct Federation {
-  /// From a server of the region that made the token.
+  /// The grant from a server of the region that issued the join token.
   let admission: ReceivedGrant
   /// The common CA, acting for the new region.
   let authority: ClusterAuthority
-  /// This is the region from which the others copy their ACLs, and it only returns to them.
+  /// Whether the local region is the authoritative one, and is only reconnecting to the others.
   let isAuthoritative: Bool
   private let replicationToken: String
   private let inquiry: JoinQueries
 
-  /// How a region stands that was federated before.
+  /// The state of an existing federation.
   enum Condition {
     case working
-    /// With the other region's answer, unless that takes the token.
+    /// Carries the other region's grant, or nil if obtaining one requires the join token.
     case broken(ReceivedGrant?)
     case unknown(StartFailure)
   }
 
-  /// Asks the other region with the CA's key, which spends no token, whether this one can still copy its ACLs.
+  /// Asks the other region whether ACL replication still works. Authenticates with the CA's key, so no token is spent.
   static func examine(with own: ClusterAuthority, at token: JoinToken, _ setUp: SetUp) throws -> Condition {
     let given = try setUp.configuration()
     let inquiry = JoinQueries(servers: try JoinShell.addresses(in: token), given: given)
     let credential = try ClusterAuthority(pem: own.pem, region: given.acl.authoritativeRegion).ownCredential()
     let key = try setUp.directory.credentials?.key ?? .generate()
     let dialer = try inquiry.ask(credential, key: key)
-    // A server of a third region does not take a credential of the authoritative one.
+    // A server of a third region rejects a credential for the authoritative region.
     if dialer.isRefused { return .broken(nil) }
     if case .failure(let failure) = dialer.outcome {
       return .unknown(
@@ -45,7 +44,8 @@ struct Federation {
     return try inquiry.absence(of: identity, credential, key: key) == nil ? .working : .broken(admission)
   }
 
-  /// The same key again counts as the same use of a token, so a server that is set up asks with its own.
+  /// Redeems the token. A server that is set up presents its existing key, because repeats with one key count as one
+  /// use.
   private static func use(_ token: JoinToken, with inquiry: JoinQueries, for setUp: SetUp) throws -> ReceivedGrant {
     guard let own = setUp.directory.credentials, own.certificate.identity.region(as: .server) != nil,
       setUp.directory.trusted.contains(where: { $0.publicKey.fingerprint == token.pin }),
@@ -58,8 +58,8 @@ struct Federation {
     grant.details?.managementTokens.contains { $0.secret == secret } ?? false
   }
 
-  /// Asks the other region unless its answer is `known`, and puts what follows from that into the drafts. `hasState`:
-  /// this server has the state of its region, or a backup of that.
+  /// Requests a grant from the other region unless one is `known`, and puts the resulting settings into the drafts.
+  /// `hasState` says whether this server has its region's state or a backup of it.
   init(_ token: JoinToken, known: ReceivedGrant?, region: String, hasState: Bool, _ setUp: inout SetUp) throws {
     guard token.terms.role == .server else {
       throw StartFailure(sentence: "--federate-with needs a token for a server; `nomadd join-token server` prints one")
@@ -87,7 +87,7 @@ struct Federation {
       replicationToken = ""
       return
     }
-    // A further region can neither make a replication token nor tell whether its own is still valid.
+    // A non-authoritative region can neither create a replication token nor tell whether its own is still valid.
     guard details.authoritativeRegion.isEmpty else {
       throw StartFailure(
         sentence: "the token is of the region \(grant.region.quoted), which copies its ACLs from "
@@ -96,7 +96,7 @@ struct Federation {
     if Self.isValid(given.acl.replicationToken, in: grant) {
       replicationToken = given.acl.replicationToken
     } else {
-      // A secret that followed from the CA's key would bring back a token that was deleted because it was stolen.
+      // The secret is random: deriving it from the CA's key would recreate a token that was deleted after a theft.
       guard let secret = SecureRandom.uuid() else { throw StartFailure(sentence: "the system gives no random bytes") }
       replicationToken = secret
       let request = NewRegion(name: region, replicationToken: replicationToken)
@@ -111,7 +111,7 @@ struct Federation {
       replicationToken: replicationToken)
   }
 
-  /// A management token that is valid in the new region, which only global ones are.
+  /// A management token for the new region, where only global tokens are valid.
   func managementSecret(preferring own: String?) -> String {
     let valid = admission.grant.details?.managementTokens.filter(\.isGlobal).map(\.secret) ?? []
     return valid.first { $0 == own } ?? valid.first ?? replicationToken

@@ -11,8 +11,8 @@ import Reactor
 import Server
 import State
 
-/// `nomadd init`: makes this machine the first server of a new cluster, of a further region, or of a cluster that comes
-/// back from a backup. On a server that is set up it mends the files and prints fresh tokens.
+/// `nomadd init`: makes this host the first server of a new cluster, of an additional region, or of a cluster restored
+/// from a backup. On a server that is already set up, it repairs the files and prints fresh join tokens.
 struct InitCommand {
   private var setUp: SetUp
   private let flags: Flags
@@ -20,17 +20,17 @@ struct InitCommand {
   private let secrets: ServerSecrets
   private let region: String
   private let wasComplete: Bool
-  /// A server has run on the state of this backup here, so its keys may have been replaced since.
+  /// This server has already run on the state of this backup, so the keys may have been rotated since.
   private let wasRestored: Bool
   /// The CA in the data directory; nil if there is none, or if a backup replaces it.
   private let stored: ClusterAuthority?
   /// Set when this run has asked the first region to admit this one.
   private var federation: Federation?
-  /// Set when a region that was federated before could not ask the other one, or no longer knows it.
+  /// The error to report after startup if a federated region cannot reach its authoritative region, or lost its name.
   private var unconfirmed: StartFailure?
-  /// What the log amounts to; nil unless this run had to read it.
+  /// The state with the whole log applied; nil unless this run had to read it.
   private var state: StateStore?
-  /// How many servers have to join so that the region is whole again; nil if `bootstrap_expect` says that.
+  /// How many servers must join to complete the region; nil if that follows from `bootstrap_expect`.
   private var missingServers: Int?
 
   init(_ flags: Flags) throws {
@@ -62,7 +62,7 @@ struct InitCommand {
     try checkTasks()
     let authority = try chooseAuthority()
     let isNewAuthority = (try? secrets.authority())?.pem != authority.pem
-    // A running server that has a log and nothing to change is not disturbed to read it.
+    // Avoid stopping a running server just to read its log when nothing has to change.
     let servers: [RaftServer]?
     if try setUp.isAgentRunning(), secrets.hasCommitted, !isNewAuthority, !changesRegion {
       servers = []
@@ -100,7 +100,7 @@ struct InitCommand {
     }
   }
 
-  /// A client on this machine would follow its own server into the backup's cluster.
+  /// Throws if the local client has another cluster's allocations, which it would stop on joining the restored cluster.
   private func checkTasks() throws {
     let given = try setUp.configuration()
     guard let seed, !wasRestored, !flags.bool("abandon-tasks"), given.isClient, let directory = given.clientDirectory,
@@ -112,8 +112,8 @@ struct InitCommand {
         + "delete their data. Use another machine, or save what you need and repeat this command with --abandon-tasks")
   }
 
-  /// Without a leader the other servers may merely be off, and then the printed token brings them back. If they answer
-  /// with another CA, it is this server that has to return.
+  /// Throws if this server has no leader and its peers present untrusted certificates, in which case this server has to
+  /// rejoin. Peers that are merely down are not an error: the printed token brings them back.
   private static func checkPeers(_ given: AgentConfiguration, _ authority: ClusterAuthority) throws {
     let inquiry = try JoinQueries(ownServerOf: given)
     let key = try PrivateKey.generate()
@@ -129,7 +129,7 @@ struct InitCommand {
         + "`nomadd join-token server` prints a token for them")
   }
 
-  /// A repeated restore keeps the server's log, whose other voters may have been lost since.
+  /// Throws if no leader is elected in time. A repeated restore keeps the log, whose other voters may be gone by now.
   private static func confirmLeader(_ given: AgentConfiguration, _ authority: ClusterAuthority) throws {
     let inquiry = try JoinQueries(ownServerOf: given)
     let key = try PrivateKey.generate()
@@ -143,15 +143,16 @@ struct InitCommand {
         + "quorum` says why. Start the other servers, or use `nomadd operator raft recover` if they are gone for good")
   }
 
-  /// The machine has a server's certificate for another region.
+  /// The host has a server's certificate for another region.
   private var changesRegion: Bool {
     setUp.directory.credentials?.certificate.identity.region(as: .server).map { $0 != region } ?? false
   }
 
   private func followsOtherRegion() throws -> Bool { try setUp.configuration().acl.authoritativeRegion != region }
 
-  /// A backup does not say which region is authoritative, and a lost `secure.hcl` no longer does. Such a region would
-  /// go on honouring the tokens that the other one deletes.
+  /// Warns if ACL replication has been disconnected. A backup does not record the authoritative region, and
+  /// `secure.hcl` may have been lost. A disconnected region would keep accepting tokens that the authoritative region
+  /// deletes.
   private mutating func checkReplication() throws {
     guard try !followsOtherRegion() else { return }
     if seed != nil, federation == nil, let state, state.bootstrapIndex > 0,
@@ -205,7 +206,7 @@ struct InitCommand {
     }
     let trusted = setUp.directory.trusted.map(\.publicKey)
     if seed == nil, wasComplete, !trusted.isEmpty, !trusted.contains(own.authority.certificate.publicKey) {
-      // No machine can have joined a CA that this server does not trust, so a repeated command may make another.
+      // No host can have joined under a CA that this server does not trust, so it is safe to create another CA.
       if flags.bool("new-ca") { return try .create(region: region, at: Loop.wallNow()) }
       throw StartFailure(
         sentence: "\(secrets.authorityFile.path) holds another CA than \(setUp.directory.authority), perhaps one that "
@@ -217,7 +218,7 @@ struct InitCommand {
       try own.requireValidNow(in: stored == nil ? seed?.path ?? "" : secrets.authorityFile.path)
       return own
     }
-    // A repeated command must keep the CA that it has made, or it would shut out the machines that have joined since.
+    // A repeated command must keep the CA that it has made, or it would shut out the hosts that have joined since.
     if let current = try? secrets.authority(), current.isValidNow, !own.isValidNow { return current }
     guard own.isValidNow else { return try .create(region: region, at: Loop.wallNow()) }
     printNote("The CA is valid, so it is kept.")
@@ -236,7 +237,7 @@ struct InitCommand {
     try setUp.useGossipKey(key)
   }
 
-  /// The secret for `management.token`: one that the state knows, or the one that the first leader will make.
+  /// The secret for `management.token`: that of an existing token, or of the token that the first leader will create.
   private mutating func managementSecret(_ authority: ClusterAuthority, hasLog: Bool, founds: Bool) throws -> String {
     let own = setUp.directory.managementSecret
     if let federation, !federation.isAuthoritative { return federation.managementSecret(preferring: own) }
@@ -261,8 +262,8 @@ struct InitCommand {
     return try authority.managementSecret()
   }
 
-  /// Asks the running server, since a restore or a deletion may have ended the token in the file. Nil if there is no
-  /// such server, or it cannot know.
+  /// Asks the running server for a valid management token, since a restore or a deletion may have invalidated the token
+  /// in the file. Nil if no server is running, or the server has no leader or no such token.
   private func currentManagementSecret(_ authority: ClusterAuthority, preferring own: String?) throws -> String? {
     guard setUp.lock == nil, try setUp.isAgentRunning() else { return nil }
     let given = try setUp.configuration()
@@ -270,15 +271,15 @@ struct InitCommand {
     let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
     guard case .success(let grant) = dialer.outcome, let details = grant.details, details.hasLeader else { return nil }
     let valid = details.managementTokens.map(\.secret)
-    // A full list may have had no room for this machine's token.
+    // A list of maximum length may be truncated, and so omit this host's token.
     if let own, valid.contains(own) || valid.count == RegionDetails.tokensMax { return own }
     return valid.first
   }
 
   // MARK: The data directory
 
-  /// Gets the data directory ready without a backup. `servers` is nil if there is no log. Returns whether the server
-  /// will found a cluster that has not been prepared for before.
+  /// Prepares the data directory when there is no backup. `servers` is nil if there is no log. Returns whether this run
+  /// is the first to set the server up to bootstrap a new cluster.
   private mutating func prepare(servers: [RaftServer]?, isNewAuthority: Bool) throws -> Bool {
     if servers == nil, secrets.origin?.hasFormed == true {
       throw StartFailure(
@@ -294,7 +295,7 @@ struct InitCommand {
     }
     let countsUses = SmallFile.exists(secrets.usesFile.path)
     let founds = servers == nil && (isNewAuthority || secrets.origin == nil && !countsUses)
-    // The mark of a former store would make the empty one look damaged.
+    // The high-water mark of a former store would make the empty store look damaged.
     let mark = SmallFile(ServerStorage.markPath(in: secrets.directory))
     if founds, SmallFile.exists(mark.path) { try mark.remove() }
     var origin = secrets.origin ?? ServerOrigin(hasFormed: servers != nil)
@@ -304,25 +305,27 @@ struct InitCommand {
     }
     if founds || !wasComplete && !setUp.options.contains("server.bootstrap_expect") { try setUp.expectServers(1) }
     if founds || isNewAuthority {
-      // The options come first: once the other files are there, a repeated command takes the options for settled.
+      // Save the options first: once the other files exist, a repeated command assumes that the options are final.
       try setUp.saveOptions()
       try setUp.prepareServerDirectory()
-      // The servers of an open cluster, or of one with a new CA, must join before there can be a leader to count.
+      // Count token uses in a file. The servers of a formerly insecure cluster, or of one with a new CA, must join
+      // before there is a leader to count them.
       try setUp.update(secrets.usesFile.path, to: [TokenUse]().packed, mode: 0o600, .agent)
     }
     if let servers, servers.count > 1, isNewAuthority { missingServers = servers.count - 1 }
     try adoptFederationKey()
-    // A running server notes by itself that its cluster has formed.
+    // A running server records by itself that its cluster has formed.
     if try !setUp.isAgentRunning() { try setUp.save(origin) }
     return founds
   }
 
-  /// The keyring wins over the configuration, so it must send with the key of the other regions.
+  /// Makes the other regions' gossip key the primary key in the keyring file, which overrides the configuration.
   private mutating func adoptFederationKey() throws {
     guard let key = federation?.admission.grant.gossipKey, !secrets.gossipKeys.isEmpty,
       secrets.gossipKeys.first != key
     else { return }
-    // A region that was away while the key was replaced has installed it, and its other servers still use the former.
+    // Keep the other keys if the new one is already installed: this region missed part of a key rotation, and its other
+    // servers still use the former key.
     let kept = secrets.gossipKeys.contains(key) ? secrets.gossipKeys.filter { $0 != key } : []
     try setUp.update(secrets.keyringFile.path, to: KeyringFile.encode([key] + kept), mode: 0o600, .agent)
   }
@@ -355,11 +358,11 @@ struct InitCommand {
     }
     try setUp.prepareServerDirectory()
     state = try seed.plant(in: given) {
-      // From here on no agent founds an empty cluster in this directory.
+      // Once the origin is saved, no agent bootstraps an empty cluster in this directory.
       try setUp.save(origin)
       try setUp.saveOptions()
       try secrets.usesFile.remove()
-      // The backup's state is not the one that was copied.
+      // The markers of a copied or moved server do not apply to the restored state.
       try secrets.copyFile.remove()
       try secrets.movedFile.remove()
     }
@@ -373,14 +376,14 @@ struct InitCommand {
         + "node of the backup has. `nomadd init --dc \(other.forShell)` changes that.")
   }
 
-  // MARK: What is printed
+  // MARK: Output
 
   private func announcement(_ authority: ClusterAuthority, founds: Bool, signsIn: Bool) throws -> String {
     let given = try setUp.configuration()
     let uses = try secrets.founderUses()
     func line(_ role: PeerIdentity.Role, uses count: Int) throws -> String {
-      // A server that has joined before the quorum leads the joiner to the first server, which counts the uses. Later,
-      // the server that is to join may be the voter without which there is no leader.
+      // The token may have to work without a leader. Before the first quorum, servers redirect the joining host to the
+      // first server, which counts the uses. Later, the joining server may be the voter that the quorum lacks.
       let token = try secrets.token(
         of: authority, for: role, uses: count, life: .hours(1), addresses: [],
         needsNoLeader: uses != nil || !secrets.hasFormed || role == .server && seed == nil)

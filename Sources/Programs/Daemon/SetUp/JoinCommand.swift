@@ -8,24 +8,23 @@ import Glibc
 import Joining
 import Reactor
 
-/// `nomadd join`: makes this machine a member of the cluster that the token names, whatever it was before.
+/// `nomadd join`: makes this host a member of the cluster that the token names, whatever its previous state.
 ///
-/// It always asks a server, because only the cluster knows where its servers are and whether it still counts on this
-/// machine's data. A machine that holds a credential of that cluster asks with it, and spends no use of the token.
+/// The command always asks a server, because only the cluster knows where its servers are and whether it still needs
+/// this host's data. A host that holds a credential of that cluster authenticates with it, and spends no token use.
 struct JoinCommand {
   private let token: JoinToken
   private var setUp: SetUp
   private let inquiry: JoinQueries
-  /// The region for which the machine has a certificate from before.
+  /// The region of the host's existing certificate.
   private let formerRegion: String?
 
-  /// This run has spent the token on the key that the machine has now, so no other machine has that key.
+  /// This run has redeemed the token for the host's current key, so no other host has that key.
   private var hasNewKey = false
 
   private var role: PeerIdentity.Role { token.terms.role }
 
-  /// The agent has started, and the servers have told it that another machine, or a later state of this one, is its
-  /// node.
+  /// The servers have rejected the started agent, because its node ID belongs to another host or has a newer secret.
   private struct DuplicateNodeError: Error {}
 
   init(_ flags: Flags) throws {
@@ -58,7 +57,7 @@ struct JoinCommand {
   /// Returns the exit status.
   mutating func run() throws -> Int32 {
     do { return try attempt() } catch is DuplicateNodeError {
-      // The client's state says so now, and the second attempt makes the machine a node of its own.
+      // The client's state now records the rejection, so the second attempt registers the host as a new node.
       let keepsKey = hasNewKey
       setUp.turn?.end()
       self = try JoinCommand(setUp.flags, token: token)
@@ -74,13 +73,13 @@ struct JoinCommand {
       return try adopt(fromAnotherServer(dialer.admission(for: own.key), own.credential), isMember: true)
     }
     if dialer.isRefused, role == .client {
-      // The key may be banned, so it must not be the one that an interrupted run has left for the token.
+      // The rejected key may be banned, so do not reuse it if an interrupted run has left it as the joining key.
       let left = SmallFile(setUp.directory.joiningKey)
       if try left.text() == own.key.pem { try left.remove() }
       return try adopt(inquiry.useToken(token, for: setUp), isMember: false)
     }
     guard dialer.hasAsked else { return try startUnconfirmed(failure) }
-    // A region without a leader renews no certificate, but its first server may take the token.
+    // A region without a leader renews no certificate, but its first server may accept the token.
     guard role == .client || setUp.directory.credentials != nil, !SmallFile.exists(setUp.directory.joiningKey) else {
       return try adopt(inquiry.useToken(token, for: setUp), isMember: false)
     }
@@ -89,20 +88,20 @@ struct JoinCommand {
     return try adopt(second.admission(for: own.key), isMember: false)
   }
 
-  /// What this machine holds of the cluster that the token names; nil if that is nothing usable.
+  /// This host's existing credential for the cluster that the token names; nil if it has no usable one.
   private func ownCredential() throws -> (credential: JoinDialer.Credential, key: PrivateKey)? {
     let stored = setUp.directory.credentials
     guard role == .client else {
       let secrets = try ServerSecrets(inquiry.given)
       let region = formerRegion ?? secrets.origin?.region ?? inquiry.given.region
-      // A damaged file is replaced by the grant's.
+      // A damaged file is ignored here, and later replaced by the CA in the grant.
       guard let text = try secrets.authorityFile.text(), let own = try? ClusterAuthority(pem: text, region: region),
         own.authority.certificate.publicKey.fingerprint == token.pin
       else { return nil }
       let isServerKey = stored?.certificate.identity.region(as: .server) != nil
       return (try own.ownCredential(), try (isServerKey ? stored?.key : nil) ?? .generate())
     }
-    // A copy of another machine needs a key of its own, or a ban of one would hit both.
+    // A cloned host needs its own key, or banning either host would ban both.
     let isCopy = clientState.map { !$0.machineID.isEmpty && $0.machineID != HostSystem.machineID } ?? false
     guard let stored, hasNewKey || !isCopy && clientState?.needsNewNode != true,
       let root = setUp.directory.trusted.first(where: { $0.publicKey.fingerprint == token.pin })
@@ -110,8 +109,8 @@ struct JoinCommand {
     return (.certificate(stored.certificate, authority: root), stored.key)
   }
 
-  /// No server can say whether the machine is still a member. Its agent is started all the same, since the cluster may
-  /// be waiting for it, but the command does not end with 0.
+  /// Starts the agent although no server has confirmed that the host is still a member, since the cluster may be
+  /// waiting for this agent. The missing confirmation is still reported.
   private mutating func startUnconfirmed(_ failure: JoinFailure) throws -> Int32 {
     let unconfirmed = StartFailure(
       sentence: "this machine has joined before, but no server confirms that it is in the cluster; run this command "
@@ -125,7 +124,7 @@ struct JoinCommand {
 
   // MARK: The grant
 
-  /// Writes the files, starts the agent and sees that it arrives. `isMember`: the token was not needed.
+  /// Writes the files, starts the agent and waits until it has joined. `isMember` means that the token was not needed.
   private mutating func adopt(_ admission: ReceivedGrant, isMember: Bool) throws -> Int32 {
     let grant = admission.grant
     if admission.key.publicKey != setUp.directory.credentials?.key.publicKey { hasNewKey = true }
@@ -208,8 +207,8 @@ struct JoinCommand {
 
   // MARK: Servers
 
-  /// If the token names this very server, returns the grant of another one of its cluster that has a leader. A server
-  /// that is compared with itself would always be found in order.
+  /// If the grant came from this very server, returns the grant of a peer that has a leader instead. Comparing a server
+  /// with itself would never reveal a problem.
   private func fromAnotherServer(_ admission: ReceivedGrant, _ credential: JoinDialer.Credential) throws
     -> ReceivedGrant
   {
@@ -240,13 +239,13 @@ struct JoinCommand {
     let secrets = try ServerSecrets(given)
     let stored = SmallFile.exists(secrets.keyringFile.path) ? secrets.gossipKeys.first : given.gossipKey
     guard stored ?? [] == admission.grant.gossipKey else { return false }
-    // A server without the cluster's state gives no grant, and `dissent` has judged that.
+    // A server without the cluster's state returns no grant; `dissent` has already checked that case.
     let running = try inquiry.grant(at: JoinQueries.ownServer(given), credential, key: admission.key)
     return running.map { $0.gossipKey == admission.grant.gossipKey } ?? true
   }
 
-  /// Throws if this is a server of a region that is federated with the token's. Its operator most likely wants the two
-  /// connected again, and would lose this one.
+  /// Throws if this server's region is federated with the token's. The operator most likely wants to reconnect the two
+  /// regions, whereas joining would discard this server's state.
   private func checkRegion(of grant: JoinGrant) throws {
     let given = inquiry.given
     guard let formerRegion, formerRegion != grant.region, !setUp.flags.isGiven("region"),
@@ -279,19 +278,19 @@ struct JoinCommand {
       var origin = ServerOrigin(hasFormed: grant.bootstrapExpect == 0, region: grant.region)
       origin.clientsAwaitedUntil = grant.details?.clientsAwaitedUntil ?? 0
       origin.servers = try setUp.useGossipAddresses(grant.servers)
-      // A server that expects 1 would announce that it founds a cluster alone.
+      // With `bootstrap_expect = 1` the server would announce that it bootstraps a cluster alone.
       let size = max(grant.bootstrapExpect, grant.details?.expectedServers ?? 0)
       try setUp.expectServers(size > 1 ? size : 0)
       if !setUp.flags.isGiven("servers") { try setUp.replaceAddresses(in: "client.servers", by: []) }
       _ = try setUp.checkedConfiguration()
       try setUp.pauseAgent()
       try checkName(admission, credential)
-      // A copy needs a key of its own, or nothing could tell it from the original.
+      // A cloned server needs its own key, or it could not be told from the original.
       if try settleFormerData(secrets, admission, credential).isCopy {
         key = try .generate()
         try forgetCopiedNode()
       }
-      // Two servers must never both count uses.
+      // Only the cluster's first server may count token uses, so remove the file left from another CA.
       if (try? secrets.authority())?.pem != authority.pem, SmallFile.exists(secrets.usesFile.path) {
         try secrets.usesFile.remove()
       }
@@ -310,9 +309,9 @@ struct JoinCommand {
     try setUp.installServer(authority, key: key, managementSecret: managementSecret(grant, authority))
   }
 
-  /// Throws if a running server has this one's name, which this one would take from it at its next restart. Gossip
-  /// goes on showing a server that has moved or was replaced, and another may have its address by now, so the
-  /// other one has to say its name itself. `own` is the ID of this machine's agent, unless that is paused.
+  /// Throws if a running server has the same name, which this server would take over when that one restarts. Gossip
+  /// still lists servers that have moved or were replaced, and their addresses may have been reused, so the listed
+  /// server is asked directly. `own` is the ID of this host's agent, unless the agent is paused.
   private func checkName(
     _ admission: ReceivedGrant, _ credential: JoinDialer.Credential, unlessHeldBy own: String? = nil
   ) throws {
@@ -326,7 +325,7 @@ struct JoinCommand {
         + "and a name of this machine's own, or switch that server off if this one is to replace it")
   }
 
-  /// A recovery that was prepared and never started would make this server a cluster of its own.
+  /// Removes a pending `peers.json`, which would make this server a separate cluster at its next start.
   private mutating func withdrawRecovery(_ secrets: ServerSecrets, before details: RegionDetails) throws {
     let peers = SmallFile(secrets.directory + "/raft/peers.json")
     guard let text = try peers.text() else { return }
@@ -358,7 +357,7 @@ struct JoinCommand {
     let root = try Certificate(der: admission.grant.authority)
     let formerRoot = try? secrets.authority()?.authority.certificate
     former.hasOtherAuthority = formerRoot.map { $0.publicKey != root.publicKey } ?? false
-    // Gossip cannot tell a copy from a server that has just moved, but the original answers where it was.
+    // Gossip cannot tell a clone from a server that has moved, so check whether the original responds at its address.
     if let listed = admission.grant.details?.members.first(where: { $0.id == former.id }),
       listed.address != identity?.address, let address = SocketAddress(listed.address)
     {
@@ -373,8 +372,8 @@ struct JoinCommand {
     return former
   }
 
-  /// The token that the machine has if that is valid, since the operator may have put it there, and otherwise one that
-  /// is. Before there are any, it is the one that the first leader will make or copy.
+  /// Chooses the management token: the host's existing one if it is valid, since the operator may have put it there,
+  /// else any valid one. If the cluster has none yet, returns the token that the first leader will create or replicate.
   private func managementSecret(_ grant: JoinGrant, _ authority: ClusterAuthority) throws -> String {
     let valid = grant.details?.managementTokens.map(\.secret) ?? []
     let own = setUp.directory.managementSecret
@@ -415,7 +414,7 @@ struct JoinCommand {
       state.cluster != grant.details?.stateCluster, !setUp.flags.bool("abandon-tasks")
     else { return }
     let trusted = setUp.directory.trusted
-    // An open cluster that is being closed has no CA yet, and its servers cannot name it while they lack a leader.
+    // An insecure cluster that is being secured has no CA yet, and its servers report no cluster ID without a leader.
     if trusted.isEmpty, grant.details?.stateCluster ?? "" == "" { return }
     if trusted.contains(where: { $0.publicKey == root.publicKey }), formerRegion ?? grant.region == grant.region {
       guard grant.details?.hasLeader == true else { return }
@@ -429,7 +428,7 @@ struct JoinCommand {
         + "what you need and repeat this command with --abandon-tasks; the token stays valid for that")
   }
 
-  /// Lets a client that is a copy of another machine's start as a new node.
+  /// Lets a client that is a copy of another host's start as a new node.
   private mutating func forgetCopiedNode() throws {
     guard let state = clientState, let directory = inquiry.given.clientDirectory else { return }
     try setUp.pauseAgent()
@@ -441,8 +440,8 @@ struct JoinCommand {
         : "Another machine is the node that \(directory) names, so this one becomes a new node.")
   }
 
-  /// Makes a client forget the servers and the cluster that it knew, which it would otherwise insist on. With a new key
-  /// its node gets a new secret, because whoever has stolen the former key has the former secret too.
+  /// Replaces the server list and cluster IDs that the client has stored and would otherwise keep using. With a new key
+  /// the node also gets a new secret, because a thief of the former key has the former secret too.
   private mutating func redirectClient(to grant: JoinGrant, servers: [SocketAddress], hasNewKey: Bool) throws {
     guard let directory = inquiry.given.clientDirectory, SmallFile.exists(directory + "/client-state") else { return }
     try setUp.pauseAgent()
@@ -462,6 +461,6 @@ struct JoinCommand {
 }
 
 extension ClientPersistedState {
-  /// The servers do not take this machine for the node that it names.
+  /// Whether the servers reject this host under its stored node ID.
   fileprivate var needsNewNode: Bool { isRefused || isLockedOut }
 }

@@ -6,7 +6,7 @@ import Glibc
 import Joining
 import Reactor
 
-/// A grant, and what it was given for.
+/// A join grant, with the server that issued it and the key that it was issued for.
 struct ReceivedGrant {
   let grant: JoinGrant
   /// Where the granting server was reached.
@@ -19,14 +19,14 @@ struct ReceivedGrant {
   }
 }
 
-/// The questions that `init` and `join` ask the servers that a token names.
+/// The requests that `init` and `join` send to the servers that a token names.
 struct JoinQueries {
   let servers: [SocketAddress]
   let given: AgentConfiguration
-  /// The only region that will do; nil for any.
+  /// The region that the server must belong to; nil for any.
   var region: String?
 
-  /// A new server is added within a second or two, but one that has moved only when its old address has been silent.
+  /// A new server is added within seconds, but a server that has moved only after its old address has timed out.
   private static let confirmationTime = Interval.seconds(90)
 
   /// Returns the dialer with its outcome.
@@ -43,8 +43,8 @@ struct JoinQueries {
 
   /// Spends a use of the token on a new key.
   ///
-  /// The key is on disk before it is sent. The same key again counts as the same use, so a command that is killed or
-  /// loses its answer can be repeated. If the token is known not to be spent, nothing is left behind.
+  /// The key is saved before the request is sent. Repeats with the same key count as one use, so a command that is
+  /// killed or loses the response can be retried. If the token is known to be unspent, no files are left behind.
   func useToken(_ token: JoinToken, for setUp: SetUp) throws -> ReceivedGrant {
     let file = SmallFile(setUp.directory.joiningKey)
     if let earlier = try? file.decoded(PrivateKey.init(pem:)) {
@@ -62,23 +62,23 @@ struct JoinQueries {
     let dialer = try ask(.token(token), key: key)
     if dialer.isRefused || !dialer.hasAsked {
       try file.remove()
-      // A directory that is not empty belongs to somebody else by now.
+      // `rmdir` leaves a directory alone if another process has put files into it meanwhile.
       for path in created { unsafe rmdir(path) }
     }
     return try dialer.admission(for: key)
   }
 
-  /// Whether a server sees the agent in the cluster now. Otherwise returns what the servers have said.
+  /// Nil if a server sees the agent in the cluster now; otherwise the failure that the servers report.
   func absence(of agent: AgentIdentity, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> JoinFailure? {
     let dialer = try ask(credential, key: key, for: .confirmation(of: agent), patience: .zero)
     if case .failure(let failure) = dialer.outcome { return failure }
     return nil
   }
 
-  /// Why the server on this machine is not part of the region that `region` describes; nil if it is.
+  /// Why the local server is not part of the region that `region` describes; nil if it is.
   ///
-  /// The others may list a server that does not follow them: it may lead a cluster of its own, be closed to them by a
-  /// firewall, or have a certificate that they refuse. So it has to say the same itself.
+  /// Being listed by the other servers is not enough: the local server may lead a separate cluster, be behind a
+  /// firewall, or have a certificate that they reject. So it is asked directly.
   func dissent(from region: RegionDetails, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> String? {
     let address = try Self.ownServer(given)
     let dialer = try ask(credential, key: key, patience: .zero, at: [address])
@@ -86,10 +86,10 @@ struct JoinQueries {
     case nil: return "this machine's server does not answer"
     case .failure(let failure): return "this machine's server does not answer: \(failure)"
     case .success where dialer.server != address:
-      // A server without the cluster's state refers to the others.
+      // A server without the cluster's state redirects to the other servers.
       return region.hasLeader ? "this machine's server has not received the cluster's state from the leader" : nil
     case .success(let grant):
-      // An agent of an earlier version, which has not been restarted yet, tells nothing.
+      // An agent that still runs an earlier version sends no details.
       guard let own = grant.details else { return nil }
       if !own.raftCluster.isEmpty, !region.raftCluster.isEmpty, own.raftCluster != region.raftCluster {
         return "this machine's server belongs to another cluster"
@@ -98,21 +98,22 @@ struct JoinQueries {
     }
   }
 
-  /// What the server at `address` itself says; nil if none answers there.
+  /// The grant of the server at `address`; nil if the request fails or is redirected.
   func grant(at address: SocketAddress, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> JoinGrant? {
     let dialer = try ask(credential, key: key, patience: .zero, at: [address])
     guard case .success(let grant) = dialer.outcome, dialer.server == address else { return nil }
     return grant
   }
 
-  /// Where the server on this machine listens.
+  /// Where the server on this host listens.
   static func ownServer(_ given: AgentConfiguration) throws -> SocketAddress {
     let bound = try ResolvedAddresses(given).bindRPC
     return bound.host.isUnspecified ? SocketAddress(.loopback, port: bound.port) : bound
   }
 
-  /// Returns when a server sees the agent in the cluster, and throws if none does in time. `identity` is nil until the
-  /// agent has made its own. With `region`, the agent is a server, and has to agree that it is part of that.
+  /// Waits until a server sees the agent in the cluster, and throws on timeout. `identity` returns nil until the agent
+  /// has generated its ID. If `region` is given, the agent is a server and must itself confirm that it is in that
+  /// region.
   func confirm(
     _ credential: JoinDialer.Credential, key: PrivateKey, in region: RegionDetails? = nil,
     identity: () throws -> AgentIdentity?
@@ -136,12 +137,12 @@ struct JoinQueries {
 }
 
 extension JoinQueries {
-  /// Asks the server on this machine.
+  /// Asks the server on this host.
   init(ownServerOf given: AgentConfiguration) throws { self.init(servers: [try Self.ownServer(given)], given: given) }
 }
 
 extension JoinDialer {
-  /// Throws why there is no grant.
+  /// Returns the grant, or throws the dialer's failure.
   func admission(for key: PrivateKey) throws -> ReceivedGrant {
     guard let grant = try outcome?.get(), let server else {
       throw StartFailure(sentence: "joining was interrupted; run the command again")
@@ -151,7 +152,7 @@ extension JoinDialer {
 }
 
 extension ClusterAuthority {
-  /// The same as `ownCredential(uses:at:)`, by this machine's clock.
+  /// The same as `ownCredential(uses:at:)`, by this host's clock.
   func ownCredential(uses: UInt8 = 0) throws(CryptoError) -> JoinDialer.Credential {
     try ownCredential(uses: uses, at: Loop.wallNow())
   }

@@ -2,15 +2,15 @@ import Base
 import Joining
 import Reactor
 
-/// Carries one `OrderRound` for `nomadd rotate-ca`.
+/// The IO shell that runs one `OrderRound` for `nomadd rotate-ca`.
 final class OrderShell: LoopDelegate {
   private let loop: Loop
   private let network: NetworkShell
   private var effects = Effects(seed: 0)
   private var round: OrderRound
 
-  /// Gives the orders after the pause, and returns the answers in the same order. Connections come from `host` unless
-  /// that is unspecified, because firewalls between servers know a server by the address that it listens on.
+  /// Sends the requests after the pause, and returns the responses in the same order. Connections come from `host`
+  /// unless that is unspecified, because firewalls between servers know a server by the address that it listens on.
   static func give(_ requests: [OrderRequest], after pause: Interval, from host: IPAddress) throws -> [OrderAnswer] {
     let loop = try Loop()
     defer { loop.shutDown() }

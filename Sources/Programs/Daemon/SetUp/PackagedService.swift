@@ -10,7 +10,7 @@ struct PackagedService {
 
   let runsTasks: Bool
 
-  /// The units are there, and systemd runs this machine (sd_booted(3)).
+  /// Whether the units are installed and the host was booted with systemd (sd_booted(3)).
   static var isInstalled: Bool {
     SmallFile.directoryExists("/run/systemd/system")
       && ["/etc", "/usr/local/lib", "/usr/lib", "/lib"].contains {
@@ -20,7 +20,7 @@ struct PackagedService {
 
   var name: String { runsTasks ? "nomadd-client" : "nomadd" }
 
-  /// Whom it runs as; nil for root.
+  /// The account that the service runs as; nil for root.
   func account() throws(StartFailure) -> (user: UInt32, group: UInt32)? {
     if runsTasks { return nil }
     guard let entry = unsafe getpwnam("nomadd") else {
@@ -29,7 +29,7 @@ struct PackagedService {
     return unsafe (entry.pointee.pw_uid, entry.pointee.pw_gid)
   }
 
-  /// Returns when the agent has said that it is ready. `anew`: also if it is running.
+  /// Enables and starts the service, and waits until the agent is ready. `anew` restarts a running service.
   func start(anew: Bool) throws(StartFailure) {
     let other = PackagedService(runsTasks: !runsTasks).name
     if SmallFile.exists("/etc/systemd/system/multi-user.target.wants/\(other).service") {

@@ -51,7 +51,7 @@ func rotateAuthority(_ flags: Flags) throws {
 
 private func say(_ text: String) { printText(text, to: STDOUT_FILENO) }
 
-/// The files and the words of `nomadd rotate-ca`. `RotationSurvey` and `RotationProgress` decide.
+/// The file handling and output of `nomadd rotate-ca`. The logic is in `RotationSurvey` and `RotationProgress`.
 private struct RotateCommand {
   private let flags: Flags
   private let configuration: AgentConfiguration
@@ -60,7 +60,7 @@ private struct RotateCommand {
   private let planFile: SmallFile
   private let bound: SocketAddress
 
-  /// Between two rounds of orders.
+  /// The pause between two rounds of requests.
   private static let pause = Interval.milliseconds(200)
 
   init(_ flags: Flags, _ configuration: AgentConfiguration, ownKey: PublicKey) throws(StartFailure) {
@@ -101,7 +101,7 @@ private struct RotateCommand {
 
     var plan = try earlier ?? RotationPlan(after: current, at: Loop.wallNow())
     if !flags.bool("prepare") { plan.recipients = recipients }
-    // Until a key is handed out, a machine that is merely away loses nothing by returning.
+    // `--prepare` distributes no key, so hosts that are merely unreachable need not be excluded yet.
     let absent = flags.bool("prepare") ? [] : list.leftOut.map(\.identifier)
     plan.excluded = Set(before + flags.strings("without") + absent).sorted()
     try planFile.replace(plan.packed, mode: 0o600)
@@ -130,7 +130,7 @@ private struct RotateCommand {
 
   // MARK: Steps
 
-  /// Nil if there is none, or another rotation has overtaken it.
+  /// The plan of an unfinished rotation; nil if there is none, or a later rotation has superseded it.
   private func storedPlan() throws -> RotationPlan? {
     guard let bytes = try planFile.read() else { return nil }
     do {
@@ -166,7 +166,7 @@ private struct RotateCommand {
     }
   }
 
-  /// Returns the list as it is in the end; nil if `--prepare` has stopped the rotation.
+  /// Runs the rotation's steps and returns the final host list; nil if `--prepare` has stopped the rotation.
   private func carryOut(_ list: RotationList, to successor: CertificateAuthority) throws -> RotationList? {
     var progress = RotationProgress(
       list, from: current, to: successor, patience: flags.duration("wait"), at: Loop.monotonicNow())
@@ -179,7 +179,7 @@ private struct RotateCommand {
     return progress.list
   }
 
-  // MARK: Words
+  // MARK: Output
 
   private func failure(after stop: RotationProgress.Failure) throws -> StartFailure {
     switch stop {
@@ -202,7 +202,7 @@ private struct RotateCommand {
     }
   }
 
-  /// `leftOutLate` were on the list of an earlier, interrupted run.
+  /// Prints the result. `leftOutLate` are the excluded hosts that an earlier, interrupted run had included.
   private func report(_ list: RotationList, leftOutLate: [RotationList.Machine]) {
     let servers = list.included.count { $0.role == .server }
     say(
@@ -246,7 +246,7 @@ private struct RotateCommand {
 }
 
 extension RotationStep {
-  /// What machines do once they have taken the step.
+  /// Describes the hosts that have completed the step, as the end of "All machines on the list …".
   fileprivate var outcome: String {
     switch self {
     case .survey: "answer"

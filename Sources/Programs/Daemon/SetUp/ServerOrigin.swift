@@ -6,7 +6,7 @@ import Wire
 /// What a server remembers outside its log about how it came into its cluster: the file `server/origin`.
 struct ServerOrigin: Record, Hashable, Sendable {
   /// The cluster has had a quorum. An empty log then means that this server is new or has lost its data, so it neither
-  /// founds a cluster nor accepts the first management token, which may have been deleted.
+  /// bootstraps a cluster nor accepts the first management token, which may have been deleted.
   var hasFormed = false
   /// Lets `init` and `join` find the region when the configuration is lost.
   var region = ""
@@ -14,7 +14,7 @@ struct ServerOrigin: Record, Hashable, Sendable {
   var backup = ""
   /// `ServerConfiguration.clientsAwaitedUntil` in seconds since 1970; 0 for none.
   var clientsAwaitedUntil: Int64 = 0
-  /// Gossip addresses from the last grant, if the operator's own `retry_join` left no room for them.
+  /// Gossip addresses from the last grant, kept here if the operator manages `retry_join`.
   var servers: [String] = []
 
   mutating func declare(_ field: inout Fields) {
@@ -34,7 +34,7 @@ struct ServerOrigin: Record, Hashable, Sendable {
 }
 
 extension AgentShell {
-  /// Notes in `server/origin`, once, that a configuration has been committed.
+  /// Records in `server/origin`, once, that a configuration has been committed.
   func rememberFormation() {
     guard configuration.server.initialManagementSecret != nil, !configuration.server.region.hasFormed,
       let secrets = try? ServerSecrets(configuration)

@@ -9,13 +9,13 @@ import Joining
 /// Gossip cannot tell such a copy from a server that has just moved, and the copy of a single server has nobody to
 /// gossip with: it would lead a cluster of its own, and run the original's allocations a second time.
 extension ServerSecrets {
-  /// Holds the address at which the original has answered. It keeps the copy from starting while that one restarts.
+  /// Holds the address at which the original server responded, and blocks the copy even while the original is down.
   var copyFile: SmallFile { SmallFile(directory + "/copy-of") }
-  /// Holds the former address of a cluster's only server, where nobody has answered. An original may return there.
+  /// Holds the former address of a cluster's only server, which is watched in case an original server reappears there.
   var movedFile: SmallFile { SmallFile(directory + "/moved-from") }
 
-  /// Throws if a server with this one's ID answers at the address that this one had, or has done so at an earlier
-  /// start. It asks only if the address has changed, which takes up to five seconds, and only in a secure cluster.
+  /// Throws if a server with the same ID responds at this server's former address, or did so at an earlier start. The
+  /// probe takes up to five seconds, and runs only in a secure cluster after the address has changed.
   static func refuseCopy(_ given: AgentConfiguration) throws(StartFailure) {
     guard given.isServer, let data = given.dataDirectory, !DataDirectory.isInUse(data) else { return }
     let secrets = try ServerSecrets(given)
@@ -44,9 +44,10 @@ extension ServerSecrets {
     return DuplicateNodeWatch(at: former, serverID: identity.id, name: given.name, key: key, since: now)
   }
 
-  /// Throws if this is its cluster's only server, and the one at its former address cannot be asked who it is.
+  /// This server's former address, if a server with the same ID responds there. Throws if this is the cluster's only
+  /// server and the peer at that address cannot be identified.
   private func runningOriginal(_ given: AgentConfiguration) throws -> SocketAddress? {
-    // The start itself reports or mends these files if they are damaged.
+    // Damage to these files is reported or repaired later during startup.
     let file = ServerStorage.currentPeersFile(in: directory)
     guard let authority = try? authority(), let bytes = try? file.read(),
       let peers = try? RecoveryPeers.parse(bytes, path: file.path), let identity = try given.serverIdentity(),

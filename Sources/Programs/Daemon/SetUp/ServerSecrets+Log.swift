@@ -6,7 +6,7 @@ import Raft
 import Server
 import State
 
-/// What `init` and `join` read of a server's own files. Only `serverID` and `gossipKeys` may be read while it runs.
+/// Reads a server's files for `init` and `join`. Only `serverID` and `gossipKeys` may be read while the server runs.
 extension ServerSecrets {
   var identityFile: SmallFile { SmallFile(directory + "/node-id") }
   var keyringFile: SmallFile { SmallFile(directory + "/serf.keyring") }
@@ -16,16 +16,17 @@ extension ServerSecrets {
     (try? identityFile.text())?.split(whereSeparator: \.isWhitespace).first?.lowercased()
   }
 
-  /// The primary first; empty if the file is missing or damaged.
+  /// The gossip keys, primary first; empty if the file is missing or damaged.
   var gossipKeys: [[UInt8]] { (try? keyringFile.read()).flatMap(KeyringFile.decode) ?? [] }
 
-  /// What Raft has stored, and the servers of its latest configuration.
+  /// The condition of the stored Raft log, and the servers of its latest configuration.
   func storedLog() throws(DurableError) -> (log: FormerServer.Log, servers: [RaftServer]) {
     guard SmallFile.exists(directory + "/raft") else { return (.empty, []) }
     let lock = try DirectoryLock(directory)
     defer { withExtendedLifetime(lock) {} }
     do {
-      // A start does without a mark that is unreadable or another server's, and a store that is gone counts as empty.
+      // As at startup, ignore a high-water mark that is unreadable or another server's. A missing store counts as
+      // empty.
       let found = SmallFile.exists(directory + "/raft/journal") ? (try? ServerStorage.mark(in: directory)) : nil
       let mark = found?.owner == serverID ? found : nil
       let log = try LogStore(directory: directory + "/raft", reaching: mark?.log ?? LogPosition())

@@ -8,12 +8,12 @@ extension SetUp {
   /// An agent looks at the lock every three seconds, and may have a write to finish.
   private static let handOverTime = Interval.seconds(30)
 
-  /// Whether an agent has the data directory.
+  /// Whether an agent holds the lock on the data directory.
   func isAgentRunning() throws(StartFailure) -> Bool {
     try configuration().dataDirectory.map(DataDirectory.isInUse) ?? false
   }
 
-  /// Returns when no agent runs on the data directory, and keeps it so until `start`.
+  /// Waits until no agent runs on the data directory, and keeps agents from starting until `start` is called.
   mutating func pauseAgent() throws {
     guard lock == nil, let path = SetUpLock.path(for: try configuration()) else { return }
     try prepareDataDirectory()

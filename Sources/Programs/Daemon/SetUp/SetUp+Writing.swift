@@ -6,13 +6,13 @@ import Glibc
 import Joining
 import Reactor
 
-/// Bringing the files of the configuration and the server's secrets to what they should be.
+/// Writing the configuration files and the server's secrets.
 extension SetUp {
   func writer() throws(StartFailure) -> SetUpWriter {
     SetUpWriter(service: usesService ? try PackagedService(runsTasks: configuration().isClient).account() : nil)
   }
 
-  /// Writes a server's files. It signs a certificate for `key`, unless the one that it has will do.
+  /// Writes a server's files, and issues a certificate for `key` unless the existing certificate is still suitable.
   mutating func installServer(_ authority: ClusterAuthority, key: PrivateKey, managementSecret: String) throws {
     let given = try checkedConfiguration()
     let secrets = try ServerSecrets(given)
@@ -42,7 +42,8 @@ extension SetUp {
     if lock != nil { try writer().handOver(secrets.directory) }
   }
 
-  /// Writes a client's files. It keeps the certificate that it has if the granted one says nothing new.
+  /// Writes a client's files. The existing certificate is kept if it matches the granted one and is not due for
+  /// renewal.
   mutating func installClient(_ grant: JoinGrant, key: PrivateKey, root: Certificate) throws {
     let granted = try Certificate(der: grant.certificate)
     _ = try checkedConfiguration()
@@ -62,8 +63,8 @@ extension SetUp {
     try update(directory.key, to: key.pem, mode: 0o600, .agent)
     try update(directory.certificate, to: certificate.pem, mode: 0o644, .agent)
     try saveOptions()
-    // While the old CA is in this file, a repeated run knows that the other files may be another cluster's.
-    // A machine that was left out in the middle of a rotation has the new CA already, and must lose the former one.
+    // Write the CA file after the others: while it holds the old CA, a repeated run knows that they may be another
+    // cluster's. A host that was excluded in the middle of a rotation has both CAs, and must drop the former one.
     if directory.trusted.filter(\.isClusterAuthority) != roots {
       try update(directory.authority, to: roots.map(\.pem).joined(), mode: 0o644, .operator)
     }
@@ -136,8 +137,8 @@ extension SetUp {
 
   // MARK: Setting aside
 
-  /// Copies `paths` to a new directory, and with them all files of the configuration if they are of another CA than
-  /// `root`. Returns whether they are.
+  /// Copies `paths` to a new directory. If the host trusts a different CA than `root`, also copies all configuration
+  /// files and returns true.
   @discardableResult
   private func preserveFormerFiles(before root: Certificate, and paths: [String]) throws -> Bool {
     let trusted = directory.trusted
@@ -162,8 +163,8 @@ extension SetUp {
   /// Where a server's data is collected while it is being set aside.
   func unfinishedAside(of secrets: ServerSecrets) -> String { "\(secrets.directory)/\(Self.asideName)/unfinished" }
 
-  /// Moves all of a server's data into a directory below its own, which works on a mount point too. The CA's key goes
-  /// first: without it no agent starts on the rest, and the next run finishes what this one has begun.
+  /// Moves all of a server's data into a subdirectory, which works even if the server's directory is a mount point. The
+  /// CA's key is moved first: without it no agent starts on the rest, and the next run finishes an interrupted move.
   mutating func setAside(_ secrets: ServerSecrets, because reason: String) throws {
     try pauseAgent()
     let serverLock = try DirectoryLock(secrets.directory)
@@ -190,7 +191,7 @@ extension SetUp {
 
   private static let asideName = "set-aside"
 
-  /// A path in the directory that is named after the time.
+  /// An unused path in `parent`, named after the current time.
   private static func unusedName(in parent: String) -> String {
     let path = parent + "/" + CalendarTime(clamping: Loop.wallNow().unixSeconds).text.filter { $0 != ":" } + "Z"
     var candidate = path

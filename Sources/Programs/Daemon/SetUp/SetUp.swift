@@ -6,11 +6,11 @@ import Flags
 import Glibc
 import Reactor
 
-/// What `init` and `join` share: drafting a configuration, checking it before anything is changed, writing it, and
-/// starting the agent.
+/// The steps that `init` and `join` share: drafting a configuration, checking it before anything is changed, writing
+/// it, and starting the agent.
 ///
-/// Both commands work out how the files should be and write those that differ. So they mend whatever an earlier
-/// cluster or an interrupted run has left, and a run that finds nothing to mend disturbs nothing.
+/// Both commands are idempotent: they compute the desired files and write only those that differ. This repairs the
+/// leftovers of an earlier cluster or an interrupted run, and leaves a correct installation undisturbed.
 struct SetUp {
   let directory: SetUpDirectory
   let flags: Flags
@@ -18,26 +18,26 @@ struct SetUp {
   var options: SettingsDraft
   /// Becomes `secure.hcl`.
   var secure = SettingsDraft()
-  /// The package's service is to run the agent.
+  /// Whether the package's systemd service will run the agent.
   let usesService: Bool
   /// Whether a file that the agent reads at its start has been written.
   var hasChanged = false
-  /// While it lasts, no other `init` or `join` works on the directory.
+  /// The lock that keeps other `init` and `join` commands out of the configuration directory.
   let turn: SetUpTurn?
-  /// While it is held, no agent runs on the data directory.
+  /// The lock that keeps agents from running on the data directory.
   var lock: SetUpLock?
   /// An agent was running, and waits for the lock to start again.
   var hasPausedAgent = false
 
-  /// Working a configuration out takes a look at the machine and all files, and every step asks for it.
+  /// Caches resolved configurations. Resolving inspects the host and reads all files, and every step needs the result.
   private let memory = Memory()
 
   private final class Memory {
-    /// By the texts of the two drafts and whether they come last.
+    /// Keyed by the texts of the two drafts and the `last` argument.
     var configurations: [[String]: AgentConfiguration] = [:]
   }
 
-  /// No clock that is right shows an earlier year, since this program did not exist then.
+  /// A clock that shows an earlier year is wrong, since this program did not exist then.
   private static let earliestYear = 2026
 
   init(_ flags: Flags, as role: PeerIdentity.Role) throws {
@@ -74,7 +74,7 @@ struct SetUp {
     {
       try options.set("client.enabled", "true")
     }
-    // Its default depends on the user and the environment, and the agent must stay the same.
+    // Pin `data_dir`, because its default depends on the user and the environment.
     let given = try configuration()
     if let data = given.dataDirectory { try options.set("data_dir", data) }
     if usesService, given.dataDirectory != PackagedService.dataDirectory {
@@ -88,7 +88,7 @@ struct SetUp {
         sentence: "\(directory.path) already has a tls block; keep using its certificates, or remove it to let nomadd "
           + "make them")
     }
-    // All of that file can be made again, so a damaged one is replaced.
+    // All of `secure.hcl` can be regenerated, so a damaged file is replaced.
     secure = (try? SettingsDraft(continuing: directory.secure)) ?? SettingsDraft()
     for path in SetUpDirectory.protections { try secure.set(path, "true") }
     if !given.isServer {
@@ -97,8 +97,8 @@ struct SetUp {
     try secure.set("tls.ca_file", directory.authority)
     try secure.set("tls.cert_file", directory.certificate)
     try secure.set("tls.key_file", directory.key)
-    // The next values yield to the operator's own files; `Settings.isSetUpDefault` lists them too.
-    // Only a machine that had a token has a certificate, so that is its introduction.
+    // The operator's own files may override the next values; `Settings.isSetUpDefault` lists them too. Client
+    // introduction is not enforced, because a host's certificate already proves that it had a join token.
     if given.isServer, !secure.contains("server.client_introduction.enforcement") {
       try secure.set("server.client_introduction.enforcement", "none")
     }
@@ -109,7 +109,7 @@ struct SetUp {
   /// `init` or `join` has finished here before.
   var isComplete: Bool { SmallFile.exists(directory.secure) }
 
-  /// What the agent would make of the directory with the drafts in it. With `last`, the drafts win over other files.
+  /// Resolves the configuration directory as if the drafts were written. With `last`, the drafts override other files.
   func configuration(last: Bool = false) throws(StartFailure) -> AgentConfiguration {
     let texts = [options.text, secure.text, "\(last)"]
     if let known = memory.configurations[texts] { return known }
@@ -121,7 +121,7 @@ struct SetUp {
     return result
   }
 
-  /// What the agent would make of the directory if `options.hcl` lacked these settings.
+  /// Resolves the configuration as if `options.hcl` lacked these settings.
   func configuration(without paths: [String]) throws(StartFailure) -> AgentConfiguration {
     var copy = self
     for path in paths { copy.options.remove(path) }
@@ -131,7 +131,7 @@ struct SetUp {
   /// The configuration with the drafts. Throws if another file of the directory would override them.
   func checkedConfiguration() throws(StartFailure) -> AgentConfiguration {
     let result = try configuration()
-    // The one list that grows when a file is read twice.
+    // Ignore `client.servers`, the only list that grows when a file is read twice.
     let overridden = try result.differences(from: configuration(last: true)).filter { $0 != "client.servers" }
     guard overridden.isEmpty else {
       throw StartFailure(
@@ -141,7 +141,7 @@ struct SetUp {
     return result
   }
 
-  /// Finds what would go wrong when the files are written, before a token is spent or anything is changed.
+  /// Checks the configuration, addresses and write permissions before a token is spent or anything is changed.
   func checkBeforeChanging() throws {
     let given = try checkedConfiguration()
     _ = try ResolvedAddresses(given)
@@ -156,7 +156,7 @@ struct SetUp {
     }
   }
 
-  /// Throws if a machine that is to be only a client still has what made it a server.
+  /// Throws if a host that joins as a client only still has the CA's key from its time as a server.
   func checkForServerSecrets() throws(StartFailure) {
     guard let data = try configuration().dataDirectory, SmallFile.exists(data + "/server/ca-key.pem") else { return }
     let paths = [data + "/server", data + "/backups", directory.managementToken].filter(SmallFile.exists)
@@ -166,7 +166,7 @@ struct SetUp {
         + "\(paths.joined(separator: ", ")), and repeat this command")
   }
 
-  // MARK: What a cluster decides
+  // MARK: Settings that come from the cluster
 
   /// Sets the key that gossip is encrypted with, in place of one that an earlier run was given.
   mutating func useGossipKey(_ key: [UInt8]) throws {
@@ -174,7 +174,7 @@ struct SetUp {
     try secure.set("server.encrypt", Base64.encode(key.bytes))
   }
 
-  /// Makes this server's region copy its ACLs from `region`; an empty name makes the region its own authority.
+  /// Makes this server's region replicate its ACLs from `region`; an empty name makes the local region authoritative.
   mutating func follow(authoritativeRegion region: String, replicationToken: String) throws {
     secure.remove("server.authoritative_region")
     secure.remove("acl.replication_token")
@@ -184,7 +184,7 @@ struct SetUp {
   }
 
   /// Puts the addresses into `retry_join`, in place of those that an earlier run wrote. Returns them instead if the
-  /// operator decides about that list.
+  /// operator manages that list.
   mutating func useGossipAddresses(_ addresses: [String]) throws -> [String] {
     let path = "server.server_join.retry_join"
     let others = try configuration(without: [path]).serverJoin
@@ -193,8 +193,8 @@ struct SetUp {
     return []
   }
 
-  /// Replaces the entries of a list that have the form `ip:port`, as those of a grant do. Names stay, since they may
-  /// follow the servers.
+  /// Replaces the `ip:port` entries of a list setting, which is the form that grants use. DNS names are kept, since
+  /// they may still resolve to the servers.
   mutating func replaceAddresses(in path: String, by addresses: [String]) throws {
     let list = addresses + options.list(path).filter { SocketAddress($0) == nil }
     options.remove(path)
@@ -210,5 +210,5 @@ struct SetUp {
   }
 }
 
-/// Tells the operator at once, so that it is said even if the command is interrupted later.
+/// Prints a note immediately, so that the operator sees it even if the command is interrupted later.
 func printNote(_ sentence: String) { printText("==> " + sentence, to: STDOUT_FILENO) }

@@ -128,7 +128,7 @@ private func printToken(_ flags: Flags) throws {
         + "set up")
   }
   try authority.requireValidNow(in: files.authorityFile.path)
-  // The server that is to join may be the voter without which there is no leader.
+  // The token may have to work without a leader, because the joining server may be the voter that the quorum lacks.
   var lacksLeader = false
   if role == .server, files.hasFormed {
     let address = try JoinQueries.ownServer(given)

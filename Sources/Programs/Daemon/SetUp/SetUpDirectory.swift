@@ -10,7 +10,7 @@ import Wire
 
 /// A configuration directory, and the files that `init` and `join` keep in it.
 struct SetUpDirectory {
-  /// Written last, so it says that the directory is complete.
+  /// This file is written last, so its presence means that the directory is complete.
   static let secureName = "secure.hcl"
   /// The role, the data directory, the other servers and the options that were given.
   static let optionsName = "options.hcl"
@@ -18,10 +18,10 @@ struct SetUpDirectory {
   /// The settings that `secure.hcl` turns on.
   static let protections = ["tls.http", "tls.rpc", "tls.verify_server_hostname", "acl.enabled"]
 
-  /// Absolute.
+  /// An absolute path.
   let path: String
 
-  /// The one that `--config` names, or the user's usual one.
+  /// Uses the directory that `--config` names, or the user's default.
   init(_ flags: Flags) throws(StartFailure) {
     let environment = ProcessEnvironment.all
     let usual = SetUpFiles.directory(
@@ -37,8 +37,8 @@ struct SetUpDirectory {
 
   private init(path: String) { self.path = path }
 
-  /// Throws if the agent has loaded such a directory, and its `secure.hcl` is missing or has lost a part. What is left
-  /// would be a valid configuration of an agent that serves everybody.
+  /// Throws if the agent has loaded a directory of `init` or `join` whose `secure.hcl` is missing or incomplete. The
+  /// remaining files would be a valid configuration of an insecure agent.
   static func checkProtections(of configuration: AgentConfiguration) throws(StartFailure) {
     for file in configuration.loadedFiles where file.hasSuffix("/" + optionsName) {
       let directory = SetUpDirectory(path: file.parentDirectory)
@@ -57,12 +57,12 @@ struct SetUpDirectory {
   var options: String { path + "/" + Self.optionsName }
   var managementToken: String { path + "/" + SetUpFiles.managementToken }
   var commandEnvironment: String { path + "/" + SetUpFiles.commandEnvironment }
-  /// The only part that the agent writes to.
+  /// The only subdirectory that the agent writes to.
   var tls: String { path + "/tls" }
   var authority: String { tls + "/ca.pem" }
   var certificate: String { tls + "/agent.pem" }
   var key: String { tls + "/agent-key.pem" }
-  /// The key for which a token is being used, until it has become `key`.
+  /// Holds the new private key while a join token is redeemed, until it is installed as `key`.
   var joiningKey: String { tls + "/joining-key.pem" }
 
   /// The agent's key and certificate; nil unless both can be read and belong together.
@@ -81,7 +81,7 @@ struct SetUpDirectory {
     (try? SmallFile(managementToken).text())?.split(whereSeparator: \.isWhitespace).first.map(String.init)
   }
 
-  /// What an agent would make of the directory as it is.
+  /// Resolves the agent configuration from the files on disk.
   func configuration(_ flags: Flags) throws(StartFailure) -> AgentConfiguration {
     guard unsafe access(path, R_OK | X_OK) == 0 else {
       throw StartFailure(
@@ -101,7 +101,7 @@ struct SetUpDirectory {
   }
 }
 
-/// What a server of a cluster that `init` made keeps in its data directory.
+/// The CA key and join state in a server's data directory, in a cluster that `nomadd init` created.
 struct ServerSecrets {
   let directory: String
   private let configuration: AgentConfiguration
@@ -116,9 +116,9 @@ struct ServerSecrets {
 
   /// Holds `ClusterAuthority.pem`.
   var authorityFile: SmallFile { SmallFile(directory + "/ca-key.pem") }
-  /// Exists on the first server alone: the uses of tokens from before the quorum.
+  /// Records the uses of join tokens that work before the first quorum. Only the first server has this file.
   var usesFile: SmallFile { SmallFile(directory + "/join-uses") }
-  /// On the other servers: the uses of the tokens that are bound to this one.
+  /// On every server but the first, records the uses of the join tokens that are bound to that server.
   var boundUsesFile: SmallFile { SmallFile(directory + "/join-uses-bound") }
   /// Holds a `ServerOrigin`.
   var originFile: SmallFile { SmallFile(directory + "/origin") }
@@ -127,14 +127,14 @@ struct ServerSecrets {
   /// This server's cluster has had a quorum.
   var hasFormed: Bool { hasCommitted || origin?.hasFormed == true }
 
-  /// Nil if there is none. A damaged one says that the cluster has formed: in doubt, no second one is founded.
+  /// Nil if the file is missing. A damaged file counts as a formed cluster, so that no second cluster is bootstrapped.
   var origin: ServerOrigin? {
     do { return try originFile.readChecked().map { try ServerOrigin(decoding: $0.bytes) } } catch {
       return ServerOrigin(hasFormed: true)
     }
   }
 
-  /// Nil if there is none.
+  /// The cluster's CA; nil if `ca-key.pem` is missing.
   func authority() throws(StartFailure) -> ClusterAuthority? {
     try authorityFile.decoded { text throws(CryptoError) in
       try ClusterAuthority(pem: text, region: configuration.region)
@@ -157,8 +157,8 @@ struct ServerSecrets {
     }
   }
 
-  /// `addresses` default to this server's. With `needsNoLeader` the uses are counted by the first server, or by this
-  /// one if the cluster has formed.
+  /// Creates a join token. `addresses` default to this server's. With `needsNoLeader` the uses are counted by the first
+  /// server, or by this server if the cluster has formed.
   func token(
     of authority: ClusterAuthority, for role: PeerIdentity.Role, uses: Int, life: Interval, addresses: [String],
     needsNoLeader: Bool
@@ -179,7 +179,7 @@ struct ServerSecrets {
 }
 
 extension ClusterAuthority {
-  /// Whether anybody can trust the CA by this machine's clock.
+  /// Whether the CA certificate is within its validity period by this host's clock.
   var isValidNow: Bool {
     (authority.certificate.notBefore..<max(authority.certificate.notBefore, authority.certificate.notAfter))
       .contains(Loop.wallNow().unixSeconds)
@@ -198,7 +198,7 @@ extension ClusterAuthority {
 }
 
 extension AgentConfiguration {
-  /// The variables that lead a command on this machine to the agent.
+  /// The environment variables that point the CLI on this host at the agent.
   func commandEnvironment() throws(StartFailure) -> [(name: String, value: String)] {
     let bound = try ResolvedAddresses(self).bindHTTP
     var address = bound.first { $0.host.isUnspecified || $0.host.isLoopback } ?? bound[0]
@@ -207,7 +207,8 @@ extension AgentConfiguration {
     var variables = [("NOMAD_ADDR", "https://\(address)"), ("NOMAD_CACERT", tls.caFile)]
     guard let own = try SmallFile(tls.certFile).certificate() else { return variables }
     if isServer, own.identity.isNamed(.server, of: region) {
-      // Every certificate is valid for loopback, and the management token must go to no holder of a client's.
+      // Require the server name: a client's certificate is valid for loopback too, and must not get the management
+      // token.
       variables.append(("NOMAD_TLS_SERVER_NAME", PeerIdentity.Role.server.name(in: region)))
     } else if !own.addresses.contains(address.host), let name = own.dnsNames.first {
       // Behind NAT, a client's certificate has the address that the server saw.
@@ -237,7 +238,7 @@ extension SmallFile {
 }
 
 extension String {
-  /// A path from the root, without empty parts and `.`.
+  /// The absolute form of this path, without empty and `.` components.
   var absolute: String {
     var buffer = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
     let isRelative = unsafe !hasPrefix("/") && getcwd(&buffer, Int(PATH_MAX)) != nil

@@ -2,12 +2,12 @@ import Base
 import Configuration
 import Glibc
 
-/// How `init` and `join` get a running agent out of their way without a signal, which could make it leave its cluster
-/// or drain its node.
+/// Lets `init` and `join` pause a running agent without a signal, which could make it leave its cluster or drain its
+/// node.
 ///
-/// The command holds a lock on a file of the data directory while it changes anything. An agent looks at that lock
-/// every few seconds, and starts again when it is held. A starting agent waits until it is free, and only then reads
-/// its configuration. The lock ends with the command, so one that is killed leaves no agent waiting.
+/// These commands lock a file in the data directory while they change anything. An agent polls the lock every few
+/// seconds, and restarts when it is held. A starting agent waits until the lock is free before it reads its
+/// configuration. The lock is released on process exit, so a killed command leaves no agent waiting.
 final class SetUpLock {
   private let descriptor: Int32
 
@@ -16,7 +16,7 @@ final class SetUpLock {
     configuration.dataDirectory.map { $0 + "/setting-up" }
   }
 
-  /// Takes the lock, after any other command that has it. Only `owner` can open the file, since it stops the agent.
+  /// Waits for the lock and takes it. Only `owner` can open the file, because locking it stops the agent.
   init(_ path: String, owner: (user: UInt32, group: UInt32)?) throws(StartFailure) {
     descriptor = unsafe open(path, O_RDONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)
     guard descriptor >= 0, owner.map({ fchown(descriptor, $0.user, $0.group) }) ?? 0 == 0,
@@ -38,7 +38,8 @@ final class SetUpLock {
     return flock(descriptor, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK
   }
 
-  /// Returns when no command has the lock; true if one has ever had it, so that the configuration may have changed.
+  /// Waits until the lock is free. Returns true if the lock file exists, in which case the configuration may have
+  /// changed.
   static func wait(for configuration: AgentConfiguration) -> Bool {
     guard let path = path(for: configuration) else { return false }
     let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)

@@ -12,8 +12,8 @@ final class SetUpTurn {
   /// The directories that were made for the file, the outermost first.
   private var madeDirectories: [String] = []
 
-  /// Returns when no other command has the turn. Nil if the directory cannot be written. The command then reports that
-  /// at its first write, and can do no harm.
+  /// Waits for the lock and takes it. Nil if the directory is not writable; the command then fails harmlessly at its
+  /// first write.
   init?(in directory: String) {
     path = directory + "/.setting-up"
     while true {

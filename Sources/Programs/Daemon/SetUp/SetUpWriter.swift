@@ -6,11 +6,11 @@ import Glibc
 /// Writes files with the owners and modes that their readers need, whatever the umask is.
 struct SetUpWriter {
   enum Reader {
-    /// Whoever runs the command.
+    /// The user who runs `init` or `join`.
     case `operator`
     /// The agent, which may also replace the file.
     case agent
-    /// The agent reads it, but must not change it.
+    /// The operator and the agent; the agent must not change the file.
     case both
   }
 
@@ -29,8 +29,8 @@ struct SetUpWriter {
     }
   }
 
-  /// Whether the file has the owner and the mode that `write` would give it for this reader. It lacks them when the
-  /// machine had a role before whose agent runs as root.
+  /// Whether the file has the owner and mode that `write` would give it for this reader. They differ if the host's
+  /// agent previously ran as root.
   func isHandedOver(_ path: String, to reader: Reader) -> Bool {
     var status = stat()
     guard let service, service.user != 0, unsafe stat(path, &status) == 0 else { return true }
@@ -51,7 +51,7 @@ struct SetUpWriter {
     guard unsafe lchown(path, service.user, service.group) == 0 else { throw failure("hand over", path) }
   }
 
-  /// Gives the service's account a directory with all that is in it. Links are not followed.
+  /// Makes the service's account the owner of `path`, recursively. Symbolic links are not followed.
   func handOver(_ path: String) throws(StartFailure) {
     var status = stat()
     guard let service, unsafe lstat(path, &status) == 0 else { return }
@@ -80,6 +80,6 @@ struct SetUpWriter {
 }
 
 extension String {
-  /// Of an absolute path.
+  /// The parent directory of this absolute path.
   var parentDirectory: String { "/" + split(separator: "/").dropLast().joined(separator: "/") }
 }

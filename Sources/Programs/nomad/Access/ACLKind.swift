@@ -6,18 +6,18 @@ import HTTP
 struct ACLKind<Object: ACLObjectView> {
   /// The kind's name in commands, after `nomad acl`, and in paths, after `/v1/acl/`.
   let word: String
-  /// `ACL role`
+  /// The kind's name in messages, such as `ACL role`.
   let noun: String
-  /// `<acl_role_id>`
+  /// The placeholder in usage lines, such as `<acl_role_id>`.
   let argument: String
   /// The headings of a list, and one row of it.
   let columns: [String]
   let row: (Object, Invocation) -> [String]
-  /// One object as text.
+  /// Formats one object for display.
   let details: (Object) -> String
 
   private var plural: String { noun.hasSuffix("y") ? noun.dropLast() + "ies" : noun + "s" }
-  /// The texts about tokens and policies are older than the others, and follow no pattern.
+  /// The messages about tokens and policies do not follow the pattern of the other kinds.
   private var hasLegacyMessages: Bool { word == "token" || word == "policy" }
 
   func path(_ key: String = "") -> String { "/v1/acl/" + word + (key.isEmpty ? "" : "/" + key.percentEncoded()) }
@@ -71,13 +71,13 @@ struct ACLKind<Object: ACLObjectView> {
     }
   }
 
-  /// The object that an `update` is about.
+  /// Fetches the object that an `update` modifies.
   func current(_ call: Invocation, _ client: APIClient) throws(ClientError) -> JSONObject {
     let failing = hasLegacyMessages ? "Error fetching \(word)" : "Error when retrieving \(noun)"
     return try client.ask("GET", path(call.arguments[0]), failing: failing).object ?? [:]
   }
 
-  /// Ends a `create` or an `update`.
+  /// Sends the object of a `create` or an `update`, and prints the result.
   func save(_ object: JSONObject, _ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     let failing = "Error \(call.arguments.isEmpty ? "creating" : "updating") \(hasLegacyMessages ? word : noun)"
     return show(try client.ask("PUT", path(call.arguments.first ?? ""), .object(object), failing: failing), call)
@@ -91,7 +91,7 @@ struct ACLKind<Object: ACLObjectView> {
 }
 
 extension APIClient {
-  /// A request whose error begins with `failing`. An empty response is null.
+  /// Sends a request, and prefixes any error with `failing`. An empty response becomes JSON null.
   @discardableResult
   func ask(_ method: String, _ path: String, _ body: JSONValue? = nil, failing: String) throws(ClientError) -> JSONValue
   {
@@ -120,8 +120,8 @@ extension Invocation {
     }
   }
 
-  /// Nomad's command shows no hashes, and no expiry where there is none. It prints a token or an auth method on one
-  /// line.
+  /// Prints `-json` or `-t` output like Nomad's CLI: without hashes and null expiry times, and with a token or an auth
+  /// method on one line.
   func printACLData(_ value: JSONValue) -> Int32 {
     func shown(_ one: JSONValue) -> JSONValue {
       one["ExpirationTime"] == .null ? one.without("Hash", "ExpirationTime") : one.without("Hash")

@@ -9,7 +9,7 @@ struct Invitation: Equatable {
   /// The URL of a server's HTTP API.
   var address: String
   var token: String
-  /// Empty if the operating system's CAs vouch for the server, or if there is no TLS.
+  /// Empty if the server's certificate is verified against the system's CAs, or if there is no TLS.
   var authorities: [Certificate] = []
   /// The name that the certificate must have, such as `server.global.nomad`; empty for the host of the address.
   var serverName = ""
@@ -20,7 +20,7 @@ struct Invitation: Equatable {
   static let variable = "NOMAD_INVITATION"
   private static let prefix = "ni1."
 
-  /// The invitation itself. Treat it like a password.
+  /// The encoded invitation. Treat it like a password.
   var text: String {
     let object: JSONValue = [
       "address": .string(address), "token": .string(token), "server_name": .string(serverName),

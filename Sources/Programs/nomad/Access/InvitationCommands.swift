@@ -50,7 +50,7 @@ enum InvitationCommands {
   // MARK: Inviting
 
   private static func invite(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
-    // Everything that can fail comes before the token, so that none is left behind.
+    // Create the token last, so that a failure leaves no unused token behind.
     let namespace = try PolicyChoice.namespace(of: call)
     var invitation = try destination(call, client)
     var token = try TokenCommands.newToken(call)
@@ -104,7 +104,7 @@ enum InvitationCommands {
     if client.tls.credentials != nil { call.console.advise("The invitation holds no client certificate.") }
     invitation.authorities = client.tls.authorities ?? []
     invitation.serverName = client.tls.serverName
-    // With the role's name, no client's certificate can pass for the server's. The certificate of a proxy lacks it.
+    // Prefer `server.<region>.nomad`, which no client's certificate has. Test it first, since a proxy's lacks it too.
     var byRole = client
     byRole.tls.serverName = PeerIdentity.Role.server.name(in: agent.region)
     if invitation.serverName.isEmpty, (try? byRole.sendAny("GET", "/v1/status/leader", [("stale", "")])) != nil {
@@ -128,7 +128,7 @@ enum InvitationCommands {
   private static func accept(into file: String, _ call: Invocation) throws -> Int32 {
     var text = call.arguments.first ?? call.system.environment()[Invitation.variable] ?? ""
     if text == "-" {
-      // At a terminal, Enter ends what was pasted.
+      // On a terminal, read only the pasted line instead of waiting for EOF.
       let isTyped = call.system.terminalSize() != nil
       text = isTyped ? call.console.input() ?? "" : String(decoding: call.system.standardInput(), as: UTF8.self)
     }

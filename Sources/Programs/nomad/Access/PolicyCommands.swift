@@ -91,7 +91,7 @@ enum PolicyCommands {
   private static func own(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     let policies = try client.ask("GET", kind.path("self"), failing: "Error fetching WI policies").list(
       of: ACLPolicyView.self)
-    // A workload identity has no token to ask for.
+    // A workload identity is a JWT, which contains dots, and has no ACL token to look up.
     if !client.token.contains("."),
       try client.ask("GET", "/v1/acl/token/self", failing: "Error fetching self token").as(ACLTokenView.self).type
         == "management"

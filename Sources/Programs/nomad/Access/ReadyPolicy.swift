@@ -1,8 +1,8 @@
 import Base
 import HTTP
 
-/// A policy that the command writes to the cluster when it is first used. There it is an ordinary policy, so Nomad's
-/// servers and clients understand it too.
+/// A built-in policy that the CLI writes to the cluster on first use. It is stored as an ordinary ACL policy, so
+/// Nomad's servers and clients understand it too.
 struct ReadyPolicy: Equatable {
   enum Kind: String, CaseIterable {
     case viewer, deployer, admin
@@ -15,14 +15,14 @@ struct ReadyPolicy: Equatable {
   /// `viewer`, or `viewer-shop` for one namespace.
   var name: String { namespace.map { "\(kind.rawValue)-\($0)" } ?? kind.rawValue }
 
-  /// The other namespace whose ready policies also match this one's volumes, as `shop--*` does those of `shop-`.
+  /// Another namespace whose volume glob also matches this namespace's volumes, as `shop--*` matches those of `shop-`.
   var overlappingNamespace: String? {
     guard kind != .viewer, let namespace, case let prefix = namespace + "-", let hyphens = prefix.firstRange(of: "--")
     else { return nil }
     return String(prefix[..<hyphens.lowerBound])
   }
 
-  /// Tells a policy that this command has written from an operator's own of the same name.
+  /// Distinguishes a policy that the CLI has written from an operator's policy of the same name.
   static let descriptionPrefix = "Ready policy: "
 
   var description: String {
@@ -49,7 +49,7 @@ struct ReadyPolicy: Equatable {
     var lines = ["namespace \((namespace ?? "*").quoted) {", "  policy = \"\(kind == .viewer ? "read" : "write")\""]
     if !extras.isEmpty { lines.append("  capabilities = \(Self.list(extras))") }
     lines += ["  variables {", "    path \"*\" { capabilities = \(Self.list(onVariables)) }", "  }", "}"]
-    // Rules for host volumes know no namespaces. Two hyphens keep the volumes of `shop-eu` from `shop`.
+    // Host volume rules are not namespaced, so match a name prefix. Two hyphens keep `shop` from matching `shop-eu`.
     if kind != .viewer { lines.append("host_volume \"\(namespace.map { $0 + "--" } ?? "")*\" { policy = \"write\" }") }
     let managesCluster = kind == .admin && isEverywhere
     let level = managesCluster ? "write" : "read"
@@ -67,8 +67,8 @@ struct PolicyChoice {
   let call: Invocation
   let client: APIClient
 
-  /// The namespace to which ready policies are limited. Only the option counts: `NOMAD_NAMESPACE` is somebody's habit,
-  /// and not a decision about rights.
+  /// The namespace to which ready policies are limited. Only `-namespace` is read, because an inherited
+  /// `NOMAD_NAMESPACE` is not a deliberate choice of permissions.
   static func namespace(of call: Invocation) throws(ClientError) -> String? {
     let name = call.flags.string(.namespace)
     // An unset variable of the shell must not widen a policy.
@@ -78,8 +78,8 @@ struct PolicyChoice {
     return name.isEmpty || name == "*" ? nil : name
   }
 
-  /// The names for a token. Writes the ready policies among them that are missing, but only once all names are good.
-  /// Throws for any other policy that does not exist, unless `-force` is given.
+  /// Returns the policy names for a token, and creates missing ready policies once all names are validated. Throws for
+  /// any other policy that does not exist, unless `-force` is given.
   func resolve() throws(ClientError) -> [String] {
     var names: [String] = []
     var missing: [ReadyPolicy] = []
@@ -118,7 +118,7 @@ struct PolicyChoice {
 
   /// Fetches a stored policy; `nil` if no policy has this name.
   private func policy(_ name: String) throws(ClientError) -> ACLPolicyView? {
-    // These two paths are other endpoints.
+    // An empty name or `self` would address a different endpoint.
     guard !name.isEmpty, name != "self" else { return nil }
     return try find("/v1/acl/policy/" + name.percentEncoded(), failing: "Error looking up the policy \(name.quoted)")?
       .as(ACLPolicyView.self)

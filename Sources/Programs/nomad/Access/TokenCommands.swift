@@ -100,7 +100,7 @@ enum TokenCommands {
     return token
   }
 
-  /// A client token with what `-ttl` and `-global` say.
+  /// A client token with the settings of `-ttl` and `-global`.
   static func newToken(_ call: Invocation) throws(ClientError) -> JSONObject {
     let lifetime = call.flags.string(.ttl)
     guard lifetime.isEmpty || GoDuration.parse(lifetime) != nil else {

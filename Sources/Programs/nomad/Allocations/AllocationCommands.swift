@@ -141,8 +141,8 @@ enum AllocationLookup {
     Option(.group, .string, "<name>", "With -job: an allocation of this group."),
   ]
 
-  /// Finds an allocation by its ID, a prefix, its name or its job's. Prints an error and returns `nil` unless exactly
-  /// one matches.
+  /// Finds an allocation by ID, ID prefix, name or job ID. Prints an error and returns `nil` unless exactly one
+  /// matches.
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> AllocationView? {
     do throws(ClientError) {
       switch try matches(argument, client) {
@@ -163,7 +163,7 @@ enum AllocationLookup {
       }, byName: { () throws(ClientError) in current(try named(argument, client)) })
   }
 
-  /// The allocations of the job `name`, or those that are called so, as in `web.app[1]`.
+  /// The allocations whose job ID or own name, such as `web.app[1]`, is `name`.
   private static func named(_ name: String, _ client: APIClient) throws(ClientError) -> [AllocationView] {
     guard name.hasSuffix("]") || client.namespace == "*" else {
       return try client.list("/v1/job/\(name.percentEncoded())/allocations", of: AllocationView.self)
@@ -172,7 +172,7 @@ enum AllocationLookup {
     return try client.list("/v1/allocations", [("filter", filter)], of: AllocationView.self)
   }
 
-  /// The live allocations. If all have ended, the last of each instance, whose logs and events tell why.
+  /// The live allocations. If all have ended, the newest allocation of each instance, whose logs and events show why.
   private static func current(_ allocations: [AllocationView]) -> [AllocationView] {
     let live = allocations.filter(\.isLiveAllocation)
     guard live.isEmpty else { return live }
@@ -245,7 +245,7 @@ enum AllocationLookup {
     return allocation.job.taskGroups.first { $0.name == group }?.tasks ?? []
   }
 
-  /// Prints the names of the tasks if none has this name. An empty name stands for all tasks.
+  /// Whether the allocation has this task; if not, prints its task names. An empty name stands for all tasks.
   static func has(_ task: String, _ allocation: AllocationView, _ call: Invocation) -> Bool {
     let names = tasks(allocation).map { $0.name }
     if task.isEmpty || names.contains(task) { return true }
@@ -273,8 +273,8 @@ extension AllocationView {
   }
 }
 
-/// Requests for an allocation's node. They go through the server if they have a token, which no node may learn, or if
-/// the node is unreachable. Otherwise they are sent directly.
+/// Sends requests to an allocation's node. They go through the server if they carry an ACL token, which nodes must not
+/// see, or if the node is unreachable. Otherwise they go to the node directly.
 struct NodeClient {
   let server: APIClient
   private let node: APIClient?
@@ -296,12 +296,12 @@ struct NodeClient {
     }
     let address = (info.tlsEnabled ? "https://" : "http://") + info.httpAddr
     var client = server
-    // A request that was meant for HTTPS must not travel without it, nor one for a socket over the network.
+    // Never downgrade from HTTPS to HTTP, or from a Unix socket to the network.
     if let parsed = try? Address(address), info.status != "down", !server.address.isSocket,
       parsed.scheme == "https" || server.address.scheme != "https"
     {
       client.address = parsed
-      // A node behind NAT or a firewall stays silent, and the way through the server is as good.
+      // Time out quickly: a node behind NAT or a firewall never responds, and the server can relay the request.
       client.timeouts.connect = 1
       if client.region.isEmpty { client.region = "global" }
       client.tls.serverName = PeerIdentity.Role.client.name(in: client.region)

@@ -28,7 +28,7 @@ enum AllocationStatusCommand {
       guard found.count == 1 else {
         let list = AllocationLookup.ambiguity(found, argument, call)
         if AllocationLookup.isName(argument, of: found) { return call.fail(list) }
-        // Nomad's command counts the list for a prefix as a result.
+        // Nomad's CLI exits with 0 for an ambiguous prefix (recording 299 in Tests/Command/Corpus).
         call.console.print(list)
         return 0
       }
@@ -111,7 +111,7 @@ private struct AllocationStatusOutput {
     return pairs
   }
 
-  /// `1/3`, where the number of attempts is limited.
+  /// Used and allowed reschedule attempts, such as `1/3`; `nil` if they are unlimited or there were none.
   private var rescheduleAttempts: String? {
     let group = allocation.job.taskGroups.first { $0.name == allocation.taskGroup }
     let events = allocation.rescheduleTracker.events

@@ -21,7 +21,7 @@ struct FailedGroup {
   }
 }
 
-/// What the scheduler counted while it looked for a node.
+/// Formats the scheduler's placement metrics.
 struct PlacementMetrics {
   let value: AllocationMetricsView
 

@@ -111,7 +111,7 @@ private func connect(_ address: Address, within milliseconds: Int32) throws(Tran
 
 private func connect(toSocket path: String) throws(TransportError) -> Int32 {
   let failure = { TransportError(text: "dial unix \(path): connect: \(systemMessage(errno))") }
-  // The path of a `raw_exec` task's socket is often longer than an address can be, and that of a descriptor is not.
+  // The socket path of a `raw_exec` task is often too long for `sun_path`; `/proc/self/fd/N` is then used instead.
   let pathOnly: Int32 = 0o10_000_000
   let file = unsafe open(path, pathOnly | O_CLOEXEC)
   guard file >= 0 else { throw failure() }

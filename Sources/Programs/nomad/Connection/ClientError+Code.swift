@@ -12,7 +12,7 @@ extension ClientError {
     case httpsRequired
     case noLeader
     case noPathToRegion
-    /// A client agent got a request that only servers take.
+    /// A client agent got a request that only servers handle.
     case notAServer
     /// The prefix of an ID is not hexadecimal.
     case invalidID

@@ -11,7 +11,7 @@ struct ClientError: Error {
 
   var isPermissionDenied: Bool { status == 403 }
 
-  /// The text with advice for a request that only servers take. A client's own answer does not say what is wrong.
+  /// The error text with advice for a server-only request. A client agent's response does not explain the problem.
   var textForServerCommand: String {
     guard code == .notAServer else { return text }
     return text + ": this agent is a client; run the command on a server. Clients find theirs through --servers, or "

@@ -23,7 +23,7 @@ struct CommandTLS {
 }
 
 extension Invocation {
-  /// Reads the files that options and environment name. `setting` looks up an option, and then a variable.
+  /// Reads the TLS files that flags and the environment name. `setting` looks up a flag, then an environment variable.
   func readTLS(_ setting: (FlagName, String) -> String) throws(SystemError) -> CommandTLS {
     var tls = CommandTLS(serverName: setting(.tlsServerName, "NOMAD_TLS_SERVER_NAME"))
     tls.verifies = !["1", "t", "true"].contains(setting(.tlsSkipVerify, "NOMAD_SKIP_VERIFY").lowercased())
@@ -32,7 +32,7 @@ extension Invocation {
     if !file.isEmpty {
       tls.authorities = try system.readPEM(file, Certificate.all(inPEM:))
     } else if !directory.isEmpty {
-      // Keys often lie beside the certificates.
+      // Skip files without certificates, because the directory often holds keys too.
       let found = listFiles(below: system.absolute(directory)).sorted().flatMap {
         (try? system.readPEM(directory + "/" + $0, Certificate.all(inPEM:))) ?? []
       }
@@ -56,7 +56,7 @@ extension Invocation {
 }
 
 extension LocalSystem {
-  /// Errors name the file.
+  /// Reads and parses a PEM file. Errors include the path.
   func readPEM<Value>(_ path: String, _ parse: (String) throws(CryptoError) -> Value) throws(SystemError) -> Value {
     let text = String(decoding: try read(path), as: UTF8.self)
     do throws(CryptoError) { return try parse(text) } catch { throw SystemError(text: "\(path): \(error)") }

@@ -6,10 +6,10 @@ final class FailureAdvisor {
   private let transport: Transport
   private var wasAnswered = false
   private var unanswered: (request: OutgoingRequest, error: TransportError)?
-  /// Where plain HTTP was answered with a demand for HTTPS.
+  /// The address that rejected plain HTTP because it requires HTTPS.
   private var wantsHTTPS: Address?
   private var leaderless: OutgoingRequest?
-  /// The request in which a word was refused as the beginning of an ID, after it was not found as a name.
+  /// The request whose argument matched no name and was then rejected as an ID prefix.
   private var invalidIDRequest: OutgoingRequest?
 
   init(_ transport: @escaping Transport) { self.transport = transport }
@@ -32,7 +32,7 @@ final class FailureAdvisor {
     }
   }
 
-  /// What the user can do about a failed command; `nil` if its own message says it all. May ask the agent.
+  /// Advice for a failed command; `nil` if the error message suffices. May send requests to the agent.
   var advice: String? {
     if let leaderless { return adviceOnQuorum(leaderless) }
     if invalidIDRequest?.target.hasPrefix("/v1/nodes?") == true {

@@ -1,10 +1,10 @@
 import Flags
 import Glibc
 
-/// The invitation that the user has accepted. Without one, the variables that `nomadd env` would print for the user's
-/// usual directory, as far as the user may read its files.
+/// Default environment variables for the CLI: the invitation that the user has accepted, or else the variables that
+/// `nomadd env` would print for the default configuration directory, as far as its files are readable.
 ///
-/// There are none if an address is named, so that the token never goes to another agent.
+/// The result is empty if an address is given, so that the token never goes to another agent.
 func variablesOfLocalAgent(for words: [String]) -> [String: String] {
   let namesAddress = words.contains { $0.hasPrefix("-address") || $0.hasPrefix("--address") }
   guard !namesAddress, environment("NOMAD_ADDR") ?? "" == "", environment(Invitation.variable) ?? "" == "" else {

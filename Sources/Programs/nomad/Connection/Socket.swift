@@ -33,7 +33,7 @@ struct OutgoingRequest {
 struct RequestTimeouts {
   /// The default is that of Go's HTTP client.
   var connect: Int32 = 30
-  /// For each part of the response; `nil` waits as long as it takes.
+  /// The timeout for each read of the response; `nil` for no timeout.
   var read: Int32?
 }
 
@@ -49,7 +49,7 @@ func exchangeOverTCP(
   do {
     try request.upload?.forEachPiece { try connection.send($0.copy()) }
   } catch is TransportError {
-    // An agent that refuses the request does not wait for its end, and its answer says more.
+    // An agent may reject the request before the upload ends. Its response explains more than the write error.
   } catch {
     throw TransportError(text: "\(error)")
   }
@@ -117,7 +117,8 @@ func runWebSocketOverTCP(
     try send(handle(.connected) ?? [])
     var isReading = input != .none
     while try handleMessages() {
-      // A send that blocks would keep the output from being read, for which the program may be waiting.
+      // Send only if the socket is writable. Blocking here could deadlock with a program whose output is not being
+      // read.
       var room = pollfd(fd: connection.descriptor, events: Int16(POLLOUT), revents: 0)
       let hasRoom = unsafe poll(&room, 1, 0) > 0
       var events = [pollfd(fd: connection.descriptor, events: Int16(hasRoom ? POLLIN : POLLIN | POLLOUT), revents: 0)]
@@ -129,7 +130,7 @@ func runWebSocketOverTCP(
       if events.count > 1, events[1].revents != 0 {
         let bytes = readAvailableInput()
         guard let answer = handle(bytes.isEmpty ? .inputEnded : .input(bytes)) else { return }
-        // If the program has exited without reading it all, its exit code is still to be read.
+        // A failed send only stops the input: the program may have exited, and its exit code must still be read.
         isReading = (try? send(answer)) != nil && !bytes.isEmpty
       }
       if events[0].revents & ~Int16(POLLOUT) != 0 {
@@ -161,7 +162,7 @@ private func upgraded(_ connection: AgentConnection) throws(TransportError) -> [
   throw TransportError(text: "the response is too large")
 }
 
-/// Reads standard input once, no more than a writable socket takes; empty at its end, and after an error.
+/// Reads a chunk of standard input that a writable socket accepts without blocking; empty at EOF or after an error.
 private func readAvailableInput() -> [UInt8] {
   var chunk = [UInt8](repeating: 0, count: 8 << 10)
   let count = unsafe chunk.withUnsafeMutableBytes { unsafe read(0, $0.baseAddress, $0.count) }

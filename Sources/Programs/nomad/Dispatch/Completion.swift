@@ -46,7 +46,7 @@ struct Completion {
     return Self.contexts[String(first), default: []].flatMap { search($0, last, command, words) }
   }
 
-  /// What `/v1/search` calls the things that usage lines name.
+  /// Maps the placeholders of usage lines to `/v1/search` contexts.
   private static let contexts: [String: [String]] = [
     "job": ["jobs"], "job id": ["jobs"], "job_id": ["jobs"], "parameterized job": ["jobs"], "allocation": ["allocs"],
     "alloc-id": ["allocs"], "node": ["nodes"], "evaluation": ["evals"], "deployment id": ["deployment"],
@@ -60,7 +60,7 @@ struct Completion {
     return Self.contexts[name, default: []].flatMap { search($0, prefix, command, words) }
   }
 
-  /// Errors only mean that there is nothing to offer: they would land in the middle of the user's line.
+  /// Asks `/v1/search` for candidates. Errors are dropped, since they would appear in the middle of the user's line.
   private func search(_ context: String, _ prefix: String, _ command: Subcommand, _ words: [String]) -> [String] {
     guard command.name != "server force-leave", let flags = try? command.flags(words) else { return [] }
     let call = Invocation(
@@ -71,7 +71,7 @@ struct Completion {
         client.put("/v1/search", [], ["Context": .string(context), "Prefix": .string(prefix)])
       ).as(SearchReplyView.self)
     else { return [] }
-    // Other users choose these names, and the shell puts them on the line as they are.
+    // Quote the names, because other users choose them and the shell inserts them verbatim.
     return answer.matches.json.texts(context).filter { $0.hasPrefix(prefix) }.map(\.shellQuoted)
   }
 
@@ -81,7 +81,7 @@ struct Completion {
     let names = listDirectory(dispatcher.system.absolute(folder)).filter {
       $0.hasPrefix(start) && (!$0.hasPrefix(".") || !start.isEmpty)
     }
-    // With a second candidate the shell stops at the slash, and does not end the word.
+    // Offer a sole directory's entries too, so that the shell stops at the slash instead of ending the word.
     guard names.count == 1, names[0].hasSuffix("/") else { return names.map { (folder + $0).shellQuoted } }
     let inner = folder + names[0]
     return ([inner] + listDirectory(dispatcher.system.absolute(inner)).map { inner + $0 }).map(\.shellQuoted)

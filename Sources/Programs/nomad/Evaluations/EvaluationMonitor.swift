@@ -45,7 +45,7 @@ struct EvaluationMonitor {
         evaluation = try client.get(path, [("related", "true")], as: EvaluationView.self)
         allocations = try client.list(path + "/allocations", of: AllocationView.self)
       } catch {
-        // A token may change a job without the right to read it. A token that expires meanwhile is a failure.
+        // A token may be allowed to change a job but not to read it. A denial after a successful read is an error.
         if error.isPermissionDenied, isFirst, !last.hasTrigger {
           call.console.error(
             "Warning: The change was accepted, but its outcome is unknown: monitoring needs the capability read-job. "

@@ -79,8 +79,8 @@ enum JobChangeCommands {
     }
   }
 
-  /// The servers' revert cannot leave out canaries, so the version is registered again without them. Its file is
-  /// kept as it was, and brings them back when it is run.
+  /// The revert endpoint cannot skip canaries, so the version is registered again without them. The stored job source
+  /// is unchanged, so running that source restores the canaries.
   private static func revertWithoutCanaries(
     _ match: JobLookup.Match, to number: Int64, _ call: Invocation
   ) throws(ClientError) -> Int32 {

@@ -8,7 +8,7 @@ struct JobDiffFormatter {
   let console: Console
   let isVerbose: Bool
 
-  /// As in Nomad, a bold title lasts until the end of the next mark or annotation.
+  /// A bold title lasts until the end of the next mark or annotation, as in recording 472 of Tests/Command/Corpus.
   private var bold: String { console.switching(to: .bold) }
   private var plain: String { console.switching(to: .plain) }
   private static let colors: [String: Console.Style] = [

@@ -15,15 +15,15 @@ struct SubmittedJob {
   var view: JobView { JobView(json: .object(job)) }
   var id: String { view.id }
 
-  /// What the command has to say about the job, one sentence each. nomadd's servers name unused keys too, but there may
-  /// be no agent to ask, or one of an earlier version.
+  /// The CLI's warnings about the job, one sentence each. nomadd's servers report unused keys too, but the agent may be
+  /// unreachable or run an earlier version.
   var warnings: [String] {
     JobWarnings.all(in: view)
       + ignoredKeys.map { "job: constraint.\($0) has no effect; write operator = \($0.quoted)" }
       + UnusedKeys(in: JobDefinition(job)).sentences
   }
 
-  /// A client for the job's namespace and region. As in Nomad, the file's own win over options and environment.
+  /// A client for the job's namespace and region. As in Nomad, the job file's values override flags and environment.
   func client(_ call: Invocation) -> APIClient? {
     guard var client = call.client() else { return nil }
     if !view.namespace.isEmpty { client.namespace = view.namespace }

@@ -28,7 +28,7 @@ struct JobLogPrinter {
   private var sortedAt: Int64 = 0
   private var warnings: Set<String> = []
 
-  /// While following, a line waits this long for older ones from other nodes, and longer while such keep arriving.
+  /// With `-f`, a line is held this long for older lines from other nodes, and up to `holdTimeMax` if more keep coming.
   private static let holdTime: Int64 = 900_000
   private static let holdTimeMax: Int64 = 5_000_000
   private static let sortingPause: Int64 = 200_000
@@ -110,7 +110,7 @@ struct JobLogPrinter {
 
   private mutating func release(at now: Int64) {
     sortedAt = now
-    // The sort is stable, so lines of one time keep their order.
+    // The sort is stable, so lines with equal times keep their order.
     waiting.sort { $0.order < $1.order }
     let ready = waiting.prefix { abs(now - $0.arrival) >= Self.holdTime }.count
     let overdue = waiting.lastIndex { now - $0.arrival >= Self.holdTimeMax } ?? -1

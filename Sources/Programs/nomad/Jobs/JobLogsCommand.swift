@@ -54,7 +54,7 @@ enum JobLogsCommand {
     return printer.exitCode
   }
 
-  /// In nanoseconds since 1970.
+  /// Parses `-since`, a duration or an RFC 3339 time, into nanoseconds since 1970.
   private static func time(_ text: String, now: Int64) -> Int64? {
     if let age = GoDuration.parse(text) { return age < .zero ? nil : now - age.nanoseconds }
     return Timestamp(rfc3339: text)?.nanoseconds

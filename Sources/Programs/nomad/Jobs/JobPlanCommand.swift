@@ -58,7 +58,7 @@ enum JobPlanCommand {
     }
     // A parameterized job launches nothing by itself.
     if let next = Timestamp(rfc3339: plan.nextPeriodicLaunch), submitted.view.parameterizedJob.isNull {
-      // With a time zone, the server's own text shows it.
+      // If the launch time is not in UTC, print the server's text, which has the job's time zone offset.
       let given = plan.nextPeriodicLaunch
       let age = next.age(at: call.system.now(), parts: 3)
       let time = given.hasSuffix("Z") ? next.text : given
@@ -79,7 +79,8 @@ enum JobPlanCommand {
       """)
   }
 
-  /// Everything that decides which job goes where, quoted for a shell. The token is left out: plans end up in logs.
+  /// The arguments for the suggested `job run`, quoted for a shell. The token is left out, because plans end up in
+  /// logs.
   private static func arguments(_ call: Invocation) -> String {
     var words: [String] = []
     for name in [FlagName.address, .region, .namespace, .var, .varFile] {

@@ -99,7 +99,7 @@ private struct JobRestart {
   private func title(_ text: String) { call.console.print(call.console.styled("==> \(time): \(text)", .bold)) }
   private func detail(_ text: String) { call.console.print("    \(time): \(text)") }
 
-  /// `3` or `25%`, which is rounded up.
+  /// Parses a count such as `3`, or a percentage such as `25%`, which is rounded up.
   static func batchSize(_ text: String, of count: Int) -> Int? {
     guard text.hasSuffix("%") else { return Int(text).flatMap { $0 > 0 ? $0 : nil } }
     guard let percentage = Int(text.dropLast()), (1...100).contains(percentage) else { return nil }
@@ -154,7 +154,7 @@ private struct JobRestart {
     return "\(number)" + ((11...13).contains(number % 100) ? "th" : endings[number % 10] ?? "th")
   }
 
-  /// Nothing is restarted while a deployment runs.
+  /// Returns an error message if a deployment is active or deployments cannot be read, which stops the restart.
   private func blockingReason(for batch: ArraySlice<AllocationView>) -> String? {
     for _ in batch {
       do throws(ClientError) {
@@ -225,8 +225,8 @@ private struct JobRestart {
     }
   }
 
-  /// Waits until an instance that has checks is healthy, which its `healthy_deadline` bounds. Where clients may never
-  /// judge it, as in a batch job or with `health_check = "manual"`, its checks must pass for `min_healthy_time`.
+  /// Waits, up to `healthy_deadline`, until an allocation with checks is healthy. If the client may never set its
+  /// health, as in a batch job or with `health_check = "manual"`, the checks must pass for `min_healthy_time` instead.
   private func awaitHealth(of name: String) throws(ClientError) {
     var client = match.client
     client.timeouts = ImpactWarnings.timeouts
@@ -262,7 +262,7 @@ private struct JobRestart {
   private static let healthyTimeMin = Interval.seconds(10)
   private static let healthyDeadline = RestartHealthMonitor.healthyDeadline
 
-  /// The node has the latest results of its own checks. Those that Consul runs are only among `FailingChecks`.
+  /// Asks the node for the latest results of Nomad checks. Consul checks are only visible in `FailingChecks`.
   private func passesChecks(_ allocation: AllocationView, _ client: APIClient) throws(ClientError) -> Bool {
     guard allocation.clientStatus == "running",
       allocation.failingChecks.allSatisfy({ $0.kind == "unready" })
@@ -272,7 +272,8 @@ private struct JobRestart {
     return checks.allSatisfy { $0.mode == "readiness" || $0.status == "success" }
   }
 
-  /// After so many seconds in which an allocation has ended and the scheduler has nothing to do, nothing replaces it.
+  /// Stop waiting for a replacement after this many one-second polls with an ended allocation and no pending
+  /// evaluation.
   private static let idlePollsMax = 10
 
   /// Waits for the allocation that replaces a stopped one.
@@ -286,7 +287,7 @@ private struct JobRestart {
       let isBlocked = evaluations.contains {
         $0.status == "blocked" && $0.createIndex > index
       }
-      // A system job gets no blocked evaluation for a node that takes no work.
+      // A system job gets no blocked evaluation for an ineligible node.
       let hasEnded = !["running", "pending"].contains(stopped.clientStatus)
       idlePolls = hasEnded && !evaluations.contains { $0.status == "pending" } ? idlePolls + 1 : 0
       if isBlocked || idlePolls > Self.idlePollsMax {

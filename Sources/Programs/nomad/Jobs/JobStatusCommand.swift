@@ -132,7 +132,7 @@ private struct JobStatusReport {
     var client = match.client
     client.namespace = call.client()?.namespace ?? ""
     var jobs = try client.list("/v1/jobs", [("prefix", "\(match.id)/\(kind)-")], of: JobView.self)
-    // The prefix also matches grandchildren and, with `*`, the children of a namesake.
+    // The prefix also matches grandchildren and, with namespace `*`, children of same-named jobs in other namespaces.
     jobs.removeAll { $0.parentID != match.id || $0.namespace != job.namespace }
     if jobs.isEmpty {
       call.console.print("\n" + none)
@@ -169,7 +169,7 @@ private struct JobStatusReport {
     failingChecks(of: allocations)
   }
 
-  /// The tables above show only whether an allocation runs, and whether its deployment once found it healthy.
+  /// Lists failing checks. The other tables show only whether an allocation runs and was healthy in its deployment.
   private func failingChecks(of allocations: [AllocationView]) {
     let rows = allocations.filter { $0.clientStatus == "running" }.flatMap { allocation in
       allocation.failingChecks.filter { $0.kind == "unhealthy" }.map { check in

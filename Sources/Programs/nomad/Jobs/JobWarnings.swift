@@ -18,8 +18,7 @@ enum JobWarnings {
     }
   }
 
-  /// Adds sentences to the `Warnings` of a server, which are a count, an empty line and a list. What the server has
-  /// said already is not said twice.
+  /// Merges sentences into a server's `Warnings` text (a count, an empty line and a list), skipping duplicates.
   static func merging(_ sentences: [String], into text: String) -> String {
     let said = Set(text.split(separator: "\n"))
     let own = sentences.filter { !said.contains("* \($0)") }
@@ -66,7 +65,8 @@ enum JobWarnings {
     }
   }
 
-  /// The canary of a service runs beside the allocation that has the disk. That of a system job takes its place.
+  /// Warns that a service job's canary gets an empty ephemeral disk, because the old allocation is still running. A
+  /// system job's canary replaces the old allocation, and is not affected.
   private static func diskOfCanaries(in group: TaskGroupView, of job: JobView, _ place: String) -> [String] {
     let canaries = group.update.canary ?? job.update.canary ?? 0
     let maxParallel = group.update.maxParallel ?? job.update.maxParallel
@@ -98,14 +98,15 @@ enum JobWarnings {
       }
   }
 
-  /// `${NOMAD_PORT_label}` and its relatives.
+  /// Warns of undefined port labels in `${NOMAD_PORT_label}` and similar variables.
   private static func portVariables(in values: JSONValue, _ ports: [String], _ place: String) -> [String] {
     let text = values.text()
     let known = ports + ports.map { $0.replacing("-", with: "_") }
     return ["PORT", "HOST_PORT", "HOST_ADDR", "HOST_IP"].flatMap { kind -> [String] in
       let uses = text.split(separator: "${NOMAD_\(kind)_").dropFirst()
       let used = Set(uses.filter { $0.contains("}") }.map { String($0.prefix { $0 != "}" }) })
-      // Other tasks' ports are `task_label`, and a shell may have more to say between the braces.
+      // Check only alphanumeric labels: `task_label` names another task's port, and other characters may be shell
+      // syntax.
       return used.sorted().filter { label in
         label.allSatisfy { $0.isLetter || $0.isNumber } && !known.contains(label)
       }.compactMap { unknownPort($0, ports, "\(place): ${NOMAD_\(kind)_\($0)}") }

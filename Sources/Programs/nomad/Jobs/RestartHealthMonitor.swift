@@ -1,7 +1,7 @@
 import Base
 import HTTP
 
-/// Keeps `job restart` from stopping a working instance, and from reporting success, while others do not serve.
+/// Keeps `job restart` from stopping a healthy allocation, or reporting success, while others are unhealthy.
 struct RestartHealthMonitor {
   private let match: JobLookup.Match
   private let versions: [JobView]
@@ -10,14 +10,14 @@ struct RestartHealthMonitor {
   private var allocations: [AllocationView] = []
   /// The restarted allocations by ID, with the states that their tasks had before.
   private var restarted: [String: ViewMap<TaskStateView>] = [:]
-  /// The restart counts at which a node last said that an allocation passes. Later failures are in `FailingChecks`.
+  /// Each allocation's task restart counts when its checks last passed. Later failures appear in `FailingChecks`.
   private var passed: [String: [Int]] = [:]
 
   /// A program that exits at once is reported as running for a moment, so one healthy poll proves nothing.
   private static let steadyPolls = 3
   /// The default of an `update` block, for a group that has none.
   static let healthyDeadline = Interval.minutes(5)
-  /// An election must not leave the job half restarted.
+  /// Reads are attempted this often, so that a leader election does not leave the job half restarted.
   private static let failedReadsMax = 30
 
   init(match: JobLookup.Match, versions: [JobView], call: Invocation) {
@@ -28,8 +28,8 @@ struct RestartHealthMonitor {
     self.call = call
   }
 
-  /// Puts the instances that do not serve first, since restarting them takes nothing away. Those that have ended
-  /// can only be rescheduled, and are otherwise left out.
+  /// Puts unhealthy allocations first, since restarting them costs no capacity. Allocations that have ended are
+  /// included only with `-reschedule`.
   mutating func ordered(_ selected: [AllocationView]) throws(ClientError) -> [AllocationView] {
     try read()
     let ended = Set(allocations.filter { !$0.isLiveAllocation }.map { $0.id })
@@ -49,7 +49,7 @@ struct RestartHealthMonitor {
     restarted[name] = before?.taskStates ?? .missing
   }
 
-  /// Waits for the other instances of each group from which the batch would take a working one.
+  /// For each group that has a healthy allocation in the batch, waits until its other allocations are healthy.
   mutating func awaitOthers(than batch: ArraySlice<AllocationView>, report: (String) -> Void) throws(ClientError) {
     try read()
     let names = Set(batch.map { $0.id })
@@ -60,7 +60,7 @@ struct RestartHealthMonitor {
     try wait(for: { groups.contains($0.taskGroup) && !names.contains($0.id) }, report)
   }
 
-  /// Waits until all restarted instances serve.
+  /// Waits until all restarted allocations are healthy.
   mutating func awaitRestarted(report: (String) -> Void) throws(ClientError) {
     try read()
     let names = Set(restarted.keys)
@@ -109,19 +109,19 @@ struct RestartHealthMonitor {
     return version?.taskGroups.first { $0.name == allocation.taskGroup } ?? .missing
   }
 
-  /// Whether the allocation has failed, or a task has needed a further restart than the one that was asked for.
+  /// Whether the allocation has failed, or a task has restarted again after the requested restart.
   private func hasCrashed(_ allocation: AllocationView) -> Bool {
     guard let before = restarted[allocation.id] else { return false }
     if allocation.clientStatus == "failed" { return true }
     return allocation.taskStates.contains { task in
       let expected = (before[task.name] ?? .missing).restarts + 1
-      // Without a delay, no poll may find the task down. Only a restart by policy gives a reason.
+      // With no restart delay, polls may never see the task down. Only a restart by the restart policy has a reason.
       let reason = task.value.events.last { $0.type == "Restarting" }?.restartReason ?? ""
       return task.value.restarts > expected && (task.value.state == "pending" || !reason.isEmpty)
     }
   }
 
-  /// Why an instance does not serve; nil if it does.
+  /// Why an allocation is unhealthy; nil if it is healthy.
   private mutating func problem(of allocation: AllocationView) -> String? {
     let status = allocation.clientStatus
     guard status == "running" else { return "it is \(status)" }
@@ -135,7 +135,7 @@ struct RestartHealthMonitor {
     }
     let name = allocation.id
     let counts = states.map { Int($0.value.restarts) }
-    // The node knows of a check before the servers do. If the node is unreachable, the servers' view counts.
+    // The node has check results before the servers do. If the node is unreachable, the servers' view is used.
     guard passed[name] != counts,
       let results = try? match.client.get("/v1/client/allocation/\(name.percentEncoded())/checks")
     else { return nil }

@@ -3,7 +3,7 @@ import HTTP
 
 /// `nomad job restart -rolling`.
 enum RollingRestart {
-  /// The options of a restart that the command carries out itself.
+  /// The options that apply only to a restart that the CLI drives itself.
   private static let excluded = [
     FlagName.allTasks, .batchSize, .batchWait, .group, .task, .noShutdownDelay, .onError, .reschedule,
   ]
@@ -26,7 +26,7 @@ enum RollingRestart {
       return 0
     } catch {
       call.console.error("Error restarting job: \(error.text)")
-      // An agent without the route takes it for a part of the job's ID, and a server without the method gives 501.
+      // An agent without the route treats the suffix as part of the job ID (404); a server without the RPC returns 501.
       if error.status == 404 || error.status == 501 {
         call.console.advise("Nomad's agents and older ones of nomadd have no rolling restart. Leave out -rolling.")
       }
@@ -34,7 +34,7 @@ enum RollingRestart {
     }
   }
 
-  /// The outcome is that of the deployment, since an evaluation also completes when it has replaced nothing.
+  /// Exits by the deployment's result, since an evaluation completes even when it has replaced nothing.
   private static func follow(_ reply: WriteReplyView, _ match: JobLookup.Match, _ call: Invocation) -> Int32 {
     _ = EvaluationMonitor(match.client, call).follow(reply.evalID)
     let own: DeploymentView?
@@ -50,7 +50,8 @@ enum RollingRestart {
     return 0
   }
 
-  /// The monitor gives up at its first error, such as from a follower that does not have the deployment yet.
+  /// Polls until the restart's deployment has ended. `EvaluationMonitor` alone is not enough: it stops at the first
+  /// error, such as from a follower that does not have the deployment yet.
   private static func endedDeployment(
     of reply: WriteReplyView, _ match: JobLookup.Match, _ call: Invocation
   ) throws(ClientError) -> DeploymentView? {

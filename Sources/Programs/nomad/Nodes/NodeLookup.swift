@@ -56,8 +56,8 @@ enum NodeLookup {
     return .failed
   }
 
-  /// The ID for an option that the API takes only as a whole ID; empty for an empty option. A whole ID is not looked
-  /// up, which would need `node:read`. Returns `nil` after printing an error.
+  /// Resolves a node name or ID prefix for an API parameter that needs the full ID; empty for an empty argument. A full
+  /// ID is not looked up, because that would need `node:read`. Returns `nil` after printing an error.
   static func fullID(_ argument: String, _ client: APIClient, _ call: Invocation) -> String? {
     if argument.isEmpty || (argument.count == 36 && Identifier(argument).mayBeID) { return argument }
     guard case .found(let id) = find(argument, client, call) else { return nil }

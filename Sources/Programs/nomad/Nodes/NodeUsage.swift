@@ -30,8 +30,8 @@ struct NodeUsage {
     }
   }
 
-  /// What the tasks need at one time, as the scheduler counts it: those that end before the main tasks start, or start
-  /// after they end, share their room.
+  /// The tasks' peak demand, as the scheduler counts it. Prestart, main and poststop tasks run one after the other, so
+  /// only the largest phase is added to the prestart sidecars.
   private static func peak(of resources: AllocatedResourcesView, _ amount: (ResourcesView) -> UInt64) -> UInt64 {
     var phases: [String: UInt64] = [:]
     var sidecars: UInt64 = 0

@@ -1,10 +1,10 @@
 import HTTP
 
-/// An argument that is an ID, the beginning of one, or a name.
+/// An argument that is an ID, an ID prefix or a name.
 struct Identifier {
   let text: String
 
-  /// Commands print this many digits of an ID. So many that match an ID are not also looked up as a name.
+  /// The length of a short ID. A matching prefix of at least this length is not also looked up as a name.
   private static let shortLength = 8
 
   init(_ text: String) { self.text = text }
@@ -14,15 +14,15 @@ struct Identifier {
   /// The filter for the records of this name.
   var nameFilter: Parameter { ("filter", "Name == " + text.filterLiteral) }
 
-  /// Everything that the argument may stand for. A short word such as `db` can be both a name and the beginning of an
-  /// ID; both are returned then, so that no command acts on a guess.
+  /// Everything that the argument may stand for. A short word such as `db` can be both a name and an ID prefix; both
+  /// are returned then, so that no command acts on a guess.
   func matches<Match: Identifiable>(
     byPrefix: () throws(ClientError) -> [Match], byName: () throws(ClientError) -> [Match]
   ) throws(ClientError) -> [Match] {
     guard mayBeID else {
       let named = try byName()
-      // The servers' refusal of the prefix is the error that Nomad's command prints. What they find is not meant:
-      // the prefix that they get for `cedar` is `ceda`.
+      // Query the prefix only to get the error that Nomad's CLI prints (recording 301 in Tests/Command/Corpus). Matches
+      // are discarded, because the prefix sent for `cedar` is `ceda`.
       if named.isEmpty, text.count > 1 { _ = try byPrefix() }
       return named
     }
@@ -34,7 +34,7 @@ struct Identifier {
 }
 
 extension String {
-  /// This text in the API's filter language, which has no escaped quotes.
+  /// This text as a string literal of the API's filter language, which has no escaped quotes.
   var filterLiteral: String {
     "\"" + replacing("\\", with: "\\x5c").replacing("\"", with: "\\x22").replacing("\n", with: "\\n") + "\""
   }

@@ -5,7 +5,7 @@ struct ImpactWarnings {
   let client: APIClient
   let call: Invocation
 
-  /// A warning that is slow to come must not hold the step up for ever.
+  /// Short timeouts, so that the requests behind a warning cannot block the operation indefinitely.
   static let timeouts = RequestTimeouts(connect: 2, read: 10)
 
   init(_ client: APIClient, _ call: Invocation) {
@@ -15,8 +15,8 @@ struct ImpactWarnings {
     self.call = call
   }
 
-  /// Prints the sentences that `find` returns, and returns whether there are any. A token may be allowed a step but
-  /// not the reads that explain it, so their failure is only mentioned.
+  /// Prints the warnings that `find` returns, and returns whether there are any. A failed read only prints a hint,
+  /// because a token may be allowed the operation but not the reads behind the warnings.
   @discardableResult
   func warn(_ find: (ImpactWarnings) throws(ClientError) -> [String]) -> Bool {
     do throws(ClientError) {
@@ -43,7 +43,7 @@ struct ImpactWarnings {
 
   // MARK: Draining
 
-  /// One sentence for each group on the node that does not simply move.
+  /// One warning for each group on the node that cannot migrate without downtime or data loss.
   func ofDraining(_ node: NodeView) throws(ClientError) -> [String] {
     let path = "/v1/node/\(node.id.percentEncoded())/allocations"
     let moving = try client.list(path, of: AllocationView.self).filter(\.isLiveAllocation)
@@ -165,7 +165,7 @@ struct ImpactWarnings {
     var client = client
     if !wanted.namespace.isEmpty { client.namespace = wanted.namespace }
     let sameNamed = try VolumeKind.host.list(client, [Identifier(name).nameFilter])
-    // The servers refuse a second one on the same node.
+    // No warning is needed for a duplicate name on the same node, which the servers reject.
     guard let first = sameNamed.first, !sameNamed.contains(where: { $0.nodeID == wanted.nodeID }) else {
       return []
     }
@@ -205,7 +205,7 @@ struct ImpactWarnings {
     ]
   }
 
-  /// The beginning of the node's ID stands in for a name that the token may not read.
+  /// The name of the volume's node, or its short ID if the node cannot be read.
   private func nodeName(of volume: VolumeView) -> String {
     let id = volume.nodeID
     let name = (try? client.get("/v1/node/\(id.percentEncoded())", as: NodeView.self))?.name ?? ""
@@ -248,11 +248,11 @@ struct ImpactWarnings {
     return sentences
   }
 
-  /// Names the groups that were scaled by hand, and to which the file `job` gives another count.
+  /// Warns of manually scaled groups whose count the submitted `job` would change.
   func ofRunning(_ job: JobView) throws(ClientError) -> [String] {
     var client = client
     if !job.namespace.isEmpty { client.namespace = job.namespace }
-    // A new job has no counts, and a token that may only submit is not told at each run that it may not read.
+    // Ignore failures: a new job has no scale status, and a submit-only token should not get a hint on every run.
     guard let response = try? client.sendAny("GET", "/v1/job/\(job.id.percentEncoded())/scale"),
       response.status == 200
     else { return [] }

@@ -180,7 +180,7 @@ enum ObjectCommands {
     ("enabled_network_modes", "EnabledNetworkModes"), ("disabled_network_modes", "DisabledNetworkModes"),
   ]
 
-  /// A key that the servers never see could be a restriction, such as `node_pool_config` or a misspelt capability.
+  /// Rejects unknown keys. Ignoring one could drop a restriction, such as `node_pool_config` or a misspelt capability.
   private static func refuse(
     keysOf block: JSONValue, except known: [String], ignoresCase: Bool = false
   ) throws(SpecificationFile.Failure) {

@@ -309,7 +309,7 @@ enum OperatorCommands {
     }
     if call.flags.bool(.verbose) { call.console.error("> \(method) \(path)") }
     return call.attempt("Error performing request") {
-      // Event streams and followed logs never end. The bytes of a character that may be incomplete are held back.
+      // Print each part on arrival, since streams never end. Trailing bytes that may be incomplete UTF-8 are held back.
       var heldBack: [UInt8]?
       let response = try client.sendAny(method, path, query, headers: headers, body: body) { [call] part in
         let bytes = (heldBack ?? []) + part

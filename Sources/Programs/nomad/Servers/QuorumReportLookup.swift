@@ -31,7 +31,7 @@ enum QuorumReportLookup {
         + "answers over HTTP")
   }
 
-  /// Servers do not announce their HTTP port. It is usually the one below RPC, so that is tried, without the token.
+  /// Asks a server directly. Servers do not announce their HTTP port, so RPC port - 1 is tried, without the token.
   private static func report(of server: MemberView, like first: APIClient) -> QuorumReportView? {
     let host = server.address
     var tls = first.tls

@@ -29,7 +29,7 @@ enum RemoveCommand {
       let peers = try client.get("/v1/operator/raft/configuration", [("stale", "")], as: RaftConfigurationView.self)
         .servers
       let member = ServerCommands.member(name, of: members)
-      // A server that lives is never taken out of Raft, even if a lost one had its name or address before.
+      // Never remove a live server from Raft, even if a lost server had the same name or address before.
       let living = members.filter { $0.status == "alive" }.map { $0.tags.id }
       let peer = peer(name, member, peers.filter { !living.contains($0.id) })
       guard member != nil || peer != nil else {
@@ -59,12 +59,12 @@ enum RemoveCommand {
     }
   }
 
-  /// The living member that is the same server as `member` under another name.
+  /// The live member that is the same server as `member` under another name.
   private static func successor(of member: MemberView, in members: [MemberView], _ peers: [RaftPeerView]) -> MemberView?
   {
     let id = member.tags.id
     guard !id.isEmpty else { return nil }
-    // Gossip takes a while to notice that a name is silent, and Raft's configuration has the current one meanwhile.
+    // Gossip takes a while to mark the old name as failed, but the Raft configuration already has the current name.
     let current = peers.first { $0.id == id }?.node ?? ""
     return members.first { other in
       other.name != member.name && other.status == "alive"
@@ -120,7 +120,7 @@ enum RemoveCommand {
     return 0
   }
 
-  /// The leader removes servers that left gossip on its own; this is a fallback.
+  /// Waits for the leader to remove the peer after it left gossip, and removes it explicitly if that takes too long.
   private static func removePeer(_ id: String, _ client: APIClient) throws(ClientError) -> Bool {
     for attempt in 0..<attemptsMax {
       let peers = try client.get("/v1/operator/raft/configuration", as: RaftConfigurationView.self).servers

@@ -43,7 +43,7 @@ enum RestartCheck {
     guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
     guard let client = call.client() else { return 2 }
     let wait = call.flags.duration(.wait)
-    // Without a leader one check takes seconds, so the time cannot be told from the number of checks.
+    // Use a deadline rather than a retry count, because one check takes seconds when there is no leader.
     let end = ContinuousClock.now + .nanoseconds(wait.nanoseconds)
     var decision = check(client)
     while decision.status != 0, ContinuousClock.now < end {

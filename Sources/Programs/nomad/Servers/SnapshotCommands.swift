@@ -156,7 +156,7 @@ enum SnapshotCommands {
     call.console.print("Snapshot Restored")
     guard !client.token.isEmpty else { return 0 }
     var tokenError = checkToken(at: client)
-    // A region that copies its ACLs suspends global tokens until it has compared them, which takes about a second.
+    // A region that replicates its ACLs suspends global tokens until it has compared them, which takes about a second.
     var isSuspended: Bool { tokenError?.code == .tokenSuspended }
     for _ in 0..<40 where isSuspended {
       call.system.pause(250)
@@ -180,7 +180,7 @@ enum SnapshotCommands {
     return nil
   }
 
-  /// The state of another region knows none of this one's allocations, so the clients would stop them all.
+  /// Rejects another region's backup. It has none of this region's allocations, so the clients would stop them all.
   private static func requireRegion(_ wanted: String, of client: APIClient) throws(ClientError) {
     let region =
       client.region.isEmpty ? try client.get("/v1/agent/members", as: MembersView.self).serverRegion : client.region

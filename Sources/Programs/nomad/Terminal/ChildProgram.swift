@@ -11,7 +11,7 @@ protocol RunningProgram {
   func wait(milliseconds: Int) -> Int32?
 }
 
-/// A program that runs with our standard streams and gets our interrupts. One at a time.
+/// A child process that inherits the CLI's standard streams and is forwarded its signals. Only one may run at a time.
 struct ChildProgram: RunningProgram {
   private var id: pid_t = 0
 
@@ -25,7 +25,7 @@ struct ChildProgram: RunningProgram {
       unsafe posix_spawnattr_destroy(&attributes)
       unsafe (arguments + variables).forEach { unsafe free($0) }
     }
-    // Its own process group lets signals reach its children, but would stop it reading from a terminal.
+    // A separate process group lets signals reach the program's children, but would keep it from reading a terminal.
     let hasGroup = !isTerminal(0)
     if hasGroup { unsafe posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP)) }
     let name = words.first ?? ""

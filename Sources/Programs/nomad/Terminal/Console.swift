@@ -28,8 +28,8 @@ final class Console {
   /// Prints what to do about an error. It gets a line of its own, so that the error itself stays as Nomad words it.
   func advise(_ text: String) { print(bytes: Array("Hint: \(text)\n".utf8), to: .error) }
 
-  /// Prints text. Jobs and nodes choose much of it, so a terminal gets no control character but line ends, tabs and
-  /// the command's own styles. A pipe or a file gets the bytes unchanged.
+  /// Prints text, much of which comes from jobs and nodes. For a terminal, control characters other than line ends,
+  /// tabs and the CLI's own styles are replaced. A pipe or a file gets the bytes unchanged.
   func print(bytes: [UInt8], to stream: StandardStream = .output) {
     guard reachesTerminal(stream) else { return passOn(bytes, to: stream) }
     let text = String(decoding: bytes, as: UTF8.self).forTerminal { code in
@@ -40,7 +40,7 @@ final class Console {
 
   func reachesTerminal(_ stream: StandardStream) -> Bool { isLive ? stream.isOnTerminal : isTerminal }
 
-  /// Writes bytes unchanged, even to a terminal: those of a file or a program that the user has asked for.
+  /// Writes bytes unchanged, even to a terminal. Used for file contents and program output that the user has asked for.
   func passOn(_ bytes: [UInt8], to stream: StandardStream = .output) {
     if isLive { return writeBytes(bytes, to: stream) }
     switch isTerminal ? .output : stream {

@@ -42,7 +42,7 @@ struct Timestamp {
 }
 
 extension Timestamp {
-  /// Returns `nil` for text that is no time, and for Go's zero time.
+  /// Returns `nil` for an invalid time, and for Go's zero time.
   init?(rfc3339 text: String) {
     guard !text.hasPrefix("0001-"), let nanoseconds = unixNanoseconds(text) else { return nil }
     self.init(nanoseconds: nanoseconds)

@@ -1,4 +1,4 @@
-// All system calls of the command, except those for sockets.
+// All system calls of the CLI, except those for sockets.
 import Base
 import Descriptors
 import Glibc
@@ -94,7 +94,7 @@ func readFile(_ path: String) throws(SystemError) -> [UInt8] {
 
 func fileExists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
-/// Creates the missing directories of a file's path, for this user alone. Writing the file reports a failure.
+/// Creates a file's missing parent directories with mode 0700. Errors surface when the file is written.
 func makeDirectories(above path: String) {
   for slash in path.indices.dropFirst() where path[slash] == "/" { _ = unsafe mkdir(String(path[..<slash]), 0o700) }
 }
@@ -131,7 +131,7 @@ final class NewFile {
     unsafe unlink(temporary)
   }
 
-  /// `synchronize` reports a failure.
+  /// Appends the bytes. A write error is deferred until `synchronize`.
   func append(_ bytes: [UInt8]) {
     if failure == nil, !Descriptor.writeAll(bytes, to: descriptor) { failure = errno }
   }
@@ -142,7 +142,7 @@ final class NewFile {
     }
   }
 
-  /// Gives it its name.
+  /// Syncs the file and renames it to its final path.
   func commit() throws(SystemError) {
     try synchronize()
     guard unsafe rename(temporary, path) == 0 else {

@@ -42,7 +42,7 @@ func binarySize(_ bytes: UInt64) -> String {
 }
 
 extension String {
-  /// Names and messages come from jobs, and must not steer the terminal.
+  /// Replaces control characters, because names and messages from jobs could contain terminal escape sequences.
   func withoutControls(but kept: String = "") -> String {
     func isHarmless(_ scalar: Unicode.Scalar) -> Bool {
       scalar.properties.generalCategory != .control || kept.unicodeScalars.contains(scalar)

@@ -107,7 +107,7 @@ enum VolumeCommands {
     guard let client = call.client(), let kind = VolumeKind(rawValue: call.flags.string(.type)) else { return 1 }
     var failure = "Could not find existing \(kind.adjective) volume to delete"
     do throws(ClientError) {
-      // A volume that only its node knows is in no list.
+      // A full ID is not looked up, because a volume that only its node knows appears in no list.
       let isWhole = kind == .host && client.namespace != "*" && Self.isUUID(call.arguments[0])
       let found = isWhole ? (call.arguments[0], client) : try kind.find(call.arguments[0], client, call)
       guard let (id, client) = found else { return 1 }

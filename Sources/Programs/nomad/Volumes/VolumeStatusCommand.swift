@@ -116,7 +116,7 @@ enum VolumeKind: String, CaseIterable {
   /// `nil` after printing an error if several match.
   func find(_ prefix: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (String, APIClient)? {
     var found = try list(client, [("prefix", prefix)])
-    // The servers also compare the prefix with names. A whole name is not the beginning of a longer one.
+    // The servers also match the prefix against names. An exact name wins over longer names with that prefix.
     let isName = found.contains { $0.name == prefix }
     if isName { found.removeAll { $0.name != prefix && !$0.id.hasPrefix(prefix) } }
     guard let first = found.first else {

@@ -4,7 +4,7 @@ import MessagePack
 /// Announces that a node is alive, with its address and tags (type 4). Entries of a push/pull list are merged in this
 /// form too.
 public struct AliveMessage: ~Escapable {
-  /// The node's own counter that orders the claims about it; it raises it to refute one.
+  /// The counter that orders the claims about a node. The node raises it to refute a claim.
   public let incarnation: UInt32
   /// The name of the node that the message is about.
   public let node: RawSpan
@@ -92,7 +92,7 @@ extension [UInt8] {
 /// Body of `suspect` (type 3) and `dead` (type 5): `from` reports that `node` does not answer. A `dead` message from
 /// the node itself means that it left voluntarily.
 public struct AccusationMessage: ~Escapable {
-  /// The node's own counter that orders the claims about it; it raises it to refute one.
+  /// The counter that orders the claims about a node. The node raises it to refute a claim.
   public let incarnation: UInt32
   /// The name of the node that the message is about.
   public let node: RawSpan

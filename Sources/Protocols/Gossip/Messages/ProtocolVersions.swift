@@ -2,13 +2,13 @@ import Base
 
 /// The six version bytes that every node announces.
 public struct ProtocolVersions: Hashable, Sendable {
-  /// Lowest and highest supported, and current memberlist protocol.
+  /// The oldest version of memberlist's protocol that the node understands.
   public var protocolMin: UInt8
   /// The newest version of memberlist's protocol that the node understands.
   public var protocolMax: UInt8
   /// The version of memberlist's protocol that the node speaks.
   public var protocolCurrent: UInt8
-  /// Lowest and highest supported, and current Serf ("delegate") protocol.
+  /// The oldest version of the layer above (Serf, the "delegate") that the node understands.
   public var delegateMin: UInt8
   /// The newest version of the layer above (Serf) that the node understands.
   public var delegateMax: UInt8

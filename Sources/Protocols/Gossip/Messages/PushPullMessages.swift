@@ -75,7 +75,7 @@ public struct PushPullNode: ~Escapable {
   public let port: UInt16
   /// The node's encoded tags (`Meta`).
   public let metadata: RawSpan
-  /// The node's own counter that orders the claims about it; it raises it to refute one.
+  /// The counter that orders the claims about a node. The node raises it to refute a claim.
   public let incarnation: UInt32
   /// `nil` for an unknown number; such entries are ignored.
   public let state: NodeState?

@@ -2,8 +2,8 @@ import Base
 import Crypto
 import Records
 
-/// A server's side of `nomadd rotate-ca`. All that lasts is in its `ClusterAuthority`; the rest comes with each order,
-/// so a server may restart at any moment.
+/// A server's side of `nomadd rotate-ca`. All persistent state is in its `ClusterAuthority`; the rest comes with each
+/// order, so a server may restart at any moment.
 extension JoinAcceptor {
   /// What a server remembers of the rotation that is under way.
   struct Rotation: Sendable {
@@ -27,7 +27,8 @@ extension JoinAcceptor {
       order.step == .drop && pin == authority.pin ? Array(order.serverKeys.prefix(64)) : []
     }
 
-    /// Keeps what a prompted client has said. The former CA can make any number of clients, so they must be listed.
+    /// Records the check-in of a prompted client. A client with a certificate of the former CA must be listed in the
+    /// order, because that CA's key can forge any number of clients.
     mutating func record(_ request: JoinRequest, of certificate: Certificate, issuer: Certificate) {
       guard !request.trusted.isEmpty, issuer.pin == pin || clientKeys.contains(certificate.pin) else { return }
       checkIns[certificate.pin] = ServerReport.CheckIn(
@@ -36,21 +37,21 @@ extension JoinAcceptor {
     }
   }
 
-  /// From the proof to the end of the order, and again from there to the reply.
+  /// The timeout from the proof to the end of the order, and again from there to the reply.
   private static let orderTime = Interval.seconds(20)
 
   // MARK: Inputs
 
-  /// Every update that the shell was given to store, whether an order or a renewal has caused it. `failure`: why it is
-  /// not on disk and in use.
+  /// Takes the result of every update that the shell was given to store, whether an order or a renewal caused it.
+  /// `failure` is nil if the update is on disk and in use.
   public mutating func handleStored(_ update: CertificateUpdate, failure: String?, effects: inout Effects) {
     if failure == nil, let stored = update.authority { use(stored, &effects) }
     guard update.isOrdered else { return }
     finishAdopting(failure: failure, effects: &effects)
   }
 
-  /// Ends the order that waits for its `adopt` event. `failure`: why that has failed; with one, the owner calls this
-  /// instead of `handleStored` if there is no update to store.
+  /// Completes the order that waits for its `adopt` event. If adopting fails before there is an update to store, the
+  /// owner calls this with the `failure` instead of calling `handleStored`.
   public mutating func finishAdopting(failure: String?, effects: inout Effects) {
     guard let adopted = rotation.adopting.take() else { return }
     if failure == nil {
@@ -68,7 +69,7 @@ extension JoinAcceptor {
     }
   }
 
-  /// The answer to a `report` event.
+  /// Takes the result of a `report` event, and sends the report.
   public mutating func handleReport(_ id: ConnectionID, _ region: ServerReport, effects: inout Effects) {
     guard case .reporting = connections[id]?.state else { return }
     var report = region
@@ -122,7 +123,7 @@ extension JoinAcceptor {
     guard let next = try? Certificate(der: order.authority), next.isClusterAuthority else {
       throw JoinFailure("the order names no CA of a cluster")
     }
-    // Only the newest CA gets anywhere, so two rotations cannot leave the servers with different ones.
+    // Only orders for the newest CA are carried out, so two rotations cannot leave the servers with different CAs.
     let isKnown = authority.trusted.contains { $0.pin == next.pin }
     guard next.pin == authority.newestPin || (order.step == .trust && !isKnown) else {
       return finish(id, OrderReply(knowsRotation: true, refusal: "another CA is newer", isSuperseded: true), &effects)
@@ -166,8 +167,8 @@ extension JoinAcceptor {
     return changed
   }
 
-  /// A machine whose token was accepted a moment ago, and whose use is still being recorded, must not get what the new
-  /// CA gives: the thief can make such tokens.
+  /// Switches to the stored authority. If the CA has changed, hosts whose token use is still being recorded are
+  /// rejected, because an attacker with the former CA's key can make such tokens.
   private mutating func use(_ stored: ClusterAuthority, _ effects: inout Effects) {
     let isReplaced = stored.pin != authority.pin
     authority = stored

@@ -6,20 +6,20 @@ public struct OrderRequest: Sendable {
   let address: SocketAddress
   /// The fingerprint of the key that the server must prove before anything is sent; nil if any will do.
   let serverKey: [UInt8]?
-  /// The fingerprints of the CAs that may vouch for the server.
+  /// The fingerprints of the CAs that may have issued the server's certificate.
   let pins: [[UInt8]]
   /// The key of the CA in whose name the order is given.
   let signer: PrivateKey
   let order: RotationOrder
 }
 
-/// What became of an `OrderRequest`. The texts are clauses about the server.
+/// The result of an `OrderRequest`. The texts are clauses about the server.
 public enum OrderAnswer: Sendable {
-  /// The order is carried out. The peer is what the server's handshake has proved.
+  /// The order was carried out. The `TLSPeer` is the server's identity from the handshake.
   case done(ServerReport, TLSPeer)
   /// Nothing answers at the address.
   case unreachable(String)
-  /// Something answers there, and has not carried out the order.
+  /// The peer at the address has responded, but has not carried out the order.
   case refused(String)
   /// A later rotation has reached the server.
   case superseded
@@ -30,21 +30,21 @@ public enum OrderAnswer: Sendable {
 /// Calling order: `handleTimeout` at `deadline`, and the other `handle...` methods, until there are `answers`.
 public struct OrderRound: Sendable {
   private enum Exchange {
-    /// -> proving, ended
+    /// Connecting to the server. Next: `proving` or `ended`.
     case dialing
-    /// -> ordering, ended
+    /// The proof has been sent. Next: `ordering` or `ended`.
     case proving(JoinFrame, TLSPeer)
-    /// -> ended
+    /// The order has been sent. Next: `ended`.
     case ordering(JoinFrame, TLSPeer)
     case ended(OrderAnswer)
   }
 
-  /// From the dial to the last reply. It includes the server's writes to its disk.
+  /// The timeout from the dial to the last reply. It includes the server's writes to its disk.
   static let exchangeTime = Interval.seconds(15)
 
   private let requests: [OrderRequest]
   private let start: Instant
-  /// Both are in the order of `requests`, and empty before `start`.
+  /// `connections` and `exchanges` are in the order of `requests`, and empty before `start`.
   private var connections: [ConnectionID] = []
   private var exchanges: [Exchange] = []
 
@@ -54,7 +54,7 @@ public struct OrderRound: Sendable {
     self.start = start
   }
 
-  /// In the order of the requests; nil until all exchanges have ended.
+  /// The results in the order of the requests; nil until all exchanges have ended.
   public var answers: [OrderAnswer]? {
     let ended = exchanges.compactMap { if case .ended(let answer) = $0 { answer } else { nil } }
     return ended.count == requests.count ? ended : nil
@@ -81,7 +81,8 @@ public struct OrderRound: Sendable {
   public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, effects: inout Effects) {
     guard let position = connections.firstIndex(of: id), case .dialing = exchanges[position] else { return }
     let request = requests[position]
-    // The former CA vouches for whatever its thief likes. Only the key tells the machine that the operator has seen.
+    // An attacker with the former CA's key can forge any certificate. Only the server's key identifies the host that
+    // the operator saw on the list.
     if let wanted = request.serverKey, peer.keyFingerprint != wanted {
       let shown = peer.keyFingerprint.prefix(8).hexadecimal
       return end(

@@ -4,29 +4,30 @@ import Records
 // `nomadd rotate-ca` proves with a `JoinRequest` that it holds a CA's key. After the first `OrderReply` it sends one
 // `RotationOrder`, and gets a second reply. docs/internals/protocol/rotation.md has the reasons.
 
-/// The steps of a rotation. Each begins only when every machine on the list has been seen to finish the one before.
+/// The steps of a rotation. Each begins only when every host on the list has been seen to finish the one before.
 public enum RotationStep: String, WireEnum, Sendable {
-  /// Nothing changes: the servers say which machines there are.
+  /// Nothing changes: the servers say which hosts there are.
   case survey
-  /// Every machine trusts the new CA beside the former one.
+  /// Every host trusts the new CA beside the former one.
   case trust
-  /// Servers get the new key, and every machine a certificate of the new CA.
+  /// Servers get the new key, and every host a certificate of the new CA.
   case issue
-  /// Every machine stops trusting the former CA, and ends the connections of those who were left out.
+  /// Every host stops trusting the former CA, and closes its connections to hosts that were left out.
   case drop
 }
 
-/// What a server is to do. Carrying it out again, or after a later step, changes nothing.
+/// An instruction to a server to take one step of a rotation. Carrying it out again, or after a later step, changes
+/// nothing.
 struct RotationOrder: Record, Hashable, Sendable {
-  /// Of an order on the wire. It has room for the keys of about 120,000 machines.
+  /// The size limit of an encoded order, which leaves room for the keys of about 120,000 hosts.
   static let bytesMax = 4 << 20
 
   var step = RotationStep.survey
   /// The new CA's certificate in DER.
   var authority: [UInt8] = []
-  /// Its key in PEM, in the step `issue` alone.
+  /// The new CA's private key in PEM. It is sent only in the step `issue`.
   var authorityKey = ""
-  /// The fingerprints of the keys of the machines on the list.
+  /// The fingerprints of the keys of the hosts on the list.
   var serverKeys: [[UInt8]] = []
   var clientKeys: [[UInt8]] = []
   /// The fingerprints of the keys of the clients to prompt now.
@@ -50,7 +51,7 @@ struct OrderReply: Record {
   var knowsRotation = false
   /// Why the order was not carried out; empty if it was.
   var refusal = ""
-  /// A later rotation has reached this server, so the one that asks can never finish.
+  /// A later rotation has reached this server, so the rotation that sent the order can never finish.
   var isSuperseded = false
   var report: ServerReport?
 
@@ -76,11 +77,12 @@ public struct ServerReport: Record, Sendable {
 
   /// A server of any region that gossip or Raft knows.
   public struct Server: Record, Hashable, Sendable {
-    /// Its name without the region, or its address if only Raft knows it; its region; and its RPC address.
+    /// The server's name without the region, or its address if only Raft knows it; its region; and its RPC address.
     public var name = "", region = "", address = ""
-    /// Whether it is in the Raft configuration, and has a vote there. Only known for the reporting server's region.
+    /// Whether the server is in the Raft configuration, and has a vote there. Only known for the reporting server's
+    /// region.
     public var isMember = false, isVoter = false
-    /// Whether gossip takes it for alive, and for a server of Nomad.
+    /// Whether gossip reports the server as alive, and whether it runs HashiCorp Nomad.
     public var isAlive = false, isNomad = false
 
     public init() {}
@@ -98,11 +100,11 @@ public struct ServerReport: Record, Sendable {
 
   /// A node in the region's state.
   public struct Node: Record, Hashable, Sendable {
-    /// Its ID, its name and the address that it advertises.
+    /// The node's ID, name and advertised address.
     public var id = "", name = "", address = ""
-    /// Whether the servers miss its heartbeats.
+    /// Whether the servers miss the node's heartbeats.
     public var isDown = false
-    /// Whether it has `CertificateRenewal.attribute`.
+    /// Whether the node has `CertificateRenewal.attribute`.
     public var canRotate = false
 
     public init() {}
@@ -120,7 +122,7 @@ public struct ServerReport: Record, Sendable {
   public struct Session: Record, Hashable, Sendable {
     /// The node's ID and name, and the address from which the connection comes.
     public var node = "", name = "", address = ""
-    /// The fingerprints of the key that the handshake has proved, and of the CA that has vouched for it.
+    /// The fingerprints of the peer's key and of the CA that issued its certificate.
     public var key: [UInt8] = [], authority: [UInt8] = []
     /// Whether the certificate is a server's, as that of an agent which has both roles; and whether its key is banned.
     public var isServer = false, isBanned = false
@@ -138,11 +140,11 @@ public struct ServerReport: Record, Sendable {
     }
   }
 
-  /// What a client has said about itself when it was prompted, signed with its key.
+  /// The status that a client has reported after `Client.CheckCertificate`, signed with its key.
   struct CheckIn: Record, Hashable, Sendable {
-    /// Fingerprints: of its key, of the CA of its certificate, and of the CAs that it trusts.
+    /// The fingerprints of the client's key, of its certificate's issuer, and of the CAs that it trusts.
     var key: [UInt8] = [], issuer: [UInt8] = [], trusted: [[UInt8]] = []
-    /// Why its last renewal has failed; empty if it has not.
+    /// Why the client's last renewal has failed; empty if it has not.
     var failure = ""
 
     mutating func declare(_ field: inout Fields) {
@@ -165,7 +167,7 @@ public struct ServerReport: Record, Sendable {
   public var nodes: [Node] = []
   /// The connections of nodes, except those that the query has as listed.
   public var sessions: [Session] = []
-  /// The fingerprints of the CAs that it trusts, oldest first.
+  /// The fingerprints of the CAs that the reporting server trusts, oldest first.
   var trusted: [[UInt8]] = []
   var checkIns: [CheckIn] = []
 

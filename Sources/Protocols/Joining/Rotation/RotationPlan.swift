@@ -2,16 +2,17 @@ import Base
 import Crypto
 import Records
 
-/// What `nomadd rotate-ca` keeps on the server where it runs, so that it goes on with the same CA when it is repeated.
+/// The state that `nomadd rotate-ca` stores on the server where it runs, so that a repeated run continues with the same
+/// CA.
 ///
-/// How far it has come is not in it: the machines are asked. And a CA that the server merely trusts is never taken up,
-/// because the thief of the former one may have put it there.
+/// Progress is not stored, but queried from the hosts. A run never continues with a CA that the server merely trusts,
+/// because an attacker with the former CA's key may have added that CA.
 public struct RotationPlan: Record, Sendable {
   /// The new CA, as `ClusterAuthority.pem`.
   private var authority = ""
   /// The fingerprint of the newest CA that this server trusted before.
   private var predecessor: [UInt8] = []
-  /// Words for `--without`. A machine that was left out once stays out, also if it is there the next time.
+  /// The arguments of `--without`. A host that was left out once stays out, even if it is reachable in the next run.
   public var excluded: [String] = []
   /// The `keyName` of each server that may have got the new CA's key.
   public var recipients: [String] = []
@@ -42,35 +43,35 @@ public struct RotationPlan: Record, Sendable {
   }
 }
 
-/// The machines of a cluster, as the operator is shown them before a rotation.
+/// The hosts of a cluster, as the operator is shown them before a rotation.
 public struct RotationList: Sendable {
   /// A server or a client.
   public struct Machine: Hashable, Sendable {
     /// `server` or `client`.
     public var role: PeerIdentity.Role
-    /// What it calls itself, its region, and its address: a server's RPC address, or the one that a client comes from.
+    /// The host's reported name, its region, and its address: a server's RPC address, or a client's source address.
     public var name: String, region: String, address: String
-    /// The fingerprint of the key that it has proved; empty if it was not reached.
+    /// The fingerprint of the key from the host's TLS handshake; empty if the host was not reached.
     public var key: [UInt8] = []
     /// The ID of a client's node.
     var node = ""
-    /// Why it is left out, as a clause; empty if it is not.
+    /// Why the host is left out, as a clause; empty if it is not.
     public var reason = ""
 
-    /// `PublicKey.name` of its key; empty if it was not reached.
+    /// `PublicKey.name` of the host's key; empty if the host was not reached.
     public var keyName: String { key.prefix(8).hexadecimal }
 
-    /// The word for `--without` that names it and, if possible, no other.
+    /// The argument for `--without` that names this host and, if possible, no other.
     public var identifier: String { role == .server ? "\(name).\(region)" : key.isEmpty ? node : keyName }
 
-    /// Whether a word of `--without` means this machine.
+    /// Whether an argument of `--without` matches this host.
     func isNamed(by word: String) -> Bool {
       !word.isEmpty
         && ([name, "\(name).\(region)", region, address, keyName].contains(word)
           || SocketAddress(address).map { "\($0.host)" } == word || (word.count >= 8 && node.hasPrefix(word)))
     }
 
-    /// The texts come from machines that may be the thief's, and go to a terminal.
+    /// Removes control characters, because the texts may come from an attacker's host and are printed to a terminal.
     init(_ role: PeerIdentity.Role, name: String, region: String, address: String) {
       self.role = role
       self.name = JoinAcceptor.printable(name)
@@ -91,9 +92,9 @@ public struct RotationList: Sendable {
     }
   }
 
-  /// Those that are given the new CA's key, if they are servers, or a certificate of it.
+  /// The hosts that take part. Servers get the new CA's key, and clients get a certificate of the new CA.
   public var included: [Machine] = []
-  /// Those that get nothing, and are shut out by the last step.
+  /// The hosts that get nothing, and are shut out by the last step.
   public var leftOut: [Machine] = []
   /// The Raft configurations in which the included servers were found to be a quorum.
   var raftMembers: Set<RaftMember> = []

@@ -1,16 +1,16 @@
 import Base
 import Crypto
 
-/// Takes the machines on a list through the steps of a rotation. In each step the servers go first and the clients
-/// follow, and a step is over only when every machine has proved with its own key that it has taken it.
+/// Takes the hosts on a list through the steps of a rotation. In each step the servers go first and the clients follow,
+/// and a step is over only when every host has proved with its own key that it has taken the step.
 ///
-/// It always begins with the first step, since orders that were carried out before change nothing.
+/// A run always begins with the first step, since orders that were carried out before change nothing.
 ///
 /// Calling order: carry out `requests` in an `OrderRound` and pass the answers to `handle`, until `step` is nil.
 public struct RotationProgress: Sendable {
   /// Why a rotation has stopped. The cluster works in every state in which it can stop.
   public enum Failure: Error, Sendable {
-    /// These machines have not taken the step in time; each has its `reason`.
+    /// These hosts have not taken the step in time; each has its `reason`.
     case stalled(RotationStep, [RotationList.Machine])
     /// A later rotation has reached the server with this name, so the plan is void.
     case superseded(String)
@@ -21,35 +21,35 @@ public struct RotationProgress: Sendable {
 
   private typealias Machine = RotationList.Machine
 
-  /// Each prompt costs a server a handshake and a signature.
+  /// The most clients that are prompted in one round. Each prompt costs a server a handshake and a signature.
   static let promptsPerRound = 256
 
   /// The step that is under way; nil when the last is over.
   public private(set) var step: RotationStep? = .trust
-  /// The list, with the machines that have appeared since among the included or the left out.
+  /// The list, with the hosts that have appeared since among the included or the left out.
   public private(set) var list: RotationList
 
   private let current: ClusterAuthority
   private let successor: CertificateAuthority
   private let servers: [(machine: Machine, address: SocketAddress)]
   private let clients: [Machine]
-  /// The keys of the machines that the operator has left out.
+  /// The keys of the hosts that the operator has left out.
   private let shutOut: Set<[UInt8]>
   private let patience: Interval
   /// Whether all servers were seen to have taken the step in the last round.
   private var haveServersMoved = false
-  /// The keys of the clients that have taken the step, and what others have said about their failures.
+  /// The keys of the clients that have taken the step. `complaints` holds the errors that other clients have reported.
   private var moved: Set<[UInt8]> = []
   private var complaints: [[UInt8]: String] = [:]
-  /// Machines that are not on the list, and may have joined with a token of the new CA. They too trust the former one.
+  /// Hosts that are not on the list, and may have joined with a token of the new CA. They too trust the former CA.
   private var lateServers: [(machine: Machine, address: SocketAddress)] = []
   private var lateClients: [Machine] = []
   private var round = 0
-  /// The fewest machines that the step has been waiting for, and since when.
+  /// The fewest hosts that the step has been waiting for, and since when.
   private var best: (count: Int, since: Instant)
 
-  /// `current` is the authority of this machine's server. The rotation stops when no further machine has taken a step
-  /// for the time of `patience`.
+  /// `current` is the authority of this host's server. The rotation stops when no further host has taken a step for the
+  /// time of `patience`.
   public init(
     _ list: RotationList, from current: ClusterAuthority, to successor: CertificateAuthority, patience: Interval,
     at now: Instant
@@ -162,7 +162,7 @@ public struct RotationProgress: Sendable {
     return newcomer.map { Machine($0) }
   }
 
-  /// Takes in what clients have said, and finds the machines that are not on the list.
+  /// Processes the clients' check-ins, and finds the hosts that are not on the list.
   private mutating func read(_ reports: [ServerReport], in step: RotationStep) {
     for checkIn in reports.flatMap(\.checkIns) {
       if isTaken(step, issuer: checkIn.issuer, trusted: checkIn.trusted) {
@@ -190,7 +190,7 @@ public struct RotationProgress: Sendable {
     }
   }
 
-  /// A machine that is not on the list counts as left out, until it is seen to trust the new CA alone.
+  /// A host that is not on the list counts as left out, until it is seen to trust the new CA alone.
   private mutating func mention(_ machine: Machine) {
     guard !(list.included + list.leftOut).contains(where: machine.isSame) else { return }
     list.add(machine, leftOutBecause: "it has appeared after the list was made")

@@ -1,11 +1,11 @@
 import Base
 import Crypto
 
-/// Finds out which machines a rotation would reach, and whether it can work at all. It changes nothing.
+/// Finds out which hosts a rotation would reach, and whether it can work at all. It changes nothing.
 ///
 /// Calling order: carry out `requests` in an `OrderRound` and pass the answers to `handle`, until that returns a list.
 public struct RotationSurvey: Sendable {
-  /// How long an election, or a client that is looking for another server, is waited for.
+  /// How long to wait for an election, or for a client that is looking for another server.
   static let patience = Interval.seconds(30)
 
   private let authority: ClusterAuthority
@@ -14,11 +14,11 @@ public struct RotationSurvey: Sendable {
   private let excluded: [String]
   private let excludedBefore: [String]
   private let givesUp: Instant
-  /// The servers that this machine's own has named, apart from itself; nil until it has answered.
+  /// The other servers that the local server has listed; nil until it has responded.
   private var others: [ServerReport.Server]?
 
-  /// `ownAddress` and `ownKey` are those of the server on this machine, whose `authority` it is. `excluded` are the
-  /// words of `--without`, each of which must name a machine; `excludedBefore` are those of the plan, which need not.
+  /// `authority`, `ownAddress` and `ownKey` belong to the local server. `excluded` are the arguments of `--without`,
+  /// each of which must match a host. `excludedBefore` are the arguments stored in the plan, which need not match.
   public init(
     _ authority: ClusterAuthority, ownAddress: SocketAddress, ownKey: PublicKey, excluded: [String],
     excludedBefore: [String], at now: Instant
@@ -76,18 +76,18 @@ public struct RotationSurvey: Sendable {
   }
 }
 
-/// What one round of a survey comes to.
+/// The result of one round of the `survey` step.
 private struct Findings {
   typealias Machine = RotationList.Machine
 
   let excluded: [String]
   var list = RotationList()
-  /// Why a rotation cannot work. Those in `passing` may be gone in a moment.
+  /// The reasons why a rotation cannot work. `passing` holds the reasons that may be temporary.
   var obstacles: [String] = []
   var passing: [String] = []
   /// A node is ready, but is connected to no server on the list.
   var awaitsClients = false
-  /// The reports of the servers on the list. What the others say is not believed.
+  /// The reports of the servers on the list. Reports of other servers are not trusted.
   private var reports: [ServerReport] = []
 
   private static let byOption = "--without names it"
@@ -150,8 +150,9 @@ private struct Findings {
     }
   }
 
-  /// A leader that is left out refuses the servers which have a certificate of the new CA already, and keeps the others
-  /// from electing one of them. Only going on with the rotation ends that, so then one follower is enough.
+  /// Whether the region counts as having a leader. A leader that is left out rejects the servers that already have a
+  /// certificate of the new CA, and keeps the others from electing one of them. Only finishing the rotation resolves
+  /// this, so in a partly rotated region one server that follows a leader is enough.
   private func hasLeader(_ region: String, isPartlyRotated: Bool) -> Bool {
     let ofRegion = reports.filter { $0.region == region }
     return isPartlyRotated ? ofRegion.contains(where: \.hasLeader) : ofRegion.allSatisfy(\.hasLeader)
@@ -175,7 +176,7 @@ private struct Findings {
         if let connected = sessions[node.id] {
           add(node, connected, in: report.region)
         } else if !ofServers.contains(node.id), !servers.contains([node.name, report.region]),
-          // A machine that was set up anew leaves its former node behind.
+          // A host that was set up anew leaves its former node behind.
           !(node.isDown && present.contains(node.name))
         {
           add(unconnected: node, in: report.region)

@@ -2,7 +2,7 @@ import Base
 import Gossip
 import MessagePack
 
-/// A question to all members (type 4).
+/// A query to all members (type 4).
 public struct SerfQuery: ~Escapable {
   /// The sender's query clock (`LTime`); with `id` it identifies the query.
   public let lamportTime: UInt64
@@ -22,9 +22,9 @@ public struct SerfQuery: ~Escapable {
   public let relayFactor: UInt8
   /// How long the sender waits for responses, in nanoseconds.
   public let timeout: Int64
-  /// Tells receivers what is asked.
+  /// The kind of query, such as `_serf_conflict`.
   public let name: RawSpan
-  /// The question's argument, opaque to Serf; may be empty.
+  /// The query's argument, opaque to Serf; may be empty.
   public let payload: RawSpan
 
   /// Bit of `flags`: members acknowledge the query when they receive it.

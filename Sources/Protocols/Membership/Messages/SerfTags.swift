@@ -5,7 +5,6 @@ import MessagePack
 public struct SerfTags: Hashable, Sendable {
   /// One key with its value, such as `role` and `nomad`.
   public struct Tag: Hashable, Sendable {
-    /// The tag's name, unique within a member's tags.
     public let key: String
     /// Always text, even for numbers.
     public let value: String

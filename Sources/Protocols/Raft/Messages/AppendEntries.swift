@@ -103,7 +103,7 @@ public struct AppendEntriesRequest: Hashable, Sendable {
   }
 }
 
-/// Answer to `AppendEntriesRequest`.
+/// The response to `AppendEntriesRequest`.
 public struct AppendEntriesResponse: Hashable, Sendable {
   /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader
@@ -118,7 +118,7 @@ public struct AppendEntriesResponse: Hashable, Sendable {
   /// The receiver's state is not part of the leader's history, and only a snapshot can replace it. An extension of
   /// nomadd, which is sent only when it is true.
   public var needsSnapshot = false
-  /// A padded request gets a padded answer, which tries the link in the other direction.
+  /// A padded request gets a padded response, which tests the link in the other direction.
   var isPadded = false
 
   public init(header: RaftHeader, term: Term, lastIndex: LogIndex, success: Bool, noRetryBackoff: Bool = false) {

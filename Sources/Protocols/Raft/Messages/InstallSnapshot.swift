@@ -101,7 +101,7 @@ public struct InstallSnapshotRequest: Hashable, Sendable {
   }
 }
 
-/// Answer to `InstallSnapshotRequest`. Go nodes send version 0 in its header, and no peer checks it.
+/// The response to `InstallSnapshotRequest`. Go nodes send version 0 in its header, and no peer checks it.
 public struct InstallSnapshotResponse: Hashable, Sendable {
   /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader

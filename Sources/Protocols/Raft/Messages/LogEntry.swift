@@ -22,14 +22,15 @@ public struct LogEntry: Hashable, Sendable {
     /// The entry's data is an encoded `RaftConfiguration`.
     public static let configuration = Kind(5)
 
-    /// One of the above. We cannot tell what an unknown type does to the replicated state.
+    /// Whether the type is one of the constants above. We cannot tell what an unknown type does to the replicated
+    /// state.
     public var isKnown: Bool { value <= Self.configuration.value }
 
     /// True if the entry replaces the configuration.
     public var isConfiguration: Bool { self == .configuration || self == .addPeer || self == .removePeer }
   }
 
-  /// Its position in the log, counted from 1.
+  /// The entry's position in the log, counted from 1.
   public var index: LogIndex
   /// The term of the leader that created the entry.
   public var term: Term
@@ -68,7 +69,7 @@ extension LogEntry {
       default: try reader.skip()
       }
     }
-    // The first index is 1. An entry takes far more memory than an empty object takes bytes.
+    // The first index is 1. This also rejects empty maps, which take one byte on the wire but far more in memory.
     guard index > 0 else { throw .malformed }
   }
 

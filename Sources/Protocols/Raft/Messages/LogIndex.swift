@@ -13,7 +13,7 @@ public struct LogIndex: Hashable, Comparable, Sendable, ExpressibleByIntegerLite
 
   /// The following index; saturates at the maximum.
   @inlinable public var next: LogIndex { self + 1 }
-  /// 0 stays 0.
+  /// The preceding index; saturates at 0.
   @inlinable public var previous: LogIndex { LogIndex(value == 0 ? 0 : value - 1) }
 
   @inlinable public static func < (a: LogIndex, b: LogIndex) -> Bool { a.value < b.value }

@@ -15,7 +15,7 @@ public enum RaftWire {
   public static let snapshotBytesMax = 1 << 40
   /// Servers in one configuration.
   public static let serversMax = 256
-  /// Applies to a server ID or address.
+  /// The size limit of a server ID or address.
   public static let nameBytesMax = 512
 }
 

@@ -24,7 +24,7 @@ public struct RaftRequestDecoder: Sendable {
   /// Bytes held for incomplete requests.
   public var bufferedBytes: Int { buffer.count + (snapshot?.state.count ?? 0) }
 
-  /// What has arrived of a snapshot that has started and is not complete.
+  /// The state received so far of an incomplete snapshot; nil if no snapshot is arriving.
   public var partialState: Spool? { snapshot?.state }
 
   /// Takes the next chunk of the connection; `next` decodes it.
@@ -64,7 +64,7 @@ public struct RaftRequestDecoder: Sendable {
       scanner = MessagePackScanner(values: 1)
     }
     guard let kind else { return nil }
-    // A copy of a few words, because the buffer is borrowed from `self` in the meantime.
+    // The scanner is small, and is copied because the buffer is borrowed from `self` in the meantime.
     var scanner = scanner
     defer { self.scanner = scanner }
     guard try scanner.advance(over: buffer.bytes, limit: RaftWire.requestBytesMax) else { return nil }
@@ -97,7 +97,7 @@ public struct RaftReplyDecoder: Sendable {
 
   /// The next complete reply; `kind` is that of the oldest unanswered request.
   public mutating func next(to kind: RaftRequestKind) throws(WireError) -> RaftReply? {
-    // A copy of a few words, because the buffer is borrowed from `self` in the meantime.
+    // The scanner is small, and is copied because the buffer is borrowed from `self` in the meantime.
     var scanner = scanner
     defer { self.scanner = scanner }
     guard try scanner.advance(over: buffer.bytes, limit: RaftWire.replyBytesMax) else { return nil }

@@ -45,11 +45,11 @@ public struct RequestPreVoteRequest: Hashable, Sendable {
   }
 }
 
-/// Answer to `RequestPreVoteRequest`.
+/// The response to `RequestPreVoteRequest`.
 public struct RequestPreVoteResponse: Hashable, Sendable {
   /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader
-  /// The term that the responder answers with.
+  /// The higher of the requested term and the responder's own term.
   public var term: Term
   /// Whether the responder would vote for the candidate; it promises nothing.
   public var granted: Bool

@@ -59,7 +59,7 @@ public struct RequestVoteRequest: Hashable, Sendable {
   }
 }
 
-/// Answer to `RequestVoteRequest`. The legacy field `Peers` is sent as nil and ignored.
+/// The response to `RequestVoteRequest`. The legacy field `Peers` is sent as nil and ignored.
 public struct RequestVoteResponse: Hashable, Sendable {
   /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader

@@ -25,7 +25,7 @@ public struct TimeoutNowRequest: Hashable, Sendable {
   }
 }
 
-/// Answer to `TimeoutNowRequest`; contains only a header with version 0.
+/// The response to `TimeoutNowRequest`; contains only a header with version 0.
 public struct TimeoutNowResponse: Hashable, Sendable {
   /// The responder's protocol version and, if sent, its identity.
   public var header: RaftHeader

@@ -1,9 +1,10 @@
 import Base
 
-/// The side that is asked: promises at most one proposal at a time, durably, and remembers it until it is decided
+/// The acceptor's side: a server promises at most one proposal at a time, durably, and remembers it until it is decided
 /// or aborted.
 extension BootstrapMachine {
-  /// `isFromSender`: it came from the host that the sender says it is.
+  /// Handles a bootstrap request. `isFromSender` is true if the request came from the host of the sender's claimed
+  /// address.
   public mutating func handle(
     request: BootstrapRequest, token: BootstrapRequestToken, isFromSender: Bool = true, at now: Instant
   ) {
@@ -23,7 +24,8 @@ extension BootstrapMachine {
       reply(token, BootstrapReply(.yes))
       if phase == .promised { askForOutcome(at: now) }
     case .prepare where phase != .done && !view.hasSynced && !request.isForced && postponed.count < Self.serversMax:
-      // It takes one exchange more, a matter of milliseconds. Whoever asks waits as long as for a silent server.
+      // The reply waits for our first gossip state exchange, which usually takes milliseconds. At worst the proposer
+      // times out, as for a silent server.
       postponed.append((request, token))
     case .prepare: reply(token, answer(toPrepare: request))
     case .accept: accept(request, token, at: now)
@@ -37,7 +39,8 @@ extension BootstrapMachine {
     view.peers.contains { $0.server == server && $0.isAlive }
   }
 
-  /// The sender's verdict on a ballot that came from another host; nil if there is none.
+  /// Finishes an `accept` that came from another host than its sender's, now that the sender was asked about the
+  /// ballot. `answer` is nil if the sender did not respond. Returns false if the call was not such a query.
   mutating func settleUnproven(_ call: BootstrapCallID, _ answer: BootstrapReply?, at now: Instant) -> Bool {
     guard let (request, token) = unproven.removeValue(forKey: call.number) else { return false }
     if answer?.answer == .undecided || answer?.answer == .decided {
@@ -61,7 +64,7 @@ extension BootstrapMachine {
   }
 
   private mutating func accept(_ request: BootstrapRequest, _ token: BootstrapRequestToken, at now: Instant) {
-    // First of all: a promise that is still on record here binds nobody once another cluster has taken this server in.
+    // This check comes first, because a stored promise is void once another cluster has added this server.
     if phase == .done {
       return reply(token, BootstrapReply(.no, reason: "\(configuration.name) has a Raft configuration already"))
     }
@@ -132,7 +135,7 @@ extension BootstrapMachine {
     }
   }
 
-  /// Reasons that do not depend on the proposed set.
+  /// A reason to reject the request that does not depend on the proposed servers, or nil.
   private func refusal(of request: BootstrapRequest) -> String? {
     if let promise = record.promise {
       return "\(configuration.name) has promised another first configuration (of \(promise.ballot.proposer))"

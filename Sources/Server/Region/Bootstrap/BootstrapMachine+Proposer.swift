@@ -1,6 +1,6 @@
 import Base
 
-/// The proposer's side: prepare (who is there?), accept (promise!), decide or abort.
+/// The proposer's side: find the available servers (prepare), collect their promises (accept), then decide or abort.
 extension BootstrapMachine {
   mutating func proposeIfDue(at now: Instant, random: inout RandomSource) {
     if bootstrapStatus == .ready, eligibleSince == nil { eligibleSince = now }
@@ -110,7 +110,8 @@ extension BootstrapMachine {
     if accepting.missing.isEmpty { decideProposal() }
   }
 
-  /// Durable before anybody is told: a proposer that forgot its decision could abort it after a restart.
+  /// Makes the decision durable before announcing it: a proposer that forgot its decision could abort it after a
+  /// restart.
   private mutating func decideProposal() {
     record.promise?.isDecided = true
     persist(.decide)

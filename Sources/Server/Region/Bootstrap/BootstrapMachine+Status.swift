@@ -9,13 +9,13 @@ extension BootstrapMachine {
     case tooFew(have: Int, need: Int)
     /// No join address has answered yet.
     case notJoined
-    /// Another value of `bootstrap_expect`, or a server that bootstraps alone.
+    /// These servers have another `bootstrap_expect`, or bootstrap alone.
     case conflicting(names: [String])
-    /// As many servers are known but out of reach as could form another first quorum.
+    /// Enough known servers are unreachable that they could form another first quorum.
     case tooManyOutside(names: [String], joinAddresses: Int)
-    /// A Nomad server is among them: it writes the first configuration under its own rules.
+    /// A Nomad server is among the peers: it writes the first configuration under its own rules.
     case leftToPeer(name: String)
-    /// A server that belongs to a cluster is in sight, whose leader will add this one.
+    /// Gossip shows a server that belongs to a cluster, whose leader will add this server.
     case joinsCluster(name: String)
     case finished
   }
@@ -56,13 +56,14 @@ extension BootstrapMachine {
     return view.peers.count { $0.isAlive && $0.isVoter && $0.expect == peer.expect } >= peer.expect
   }
 
-  /// A single founder need not ask servers that only wait to be added.
+  /// Whether the peer could be part of another first quorum. With `bootstrap_expect = 1`, peers that only wait to be
+  /// added do not count.
   private func mayFormAnother(_ peer: BootstrapView.Peer) -> Bool {
     peer.isVoter && (configuration.expect != 1 || peer.expect == 1 || peer.isEstablished)
   }
 
-  /// Alive voters that can be asked for a promise, without the local server. Those that expect nothing count, as in
-  /// Nomad, although they never propose.
+  /// Alive voters that can be asked for a promise, without the local server. Voters without `bootstrap_expect` count,
+  /// as in Nomad, although they never propose.
   var candidates: [BootstrapView.Peer] {
     view.peers.filter {
       $0.isAlive && $0.isVoter && $0.speaksBootstrap
@@ -77,7 +78,8 @@ extension BootstrapMachine {
     return known + (isForced ? 0 : view.unreachedJoinAddresses)
   }
 
-  /// The lowest ID goes first; each later one waits its turn, so that proposals seldom meet. Safety needs none of this.
+  /// When this server may propose. Servers take turns in the order of their IDs, so that proposals seldom collide.
+  /// Safety does not depend on this.
   var proposalInstant: Instant? {
     guard phase == .idle, bootstrapStatus == .ready, let since = eligibleSince else { return nil }
     let before = candidates.count { $0.expect != 0 && $0.server.id < configuration.own.id }

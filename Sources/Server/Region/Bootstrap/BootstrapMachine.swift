@@ -8,16 +8,17 @@ import Base
 /// where its limits are, is docs/internals/decisions/0001-first-quorum.md.
 ///
 /// Calling order: `update(view:)` whenever gossip, joining or Raft changed; `handle(request:)`, `handle(reply:)`,
-/// `handleNoReply` and `persisted` as the outside happens; `handleTimeout` at `deadline`. After each call the owner
-/// drains `directives`. When the view says that Raft is no longer pristine the machine stops permanently.
+/// `handleNoReply` and `persisted` for external events; `handleTimeout` at `deadline`. After each call the owner drains
+/// `directives`. When the view says that Raft is no longer pristine the machine stops permanently.
 public struct BootstrapMachine: Sendable {
   /// This server's identity and its `bootstrap_expect`.
   public struct Configuration: Hashable, Sendable {
     /// This server as the first configuration would list it.
     public var own: BootstrapServer
-    /// The server's name, for people.
+    /// The server's name as shown to operators.
     public var name: String
-    /// 0: never bootstraps. 1: alone, as soon as it is sure that there is no other cluster.
+    /// The setting `bootstrap_expect`. With 0 the server never bootstraps. With 1 it bootstraps alone, once it is sure
+    /// that there is no other cluster.
     public var expect: Int
     /// Servers that are added later by a leader must not form the first quorum.
     public var isVoter: Bool
@@ -32,8 +33,8 @@ public struct BootstrapMachine: Sendable {
 
   /// A first configuration of more members is refused as a mistake.
   public static let serversMax = 64
-  // The following times hold on a quiet machine. Each attempt that ends in silence doubles them, up to sixteen times:
-  // servers that are merely slow (a busy machine, a path of seconds) would otherwise give up on each other forever.
+  // The following times hold on a quiet host. Each attempt that times out doubles them, up to sixteen times: servers
+  // that are merely slow (a busy host, a path of seconds) would otherwise give up on each other forever.
   static let prepareTimeout = Interval.milliseconds(300)
   static let resendInterval = Interval.milliseconds(250)
   static let acceptTimeout = Interval.seconds(2)
@@ -41,13 +42,13 @@ public struct BootstrapMachine: Sendable {
   static let queryInterval = Interval.milliseconds(500)
   static let callTimeoutMin = Interval.milliseconds(700)
   static let patienceMax = 16
-  /// How long a server that is not first in line leaves the proposal to each of those before it.
+  /// How long a server delays its proposal for each proposer with a lower ID.
   static let turnLength = Interval.milliseconds(400)
 
   enum Phase: Hashable, Sendable {
     /// Nothing in progress. Next: `preparing`, `promised`, `done`.
     case idle
-    /// Asked who is there. Next: `persisting(.accepting)` or `idle`.
+    /// Waiting for the responses to `prepare`. Next: `persisting(.accepting)` or `idle`.
     case preparing(Preparing)
     /// A record is on its way to the disk; what follows is in `afterPersist`.
     case persisting
@@ -98,7 +99,7 @@ public struct BootstrapMachine: Sendable {
   var unproven: [UInt64: (BootstrapRequest, BootstrapRequestToken)] = [:]
   /// Prepare requests deferred until this server has looked for peers.
   var postponed: [(BootstrapRequest, BootstrapRequestToken)] = []
-  /// Refusals and silences of the last attempt by server ID, for the quorum report.
+  /// The rejections and timeouts of the last attempt by server ID, for the quorum report.
   public internal(set) var obstacles: [String: String] = [:]
   /// What the owner must do, in order; the owner empties it.
   public var directives: [BootstrapDirective] = []
@@ -127,7 +128,7 @@ public struct BootstrapMachine: Sendable {
   /// How long the owner waits for the answer to a call before it reports `handleNoReply`.
   public var callTimeout: Interval { Self.callTimeoutMin * patience }
 
-  /// A peer timed out.
+  /// Doubles the timeout multiplier after a peer has timed out.
   mutating func becomePatient() { patience = min(patience * 2, Self.patienceMax) }
 
   /// The timeout with backoff and jitter applied.
@@ -135,7 +136,8 @@ public struct BootstrapMachine: Sendable {
     patience == 1 ? time : time * patience + random.interval(.zero, time * patience / 4)
   }
 
-  /// What this server is committed to, if anything: a Nomad server that asks for Raft peers is told so.
+  /// The servers of the promised configuration; empty without a promise. A Nomad server that asks for Raft peers gets
+  /// this list.
   public var promisedServers: [BootstrapServer] { record.promise?.servers ?? [] }
 
   /// The ID of the cluster that was agreed on. Nil for a server that founds one alone, and draws the ID itself.

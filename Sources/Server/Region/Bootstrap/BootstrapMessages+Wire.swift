@@ -49,7 +49,7 @@ extension BootstrapReply: Record {
   }
 }
 
-/// The form on disk. A checksum is the file store's business.
+/// The form on disk. Checksums are left to the file store.
 extension BootstrapRecord: WireValue {
   private struct Stored: Record {
     var version: UInt64 = 1
@@ -69,7 +69,7 @@ extension BootstrapRecord: WireValue {
     }
   }
 
-  /// Errors: any damage; a version that this program does not know is `.malformed`.
+  /// Throws if the record is damaged, and `.malformed` for an unknown version.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
     var stored = try Stored(&reader)
     guard stored.version == 1 else { throw .malformed }

@@ -46,7 +46,7 @@ public struct BootstrapRecord: Hashable, Sendable {
     public var servers: [BootstrapServer]
     /// Whether every server is known to have promised, so that the configuration may be written.
     public var isDecided: Bool
-    /// The ID that the cluster gets; empty if the proposer is too old to draw one.
+    /// The ID that the cluster gets; empty if the proposer runs an older version that generates none.
     public var cluster = ""
   }
 
@@ -57,21 +57,21 @@ public struct BootstrapRecord: Hashable, Sendable {
 public struct BootstrapView: Hashable, Sendable {
   /// A server of our own region known to gossip, in any state but left.
   public struct Peer: Hashable, Sendable {
-    /// Its Raft ID and address.
+    /// The peer's Raft ID and address.
     public var server: BootstrapServer
-    /// The server's name, for people.
+    /// The server's name as shown to operators.
     public var name: String
     /// 0 when the server announces none.
     public var expect: Int
-    /// Whether gossip believes that it is running.
+    /// Whether gossip believes that the peer is running.
     public var isAlive: Bool
-    /// False if it announces itself as a non-voter.
+    /// False if the peer announces itself as a non-voter.
     public var isVoter: Bool
     /// Carries the tag `bootstrap`: it has made, or will make, a cluster alone.
     public var bootstrapsAlone: Bool
     /// Speaks nomadd's bootstrap protocol.
     public var speaksBootstrap: Bool
-    /// It belongs to a cluster already, or may.
+    /// Whether the peer belongs, or may belong, to a cluster already.
     public var isEstablished = false
 
     public init(
@@ -90,14 +90,14 @@ public struct BootstrapView: Hashable, Sendable {
 
   /// Every server but the local server, sorted by ID.
   public var peers: [Peer]
-  /// Machines among the join addresses that never answered and are no known peer: servers that may exist.
+  /// Hosts among the join addresses that never answered and are no known peer: servers that may exist.
   public var unreachedJoinAddresses: Int
   /// Raft has no term, entry or snapshot.
   public var isPristine: Bool
-  /// An exchange of state that this server began with one of its join addresses is complete, or it is itself what
-  /// others join. Before that it may know nobody of a whole other quorum.
+  /// Whether this server has completed a state exchange that it began with a join address, or is itself the server that
+  /// the others join. Until then it could be unaware of a whole other quorum.
   public var hasSynced: Bool
-  /// An operator has declared that no server runs where nothing answers.
+  /// An operator has declared that no server runs at the unreachable addresses (`nomad server bootstrap`).
   public var isForced = false
 
   public init(peers: [Peer], unreachedJoinAddresses: Int, isPristine: Bool, hasSynced: Bool = true) {
@@ -152,7 +152,7 @@ public struct BootstrapRequest: Hashable, Sendable {
 
 /// The answer to a `BootstrapRequest`.
 public struct BootstrapReply: Hashable, Sendable {
-  /// The verdict; the raw value is the wire field `Answer`.
+  /// The result; the raw value is the wire field `Answer`.
   public enum Answer: String, Hashable, Sendable, CaseIterable {
     case yes
     /// Refused; `reason` says why in words for the quorum report.
@@ -163,7 +163,6 @@ public struct BootstrapReply: Hashable, Sendable {
     case decided, aborted, undecided
   }
 
-  /// What the asked server says to the request.
   public var answer: Answer
   /// Why the answer is `no`, in words; may be empty.
   public var reason: String
@@ -188,14 +187,14 @@ public enum BootstrapDirective: Hashable, Sendable {
 
 /// Matches a reply, or its absence, to the request that the machine sent.
 public struct BootstrapCallID: Hashable, Sendable {
-  /// Only tells one from another; the value has no other meaning.
+  /// An opaque value that only distinguishes this identifier from others.
   public var number: UInt64
   public init(number: UInt64) { self.number = number }
 }
 
 /// Chosen by the owner to find the request again that a delayed reply answers.
 public struct BootstrapRequestToken: Hashable, Sendable {
-  /// Only tells one from another; the value has no other meaning.
+  /// An opaque value that only distinguishes this identifier from others.
   public var number: UInt64
   public init(number: UInt64) { self.number = number }
 }

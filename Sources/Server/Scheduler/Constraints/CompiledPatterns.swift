@@ -1,8 +1,8 @@
 import Patterns
 import Synchronization
 
-/// The regular expressions that were compiled lately. Conditions are made anew for each group and each search, so a job
-/// could otherwise multiply the cost of compiling at will. It changes no result.
+/// A cache of compiled regular expressions. Conditions are rebuilt for each group and each search, so without the cache
+/// a job could multiply the cost of compiling at will.
 enum CompiledPatterns {
   private struct Memory {
     /// Nil: the text is invalid.
@@ -11,7 +11,8 @@ enum CompiledPatterns {
   }
 
   private static let memory = Mutex(Memory())
-  /// In `Pattern.size`. It holds all that admission allows one job, and is emptied when it is full.
+  /// The cache's capacity, in units of `Pattern.size`: enough for any job that passes admission. A full cache is
+  /// emptied.
   private static let weightMax = 2_000_000
   private static let weightOfEach = 64
 

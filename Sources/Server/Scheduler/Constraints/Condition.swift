@@ -49,7 +49,7 @@ struct Condition {
 
   var isUnique: Bool { left.isUnique || right.isUnique }
 
-  /// Of checking one node, for `WorkBudget`.
+  /// The cost of checking one node, for `WorkBudget`.
   var cost: Int {
     let bytes = text.utf8.count
     return switch comparison {

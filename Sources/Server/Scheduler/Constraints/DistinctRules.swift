@@ -41,7 +41,7 @@ struct DistinctRules {
   /// Whether a placement also affects the feasibility of other nodes.
   var affectsOtherNodes: Bool { !properties.isEmpty }
 
-  /// Of recounting and checking one node, for `WorkBudget`.
+  /// The cost of recounting and checking one node, for `WorkBudget`.
   var cost: Int { properties.reduce(0) { $0 + 300 + $1.name.utf8.count } }
 
   /// Recounts. Call before `obstacle` after adding or removing allocations.

@@ -1,18 +1,18 @@
 import Wire
 import Workload
 
-/// What Nomad's clients can do and nomadd's cannot, and what no attribute or driver of a node stands for.
+/// A feature that Nomad clients have and nomadd clients lack, and that no node attribute or driver advertises.
 public enum NomadFeature: Hashable, Sendable {
   case connect, ipv6Address, storagePlugin, foreignArtifact
 
-  /// Those that the group's services need.
+  /// The features that the group's services need.
   public static func needed(byServicesOf group: JobGroup) -> [Self] {
     let services = group.allServices
     return (services.contains { $0.has(\.connect) } ? [.connect] : [])
       + (services.contains { $0.addressMode == "alloc_ipv6" } ? [.ipv6Address] : [])
   }
 
-  /// Those that the rest of a task needs. O(bytes of its templates).
+  /// The features that a task needs, apart from its services. O(bytes of its templates).
   public static func needed(by task: JobTask) -> [Self] {
     var features: [Self] = task.has(\.storagePlugin) ? [.storagePlugin] : []
     if task.artifacts.contains(where: { isForeign(source: $0.source) }) { features.append(.foreignArtifact) }
@@ -20,7 +20,7 @@ public enum NomadFeature: Hashable, Sendable {
     return features
   }
 
-  /// What keeps a group with such needs from nomadd's clients, where it could only fail.
+  /// The constraint that keeps a group off nomadd clients if the group needs any of these features.
   static func constraints(for group: JobGroup) -> [Constraint] {
     if needed(byServicesOf: group).isEmpty, group.tasks.allSatisfy({ needed(by: $0).isEmpty }) { return [] }
     return [Constraint(left: "${attr.\(ServersChanged.attribute.name)}", operand: "is_not_set", right: "")]
@@ -32,8 +32,8 @@ public enum NomadFeature: Hashable, Sendable {
       || (!host.contains(":") && [".amazonaws.com", ".googleapis.com"].contains(where: host.hasSuffix))
   }
 
-  /// Parsing is too slow for the loop. This looks at each action up to its first string or comment, so it misses a few
-  /// calls, which then fail their task, and takes nothing else for one.
+  /// Whether the template calls a Connect function. Parsing is too slow for the event loop, so each action is only
+  /// scanned up to its first string or comment. There are no false positives; a missed call fails its task later.
   private static func asksConnect(_ template: TemplateBlock) -> Bool {
     guard template.leftDelimiter == "{{", template.rightDelimiter == "}}" else { return false }
     let text = Array(template.data.utf8)

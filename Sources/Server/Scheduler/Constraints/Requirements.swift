@@ -16,14 +16,14 @@ struct Requirements {
   private let canLackConsul: Bool
   /// Some volumes are per allocation, so the result for one allocation does not apply to the others.
   let dependsOnNameIndex: Bool
-  /// For `WorkBudget`: of checking a kind of node, and of checking what is unique to a node.
+  /// The cost, for `WorkBudget`, of checking one node kind and of checking one node's unique attributes.
   let cost: (kind: Int, node: Int)
 
   /// Operands that do not apply to a single node; `DistinctRules` handles them.
   static let distinctOperands: Set<String> = ["distinct_hosts", "distinct_property"]
 
   init(_ group: JobGroup, of job: Job) {
-    // Closures, because a key path to a field of a block is built at every use, which takes microseconds.
+    // These are closures, because a key path to a field of a block is built at every use, which takes microseconds.
     var constraints = job.constraints + group.constraints + group.tasks.flatMap { $0.constraints }
     constraints += NomadFeature.constraints(for: group)
     let all = constraints.filter { !Self.distinctOperands.contains($0.operand) }.map(Condition.init)
@@ -48,13 +48,14 @@ struct Requirements {
     )
   }
 
-  /// Of `fits`.
+  /// The cost of `fits`.
   var totalCost: Int { cost.kind + cost.node }
 
   /// Whether nodes of the kind are considered at all.
   func isInScope(_ kind: NodeKind) -> Bool { Self.isInScope(kind, pool: pool, datacenters: datacenters) }
 
-  /// The same, without the cost of preparing a job's constraints. An empty pool is the default one.
+  /// Whether nodes of the kind are in the pool and the datacenters, without the cost of preparing a job's constraints.
+  /// An empty pool is the default one.
   static func isInScope(_ kind: NodeKind, pool: String, datacenters: [String]) -> Bool {
     (pool == "all" || kind.pool == (pool.isEmpty ? "default" : pool))
       && (datacenters.isEmpty || datacenters.contains { Self.matches(kind.datacenter[...], $0[...]) })
@@ -131,7 +132,7 @@ struct Requirements {
 
 extension Requirements {
   /// Whether the node at an index is feasible for the group, ignoring capacity. A volume that is not ready keeps new
-  /// allocations away, but is no reason to stop one that has it.
+  /// allocations away, but is no reason to stop an allocation that already uses it.
   func fits(_ slot: Int, in fleet: Fleet, allocation: Int = 0) -> Bool {
     guard let kind = fleet.kind(at: slot), isInScope(kind) else { return false }
     switch obstacle(on: kind, allocation: allocation) {

@@ -6,7 +6,7 @@ enum Target: Hashable {
   case nodeID, nodeName, datacenter, nodeClass, pool
   case attribute(String)
   case meta(String)
-  /// No node has it.
+  /// An unknown variable, for which no node has a value.
   case missing
 
   init(_ text: String) {

@@ -2,10 +2,10 @@ import Workload
 
 /// Why an allocation cannot have a node's dynamic host volume.
 public enum VolumeProblem: Hashable, Sendable {
-  /// It is being created or deleted, or the servers have no record of it.
+  /// The volume is being created or deleted, or the servers have no record of it.
   case notReady
   case otherNamespace
-  /// It lacks the capability that the job asks for.
+  /// The volume lacks the capability that the job asks for.
   case lacks(HostVolume.Capability)
   /// The job wants to be the only writer, and there is another.
   case hasWriter
@@ -13,35 +13,36 @@ public enum VolumeProblem: Hashable, Sendable {
   case notClaimed
 }
 
-/// How the volumes of one allocation differ from those of its group's others.
+/// The volume restrictions that apply to one allocation rather than to its whole group.
 struct VolumeRequirement: Hashable {
-  /// Its name index, if the group has volumes per allocation.
+  /// The allocation's name index, if the group has volumes per allocation.
   var index = 0
-  /// By fleet index: the nodes whose volumes it may not have.
+  /// The nodes whose volumes the allocation may not use, by fleet index.
   var exclusions: [Int: FilterReason] = [:]
 }
 
-/// What a placement may not use because of other allocations: volumes that have their one writer, and all but the
-/// claimed ones of a sticky group.
+/// Excludes the volumes that a placement may not use because of other allocations: single-writer volumes that already
+/// have a writer and, for a sticky group, volumes that the group has not claimed.
 struct VolumeRules {
   /// By the volume's name and then by fleet index: the stored allocations that write to it. Filled when needed.
   private var writers: [String: [Int: [AllocationID]]] = [:]
 
-  /// The volumes of the group in hand that need a look for each allocation.
+  /// The current group's volumes that must be checked for each allocation.
   private var current: (group: String, version: UInt64, perAllocation: [VolumeRequest], guarded: [VolumeRequest])?
-  /// The wish of that group's first allocation whose own volume is on no node. It stands for all such, or each would
-  /// have the fleet searched in vain.
+  /// The requirement of the group's first allocation whose `per_alloc` volume exists on no node. All such allocations
+  /// share this value, so that the failing search runs only once.
   private var hopeless: VolumeRequirement?
   /// The names of all volumes of the fleet. Filled when needed.
   private var offered: Set<String>?
 
-  /// Whether the last wish depended on the allocation's name.
+  /// Whether the last `VolumeRequirement` depended on the allocation's name.
   var dependsOnNameIndex: Bool { current?.perAllocation.isEmpty == false }
 
-  /// Of the last wish, for `WorkBudget`. `allocations` are the job's, stored and planned.
+  /// The cost of computing the last `VolumeRequirement`, for `WorkBudget`. `allocations` are the job's, stored and
+  /// planned.
   func cost(nodes: Int, allocations: Int) -> Int { (current?.guarded.count ?? 0) * (200 * nodes + 500 * allocations) }
 
-  /// `plan` is what has been decided so far. O(nodes + allocations) for a group with such volumes.
+  /// `plan` holds the decisions so far. O(nodes + allocations) for a group with sticky or single-writer volumes.
   mutating func volumeRequirement(
     for request: PlacementRequest, of group: JobGroup, _ plan: Plan, on snapshot: some SchedulerSnapshot
   ) -> VolumeRequirement {
@@ -84,8 +85,8 @@ struct VolumeRules {
     return volumeRequirement
   }
 
-  /// Those of `slots` where the volume has a writer. One that is told to stop counts until it has, unless it is the
-  /// predecessor, for whose end the client waits.
+  /// The nodes among `slots` where the volume has a writer. A stopping allocation counts until it has ended, except for
+  /// `previous`: the client waits for that allocation before it starts the replacement.
   private mutating func written(
     _ name: String, at slots: [Int], replacing previous: Allocation?, _ plan: Plan, _ snapshot: some SchedulerSnapshot
   ) -> [Int] {
@@ -125,8 +126,8 @@ struct VolumeRules {
 }
 
 extension Fleet {
-  /// The nodes on which a new volume could be created, those with the fewest dynamic volumes first, and how many others
-  /// of its pool have one of that name or are not fit for it.
+  /// The nodes on which a new volume could be created, fewest dynamic volumes first. Of the pool's other nodes, `taken`
+  /// already have a volume of that name and `unfit` are infeasible.
   public func nodes(for volume: HostVolume) -> (fit: [RecordID<NodeProfile>], taken: Int, unfit: Int) {
     let conditions = volume.conditions.map { Condition($0.constraint) }
     let plugin = VolumeSite.attribute(ofPlugin: volume.site.plugin)

@@ -49,7 +49,7 @@ struct DeploymentPlan {
       group.desiredTotal = target.total
       group.desiredCanaries = target.canaries
       if job.isRestart {
-        // There is no new version to judge, and going back would only stop the instances that are healthy again.
+        // A restart has no new version to validate, and a revert would only stop the healthy allocations again.
         group.autoPromote = target.canaries > 0
         group.autoRevert = false
       }

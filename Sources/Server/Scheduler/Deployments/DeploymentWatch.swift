@@ -90,8 +90,8 @@ extension Deployment {
       }
   }
 
-  /// A canary that was found healthy, and whose checks or tasks fail now. A deployment judges each allocation once,
-  /// so promoting it would replace working allocations with broken ones. A nil `names` means all groups.
+  /// A canary that was found healthy, and whose checks or tasks fail now. An allocation's deployment health is set only
+  /// once, so a promotion would replace working allocations with broken ones. A nil `names` means all groups.
   public func relapsedCanary(in names: [String]?, allocation: (AllocationID) -> Allocation?) -> Allocation? {
     let waiting = groups.filter { names?.contains($0.name) != false && !$0.value.isPromoted }
     return waiting.flatMap { $0.value.placedCanaries }.compactMap(allocation).first { canary in

@@ -46,7 +46,7 @@ public enum EvaluationCauses {
   public static func trigger(of new: Allocation, replacing old: Allocation, jobExists: Bool) -> String? {
     if !jobExists { return new.clientStatus.hasEnded ? Trigger.jobDeregister : nil }
     if old.clientStatus == .unknown, new.clientStatus != .unknown { return Trigger.reconnect }
-    // The client killed it unprompted: no server was reachable, or a snapshot restore undid its stop.
+    // The client killed the allocation on its own: no server was reachable, or a snapshot restore undid its stop.
     if new.clientStatus == .complete, !old.clientStatus.hasEnded, new.desiredStatus == .run,
       new.job?.type.ends == false, new.group?.exitsOnItsOwn == false,
       new.taskStates().values.contains(where: { $0.decodedEvents().contains { $0.type == TaskEventType.killing } })

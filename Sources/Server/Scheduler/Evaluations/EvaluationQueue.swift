@@ -3,17 +3,17 @@ import Workload
 
 /// Evaluations in processing order: one at a time per job, highest priority first, then oldest first, within a round.
 ///
-/// Only the leader has one; it is filled from the state when a server becomes leader.
+/// Only the leader has this queue; it is filled from the state when a server becomes leader.
 public struct EvaluationQueue: Sendable {
   private struct Item: Sendable {
     let evaluation: Evaluation
     var notBefore: WallTime
     let number: UInt64
     let round: UInt64
-    /// Whether a heap refers to it.
+    /// Whether a heap refers to the item.
     var isListed = true
-    /// It is due before its stored time, which the scheduler takes for proof that it is still to come. So no pass for
-    /// another evaluation covers it.
+    /// Whether the item is due before its stored time, after a clock correction. The scheduler goes by the stored time
+    /// and considers the evaluation still delayed, so a pass for another evaluation does not cover it.
     var isEarly: Bool { notBefore < evaluation.notBefore }
   }
 
@@ -67,8 +67,8 @@ public struct EvaluationQueue: Sendable {
     list(item)
   }
 
-  /// The clock has been set, or this server has begun to lead. The delay of an evaluation that a wrong clock has dated
-  /// in the future begins at `now`. O(n).
+  /// Recomputes the delays after the clock was stepped or this server became leader. If clock skew dated an evaluation
+  /// in the future, its delay starts at `now`. O(n).
   public mutating func followClock(at now: WallTime) {
     delayed = Heap()
     for (job, waiting) in items {
@@ -83,8 +83,8 @@ public struct EvaluationQueue: Sendable {
     }
   }
 
-  /// Whatever is added from now on goes behind all that is waiting. So a job whose plans are slow takes turns with
-  /// the others, whatever its priority.
+  /// Queues all future evaluations behind the waiting ones, so that a job with slow plans takes turns with other jobs
+  /// regardless of its priority.
   public mutating func beginRound() { round += 1 }
 
   private mutating func list(_ item: Item) {

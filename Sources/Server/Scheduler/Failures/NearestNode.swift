@@ -25,10 +25,10 @@ struct NearestNode {
     demand = Demand(group, settings)
   }
 
-  /// Of `reason`, for `WorkBudget`.
+  /// The cost of `reason`, for `WorkBudget`.
   var cost: Int { draft.fleet.count * (requirements.totalCost + demand.cost + DistinctRules(group, of: job).cost) }
 
-  /// `presence` is needed for the distinct constraints. `volumeRequirement` is that of the allocation that failed.
+  /// `presence` is needed for the distinct constraints. `volumeRequirement` belongs to the allocation that failed.
   func reason(_ presence: Presence, _ volumeRequirement: VolumeRequirement) -> PlacementFailure.Reason {
     let fleet = draft.fleet
     var distinct = DistinctRules(group, of: job)
@@ -65,7 +65,7 @@ struct NearestNode {
     _ obstacle: FilterReason?, at slot: Int, _ node: NodeDetails
   ) -> (Distance, PlacementFailure.Reason) {
     guard let obstacle else {
-      // An ineligible node that would otherwise fit is one command away.
+      // A node that would fit but accepts no work is the closest match, because one CLI command can make it eligible.
       return (Distance(rank: 9), .idle(draft.fleet.unavailability(at: slot), node.name))
     }
     let rank = obstacle.rank - (draft.fleet.isSchedulable[slot] ? 0 : 10)

@@ -25,7 +25,7 @@ public struct PlacementFailure: Hashable, Sendable {
     public var needed: Int64
     /// What the node has left, in `unit`.
     public var free: Int64
-    /// `MB of memory`
+    /// For example `MB of memory`.
     public var unit: String
   }
 
@@ -36,13 +36,12 @@ public struct PlacementFailure: Hashable, Sendable {
     case initializing = "is still initializing"
   }
 
-  /// The name of the task group.
   public var group: String
   /// How many allocations were asked for.
   public var wanted: Int
-  /// How many of those found a node.
+  /// How many allocations were placed.
   public var placed: Int
-  /// What kept the others from being placed.
+  /// Why the remaining allocations were not placed.
   public var reason: Reason
 
   public init(group: String, wanted: Int, placed: Int, reason: Reason) {

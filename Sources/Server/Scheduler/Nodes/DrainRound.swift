@@ -52,8 +52,8 @@ public struct DrainRound: Sendable {
 
   private func isLeaving(_ allocation: Allocation) -> Bool { allocation.isLeaving || marked.contains(allocation.id) }
 
-  /// The number of running allocations with known health must not fall below what `migrate` requires. One that
-  /// fails its checks does not count, and loses nothing by leaving.
+  /// The number of running allocations with known health must not fall below what `migrate` requires. An allocation
+  /// with failing checks does not count, and may always migrate.
   private mutating func mayLeave(_ allocation: Allocation, _ members: (JobKey, String) -> [Allocation]) -> Bool {
     guard let group = allocation.group, allocation.health?.isHealthy != nil else { return false }
     if allocation.failsChecks { return true }

@@ -9,13 +9,13 @@ final class NodeDetails: Sendable {
   let addresses: [NodeResources.Address]
   let reservedPorts: PortRanges
   let dynamicPorts: ClosedRange<Int>
-  /// How many of those are not reserved.
+  /// How many of `dynamicPorts` are not reserved.
   let dynamicPortCount: Int
   let megabits: Int64
   /// Cores that tasks can reserve.
   let cores: [UInt16]
   let devices: [NodeResources.Devices]
-  /// Of its dynamic volumes, by name.
+  /// The IDs of the node's dynamic host volumes, by name.
   let volumeIDs: NameMap<String>
 
   init(_ profile: NodeProfile) {

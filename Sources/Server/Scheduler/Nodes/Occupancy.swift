@@ -14,7 +14,7 @@ struct Occupancy: Hashable, Sendable {
     devices += claim.devices
   }
 
-  /// Precondition: it was added before.
+  /// Precondition: the claim was added before.
   mutating func remove(_ claim: ResourceClaim) {
     megabits &-= claim.megabits
     ports.removeEach(claim.ports)

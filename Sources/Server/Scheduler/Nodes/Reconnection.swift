@@ -25,7 +25,7 @@ struct Reconnection {
     allocation.metric()?.scores.first { $0.node == allocation.nodeID }?.final ?? 0
   }
 
-  /// Nil if it is not running.
+  /// When the last of the allocation's running tasks started; nil if none is running.
   private func startedAt(_ allocation: Allocation) -> Int64? {
     let times = allocation.taskStates().values.filter { $0.state == .running }.map(\.startedAt.wall.unixNanoseconds)
     return times.max()

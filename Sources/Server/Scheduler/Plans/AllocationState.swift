@@ -21,11 +21,11 @@ enum AllocationState {
   case lostWhileStopping
   /// Lost, but its client may still be running it. It is replaced once the client must have stopped it.
   case lostReplaceLater(WallTime)
-  /// Its node has just disconnected and may reconnect.
+  /// The allocation's node has just disconnected and may reconnect.
   case disconnecting
   /// Disconnected since that time.
   case disconnected(since: WallTime)
-  /// Its client has reconnected.
+  /// The allocation's client has reconnected.
   case reconnected
   /// Failed and not rescheduled; its name stays taken.
   case failed
@@ -43,7 +43,8 @@ struct AllocationClassifier {
   /// The job's deployment, if it is for this version.
   let deployment: Deployment?
   let status: (Allocation) -> NodeProfile.Status?
-  /// Whether a follow-up evaluation is still to come. One that is due is covered by this pass, and may be canceled.
+  /// Whether a follow-up evaluation is still to come. A follow-up that is due is covered by this pass, and may be
+  /// canceled.
   let isAhead: (EvaluationID) -> Bool
   /// Allocations that have a live replacement.
   let replacedIDs: Set<AllocationID>
@@ -81,7 +82,7 @@ struct AllocationClassifier {
       return isLost ? .lostWhileStopping : state(ofStopped: allocation)
     }
     switch allocation.clientStatus {
-    // Stopping it is how an operator gives up on an allocation that is not replaced by itself.
+    // An operator gives up on an `unknown` allocation that is not replaced automatically by stopping it.
     case .unknown: return state(ofMarked: allocation) ?? state(ofUnknown: allocation)
     case .complete: return job.type.ends ? (runsCurrentVersion(allocation) ? .done : .gone) : .gone
     case .failed: return state(ofFailed: allocation)
@@ -100,7 +101,7 @@ struct AllocationClassifier {
     allocation.job?.version == job.version && allocation.job?.createIndex == job.createIndex
   }
 
-  /// Nil unless a drain or an operator has asked for it to stop.
+  /// Nil unless a drain or an operator has asked for the allocation to stop.
   private func state(ofMarked allocation: Allocation) -> AllocationState? {
     guard allocation.transition.migrates == true else { return nil }
     if allocation.transition.isNotReplaced == true { return .stopping }
@@ -108,7 +109,7 @@ struct AllocationClassifier {
     return allocation.nextAttempt(at: now).map { .stoppingUntil($0.due) } ?? .stopping
   }
 
-  /// Whether it is stopped with `reschedule=true`, which for a batch job counts as a failure.
+  /// Whether the allocation is stopped with `reschedule=true`, which for a batch job counts as a failure.
   private func followsReschedulePolicy(_ allocation: Allocation) -> Bool {
     job.type == .batch && allocation.transition.reschedules == true && runsCurrentVersion(allocation)
   }
@@ -125,10 +126,10 @@ struct AllocationClassifier {
     if allocation.clientStatus == .lost, allocation.group?.disconnect?.stopOnClientAfter != nil,
       let followUp = allocation.followUpEvaluation
     {
-      // Its follow-up evaluation places the replacement.
+      // The follow-up evaluation places the replacement.
       return followUp == evaluation.id ? .rescheduleNow(delay: .zero) : isAhead(followUp) ? .failed : .gone
     }
-    // It was stopped for good at a drain deadline.
+    // An allocation that was stopped at a drain deadline is not replaced.
     return allocation.transition.isNotReplaced == true && runsCurrentVersion(allocation) ? .done : .gone
   }
 
@@ -146,14 +147,14 @@ struct AllocationClassifier {
     guard let strategy = allocation.group?.disconnect, let since = allocation.statusChanges.last?.time.wall else {
       return .lost
     }
-    // If a wrong clock has dated the disconnection, only its follow-up evaluation says that the time is over.
+    // If clock skew dated the disconnection in the future, only the follow-up evaluation signals the timeout.
     let isOver =
       since.isAhead(of: now) ? evaluation.triggeredBy == Trigger.disconnectTimeout : now >= since + strategy.lostAfter
     return strategy.replaces && isOver ? .lost : .disconnected(since: since)
   }
 
-  /// Whether a failed allocation's deployment has yet to decide about it. A deployment only marks unhealthy ones, and
-  /// once it has all its healthy ones, no deadline ends it either.
+  /// Whether a failed allocation must wait for its deployment to mark it for rescheduling. An allocation that was
+  /// healthy in a complete deployment does not wait: it would never be marked, and no progress deadline applies.
   func awaitsDeployment(_ allocation: Allocation) -> Bool {
     guard let deployment = activeDeployment, allocation.deploymentID == deployment.id else { return false }
     return allocation.health?.isHealthy != true || !deployment.isComplete
@@ -171,7 +172,7 @@ struct AllocationClassifier {
     {
       return .failed
     }
-    // If a wrong clock has dated the failure, the delay counts from the first pass that sees it.
+    // If clock skew dated the failure in the future, the delay counts from the first pass that sees it.
     let isMisdated = allocation.endedAt.isAhead(of: now)
     let rules = RescheduleRules(policy: policy)
     guard let attempt = rules.next(after: allocation, at: isMisdated ? now : nil, now: now) else { return .failed }
@@ -185,7 +186,7 @@ struct AllocationClassifier {
 
 extension AllocationClassifier {
   /// How many allocations of a group may be replaced now. `present` are the live ones and the failed ones without a
-  /// replacement, `placing` those that this pass adds.
+  /// replacement, and `placing` is the number that this pass adds.
   func updateLimit(of group: JobGroup, _ present: [Allocation], placing: Int) -> Int {
     guard !job.type.ends, var limit = group.update?.maxParallel, limit > 0 else { return .max }
     // A rolling restart leaves one instance to serve.
@@ -201,7 +202,8 @@ extension AllocationClassifier {
 }
 
 extension [Allocation] {
-  /// The order of an update. It is Nomad's unless a nomadd client reports failing checks.
+  /// The order of an update: allocations for which a nomadd client reports failing checks come first, and the order is
+  /// otherwise unchanged.
   var failingFirst: [Allocation] {
     contains(where: \.failsChecks) ? filter(\.failsChecks) + filter { !$0.failsChecks } : self
   }
@@ -216,11 +218,11 @@ extension [Allocation] {
 }
 
 extension Allocation {
-  /// The attempt that its group's `reschedule` block allows if it ends at `time`.
+  /// The reschedule attempt that the group's policy allows if the allocation ends at `time`.
   func nextAttempt(at time: WallTime) -> RescheduleRules.Attempt? {
     group?.reschedulePolicy.flatMap { RescheduleRules(policy: $0).next(after: self, at: time) }
   }
 
-  /// The servers marked it `unknown`, and the client has reported since.
+  /// Whether the servers marked the allocation `unknown`, and the client has reported since.
   var wasUnknown: Bool { clientStatus != .unknown && statusChanges.last?.value == ClientStatus.unknown.rawValue }
 }

@@ -27,7 +27,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
     let reconcilers = allGroups(groups).map { group in
       lazy var requirements = Requirements(group, of: job)
       let reconciler = GroupReconciler(group, byGroup[group.name] ?? [], classifier, budget: budget) { allocation in
-        // Beyond the budget it is left as it is, because no replacement is placed either.
+        // Once the work budget is exceeded the allocation keeps running, because no replacement is placed either.
         guard let slot = draft.slot(of: allocation), draft.work.admit(requirements.totalCost) else { return false }
         return requirements.fits(slot, in: draft.fleet.fleet, allocation: allocation.index ?? 0)
       }
@@ -81,7 +81,7 @@ struct CountedPlanner<Snapshot: SchedulerSnapshot> {
       {
         return
       }
-      // One that comes too early for this allocation is followed by another.
+      // If a shared follow-up runs too early for this allocation, that pass creates another follow-up.
       let followUp = draft.followUp(Trigger.allocationReschedule, Reason.rescheduling, at: time, early: .seconds(5))
       draft.revise(allocation) { $0.followUpEvaluation = followUp }
     case .disconnect(let end, let replacement): draft.disconnect(allocation, until: end, replacement: replacement)

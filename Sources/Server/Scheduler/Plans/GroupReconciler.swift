@@ -9,13 +9,13 @@ struct GroupReconciler {
   enum Action {
     /// `followUp`: when to place its replacement.
     case stop(String, followUp: WallTime? = nil)
-    /// Its node is down: servers set the client status.
+    /// The allocation's node is down: servers set the client status.
     case lose(followUp: WallTime?)
     case disconnect(until: WallTime?, replacement: WallTime?)
     case reconnect
-    /// Update it in place.
+    /// Update the allocation in place.
     case update
-    /// Reschedule it at that time.
+    /// Reschedule the allocation at that time.
     case retry(WallTime)
   }
 
@@ -35,7 +35,7 @@ struct GroupReconciler {
   private(set) var isDeferring = false
   /// How many new allocations are not among `requests`, because they exceed the budget.
   private(set) var refused = 0
-  /// What is left for the job's other groups.
+  /// The budget that is left for the job's other groups.
   private(set) var budget: PlacementBudget
 
   /// An allocation that holds one of the group's names.
@@ -119,7 +119,7 @@ struct GroupReconciler {
     allocation.isTerminal || classifier.changes.change(of: allocation) == .replacement || !mayStay(allocation)
   }
 
-  /// It can be neither updated nor replaced until its node returns or is given up.
+  /// Whether the allocation can be neither updated nor replaced until its node reconnects or is considered lost.
   private func isOutOfReach(_ holder: Holder) -> Bool {
     switch holder.state {
     case .disconnected where givesWay(holder.allocation): return false
@@ -170,7 +170,7 @@ struct GroupReconciler {
       actions.append((allocation, .stop(Reason.migrating)))
       updates.migrate += 1
     case .rescheduleNow(let delay):
-      // Its replacement inherits its attempts, or a canary that crashes would be replaced without end.
+      // The replacement inherits the reschedule attempts, or a canary that crashes would be replaced without end.
       canaries.append(allocation)
       retry(allocation, delay: delay)
       requests[requests.count - 1].isCanary = true
@@ -206,7 +206,7 @@ struct GroupReconciler {
     let byName = reconnected.isEmpty ? [:] : Dictionary(grouping: holders, by: \.allocation.name)
     var losers: Set<AllocationID> = []
     for original in reconnected where !losers.contains(original.id) {
-      // There are several if a replacement was disconnected in its turn.
+      // An allocation has several replacements if one of them was disconnected too.
       let rivals = byName[original.name, default: []].filter {
         $0.allocation.id != original.id && !losers.contains($0.allocation.id)
       }
@@ -316,7 +316,7 @@ struct GroupReconciler {
           changed.append(allocation)
         } else if allocation.desiredStatus == .run {
           updates.ignore += 1
-          // Its deployment has not decided yet whether to reschedule it.
+          // The deployment has not decided yet whether to reschedule the allocation.
           if allocation.clientStatus == .failed, classifier.awaitsDeployment(allocation) { isDeferring = true }
         }
       case .live, .reconnected:
@@ -335,7 +335,7 @@ struct GroupReconciler {
       case .stopping:
         actions.append((allocation, .stop(Reason.migrating)))
         updates.migrate += 1
-        // It only counts as done if it ran the current version.
+        // The allocation only counts as done if it ran the current version.
         if isOutdated(allocation) { request(after: allocation, .follows) }
       case .stoppingUntil(let time):
         actions.append((allocation, .stop(Reason.migrating, followUp: time)))
@@ -381,7 +381,7 @@ struct GroupReconciler {
     request(after: allocation, hasStopped ? .follows : .replaces(""), tracker: tracker)
   }
 
-  /// Batch work is probably still being done, so it is replaced only once it is lost, as in Nomad.
+  /// A disconnected batch allocation is probably still working, so it is replaced only once it is lost, as in Nomad.
   private func isReplacedWhileDisconnected(_ allocation: Allocation) -> Bool {
     !job.type.ends && allocation.group?.disconnect?.replaces == true
   }
@@ -395,7 +395,7 @@ struct GroupReconciler {
     actions.append((allocation, .disconnect(until: classifier.now + strategy.lostAfter, replacement: attempt?.due)))
   }
 
-  /// False unless an attempt is due.
+  /// Requests a replacement if a reschedule attempt is due, and returns whether it did.
   private mutating func rescheduleDisconnected(_ allocation: Allocation, since: WallTime) -> Bool {
     let policy = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
     guard isReplacedWhileDisconnected(allocation), let attempt = policy?.next(after: allocation, at: since),
@@ -473,7 +473,7 @@ struct GroupReconciler {
   private mutating func placeCanaries(_ count: Int, instead changed: [Allocation]) {
     guard count > 0, admit(count) else { return }
     let taken = Set(canaries.map(\.name))
-    // Also an old allocation that has failed gives up its name at the promotion.
+    // A failed allocation of an older version also gives up its name at the promotion.
     let failed = holders.map(\.allocation).filter { $0.clientStatus == .failed && !classifier.runsCurrentVersion($0) }
     let names = (changed + failed).map(\.name).filter { !taken.contains($0) }.prefix(count)
     let others = freeNames(count - names.count, avoiding: taken.union(names))
@@ -508,7 +508,7 @@ struct GroupReconciler {
 }
 
 extension Allocation {
-  /// Whether it has a sticky disk, and was drained, evicted or lost without a replacement so far.
+  /// Whether the allocation has a sticky disk, and was drained, evicted or lost without a replacement so far.
   public var hasUnclaimedDisk: Bool {
     guard nextAllocation == nil, desiredStatus != .run,
       transition.migrates == true || desiredStatus == .evict || clientStatus == .lost, let disk = group?.disk

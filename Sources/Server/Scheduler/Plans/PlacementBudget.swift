@@ -4,17 +4,17 @@ import Workload
 /// each is, and the log may hold jobs that no admission rule has seen.
 struct PlacementBudget {
   static let megabytesMax = 256
-  /// What an allocation takes without names, resources and metrics.
+  /// The size of an allocation without names, resources and metrics.
   private static let fixedBytes = 512
 
   private var bytesLeft = megabytesMax << 20
 
-  /// Takes room for `count` allocations that are yet to be listed; false if there is not enough.
+  /// Reserves memory for `count` allocations that are yet to be listed; false if there is not enough.
   mutating func admit(_ count: Int, of group: JobGroup, _ job: Job) -> Bool {
     admit(count, bytesEach: 2 * (max(job.key.id.utf8.count, job.name.utf8.count) + group.name.utf8.count))
   }
 
-  /// Takes room for `count` allocations as large as this one; false if there is not enough.
+  /// Reserves memory for `count` allocations as large as this one; false if there is not enough.
   mutating func admit(_ count: Int, like allocation: Allocation) -> Bool {
     admit(count, bytesEach: 2 * allocation.name.utf8.count + allocation.byteCount)
   }

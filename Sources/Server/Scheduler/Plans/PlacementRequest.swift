@@ -2,13 +2,13 @@ import Workload
 
 /// An allocation to place.
 struct PlacementRequest {
-  /// What happens to the allocation that it replaces.
+  /// What happens to the allocation that is being replaced.
   enum ReplacementKind {
-    /// It is terminal, or is stopped regardless.
+    /// The old allocation is terminal, or is stopped regardless.
     case follows
-    /// It is stopped only if the new one is placed, which may reuse its resources.
+    /// The old allocation is stopped only if the new one is placed, which may reuse its resources.
     case replaces(String)
-    /// It may reconnect, so it is not stopped.
+    /// The old allocation may reconnect, so it is not stopped.
     case runsAlongside
   }
 

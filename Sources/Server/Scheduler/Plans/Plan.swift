@@ -6,7 +6,6 @@ import Workload
 public struct Plan: Hashable, Sendable {
   /// An allocation to stop.
   public struct Stop: Hashable, Sendable {
-    /// The existing allocation that is to end.
     public var id: AllocationID
     public var description: String
     /// Set when the server overrides the client status.
@@ -17,17 +16,14 @@ public struct Plan: Hashable, Sendable {
 
   /// An allocation preempted by one of higher priority.
   public struct Eviction: Hashable, Sendable {
-    /// The allocation that has to give way.
     public var id: AllocationID
-    /// The allocation that takes its place.
+    /// The allocation that preempts `id`.
     public var by: AllocationID
   }
 
   /// A new status for an existing deployment.
   public struct DeploymentUpdate: Hashable, Sendable {
-    /// The deployment to change.
     public var id: DeploymentID
-    /// The status that it gets.
     public var status: DeploymentStatus
     public var description: String
   }
@@ -36,23 +32,20 @@ public struct Plan: Hashable, Sendable {
   public var evaluation: Evaluation
   /// A blocked evaluation made no progress, so there is nothing to write.
   public var isNoOp = false
-  /// It has used up its slice, and `evaluation.nextEvaluation` places the rest.
+  /// The plan has used up its work slice, and `evaluation.nextEvaluation` places the rest.
   public var isCutShort = false
-  /// An estimate of the nanoseconds that it took, which does not depend on the machine.
+  /// An estimate of the planning time in nanoseconds, which is the same on every host.
   public var work = 0
   /// The version of the job that was planned for; nil if there is no such job.
   public var job: Job?
-  /// The allocations that the plan puts on nodes.
   public var placed: [Allocation] = []
   /// The complete records of allocations updated in place.
   public var updated: [Allocation] = []
-  /// Existing allocations that are told to stop.
   public var stopped: [Stop] = []
   /// Allocations that are stopped to make room.
   public var evicted: [Eviction] = []
   /// A newly created deployment.
   public var deployment: Deployment?
-  /// Changes to the status of existing deployments.
   public var deploymentUpdates: [DeploymentUpdate] = []
   /// Follow-up evaluations, blocked or delayed, and earlier ones that are canceled.
   public var followUps: [Evaluation] = []

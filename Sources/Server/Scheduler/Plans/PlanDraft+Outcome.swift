@@ -3,7 +3,7 @@ import Wire
 import Workload
 
 extension PlanDraft {
-  /// A follow-up evaluation at `time`. One of this plan that is due at most `early` before it is shared.
+  /// Creates a follow-up evaluation for `time`, or reuses one of this plan that is due at most `early` before then.
   mutating func followUp(_ trigger: String, _ text: String, at time: WallTime, early: Interval = .zero) -> EvaluationID
   {
     let known = plan.followUps.first {
@@ -63,7 +63,7 @@ extension PlanDraft {
     plan.evaluation.snapshotIndex = snapshot.index
     plan.evaluation.modifyTime = now
     if wasBlocked, !failed.isEmpty {
-      // It stays blocked, and is only written if something changed.
+      // The evaluation stays blocked, and is only written if something changed.
       plan.isNoOp = !plan.hasChanges && plan.followUps.isEmpty
       if !plan.isNoOp { answer(groups, queued, &failed) }
       plan.evaluation.failedGroups = failed
@@ -71,7 +71,7 @@ extension PlanDraft {
     }
     answer(groups, queued, &failed)
     plan.evaluation.status = .complete
-    // `nomad eval status` prints it.
+    // `nomad eval status` prints this description.
     plan.evaluation.statusDescription = plan.answers.map { "\($0.group): \($0)" }.joined(separator: "\n")
     plan.evaluation.failedGroups = failed
     guard !failed.isEmpty else { return }
@@ -85,7 +85,8 @@ extension PlanDraft {
     }
   }
 
-  /// While one is pending, a job that has finished or was stopped is not `dead`, and is not collected.
+  /// While a follow-up evaluation is pending, a job that has finished or was stopped is not `dead`, and is not
+  /// collected.
   private mutating func cancelNeedlessFollowUps() {
     for id in awaited.filter(\.value.isEmpty).keys.sorted() {
       guard var evaluation = snapshot.evaluation(id), evaluation.status == .pending, evaluation.waitUntil.wall > now
@@ -121,7 +122,7 @@ extension PlanDraft {
     } else {
       var fleet = self.fleet
       var presence = self.presence
-      // The allocation that would have made way is no obstacle, with its ports and its claim to a distinct host.
+      // The allocation that was to be replaced must not be reported as a port or `distinct_hosts` conflict.
       if let old = unreplaced[group.name], !old.clientStatus.hasEnded, let slot = slot(of: old) {
         fleet.free(old.claim, at: slot)
         presence.remove(group.name, at: slot)

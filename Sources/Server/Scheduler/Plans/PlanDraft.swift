@@ -11,9 +11,9 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   var random: RandomSource
   /// The deployment that new and changed allocations belong to.
   var deploymentID: DeploymentID?
-  /// For the current group.
+  /// The cached searches of the current group.
   private var searches: [SearchKey: Search] = [:]
-  /// The most that one placement with them has cost, which is nearly always the first.
+  /// The highest cost of one placement in this group. That is nearly always the first, which builds the search.
   private var setupCost = 0
   /// Searches that failed, with no capacity freed since.
   private var exhausted: Set<SearchKey> = []
@@ -24,24 +24,26 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private(set) var evictedJobs: [JobKey: Job] = [:]
   private var evictedAllocations: Set<AllocationID> = []
   var failures: NameMap<PlacementMetric> = [:]
-  /// The follow-up evaluations that allocations name, each with those that stay `unknown` until it comes.
+  /// The follow-up evaluations that allocations refer to, each with the `unknown` allocations that wait for it.
   private(set) var awaited: [EvaluationID: Set<AllocationID>] = [:]
   private var budget = PlacementBudget()
-  /// The current group's requests, until the budget is charged with the size of the first that is placed.
+  /// The number of the current group's requests not yet charged to `budget`. All are charged at the first placement,
+  /// which gives their size.
   private var uncharged = 0
   var work: WorkBudget
   private var existingCount = 0
-  /// The allocations whose successors are left to the next plan. So are their stops, or it would not know them.
+  /// The allocations whose replacements are left to the next plan. Their stops are postponed too, or the next plan
+  /// would not know which allocations it replaces.
   private(set) var postponed: Set<AllocationID> = []
   /// The groups whose allocations exceed one of the budgets.
   private(set) var oversized: Set<String> = []
 
   private var volumeRules = VolumeRules()
-  /// The job version of which any further allocation without a predecessor would fail, as long as nothing is placed.
+  /// The job version for which placements without a predecessor are known to fail. A successful placement resets it.
   private var stuckVersion: UInt64?
-  /// By group: that of its first allocation that found no node.
+  /// By group: the volume requirement of the first allocation that found no node.
   private(set) var failedVolumeRequirements: [String: VolumeRequirement] = [:]
-  /// By group: the allocation that this one was to replace.
+  /// By group: the allocation that the first failed placement was to replace.
   private(set) var unreplaced: [String: Allocation] = [:]
 
   /// Replacements may use an older job version.
@@ -228,7 +230,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       refuse(1, of: group)
       return false
     }
-    // Every search that is kept has to follow all later placements.
+    // Only the common search is cached, because a cached search must be updated after every placement.
     defer { if volumeRequirement == VolumeRequirement() { searches[key] = search } }
     if let replaced { release(replaced, &search) }
     var victims: [Allocation] = []

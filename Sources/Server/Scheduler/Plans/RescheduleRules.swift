@@ -14,7 +14,7 @@ struct RescheduleRules {
   }
 
   /// The next attempt after a failure; nil if none is allowed. `ended` defaults to when the last task finished.
-  /// Attempts that lie ahead of `now` do not count, or they would until a wrong clock's time has come.
+  /// Attempts that clock skew dated after `now` are ignored, or they would count against the limit until that date.
   func next(after allocation: Allocation, at ended: WallTime? = nil, now: WallTime? = nil) -> Attempt? {
     guard policy.isEnabled else { return nil }
     let ended = ended ?? allocation.endedAt
@@ -28,7 +28,7 @@ struct RescheduleRules {
   }
 
   private func delay(_ events: [RescheduleTracker.Event], ended: WallTime) -> Interval {
-    // An attempt that was forced had no delay, and doubling that would never give one again.
+    // A forced attempt has a delay of zero, from which the backoff would never grow.
     guard let last = events.last, last.delay > .zero else { return policy.delay }
     let delay: Interval =
       switch policy.delayFunction {
@@ -37,7 +37,7 @@ struct RescheduleRules {
       case .constant, .unset: policy.delay
       }
     guard policy.maxDelay > .zero, delay > policy.maxDelay else { return delay }
-    // It ran long enough: reset the delay.
+    // The allocation ran long enough: reset the delay.
     return ended - last.time > policy.maxDelay ? policy.delay : policy.maxDelay
   }
 
@@ -58,7 +58,7 @@ struct RescheduleRules {
 }
 
 extension Allocation {
-  /// When its last task finished, or else its modify time.
+  /// When the allocation's last task finished, or else its modify time.
   var endedAt: WallTime {
     let last = taskStates().values.map(\.finishedAt).filter { !$0.isZero }.map(\.wall).max()
     return last ?? modifyTime

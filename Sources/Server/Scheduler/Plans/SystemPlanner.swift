@@ -68,7 +68,8 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     draft.finish(updates, queued, groups: groups, blockedNodes: fullNodes.sorted())
   }
 
-  /// A deployment counts the nodes that existed when it started. One that is lost or drained must not make it fail.
+  /// A deployment counts the nodes that existed when it started. Losing or draining one of those nodes must not fail
+  /// the deployment.
   private var areAllHealthy: Bool {
     guard let deployment = deployments.current, deployment.status == .running, onlyNode == nil,
       queued.values.allSatisfy({ $0 == 0 }),
@@ -79,7 +80,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     return !present.isEmpty && present.allSatisfy { $0.deploymentID == deployment.id && $0.health?.isHealthy == true }
   }
 
-  /// Those that are meant to run after this plan, on nodes that are connected.
+  /// The allocations that are meant to run after this plan, on nodes that are connected.
   private func reachable(_ allocations: [Allocation]) -> [Allocation] {
     let stopped = Set(draft.plan.stopped.map(\.id))
     return allocations.filter {
@@ -140,7 +141,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
         work.updates.disconnect += 1
         holdsNode = true
       case .disconnected:
-        // Its node may be ready already, and has yet to report it.
+        // The node may be ready again without having reported the allocation yet.
         work.updates.ignore += 1
         holdsNode = true
       case .live, .reconnected:
@@ -225,7 +226,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     }
     guard let update = work.group.update, update.maxParallel > 0, update.canary > 0, !work.changed.isEmpty
     else { return }
-    // A return to the proven version only takes back the canaries, and must not wait for a promotion.
+    // A revert to the proven version only replaces the canaries, and must not wait for a promotion.
     let isProven = work.inPlace.contains { $0.health?.isCanary != true }
     if isProven, work.changed.allSatisfy({ $0.health?.isCanary == true }) { return }
     let share = (work.changed.count * min(update.canary, 100) + 99) / 100
@@ -286,7 +287,8 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     return false
   }
 
-  /// For the vacant nodes. A version that is unproven or has failed goes only to those that already had it.
+  /// The placements for the vacant nodes. An unpromoted or failed version goes only to nodes that already ran it,
+  /// unless no older version fits.
   private func requests(for work: Work) -> [PlacementRequest] {
     let name = "\(job.name).\(work.group.name)[0]"
     let isOnTrial = isOnTrial(work.group)

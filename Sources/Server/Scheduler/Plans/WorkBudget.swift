@@ -12,23 +12,24 @@ struct WorkBudget {
 
   init(slice: Int) { self.slice = slice }
 
-  /// Once it is true, nothing more is admitted.
+  /// Whether the overhead has passed its limit, after which no more work is admitted.
   var isExceeded: Bool { overhead > Self.overheadMax }
 
-  /// Whether the plan should end. The next one would repeat the overhead, and `setup` for the group in hand, so at
+  /// Whether the plan should end. The next plan would repeat the overhead, and `setup` for the current group, so at
   /// least as much progress is made first, up to sixteen slices.
   func isSpent(repeating setup: Int) -> Bool { progress >= min(max(slice, overhead + 2 * setup), 16 * slice) }
 
-  /// False if the work must not be done.
+  /// Charges `cost`, and returns false if the budget is exceeded and the work must be skipped.
   mutating func admit(_ cost: Int) -> Bool {
     spend(cost)
     return !isExceeded
   }
 
-  /// For work whose amount the cluster decides, and not the job.
+  /// Charges `cost` unconditionally, for work whose amount depends on the cluster rather than on the job.
   mutating func spend(_ cost: Int) { overhead += min(cost, Self.overheadMax + 1) }
 
-  /// An allocation was placed. `start` is the overhead before that began. Returns what it has cost.
+  /// Counts the cost of a successful placement as progress, and returns it. `start` is the overhead before the
+  /// placement.
   mutating func recordProgress(since start: Int) -> Int {
     let cost = overhead - start
     overhead = start

@@ -10,7 +10,7 @@ struct AffinityScore {
     weights = affinities.reduce(0) { $0 + abs(Double($1.weight)) }
   }
 
-  /// Of one score, for `WorkBudget`.
+  /// The cost of one score, for `WorkBudget`.
   var cost: Int { conditions.reduce(0) { $0 + $1.condition.cost } }
 
   /// From -1 to 1.

@@ -1,4 +1,4 @@
-/// Powers, accurate to 12 digits for small exponents. The C library is not available below the shell.
+/// Powers, accurate to 12 digits for small exponents. The C library is not available to this pure module.
 enum Exponential {
   static func ten(to exponent: Double) -> Double { two(to: exponent * 3.321_928_094_887_362) }
   static func e(to exponent: Double) -> Double { two(to: exponent * 1.442_695_040_888_963_4) }

@@ -55,8 +55,8 @@ extension Search {
     return Choice(slot: slot, metric: metric)
   }
 
-  /// A node that needs preemption. As in Nomad, its reported usage may include victims, and there is a preemption score
-  /// only if there was a choice of nodes.
+  /// A node that needs preemption. As in Nomad's recorded decisions (Tests/Scheduler/Corpus), its reported usage may
+  /// include victims, and there is a preemption score only if there was a choice of nodes.
   func choice(of slot: Int, evicting eviction: Preemption.Choice, in draft: DraftFleet, isOnlyOne: Bool) -> Choice {
     var used = draft.used(at: slot) + demand.amounts(at: slot, in: draft.fleet)
     used = used - eviction.victims.reduce(Amounts()) { $0 + Amounts($1.claim) } + eviction.countedAsStaying
@@ -86,7 +86,8 @@ extension Search {
     return sum
   }
 
-  /// Uses Nomad's score names, sorted. The common ones are listed even if they do not apply.
+  /// Uses Nomad's score names (recorded in Tests/Scheduler/Corpus), sorted. The common ones are listed even if they do
+  /// not apply.
   private func nodeScore(
     of index: Int, final: Double, isAvoided: Bool, _ draft: DraftFleet
   ) -> PlacementMetric.NodeScore {

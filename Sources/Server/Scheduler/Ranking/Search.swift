@@ -32,7 +32,7 @@ struct Search {
   /// Counts of evaluated, filtered and exhausted nodes.
   var metric = PlacementMetric()
 
-  /// Nil if the budget does not admit it.
+  /// Nil if the search would exceed the work budget.
   init?(
     _ group: JobGroup, of job: Job, _ volumeRequirement: VolumeRequirement = VolumeRequirement(), in draft: DraftFleet,
     _ presence: Presence,
@@ -102,7 +102,7 @@ struct Search {
     }
   }
 
-  /// Of one placement, for `WorkBudget`. `scans`: it may go to any node.
+  /// The cost of one placement, for `WorkBudget`. `scans` is true if the allocation may go to any node.
   func placementCost(scans: Bool) -> Int {
     let each: Int = (scans ? 1 + 3 * spreads.count : 0) + (distinct.affectsOtherNodes ? distinct.cost + demand.cost : 0)
     return 2000 + 200 * spreads.count + slots.count * each

@@ -16,7 +16,7 @@ struct Demand {
     let networks: [NetworkResource]
     let devices: [DeviceDemand]
     let cores: Int
-    /// The processor and the memory.
+    /// CPU and memory.
     var scalars = AllocatedResources.Task()
 
     init(_ task: JobTask, _ settings: SchedulerSettings) {
@@ -35,7 +35,7 @@ struct Demand {
   }
 
   private let tasks: [TaskDemand]
-  /// The group's own.
+  /// The group-level network.
   private let network: NetworkResource?
   private let reservedPorts: [PortRequest]
   /// Excludes reserved cores, whose MHz depend on the node.
@@ -48,7 +48,7 @@ struct Demand {
   private let staticPorts: [Int]
   private let dynamicPorts: Int
   let hasDeviceAffinities: Bool
-  /// Of checking one node, for `WorkBudget`.
+  /// The cost of checking one node, for `WorkBudget`.
   let cost: Int
 
   init(_ group: JobGroup, _ settings: SchedulerSettings) {

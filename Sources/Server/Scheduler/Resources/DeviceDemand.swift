@@ -16,7 +16,7 @@ struct DeviceDemand {
 
   var hasAffinities: Bool { !affinities.isEmpty }
 
-  /// Of checking one node, for `WorkBudget`.
+  /// The cost of checking one node, for `WorkBudget`.
   var cost: Int { (constraints + affinities.map(\.condition)).reduce(1000) { $0 + 1000 + Condition($1).cost } }
 
   func accepts(_ stock: NodeKind.DeviceInventory) -> Bool { accepts(stock.kind, stock.attributes) }

@@ -13,7 +13,7 @@ struct PortAllocator {
   /// The allocation's ports will answer on all addresses, so each must be free on all.
   private let mapsEverywhere: Bool
 
-  /// `mode` is that of the group's network. A client without a `host_network` maps its ports on all addresses.
+  /// `mode` is the group's network mode. A client without a `host_network` maps its ports on all addresses.
   init(_ node: NodeDetails, _ kind: NodeKind?, _ occupancy: Occupancy, wanted: [PortRequest], mode: String) {
     mapsEverywhere = !["", "host", "none"].contains(mode) && node.addresses.allSatisfy { $0.alias == "default" }
     self.node = node

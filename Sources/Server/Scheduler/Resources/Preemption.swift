@@ -67,7 +67,7 @@ struct Preemption {
       victims: victims.map(\.allocation), countedAsStaying: staying, score: Self.score(victims.map(\.priority)))
   }
 
-  /// Among those with the lowest priority, the closest match for the shortfall.
+  /// Among the candidates with the lowest priority, the closest match for the shortfall.
   private func nextVictim(_ shortage: Shortage, _ candidates: [Candidate], _ missing: Amounts) -> Int? {
     var best: (index: Int, distance: Double)?
     for index in candidates.indices where candidates[index].allocation.holds(shortage) {
@@ -101,7 +101,7 @@ struct Preemption {
 }
 
 extension Allocation {
-  /// Whether preempting it reduces the shortage.
+  /// Whether preempting the allocation reduces the shortage.
   fileprivate func holds(_ shortage: Shortage) -> Bool {
     switch shortage {
     case .allocations: true

@@ -6,26 +6,26 @@ import State
 import Wire
 import Workload
 
-/// Finds out who a token belongs to. It keeps the signed identities that it has verified, because a signature takes
-/// longer to check than ten heartbeats. Whether an identity still counts is asked of the state every time.
+/// Resolves a token to its owner. Verified JWTs are cached, because checking a signature takes longer than ten
+/// heartbeats. Whether an identity is still valid is checked against the state every time.
 struct Authenticator {
-  /// Why a token proves nothing.
+  /// Why a token is rejected.
   enum Failure: Error {
     case unknown
     case expired
     /// Signed for a node that has been removed since.
     case nodeIsGone
-    /// It belongs to a node whose key is banned, or to a task there.
+    /// The token belongs to a node whose key is banned, or to a task on that node.
     case banned
     /// Signed for a node that has registered with another key since.
     case keyReplaced
-    /// It is a global token, and the region would not learn of its deletion (`ReplicationStop`).
+    /// The token is global, and the region would not learn of its deletion (`ReplicationStop`).
     case suspended
   }
 
   /// Clocks may differ by this many seconds.
   private static let leeway: Int64 = 60
-  /// Besides one for each node, in each of the two generations.
+  /// The capacity of each of the cache's two generations, in addition to one entry for each node.
   private static let cachedMax = 8192
 
   /// Counts as a management token until the ACLs are bootstrapped, so that a region can be looked at while it forms.
@@ -58,7 +58,7 @@ struct Authenticator {
     guard claims.expiry >= now.unixSeconds - Self.leeway else { throw .expired }
     switch claims.subject {
     case .node(let id):
-      // Any client's key can register the ID of a removed node, so the next node with this ID may be another machine.
+      // Any client's key can register the ID of a removed node, so the next node with this ID may be another host.
       guard let created = state.createIndex(ofNode: id), claims.nodeCreateIndex ?? created == created else {
         throw .nodeIsGone
       }

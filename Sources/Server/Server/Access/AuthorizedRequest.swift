@@ -8,7 +8,7 @@ import Wire
 /// A request whose caller has the method's permission. Handlers take nothing else, and only this file can make one, so
 /// a route that forgets `ServerCore.authorize` does not compile.
 struct AuthorizedRequest: ~Escapable {
-  /// The request without the proof, for keeping or forwarding.
+  /// The underlying request, for queueing or forwarding.
   let received: Request
   let from: Caller
 
@@ -37,7 +37,7 @@ struct StreamRequest {
   let body: [UInt8]
   let options: QueryOptions
   let from: Caller
-  /// Deadline for waiting for a leader, if it has waited before.
+  /// Deadline for waiting for a leader, if the request has waited before.
   let until: Instant?
   fileprivate let method: RPCMethod
 

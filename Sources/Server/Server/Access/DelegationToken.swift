@@ -6,18 +6,18 @@ import State
 import Wire
 import Workload
 
-/// What a node gets in place of a caller's token, once a server has allowed the caller's request.
+/// The token that a node receives in place of a caller's token, once a server has authorized the caller's request.
 ///
-/// Every client, Nomad's too, checks a token by asking a server whose it is and what its policies say. For this token
-/// the servers answer with one policy that allows what the request needs, and they answer only the node that it was
-/// made for. To every other method, and to every other node, it is an unknown token.
+/// Every client, Nomad's too, checks a token by asking a server for its owner and its policies. For a delegation token
+/// the servers return one policy that allows only what the request needs, and they answer only the node that the token
+/// was issued for. All other methods and nodes treat the token as unknown.
 struct DelegationToken: Record, Sendable {
-  /// The ID of the only node that can use it.
+  /// The ID of the only node that can use the token.
   var node = ""
-  /// The name of the node's key, with which the token ends; empty if none is on record.
+  /// The name of the node's key; empty if none is on record. Replacing the key invalidates the token.
   var clientKey = ""
-  /// A digest of the address and the certificate of that node's connection. By it, a server that the node has just
-  /// moved to recognises the node before its first heartbeat.
+  /// A digest of the address and the certificate of that node's connection. A server that the node has just moved to
+  /// uses the digest to recognise the node before its first heartbeat.
   var peer: [UInt8] = []
   /// The text of the policy.
   var rules = ""
@@ -59,7 +59,8 @@ struct DelegationToken: Record, Sendable {
 
   private static let byteCountMax = 2048
 
-  /// Clients keep policies by name, so the name follows from the rules. No stored policy can have a colon in its name.
+  /// Clients cache policies by name, so the name is derived from the rules. No stored policy can have a colon in its
+  /// name.
   var policy: ACLPolicy {
     var policy = ACLPolicy()
     policy.name = "delegation:" + Base64.encodeForURL(Array(rules.utf8))
@@ -69,7 +70,8 @@ struct DelegationToken: Record, Sendable {
     return policy
   }
 
-  /// The ACL token that a client takes it for. Nomad's client asks for the policies with the secret in it.
+  /// The ACL token that a client gets when it resolves this token. Nomad's client then uses the `secretID` to fetch the
+  /// policies.
   func aclToken(secret: String) -> ACLToken {
     var token = ACLToken()
     token.secretID = secret
@@ -80,7 +82,7 @@ struct DelegationToken: Record, Sendable {
     return token
   }
 
-  /// A policy with those of the caller's `rights` that a client looks at when it serves `method`.
+  /// A policy with the subset of the caller's `rights` that a client checks when it serves `method`.
   static func rules(for method: RPCMethod, in namespace: String, of rights: Rights) -> String {
     switch method.permission {
     case .level(let level, let area): return "\(area) { policy = \"\(level)\" }"

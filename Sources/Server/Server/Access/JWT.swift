@@ -10,15 +10,15 @@ import Workload
 struct JWT {
   /// Both are empty if the header lacks them.
   let keyID: String, algorithm: String
-  /// Not to be trusted before it is `verified`.
+  /// The claims must not be trusted until the signature is verified.
   let claims: JSONValue
-  /// What is signed.
+  /// The signing input: the encoded header and payload.
   let content: [UInt8]
   let signature: [UInt8]
 
-  /// Nil if the string is not a token, such as a node secret.
+  /// Nil if the string is not a JWT, such as a node secret.
   init?(_ text: String, bytesMax: Int = Caller.tokenBytesMax) {
-    // That is `{"` in base64.
+    // `eyJ` is the start of a JSON object, `{"`, in base64.
     guard text.hasPrefix("eyJ"), text.utf8.count <= bytesMax else { return nil }
     let bytes = Array(text.utf8)
     let parts = bytes.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
@@ -33,13 +33,13 @@ struct JWT {
     content = Array(bytes[..<parts[1].endIndex])
   }
 
-  /// Nil unless one of the region's root keys has signed it, and it is of a known kind.
+  /// The claims, if one of the region's root keys has signed the JWT and it is a known kind of identity.
   func verified(in state: borrowing StateStore) -> IdentityClaims? {
     guard (try? RootKey(state.rootKey(keyID)))?.hasSigned(content, with: signature) == true else { return nil }
     return IdentityClaims(claims, keyID: keyID)
   }
 
-  /// One token for each set of claims. Too slow for the loop.
+  /// Signs one JWT for each set of claims. This is too slow to run on the event loop.
   static func sign(_ claims: [JSONObject], with key: RootKey) throws(RequestError) -> [String] {
     func encode(_ object: JSONObject) -> String {
       Base64.encodeForURL(Array(JSONValue.object(object.sorted).text().utf8))
@@ -53,7 +53,7 @@ struct JWT {
   }
 }
 
-/// What a verified identity says.
+/// The claims of a verified identity.
 struct IdentityClaims: Sendable {
   enum Subject: Sendable {
     case node(NodeID)
@@ -67,14 +67,14 @@ struct IdentityClaims: Sendable {
   /// Unix seconds.
   let notBefore: Int64
   let expiry: Int64
-  /// Whoever was shown an identity for another audience, such as Vault or a cloud, must not act as the task here. The
-  /// default identity is the task's token for this API, whatever audience the job gives it.
+  /// Another audience, such as Vault or a cloud provider, must not be able to replay a task's identity against this
+  /// API. The default identity is the task's token for this API, whatever audience the job gives it.
   let isMeantForAPI: Bool
-  /// The name of the key with which a node had registered when this was signed for it.
+  /// The name of the key with which a node had registered when the identity was signed.
   let clientKey: String?
-  /// The `createIndex` of the node's record when this was signed for it. Nil if Nomad or an earlier nomadd has signed.
+  /// The `createIndex` of the node's record when the identity was signed. Nil if Nomad or an earlier nomadd signed it.
   let nodeCreateIndex: UInt64?
-  /// The pool that a node was in when this was signed for it.
+  /// The pool that a node was in when the identity was signed.
   let nodePool: String?
 
   static let clientKeyClaim = "nomadd_client_key"
@@ -104,6 +104,6 @@ struct IdentityClaims: Sendable {
     expiry = claims["exp"]?.integer ?? .max
   }
 
-  /// Half of its lifetime has passed.
+  /// Whether half of the identity's lifetime has passed.
   func needsRenewal(at now: WallTime) -> Bool { now.unixSeconds >= notBefore / 2 + expiry / 2 }
 }

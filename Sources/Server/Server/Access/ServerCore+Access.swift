@@ -13,11 +13,11 @@ struct Origin: Sendable {
   let session: SessionID?
 }
 
-/// The check that every request passes, whether it is local, remote or a stream (docs/internals/access.md).
+/// The access check that every request passes, whether it is local, remote or a stream (docs/internals/access.md).
 ///
-/// It has two halves. What a connection proves is judged by `admit` on every server that the request touches, before it
-/// is forwarded: the next server sees our address and our certificate. What a token proves is judged by `authorize` on
-/// the server that answers, right before the handler and on the same state, and again whenever the request has waited.
+/// The check has two halves. `admit` checks the connection. It runs on every server before the request is forwarded,
+/// because the next server sees only our address and our certificate. `authorize` checks the token. It runs on the
+/// server that answers, right before the handler and on the same state, and again whenever the request has waited.
 extension ServerCore {
   func origin(of caller: CallerID) -> Origin {
     switch caller {
@@ -26,7 +26,7 @@ extension ServerCore {
     }
   }
 
-  /// A caller that has hung up proves nothing.
+  /// A session that has already closed gets an origin without any privileges.
   func origin(of session: SessionID) -> Origin {
     guard let peer = rpc.peer(of: session) else { return Origin(host: .any4, certificate: .other, session: session) }
     return Origin(host: peer.host, certificate: rpc.certificateRole(of: session), session: session)
@@ -55,17 +55,18 @@ extension ServerCore {
       throw .invalid("the request has \(body.byteCount) bytes, the limit is \(Self.strangerBytesMax)")
     }
     if permission == .node { try RequestError.checkSize(body.byteCount, of: "the request", limit: Self.nodeBytesMax) }
-    // No token guards what servers ask each other.
+    // RPCs between servers are not protected by a token, so the address check applies to them even with ACLs.
     if !configuration.acl.isEnabled || permission == .server { try admitByAddress(method, options, body, from: origin) }
   }
 
-  /// Decoding runs on the loop, so a stranger must not choose how long it takes. Twice the largest registration.
+  /// Twice the size of the largest registration. Decoding runs on the event loop, so an unauthenticated caller must not
+  /// control how long it takes.
   private static let strangerBytesMax = 512 << 10
   /// Our clients send 1 MiB at a time. Nomad's report all allocations at once, with a few KiB for each.
   private static let nodeBytesMax = 16 << 20
 
-  /// Refuses a method that we do not know, unless a Nomad leader would judge it by its token. Others it would take for
-  /// ours, which is why they are left to servers.
+  /// Rejects an unknown method unless a Nomad leader would check the request's token. The leader would authorize any
+  /// other method by this server's certificate, so only servers may call those.
   mutating func admit(unknown name: String, from origin: Origin) throws(RequestError) {
     try requireUnbanned(origin)
     if origin.session == nil || origin.certificate == .server || origin.certificate == .unchecked { return }
@@ -114,7 +115,7 @@ extension ServerCore {
       try requireCurrentTokens(for: method, from: origin)
       return caller
     }
-    // As in Nomad, whoever may not read an allocation does not learn that it exists.
+    // A caller who may not read an allocation does not learn that it exists.
     if method == .allocationGetAllocation, caller != nil { throw .unknownAllocation(body.text(at: .allocationID)) }
     guard let caller else { throw .forbidden(suspension(ofToken: options.authToken) ?? .invalidToken) }
     var named = Caller.Target(namespace: options.namespace)
@@ -123,7 +124,7 @@ extension ServerCore {
     throw .forbidden(caller.denial(lacking: permission, on: named))
   }
 
-  /// The stop because of which global tokens and logins are refused now; nil while they count.
+  /// The ACL replication failure that currently suspends global tokens and logins; nil while they are accepted.
   var replicationSuspension: ReplicationStop? {
     guard !ACLAuthority.isHere(self) || ACLService.hasLostAuthoritativeRegion(self) else { return nil }
     // A Nomad leader replicates without ever removing the record.
@@ -138,7 +139,7 @@ extension ServerCore {
     return now.wall - since >= configuration.acl.replicationMaxStale ? .interrupted : nil
   }
 
-  /// Why `secret` is refused although it is that of a stored token; nil if it is not a suspended global one.
+  /// The denial for `secret` if it belongs to a suspended global token; otherwise nil.
   func suspension(ofToken secret: String) -> Denial? {
     guard let stop = replicationSuspension, replica.state.access.token(secret: secret)?.isGlobal == true else {
       return nil
@@ -160,8 +161,8 @@ extension ServerCore {
     try requireCurrentTokens(for: method.name, from: origin.host)
   }
 
-  /// A server that is cut off from the others does not learn that a token was deleted. It goes on answering those who
-  /// look into the outage, but hands out secrets and runs commands only for the users of its own machine.
+  /// A server that is cut off from the others does not learn that a token was deleted. It goes on answering operators
+  /// who investigate the outage, but hands out secrets and runs commands only for callers on its own host.
   func requireCurrentTokens(for action: String, from host: IPAddress) throws(RequestError) {
     guard configuration.acl.isEnabled, let since = leaderlessSince, now.instant - since >= Self.leaderlessGrace,
       !route.isOpen, !host.isLoopback, host != region.configuration.gossipAdvertise.host
@@ -177,7 +178,8 @@ extension ServerCore {
     let permission = method.permission
     let asked = Caller.Target(namespace: options.namespace.isEmpty ? "default" : options.namespace)
     guard let target = target(permission.object, of: body, asked) else { return true }
-    // Swift takes some other letters for equal to these, and a policy's patterns do not.
+    // Only ASCII names are allowed. Swift compares strings by Unicode canonical equivalence (the Kelvin sign equals
+    // "K") and policy patterns do not, so another spelling could find an object while escaping the rule that denies it.
     guard (target.namespace + target.name).utf8.allSatisfy({ $0 < 0x80 }) else { return false }
     if case .anyReplica = method.row, [.evaluation, .deployment].contains(permission.object) {
       guard caller.may(permission, on: asked) else { return false }
@@ -185,7 +187,7 @@ extension ServerCore {
     return caller.may(permission, on: target)
   }
 
-  /// What a request is about. Nil if there is no such object, which the handler will say to anybody.
+  /// The object that a request targets. Nil if the object does not exist; the handler reports that to any caller.
   func target(_ object: Permission.Object, of body: RawSpan, _ asked: Caller.Target) -> Caller.Target? {
     var target = asked
     switch object {
@@ -206,7 +208,7 @@ extension ServerCore {
       let found = DeploymentID(body.text(at: .deploymentID)).flatMap(replica.state.deployment)
       target.namespace = found?.jobKey.namespace ?? asked.namespace
     case .service:
-      // A client repeats its request until it hears that the service is gone.
+      // A client retries the deletion until it is told that the service is gone.
       guard let found = replica.state.service(ScopedName(body.text(at: .id), in: asked.namespace)) else { return nil }
       target.node = try? NodeID(found.nodeID)
     }
@@ -233,7 +235,7 @@ extension ServerCore {
 }
 
 extension RPCMethod {
-  /// Whether its request is decoded before it is known that the caller has any rights.
+  /// Whether the method's request is decoded even for an unauthenticated caller.
   fileprivate var isDecodedForStrangers: Bool {
     switch permission {
     case .anyone, .filtered, .variables, .registration: true
@@ -244,10 +246,10 @@ extension RPCMethod {
 }
 
 extension Caller {
-  /// Has no rights at all.
+  /// A caller without any rights.
   static let nobody = Caller(address: .any4, certificate: .other, identity: .anonymous, rights: .none)
 
-  /// For what only a service can find out about a request.
+  /// Checks a permission that only the request's handler can determine.
   func require(_ permission: Permission, on target: Target = Target()) throws(RequestError) {
     guard may(permission, on: target) else { throw .forbidden(denial(lacking: permission, on: target)) }
   }
@@ -284,8 +286,8 @@ extension ServerMachine {
   /// Why `caller(presenting:from:at:)` has found `token` not valid.
   public func denial(ofToken token: String) -> Denial { core.suspension(ofToken: token) ?? .invalidToken }
 
-  /// Throws if this server has been without a leader for too long to trust a token from `host` with a secret. It is for
-  /// what the agent serves without an RPC; the error names `action`.
+  /// Throws if this server has been without a leader for too long to trust a token from `host` with a secret. The agent
+  /// calls this for endpoints that it serves without an RPC; the error names `action`.
   public mutating func requireCurrentTokens(for action: String, from host: IPAddress, at now: Moment)
     throws(RequestError)
   {

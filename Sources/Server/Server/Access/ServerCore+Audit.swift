@@ -18,7 +18,7 @@ enum AuditKey: Hashable, Sendable {
 ///
 /// Every server that a write passes records it. If `Forwarded` could suppress a line, a caller would set it.
 extension ServerCore {
-  /// A stranger's request is only searched for its object up to this size, because that runs on the loop.
+  /// The largest unauthenticated request that is parsed to find its object, because parsing runs on the event loop.
   private static let describedBytesMax = 512 << 10
 
   mutating func beginAudit(of request: borrowing Request) {
@@ -26,7 +26,8 @@ extension ServerCore {
       request.method == .unrecognized ? RPCMethod.isAudited(unrecognized: request.name) : request.method.isAudited
     else { return }
     let entry = auditEntry(request.method, named: request.name, request.body, from: origin(of: session))
-    // Every client removes the services of its tasks when they stop. Only an attempt on those of another has a line.
+    // Every client removes the services of its tasks when they stop. Only an attempt on another node's services is
+    // audited.
     if request.method == .serviceRegistrationDeleteByID, entry.actor.kind == .node,
       let options = try? QueryOptions(decoding: request.body),
       (try? authorize(request.method, options, request.body, from: origin(of: session))) != nil
@@ -77,7 +78,7 @@ extension ServerCore {
     return AuditActor(caller.identity, tokenName: replica.state.access.tokens[accessor]?.name ?? "")
   }
 
-  /// What a job's version records about the caller that makes it.
+  /// The author that a job version records for this caller.
   func author(_ caller: Caller) -> JobAuthor {
     let actor = actor(caller)
     return switch actor.kind {
@@ -88,7 +89,7 @@ extension ServerCore {
     }
   }
 
-  /// An allocation or a deployment is collected long before the log's line is, so the line also names its job.
+  /// Adds the job to the entry, because the audit log long outlives the allocation or deployment that the entry names.
   fileprivate func nameJob(in entry: inout AuditEntry) {
     let allocation = entry.object["allocation"]?.string.flatMap { AllocationID($0) }
     let deployment = entry.object["deployment"]?.string.flatMap { DeploymentID($0) }
@@ -102,14 +103,14 @@ extension ServerCore {
 }
 
 extension ServerMachine {
-  /// Removes and returns the entries of the writes at the RPC port that have their outcome. `isStopping` gives up on
-  /// the answers to all others, and returns those too.
+  /// Removes and returns the audit entries of finished writes at the RPC port. With `isStopping`, the entries of
+  /// unanswered writes are returned too.
   public mutating func takeAuditEntries(isStopping: Bool = false) -> [AuditEntry] {
     if isStopping { core.audits.expire(at: nil) }
     return core.audits.takeFinished()
   }
 
-  /// Adds to an entry what this server's state knows: whose token it has, and the job of its object.
+  /// Fills in the token's owner and the object's job from this server's state.
   public mutating func complete(_ entry: inout AuditEntry, at now: Moment) {
     core.advance(to: now)
     entry.actor = core.actor(presenting: entry.token)

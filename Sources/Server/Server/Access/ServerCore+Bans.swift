@@ -5,7 +5,7 @@ import State
 import Wire
 import Workload
 
-/// A ban ends a client's key, and with it all that the key has obtained: its sessions, the secrets and identities of
+/// A ban revokes a client's key, and with it all that the key has obtained: its sessions, the secrets and identities of
 /// the nodes that it has registered, and the identities of their tasks (docs/internals/access.md).
 extension ServerCore {
   /// The name of the key with which a client has opened this session; nil for other peers, and without TLS.
@@ -16,13 +16,13 @@ extension ServerCore {
     return key.prefix(8).hexadecimal
   }
 
-  /// Whether the operator has banned the key of this session's certificate, which may be open since before the ban.
+  /// Whether the operator has banned the key of this session's certificate. The session may be older than the ban.
   mutating func isBanned(_ session: SessionID) -> Bool {
     if bans[session] == nil { bans[session] = keyName(of: session).map(JoinService.ban) }
     return bans[session].flatMap(replica.state.variable) != nil
   }
 
-  /// Whether the node has given up `key` for another one than that of `session`.
+  /// Whether the node's current key is neither `key` nor the key of `session`.
   func hasReplaced(_ key: String, ofNode id: NodeID, without session: SessionID) -> Bool {
     guard let present = replica.state.keyName(ofNode: id) else { return false }
     return present != key && present != keyName(of: session)
@@ -54,7 +54,8 @@ extension ServerCore {
   }
 
   /// The body of a registration with the leader's record of the node's former keys; nil if that changes nothing. A key
-  /// is remembered while an allocation runs whose identities it could fetch, so that a later ban of it ends them.
+  /// is remembered while an allocation runs whose identities it could fetch, so that a later ban of the key revokes
+  /// those identities.
   func registrationWithFormerKeys(_ request: borrowing Request, of id: NodeID) throws(WireError) -> [UInt8]? {
     let state = replica.state
     let lastIndex = region.raft.lastLogIndex.value
@@ -70,8 +71,8 @@ extension ServerCore {
     }
   }
 
-  /// Nil if the registration has no node, or with `mayStay` if its links do not change. A client's own bytes never
-  /// stay, because they may repeat a key.
+  /// Returns the registration with its links changed. Nil if it has no node, or with `mayStay` if the links are
+  /// unchanged. Links that a client has sent are always re-encoded, because they may contain a duplicate map key.
   private static func changingLinks(
     of request: borrowing Request, mayStay: Bool = false, _ change: (inout NameMap<String>) -> Void
   ) throws(WireError) -> [UInt8]? {
@@ -146,8 +147,8 @@ extension StateStore {
     return [keyName(ofNode: node), key].contains { $0.map(JoinService.ban).flatMap(variable) != nil }
   }
 
-  /// Whether the node is banned and has not been declared down for that yet. One that was down already needs the event
-  /// too, since `isEndedByBan` goes by it.
+  /// Whether the node is banned and has not been declared down for that yet. A node that was down already needs the
+  /// event too, since `isEndedByBan` relies on the event.
   func awaitsBanEvent(_ node: Node) -> Bool {
     guard isBanned(node.id) else { return false }
     return node.status != Node.down || (try? node.events.decoded())?.last?.message != Self.banEvent
@@ -159,7 +160,7 @@ extension StateStore {
     guard let id = allocation.nodeID.map({ NodeID($0) }) else { return false }
     if isBanned(id) { return true }
     if let last = lastIndexOfBannedFormerKey(ofNode: id), allocation.createIndex <= last { return true }
-    // Nothing says any more which key a purged node had.
+    // The key of a purged node is no longer on record, so it may be a banned one.
     if hasBans, createIndex(ofNode: id) == nil { return true }
     guard hasBans || allocation.desiredStatus != .run, let events = try? node(id)?.events.decoded() else {
       return false

@@ -8,9 +8,10 @@ import State
 import Wire
 import Workload
 
-/// Keeps the tokens of callers from nodes. Whatever a caller sends to a node passes `delegate` on the last server.
+/// Hides callers' tokens from nodes. Every request from a caller to a node passes `delegate` on the last server.
 extension ServerCore {
-  /// The request `body` of an authorized `caller` as `node` may see it, and the token that it has in that form.
+  /// Replaces the token of an authorized `caller` in `body` with a delegation token for `node`. Returns the new body
+  /// and the delegation token, which is empty if none is used.
   func delegate(
     _ method: RPCMethod, _ body: RawSpan, of caller: Caller, to node: NodeID, over session: SessionID
   ) throws -> (body: [UInt8], token: String) {

@@ -5,7 +5,7 @@ import State
 import Wire
 import Workload
 
-/// A client agent speaks only for its own node, and gets only what runs there.
+/// A client agent may act only for its own node, and may read only the allocations of that node.
 extension ServerCore {
   /// The caller of a method that is for nodes only.
   mutating func node(
@@ -31,7 +31,7 @@ extension ServerCore {
   }
 
   /// The caller of `Node.Register`. A known node proves itself by the secret in its record, so an expired identity is
-  /// taken for no token. What a new node needs is decided by `NodeService`.
+  /// treated as no token. `NodeService` decides whether a new node is admitted.
   mutating func registrant(presenting token: String, _ body: RawSpan, from origin: Origin) throws(RequestError)
     -> Caller
   {
@@ -55,8 +55,8 @@ extension ServerCore {
     return caller
   }
 
-  /// The nodes that a request speaks for, or whose allocations it asks for. Keys may be repeated, so every occurrence
-  /// counts. What names no node is left to the handler. A heartbeat of `own` allocates nothing.
+  /// The nodes that a request acts for, or whose allocations it asks for. Map keys may be repeated, so every occurrence
+  /// counts. IDs that resolve to no node are left to the handler. A heartbeat of `own` allocates no memory.
   func nodes(spokenForIn body: RawSpan, besides own: NodeID? = nil) throws(RequestError) -> Set<NodeID> {
     var ids: Set<NodeID> = []
     func add(_ id: NodeID?) { if let id, id != own { ids.insert(id) } }

@@ -4,7 +4,7 @@ import Region
 
 /// Which members of the region count as Nomad's servers, by what they have answered over TLS.
 extension ServerCore {
-  /// The Nomad servers of the region. A voter that has not answered is taken for what gossip says, because an old
+  /// The Nomad servers of the region. A voter that has not answered is classified by its gossip tags, because an old
   /// version that is down must still be able to apply the log when it returns.
   var nomadServers: [ServerEntry] {
     region.directory.local.filter { server in

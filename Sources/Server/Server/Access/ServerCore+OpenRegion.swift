@@ -17,7 +17,7 @@ extension ServerCore {
     let audience = method.audience
     guard audience != .anyone || method.isReport, let session = origin.session else { return }
     if origin.certificate == .server { return }
-    // A client's certificate says what it is, wherever it runs.
+    // A caller with a client certificate may report only for its own node, even from a trusted address.
     if isTrusted(origin.host), origin.certificate == .unchecked || !method.isReport { return }
     let own = method.isReport ? provenNode(of: session) : clients.node(of: session)
     if method.isReport { return try admit(report: body, options, besides: own) }
@@ -48,16 +48,16 @@ extension ServerCore {
     return isFound
   }
 
-  /// A client speaks only for its own node. The server that it is connected to checks this, because only that one knows
-  /// that the connection has proved to be `own`.
+  /// A client may report only for its own node. The server that the client is connected to checks this, because no
+  /// other server knows that the connection is authenticated as `own`.
   private mutating func admit(report body: RawSpan, _ options: QueryOptions, besides own: NodeID?) throws(RequestError)
   {
-    // The other region would take it as coming from a server.
+    // Another region would trust the forwarded report as coming from a server.
     guard options.region == configuration.region.name else { throw .denied }
     for id in try nodes(spokenForIn: body, besides: own) where !proves(options.authToken, node: id) { throw .denied }
   }
 
-  /// What cannot be judged here passes: refusing heartbeats by mistake would take a node's tasks away.
+  /// Accepts a token that this server cannot verify: rejecting heartbeats by mistake would cost a node its tasks.
   private mutating func proves(_ token: String, node id: NodeID) -> Bool {
     guard let node = replica.state.node(id) else { return true }
     if let version = BuildNumber(node.version), let first = Self.firstWithTokens, version < first { return true }
@@ -67,7 +67,7 @@ extension ServerCore {
 }
 
 extension RPCMethod {
-  /// A client tells the servers about its node, its allocations or its services.
+  /// Whether the method is a client's report about its node, its allocations or its services.
   var isReport: Bool {
     switch self {
     case .nodeUpdateStatus, .nodeUpdateAllocation, .nodeEmitEvents, .serviceRegistrationUpsert: true

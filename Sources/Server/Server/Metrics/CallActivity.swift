@@ -99,7 +99,7 @@ struct CallActivity {
   }
 }
 
-/// Nomad's names.
+/// The names of methods in Nomad's metrics.
 extension RPCMethod {
   /// `job.get_job`; nil for methods that are not timed.
   fileprivate var timerName: String? {

@@ -5,11 +5,11 @@ import State
 import Wire
 import Workload
 
-/// What the leader has written to the log and not applied yet, and the requests that wait for it.
+/// The entries that the leader has proposed but not yet applied, and the requests that wait for them.
 ///
-/// A request is decided from the applied state. If an entry on its way changes what the decision depends on, the
-/// request waits for that entry and is then served anew. So two writes at the same moment give the result of one after
-/// the other, and writes that have nothing in common still share a trip to the disk.
+/// A request is decided from the applied state. If a pending entry changes something that the decision depends on, the
+/// request waits for that entry and is then served again. Conflicting writes are thus serialized, while independent
+/// writes still share one disk write.
 struct PendingWrites {
   /// Something that an entry changes and a decision depends on.
   enum Subject: Hashable {
@@ -21,7 +21,7 @@ struct PendingWrites {
     case report(AllocationID)
     case namespace(String)
     case nodePool(String)
-    /// What would keep a namespace, a node pool or a root key from being deleted.
+    /// A use of a namespace, a node pool or a root key that would prevent its deletion.
     case namespaceUse(String)
     case nodePoolUse(String)
     case rootKeyUse(String)
@@ -29,7 +29,8 @@ struct PendingWrites {
     case token(String)
     /// All policies, roles, auth methods and binding rules, and the ACL bootstrap.
     case accessRules
-    /// The purge of a job with many allocations. They take turns, or one turn of the loop would apply all of them.
+    /// The purge of a job with many allocations. Such purges run one at a time, or a single turn of the event loop
+    /// would apply all of them.
     case purge
     /// Entries whose subjects are not known.
     case anything
@@ -40,7 +41,7 @@ struct PendingWrites {
     var weight = 0
   }
 
-  /// In `RequestTable.Kept.weight`, about KiB. One subject cannot take the room of all others.
+  /// Limits in units of `RequestTable.Kept.weight`, about 1 KiB. One subject's queue cannot use up the whole budget.
   private static let lineWeightMax = 32 << 10
   private static let weightMax = 128 << 10
 
@@ -57,7 +58,7 @@ struct PendingWrites {
 
   func contains(_ subject: Subject) -> Bool { lastEntries[subject] != nil }
 
-  /// The first of them that an entry on its way may change.
+  /// The first of `subjects` that a pending entry may change.
   func first(of subjects: [Subject]) -> Subject? {
     if entries.isEmpty { return nil }
     return contains(.anything) ? .anything : subjects.first(where: contains)
@@ -77,7 +78,7 @@ struct PendingWrites {
     return true
   }
 
-  /// The entries up to `index` are applied; nil: this server no longer leads, and none of them matters.
+  /// Releases the subjects of the applied entries up to `index`. Nil releases all, for when leadership is lost.
   mutating func release(through index: LogIndex?) {
     while let first = entries.first, first.index <= index ?? first.index {
       entries.removeFirst()
@@ -88,7 +89,7 @@ struct PendingWrites {
     if entries.isEmpty { entries = [] }
   }
 
-  /// The next request that may be served. Those behind it stay in line if it writes to the same subject.
+  /// The next request that may be served. If that request writes to the same subject, the later requests stay queued.
   mutating func next() -> RequestTable.Kept? {
     while let subject = released.first {
       if !contains(subject), let request = lines[subject]?.requests.popFirst() {

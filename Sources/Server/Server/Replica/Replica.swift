@@ -11,15 +11,16 @@ struct Replica: Sendable {
   /// Stays the same for as long as `state` changes only by log entries, and so cannot go back. See `NodeDigest`.
   var epoch: UInt64 = 0
   var watches = WatchTable()
-  /// The state is wrong: this server answers no reads, leads only if nobody else can, and asks for another.
+  /// The state differs from the majority's: this server answers no reads, leads only if nobody else can, and asks for
+  /// the leader's state.
   var hasDiverged = false
   var snapshots = Snapshots()
   /// The state has been as new as a leader's since this process started.
   var hasCaughtUp = false
-  /// After a start, stale reads of work wait for a leader until this time. When a whole region restarts, a follower
-  /// may not know yet that the last write was committed, and would deny that a job exists.
+  /// After a start, stale reads of jobs and their records wait for a leader until this time. When a whole region
+  /// restarts, a follower may not know yet that the last write was committed, and would deny that a job exists.
   var awaitsLeaderUntil = Instant.start
-  /// What the operator has been warned about.
+  /// The foreign tables and the count of unreadable records that have already been logged as warnings.
   var reportedTables = ForeignTables.none
   var reportedUnreadable = 0
 
@@ -29,7 +30,7 @@ struct Replica: Sendable {
     /// The state that is being encoded has been replaced meanwhile.
     var isNoOp = false
     var begunAt: Instant?
-    /// The last one could not be read back.
+    /// The last snapshot could not be read back.
     var wasUnreadable = false
     /// The state of a leader's snapshot that was checked and is on its way to the disk.
     var checked: Box<StateStore>?
@@ -43,7 +44,7 @@ struct Replica: Sendable {
 
 extension RegionFacts {
   init(_ state: StateStore) {
-    // A leader adds the secrets of legacy keys by itself.
+    // Legacy root keys do not count as foreign data, because a leader adds their key material by itself.
     let isMendable = state.foreignTables == .variables && state.rootKeys.allSatisfy(\.isLegacy)
     self.init(
       autopilot: state.autopilot, cluster: state.cluster?.clusterID,

@@ -5,9 +5,9 @@ import State
 import Synchronization
 import Wire
 
-/// Snapshots between servers: when one is taken, and how a leader's replaces our state.
+/// Raft snapshots: taking them, and replacing this server's state with a snapshot from the leader.
 extension ServerCore {
-  /// After a snapshot that could not be written: the disk may be full for hours.
+  /// The wait after a snapshot could not be written, since the disk may stay full for hours.
   private static let snapshotRetryInterval = Interval.seconds(10)
 
   /// Raft asks for a snapshot: a peer lags behind the log, or the log has grown.
@@ -41,7 +41,7 @@ extension ServerCore {
     return region.raft.isSnapshotAwaited || region.raft.isSnapshotOverdue
   }
 
-  /// If the disk has refused the snapshot, Raft hears of it when it is saved.
+  /// Hands the encoded snapshot to Raft. A disk error during encoding is reported when Raft saves the snapshot.
   private mutating func stateEncoded(_ result: Result<Spool, any Error>, at index: LogIndex, _ effects: inout Effects) {
     let isNoOp = replica.snapshots.isNoOp
     replica.snapshots.isEncoding = false
@@ -68,15 +68,15 @@ extension ServerCore {
       ["records": "\(replica.reportedUnreadable)"])
   }
 
-  /// A server of another version or implementation shares the region, and what it writes is not in our state. It stays
-  /// in the log, so nothing is lost.
+  /// Warns that a server of another version or implementation writes entries that our state does not model. The entries
+  /// stay in the log, so nothing is lost.
   func warnAboutForeignEntries(_ consequence: String, _ effects: inout Effects) {
     effects.log.log(
       .warn, "nomad.fsm", "the log has entries that this version does not model: \(consequence)",
       ["entries": "\(replica.state.foreignEntries)"])
   }
 
-  /// Whoever is replacing Nomad servers must hear of this before the last one is gone.
+  /// An operator who migrates from Nomad must see this warning before removing the last Nomad server.
   mutating func warnAboutForeignTables(except expected: ForeignTables, _ effects: inout Effects) {
     let tables = replica.state.foreignTables.subtracting(expected)
     guard !replica.reportedTables.isSuperset(of: tables) else { return }
@@ -111,7 +111,7 @@ extension ServerCore {
     }
   }
 
-  /// Replaces the state by the one that was checked. False: there is none, and the agent exits.
+  /// Replaces the state with the checked snapshot. Returns false if there is none, and the agent then exits.
   mutating func restore(at index: LogIndex) -> Bool {
     guard let checked = replica.snapshots.checked?.value, checked.lastIndex == index.value else {
       events.append(.region(.fatal("the snapshot at index \(index) was not decoded; please report this")))
@@ -120,7 +120,7 @@ extension ServerCore {
     discard(replica.state)
     replica.state = checked
     replica.snapshots.checked = nil
-    // What is being encoded belongs to the old state.
+    // A snapshot that is still being encoded belongs to the old state.
     replica.snapshots.isNoOp = replica.snapshots.isEncoding
     pending.release(through: replica.appliedIndex)
     replica.epoch &+= 1
@@ -130,7 +130,8 @@ extension ServerCore {
   }
 }
 
-/// A closure cannot give up what it has captured, and is itself released on the loop.
+/// Lets a worker thread drop the last reference to a state. A closure cannot release its captures, and is itself
+/// released on the event loop.
 private final class LastReference: Sendable {
   let state: Mutex<StateStore?>
 

@@ -8,21 +8,22 @@ import Wire
 /// Servers check each other while they run: equal logs must have made equal states.
 ///
 /// From time to time, if something has changed, the leader writes a mark. Every server computes the digest of its state
-/// at exactly that entry and reports it to the leader, which writes down what a majority found. A server that found
-/// something else takes over the leader's state. If the leader is the odd one, it hands over leadership first.
+/// at exactly that entry and reports it to the leader, which commits the majority's digest. A server with a different
+/// digest restores the leader's state. If the leader itself has diverged, it transfers leadership first.
 struct StateCheckService: Service {
   private static let askInterval = Interval.seconds(5)
 
-  /// Last entry that changed the state, and the last mark that was settled: when it is the later one, all is quiet.
+  /// The last entry that changed the state, and the last settled mark. No check is needed while the mark is the later
+  /// one.
   private var changedAt: LogIndex = 0
   private var settledAt: LogIndex = 0
-  /// The newest mark, and what was found there: by this server, by the leader for the region, and by each server (on
-  /// the leader, by Raft ID).
+  /// The newest mark and the digests at that mark: this server's, the majority's, and each server's (on the leader
+  /// only, by Raft ID).
   private var mark: LogIndex = 0
   private var own: UInt64?
   private var agreed: UInt64?
   private var reports: [String: UInt64] = [:]
-  /// When a server whose state is in doubt asks for the leader's next.
+  /// When this server, having diverged, next asks for the leader's state.
   private var askAt: Instant?
   /// When the leader compares states next.
   private var markAt: Instant?
@@ -36,7 +37,7 @@ struct StateCheckService: Service {
     tellLeader(StateReport(id: core.configuration.region.raftID, wantsState: true), &core, &effects)
   }
 
-  /// Compares once after each election, whatever was changed: a restart may have shown what a server lacks.
+  /// Compares once after each election, even if nothing has changed: a restart may have shown what a server lacks.
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     changedAt = core.replica.appliedIndex
     markAt = core.now.instant + core.configuration.stateCheckInterval
@@ -123,7 +124,7 @@ struct StateCheckService: Service {
     askAt = core.now.instant
     core.region.raft.isUnfit = true
     core.region.updateLeaderFitness()
-    // Queries that wait here are asked again, of the leader.
+    // Wake the blocking queries, so that they are forwarded to the leader.
     core.replica.watches.wakeAll()
   }
 
@@ -177,7 +178,7 @@ struct StateCheckService: Service {
     }
   }
 
-  // MARK: A server whose state is in doubt
+  // MARK: A server whose state has diverged
 
   private mutating func tellLeader(_ report: StateReport, _ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.raft.role != .leader, let leader = core.region.raft.leader,
@@ -200,7 +201,7 @@ struct StateCheckService: Service {
   }
 }
 
-/// What a server tells the leader about its state, or asks of it.
+/// A server's digest at a mark, or its request for the leader's state.
 struct StateReport: Record, Hashable {
   /// Raft ID.
   var id = ""

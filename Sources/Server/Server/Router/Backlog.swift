@@ -1,7 +1,7 @@
 import Base
 import Region
 
-/// Requests that found the turn's budget spent, and are served in the next turns.
+/// Requests that arrived after the event loop's turn had spent its budget. They are served in later turns.
 struct Backlog {
   /// Where a request comes from.
   enum Stage {
@@ -16,7 +16,7 @@ struct Backlog {
 
   var budget = TurnBudget.unlimited
   private var queue = FairQueue<Lane, (RequestTable.Kept, Stage)>(capacity: 128 << 20)
-  /// Those of the queue whose callers still wait.
+  /// The queued local calls whose callers still wait.
   var localCalls: Set<LocalCallID> = []
 
   var isEmpty: Bool { queue.isEmpty }

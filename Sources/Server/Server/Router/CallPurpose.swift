@@ -3,11 +3,11 @@ import RPC
 import Region
 import Wire
 
-/// What the answer to one of our calls is for.
+/// How to handle the response to an outgoing RPC.
 enum CallPurpose: Sendable {
   /// Another server was asked to answer a request.
   case relay(Relay)
-  /// This server asked on its own account.
+  /// This server made the call for itself.
   case then(Continuation<PeerAnswer>)
 }
 
@@ -16,16 +16,16 @@ struct Relay: Sendable {
   var caller: CallerID
   var method = RPCMethod.unrecognized
   var name = ""
-  /// As it was sent; empty if it must not be sent a second time.
+  /// The body as it was sent; empty if it must not be sent a second time.
   var body: [UInt8] = []
-  /// Empty: it went to the leader of our own region.
+  /// Empty if the request went to the leader of our own region.
   var region = ""
   var tried: [SocketAddress] = []
   var deadline = Instant.start
   /// Deadline for waiting for another leader.
   var holdUntil = Instant.start
 
-  /// Whose share the body counts against.
+  /// The address whose share of the budget is charged for the body.
   var host = IPAddress.loopback
 
   var weight: Int { body.count / 1024 }

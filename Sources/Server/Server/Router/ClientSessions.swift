@@ -5,7 +5,7 @@ import State
 import Wire
 import Workload
 
-/// Which clients are connected to this server: over these sessions they can be called.
+/// The clients that are connected to this server, and the sessions over which they can be called.
 struct ClientSessions: Sendable {
   private struct Client: Sendable {
     var node: NodeID
@@ -23,7 +23,7 @@ struct ClientSessions: Sendable {
     case unproven
     /// A registration or a heartbeat was accepted over it.
     case accepted
-    /// Its registration was refused: another agent has the ID.
+    /// The session's registration was rejected: another agent has the ID.
     case refused
   }
 
@@ -31,7 +31,7 @@ struct ClientSessions: Sendable {
   /// The sessions of each node, the newest last. Mostly one.
   private var sessionsByNode: [NodeID: [SessionID]] = [:]
   private var nextNumber: UInt64 = 0
-  /// Grows with each change of the server list that is pushed to them.
+  /// Grows with each change of the server list that is pushed to the clients.
   private var listIndex: UInt64 = 0
 
   /// In the order in which the connections were made. O(n log n).
@@ -48,7 +48,7 @@ struct ClientSessions: Sendable {
 
   func knows(_ session: SessionID) -> Bool { clients[session] != nil }
 
-  /// The newest session of a node and since when it is there.
+  /// The newest session of a node, preferring accepted sessions, and the time when it was opened.
   func session(of node: NodeID) -> (id: SessionID, since: WallTime)? {
     guard
       let id = sessionsByNode[node]?.last(where: { clients[$0]?.trust == .accepted })
@@ -65,7 +65,7 @@ struct ClientSessions: Sendable {
     return (id, client.since)
   }
 
-  /// What the region said to a registration or a heartbeat over this session. O(1).
+  /// Records whether a registration or a heartbeat over this session was accepted. O(1).
   mutating func noted(_ session: SessionID, _ trust: SessionTrust) {
     guard let client = clients[session], client.trust != trust else { return }
     clients[session]?.trust = trust
@@ -78,8 +78,8 @@ struct ClientSessions: Sendable {
     sessionsByNode[node, default: []].append(session)
   }
 
-  /// Lets a session of `node` outlast the change from the `stored` secret to the one that it has `shown`. That one need
-  /// not be checked here, because it only counts once the node's record has it.
+  /// Lets a session of `node` outlast the change from the `stored` secret to the one that it has `shown`. The shown
+  /// secret need not be checked here, because it only counts once the node's record has it.
   mutating func recordSecret(_ shown: String, stored: String?, of node: NodeID, on session: SessionID) {
     guard let client = clients[session], client.node == node, !client.secrets.contains(shown),
       shown == stored || shown.utf8.count == NodeID.textLength
@@ -101,7 +101,7 @@ struct ClientSessions: Sendable {
     if sessionsByNode[client.node]?.isEmpty ?? false { sessionsByNode[client.node] = nil }
   }
 
-  /// What the leader said to a registration or a heartbeat that this server forwarded.
+  /// Records the leader's response to a registration or a heartbeat that this server forwarded.
   mutating func recordAnswer(to relay: Relay, error: String?) {
     guard relay.method == .nodeRegister || relay.method == .nodeUpdateStatus,
       case .remote(_, let session) = relay.caller
@@ -119,7 +119,7 @@ struct ClientSessions: Sendable {
 extension ServerCore {
   static let pushTimeout = Interval.seconds(5)
 
-  /// The connection over which a node can be called, and which shows that it lives. One with a banned key is neither.
+  /// The connection over which a node can be called, and which shows that it is alive. Banned sessions are skipped.
   mutating func connection(of node: NodeID) -> (id: SessionID, since: WallTime)? {
     forgetFormerHolders(of: node)
     while let session = clients.session(of: node) {
@@ -141,8 +141,8 @@ extension ServerCore {
     return clients.node(of: session)
   }
 
-  /// When a node's secret is replaced, or another machine registers its ID after a purge, the connections that were
-  /// opened with the former secret must not go on getting its `alloc exec` sessions.
+  /// When a node's secret is replaced, or another host registers its ID after a purge, the connections that were opened
+  /// with the former secret must not go on getting its `alloc exec` sessions.
   private mutating func forgetFormerHolders(of node: NodeID) {
     if let secret = replica.state.node(node)?.secretID { clients.forgetSessions(of: node, without: secret) }
   }

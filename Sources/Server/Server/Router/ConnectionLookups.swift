@@ -13,11 +13,11 @@ struct ConnectionLookupID: Hashable, Sendable {
 struct ConnectionLookups: Sendable {
   /// Which connection is wanted.
   enum Goal {
-    /// To call the client over it.
+    /// The newest connection, in order to call the client.
     case newest
-    /// To know that the client is there.
+    /// Any connection, as evidence that the client is alive.
     case any
-    /// To be sure of that: the client must answer a ping.
+    /// A connection over which the client answers a ping.
     case answering
   }
 
@@ -25,7 +25,7 @@ struct ConnectionLookups: Sendable {
     /// Nil: this server itself.
     var server: SocketAddress?
     var since: GoTime
-    /// The client's end, for messages.
+    /// The client's address, for log and error messages.
     var peer = ""
   }
 
@@ -57,10 +57,11 @@ struct ConnectionLookups: Sendable {
 
   mutating func asked(_ id: ConnectionLookupID) { connectionLookups[id]?.open += 1 }
 
-  /// Forgets a survey that found nobody to ask.
+  /// Forgets a lookup that found no server to ask.
   mutating func cancel(_ id: ConnectionLookupID) { connectionLookups[id] = nil }
 
-  /// One answer; nil when there is no connection. Returns the survey when it is over.
+  /// Records one server's response; `connection` is nil if that server has none. Returns the lookup once it is
+  /// finished.
   mutating func answered(_ id: ConnectionLookupID, _ connection: Connection?) -> ConnectionLookup? {
     guard var connectionLookup = connectionLookups[id] else { return nil }
     connectionLookup.open -= 1
@@ -80,8 +81,9 @@ struct ConnectionLookups: Sendable {
 extension ServerCore {
   static let noPathToNode = RPCErrorCode.noPathToNode.rawValue
 
-  /// Calls a client on this server's own account: over its connection here, or else through the server that has one,
-  /// where the method has `Client` before its name. False if there is no way, and then `finish` does not run.
+  /// Calls a client on this server's own behalf: over its connection here, or else through the server that has one,
+  /// where the method has `Client` before its name. False if there is no path to the client, and then `finish` does not
+  /// run.
   mutating func call(
     client node: NodeID, _ method: RPCMethod, _ body: [UInt8], _ effects: inout Effects,
     then finish: @escaping Continuation<PeerAnswer>
@@ -101,8 +103,8 @@ extension ServerCore {
     }
   }
 
-  /// Asks every other server of the region about a client. False: there was nobody to ask. A survey that wants a ping
-  /// also tries the client's connection to this server, unless it is `session`.
+  /// Asks every other server of the region about a client. Returns false if no lookup was started. A lookup that wants
+  /// a ping also tries the client's connection to this server, unless it is `session`.
   mutating func connectionLookup(
     _ node: NodeID, for goal: ConnectionLookups.Goal, except session: SessionID? = nil, _ effects: inout Effects,
     then finish: @escaping Continuation<ConnectionLookups.Connection?>
@@ -144,7 +146,7 @@ extension ServerCore {
 
   private func peerText(_ session: SessionID) -> String { rpc.peer(of: session).map { "\($0)" } ?? "(unknown)" }
 
-  // MARK: The other side
+  // MARK: Answering lookups
 
   /// `Status.HasNodeConn`: whether this server can call a client over the client's own connection.
   mutating func answerNodeConnection(_ request: borrowing AuthorizedRequest, _ effects: inout Effects) throws {

@@ -32,7 +32,8 @@ struct ForwardedReads {
 }
 
 extension ServerCore {
-  /// The caller is gone. Whatever may change something runs its course.
+  /// Cancels the forwarded read of a caller that has disconnected. Requests that may change something are left to
+  /// finish.
   mutating func cancelForwardedRead(of caller: CallActivity.Key, _ effects: inout Effects) {
     guard let call = forwardedReads[caller], case .relay(let relay)? = calls[call],
       case .anyReplica = relay.method.row

@@ -48,12 +48,13 @@ extension Rows {
   }
 }
 
-/// How nomadd's agents get a list that is too long for one message. They say in the request that they can take it in
-/// pieces. The server's own agent then gets `ServerEvent.answeredInPieces`. Another gets `listNeedsStream`, and
-/// sends the same request as a streaming RPC. The first `StreamPiece` is this record, and the others have whole
-/// elements.
+/// The header of a list that is too long for one message and is therefore sent in chunks.
+///
+/// A nomadd agent says in its request that it accepts chunks. The server's own agent then gets
+/// `ServerEvent.answeredInPieces`. A remote agent gets `listNeedsStream`, and repeats the request as a streaming RPC.
+/// The first `StreamPiece` is this record, and the others contain whole elements.
 public struct ChunkedList: Record, Sendable {
-  /// The number of elements, by which a list that has broken off is recognized.
+  /// The number of elements, which lets the receiver detect a truncated list.
   public var count: Int64 = 0
   /// The index and leader contact of the whole list.
   public var meta = QueryMeta()
@@ -67,7 +68,7 @@ public struct ChunkedList: Record, Sendable {
     field.embed(&meta)
   }
 
-  /// The request, saying that its list may come in pieces.
+  /// Returns the request with the flag that accepts a chunked list.
   public static func allowing(_ request: [UInt8]) -> [UInt8] {
     guard var fields = try? EncodedFields(decoding: request.bytes) else { return request }
     fields.append(flag, true)
@@ -89,9 +90,9 @@ struct LongList: Sendable {
 
   /// Shorter lists take a few milliseconds at most.
   static let length = 1000
-  /// The same for reading this many bytes of jobs.
+  /// Reading up to this many bytes of jobs also takes a few milliseconds at most.
   static let jobBytes = 512 << 10
-  /// A longer reply is sent in pieces to those who take them.
+  /// A longer reply is chunked if the caller accepts chunks.
   private static let wholeBytes = 128 << 10
 
   let requester: Requester
@@ -125,15 +126,15 @@ struct LongLists {
   fileprivate static let runningCountMax = 2
   /// One write may wake thousands of blocking queries.
   private static let waitingCountMax = 16_384
-  /// For an address that is not trusted.
+  /// The most reads that one untrusted address may have waiting.
   private static let perAddressMax = 64
 
   private var queue = FairQueue<IPAddress, LongList>(capacity: .max)
-  /// Those that turned out to need a stream when there was no room for one. They hold up no other read.
+  /// Lists that turned out to need a stream when there was no room for one. They hold up no other read.
   fileprivate var postponed: [(host: IPAddress, lists: [LongList])] = []
   private var waiting = AddressTally()
   fileprivate var running = 0
-  /// Those of the queue whose callers still wait.
+  /// The queued local calls whose callers still wait.
   var localCalls: Set<LocalCallID> = []
 
   mutating func append(_ list: LongList, isTrusted: Bool) throws(RequestError) {
@@ -187,7 +188,7 @@ extension StreamService {
 }
 
 extension ServerMachine {
-  /// Starts what waits, as far as there is room.
+  /// Starts waiting reads, up to the concurrency limit.
   mutating func startLongLists() {
     while core.longLists.running < LongLists.runningCountMax {
       let turn = streams.firstWithRoom(of: core.longLists.postponed, core)

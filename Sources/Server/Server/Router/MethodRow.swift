@@ -18,7 +18,7 @@ enum MethodRow {
   case leader(needsRootKey: Bool = false, Handler)
   /// The client agent that the request names by `NodeID`, over its connection and under its name for the method.
   case client(as: RPCMethod)
-  /// The same for the client agent that runs the allocation `AllocID`.
+  /// Like `client`, for the client agent that runs the allocation `AllocID`.
   case clientOfAllocation(as: RPCMethod)
   /// The server or client agent that the request names.
   case agent(Handler)
@@ -42,24 +42,24 @@ struct ReadRow {
   struct Traits: OptionSet {
     let rawValue: UInt8
 
-    /// "There is none" would be harmful if the state is behind. Implied by `foreignTables`.
+    /// An empty answer from a lagging state would be harmful. Implied by `foreignTables`.
     static let needsCurrentState = Traits(rawValue: 1)
-    /// A client stops tasks or renders templates by the answer.
+    /// A client stops tasks or renders templates based on the answer.
     static let steersTasks = Traits(rawValue: 2)
     /// The leader first makes the region's root key, if there is none yet.
     static let needsRootKey = Traits(rawValue: 4)
     /// A server that `lacksState` answers as if there were no token, since it would refuse even a good one.
     static let explainsOutage = Traits(rawValue: 8)
-    /// It serves diagnosis, so even a server that `lacksState` answers it.
+    /// The read helps to diagnose an outage, so even a server that `lacksState` answers it.
     static let isDiagnostic = Traits(rawValue: 16)
   }
 }
 
 /// A read that is ready to be answered: what a blocking query waits for, and how to make the reply.
 struct PreparedRead {
-  /// Nil: it never blocks.
+  /// Nil if the read never blocks.
   var topic: WatchTopic?
-  /// At which the answer last changed.
+  /// The index at which the answer last changed.
   var index: UInt64 = 0
   /// Whether the reply takes so long that it is made off the loop.
   var isLong: () -> Bool = { false }
@@ -72,7 +72,7 @@ struct PreparedRead {
   /// Makes the reply, on any thread, so it works on a copy of the state.
   enum Content: Sendable {
     case whole(@Sendable (QueryMeta) throws -> [UInt8])
-    /// A list that can be sent in pieces.
+    /// A list that can be sent in chunks.
     case rows(@Sendable () throws -> Rows)
 
     func reply(_ meta: QueryMeta) throws -> [UInt8] {
@@ -126,7 +126,7 @@ extension PreparedRead {
 /// A write that becomes one log entry.
 struct PreparedWrite {
   let type: MessageType
-  /// What the decision depends on: it waits while an entry that changes one of these is on its way.
+  /// The subjects that the write depends on. The write waits while a pending entry changes one of them.
   var needs: [PendingWrites.Subject] = []
   var changes: [PendingWrites.Subject] = []
   var answer = ProposalAnswer.writeMeta

@@ -4,7 +4,7 @@ import Wire
 extension RPCMethod {
   /// How much longer than usual every hop waits for the answer. A client answers a restart when the tasks have exited,
   /// after a `shutdown_delay` of the job's choosing; if its connection is lost, the call fails at once. A volume's
-  /// plugin has a minute, and the command that copies a backup as long as the operator has given it.
+  /// plugin may take a minute, and the command that copies a backup runs for as long as the operator has configured.
   public var extraTime: Interval {
     switch self {
     case .clientAllocationsRestart, .nomaddBackup: .hours(24)

@@ -18,7 +18,7 @@ struct Request: ~Escapable {
   let name: String
   /// One encoded map.
   let body: RawSpan
-  /// Deadline for waiting, if it has waited before.
+  /// Deadline for waiting, if the request has waited before.
   let until: Instant?
   /// A blocking query that was woken keeps its deadline.
   var wasBlocked = false

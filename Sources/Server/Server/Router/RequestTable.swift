@@ -12,7 +12,7 @@ struct RequestTable: Sendable {
   /// A request retained in full for a retry.
   struct Kept: Sendable {
     var caller: CallerID
-    /// Whose share it counts against.
+    /// The address whose share of the budget is charged for the request.
     var host: IPAddress
     var method: RPCMethod
     /// The method's text when it is not one we know.
@@ -46,7 +46,7 @@ struct RequestTable: Sendable {
   private(set) var blocked: [WaiterID: Kept] = [:]
   /// Waiting for a log entry to be applied.
   var proposals: [LogIndex: Proposal] = [:]
-  /// Which of `blocked` a peer's request is, so that many clients that go away at once are found at once.
+  /// Indexes `blocked` by request, so that no scan is needed when many clients disconnect at once.
   private var waiters: [RequestID: WaiterID] = [:]
   private var localWaiters: [LocalCallID: WaiterID] = [:]
   private var kept = AddressTally()
@@ -117,7 +117,7 @@ struct RequestTable: Sendable {
     return taken
   }
 
-  /// Keeps a query until its time is over or its caller wants it woken. Precondition: `hasRoom`.
+  /// Keeps a query until it times out or is woken. Precondition: `hasRoom`.
   mutating func block(_ waiter: WaiterID, _ request: Kept) {
     var request = request
     request.until = Self.nextStep(request.until)
@@ -170,12 +170,12 @@ struct RequestTable: Sendable {
   }
 
   /// The peer that sent this request is gone. Returns the waiter to take out of the watches. Proposals and forwarded
-  /// writes run their course, and the answer then finds nobody.
+  /// writes are left to finish, and their responses are dropped.
   mutating func forget(_ id: RequestID) -> WaiterID? {
     forget(waiters[id]) { if case .remote(id, _) = $0 { true } else { false } }
   }
 
-  /// The same for a caller of the HTTP API.
+  /// Forgets the request of an HTTP API caller that has disconnected. Returns the waiter to take out of the watches.
   mutating func forget(_ id: LocalCallID) -> WaiterID? { forget(localWaiters[id]) { $0 == .local(id) } }
 
   private mutating func forget(_ waiter: WaiterID?, isGone: (CallerID) -> Bool) -> WaiterID? {
@@ -192,11 +192,11 @@ struct RequestTable: Sendable {
 enum ProposalAnswer: Sendable {
   case node(NodeAnswer)
   case reply(any WriteReply)
-  /// These and `Index`.
+  /// These fields and `Index`.
   case fields(EncodedFields)
   /// `{Index}`
   case writeMeta
-  /// The same, for a write that the caller may safely repeat.
+  /// Like `writeMeta`, for a write that the caller may safely retry.
   case repeatable
   /// The service answers by itself, or writes another entry.
   case then(Continuation<AppliedEntry>)
@@ -213,7 +213,7 @@ enum ProposalAnswer: Sendable {
 struct AppliedEntry {
   let caller: CallerID
   let index: UInt64
-  /// False if it was a check-and-set that changed nothing.
+  /// False if the entry was a check-and-set that changed nothing.
   let isChecked: Bool
 }
 

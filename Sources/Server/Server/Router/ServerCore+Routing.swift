@@ -11,12 +11,12 @@ import Workload
 extension ServerCore {
   /// How long a request waits for a leader before it fails with "No cluster leader".
   static let leaderHold = Interval.seconds(5)
-  /// Longest wait of a forwarded request that names none itself.
+  /// The timeout of a forwarded request, not counting a blocking query's wait.
   private static let forwardTimeout = Interval.seconds(30)
   static let blockingDefault = Interval.seconds(300)
-  /// Servers of one region asked at most.
+  /// The most attempts to forward one request.
   private static let triesMax = 3
-  /// Regions that an error names at most.
+  /// The most regions that an error message lists.
   private static let namedRegionsMax = 32
 
   enum Route: Hashable {
@@ -41,7 +41,7 @@ extension ServerCore {
     !replica.hasCaughtUp && !region.raft.hasCaughtUp && !region.raft.hasResumedFromCommitMark && !route.isOpen
   }
 
-  /// Whether a backup that any server may make can be made from this server's state.
+  /// Whether this server's state is recent enough for a backup that allows stale data.
   var mayBackUpStale: Bool {
     switch route {
     case .here: true
@@ -55,24 +55,24 @@ extension ServerCore {
     region.raft.role == .leader ? "Not ready to serve consistent reads" : "No cluster leader"
   }
 
-  /// Whether a consistent read that is kept until `until` at most (nil: a new one) may be answered from our own state.
-  /// Usually a comparison of two instants. A leader that has not heard from a majority for half a second keeps the read
-  /// until it has, or until it learns that it no longer leads.
+  /// Whether a consistent read may be answered from our own state. `until` is the deadline of a held read, and nil for
+  /// a new one. The check is usually a comparison of two instants. A leader that has not heard from a majority for half
+  /// a second holds the read until it does, or until it learns that it no longer leads.
   func isConfirmedLeader(since until: Instant?) -> Bool {
     let asked = until.map { min($0 - Self.leaderHold, now.instant) } ?? now.instant
-    // What Raft has delivered and is not applied yet belongs to the answer.
+    // The answer must include every committed entry, so all of them have to be applied first.
     return replica.appliedIndex >= region.raft.commitIndex
       && region.raft.readReadiness(at: now.instant, since: asked) == .ready
   }
 
-  /// Reads were waiting until leadership is confirmed, and now it is.
+  /// Whether reads are held until leadership is confirmed, and the confirmation has arrived.
   var canServeHeldReads: Bool {
     guard let first = requests.held.first, region.isEstablished else { return false }
     return isConfirmedLeader(since: first.until)
   }
 
-  /// Whether any server may answer this stale read from its own state. An answer that says "there is none" also needs a
-  /// state that is not behind: after a start the log is still being applied, and the first job may be in the rest.
+  /// Whether any server may answer this stale read from its own state. An answer that may be empty also needs a state
+  /// that is not behind: after a start the log is still being applied, and the first job may be in the rest.
   func mayAnswerStale(_ row: ReadRow, _ request: borrowing Request) -> Bool {
     if replica.hasDiverged { return false }
     guard row.traits.contains(.needsCurrentState) || !row.foreignTables.isEmpty else {
@@ -89,19 +89,19 @@ extension ServerCore {
       guard replica.hasCaughtUp || region.raft.hasCaughtUp || now.instant >= replica.awaitsLeaderUntil else {
         return false
       }
-      // This server may be cut off from a majority that has moved on. That is good enough for people who look into an
-      // outage, but not for what runs tasks, and not for a caller who has seen something newer.
+      // This server may be cut off from a majority that has moved on. That is good enough for operators who investigate
+      // an outage, but not for clients that run tasks, and not for a caller who has seen something newer.
       return !lacksState && !steersTasks(row, request) && request.options.minQueryIndex <= replica.state.lastIndex
     }
   }
 
-  /// Whether a client stops tasks or renders templates by the answer. Templates ask with their task's identity.
+  /// Whether a client stops tasks or renders templates based on the answer. Templates ask with their task's identity.
   func steersTasks(_ row: ReadRow, _ request: borrowing Request) -> Bool {
     row.traits.contains(.steersTasks)
       && (request.method.permission == .node || JWT(request.options.authToken) != nil)
   }
 
-  /// A Nomad client repeats a write only after "No cluster leader". Any other error in registering a service makes it
+  /// A Nomad client retries a write only after "No cluster leader". Any other error in registering a service makes it
   /// kill the allocation.
   mutating func fail(_ caller: CallerID, _ text: String, invitesRetry: Bool, _ effects: inout Effects) {
     fail(caller, invitesRetry ? "No cluster leader: \(text)" : text, &effects)
@@ -126,10 +126,10 @@ extension ServerCore {
       body: request.body.copy(), until: until)
   }
 
-  /// Has requests that were kept served again, from the router on.
+  /// Queues retained requests to be routed and served again.
   mutating func resume(_ requests: some Sequence<RequestTable.Kept>) { resumed += requests }
 
-  /// Calls another server on this server's own account.
+  /// Calls another server on this server's own behalf.
   @discardableResult
   mutating func call(
     _ method: RPCMethod, to address: SocketAddress, within timeout: Interval, _ body: [UInt8], _ effects: inout Effects,
@@ -156,7 +156,8 @@ extension ServerCore {
     forward(request, to: servers[effects.random.below(servers.count)].address, region: name, &effects)
   }
 
-  /// Begins with Nomad's text, which peers look for. The rest helps to find a typo, or a region that is gone.
+  /// Begins with Nomad's text, which peers look for (docs/internals/protocol/rpc.md). The rest helps to find a typo, or
+  /// a region that is gone.
   func noPathText(to name: String) -> String {
     let known = region.directory.regions
     let more = known.count > Self.namedRegionsMax ? " and \(known.count - Self.namedRegionsMax) more" : ""
@@ -169,7 +170,7 @@ extension ServerCore {
 
   /// Forwards a request unchanged, except for `Forwarded`. A write that was sent is never sent twice: its failure is
   /// reported. If the dial failed, so that nothing was sent, another server is asked, or the next leader. A read is
-  /// asked again when its connection ends. `region` is empty for our own one.
+  /// retried when its connection ends. `region` is empty for our own region.
   mutating func forward(
     _ request: borrowing Request, to address: SocketAddress, region: String = "", _ effects: inout Effects
   ) {
@@ -213,7 +214,7 @@ extension ServerCore {
     if !isWrite { forwardedReads.add(relay, as: call) }
   }
 
-  /// What to do with a relayed request that got no answer. Returns it when it has to be served again.
+  /// Retries, holds or fails a forwarded request that got no response. Returns the request if it must be routed again.
   mutating func relayFailed(_ relay: Relay, _ failure: RPCFailure, _ effects: inout Effects) -> RequestTable.Kept? {
     if mayRepeat(relay, after: failure), relay.tried.count < Self.triesMax {
       if relay.region.isEmpty, case .leader(let address) = route {
@@ -233,7 +234,7 @@ extension ServerCore {
       return nil
     }
     if relay.region.isEmpty {
-      // The leader is gone, and nobody knows it yet. The next one answers, unless it takes too long.
+      // The leader is unreachable, but Raft may not have noticed yet. Wait for the next leader until `holdUntil`.
       if now.instant < relay.holdUntil {
         let kept = RequestTable.Kept(
           caller: relay.caller, host: host(of: relay.caller), method: relay.method, name: relay.name, body: relay.body,

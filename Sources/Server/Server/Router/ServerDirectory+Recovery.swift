@@ -2,8 +2,8 @@ import RPC
 import Region
 
 extension ServerDirectory {
-  /// The alive servers of a region, without those that its last recovery has given up. Started again, those form the
-  /// former cluster, which would take writes and bring back deleted tokens. Nomad's servers name no cluster.
+  /// The alive servers of a region, except those that its last quorum recovery has left out. If restarted, these form
+  /// the old cluster, which would accept writes and bring back deleted tokens. Nomad's servers advertise no cluster ID.
   func current(inRegion region: String) -> [ServerEntry] {
     let servers = alive(inRegion: region)
     guard let newest = servers.map({ RecoveryGeneration(of: $0.cluster) }).max() else { return [] }

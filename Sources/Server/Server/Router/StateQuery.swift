@@ -7,7 +7,8 @@ import State
 import Wire
 import Workload
 
-/// A checked request, with a copy of the state that answers it. A class, because it is large and much captured.
+/// An authorized request, with a copy of the state that answers it. This is a class because it is large and many
+/// closures capture it.
 final class StateQuery: Sendable {
   let state: StateStore
   let configuration: ServerConfiguration
@@ -52,7 +53,7 @@ final class StateQuery: Sendable {
   /// Whether the request asks about this namespace.
   func covers(_ other: String) -> Bool { namespace == "*" || namespace == other }
 
-  /// Whether a list includes what is in this namespace: it is asked about, and the caller has the capability there.
+  /// Whether a list includes this namespace: the request covers it, and the caller has the capability there.
   func shows(_ other: String, to capability: NamespaceCapability = .readJob) -> Bool {
     covers(other) && caller.rights.allows(capability, in: other)
   }
@@ -60,14 +61,14 @@ final class StateQuery: Sendable {
   /// Whether a list over this many jobs or allocations takes long.
   func isLong(listing count: Int) -> Bool { count > LongList.length || !options.filter.isEmpty && state.hasMuchWork }
 
-  /// The same for a whole table of the catalogue.
+  /// Whether reading a whole table of the catalog takes long.
   func isLong(reading table: CatalogTable) -> Bool { state.hasMore(than: LongList.length, in: table) }
 
-  /// Whether a list takes long that a prefix has narrowed to `count` of a table's `total` records. A long list is sent
-  /// in another way, so that count would tell callers of records that they may not see.
+  /// Whether a list is long after a prefix has narrowed it to `count` of a table's `total` records. Long lists are sent
+  /// differently, so `count` is used only for management tokens: it would reveal records that others may not see.
   func isLong(listing count: Int, of total: Int) -> Bool { isLong(listing: caller.rights.isManagement ? count : total) }
 
-  /// Whether no record is passed over for its namespace, so that a walk ends as soon as its answer is full.
+  /// Whether no record is skipped because of its namespace, so that a scan ends as soon as its page is full.
   func showsEveryNamespace(to capability: NamespaceCapability = .readJob) -> Bool {
     guard state.hasMore(than: 1, in: .namespaces) else { return shows("default", to: capability) }
     return namespace == "*" && caller.rights.isManagement
@@ -138,7 +139,7 @@ extension RequestError {
     .coded(501, "nomadd does not support \(what)")
   }
 
-  /// Several reasons, in the layout that Nomad uses.
+  /// Several reasons, in the layout of Nomad's errors as recorded in `Tests/API/Corpus/answers.jsonl`.
   static func list(_ reasons: [String]) -> String {
     "\(reasons.count) error\(reasons.count == 1 ? "" : "s") occurred:\n" + reasons.map { "\t* \($0)\n" }.joined() + "\n"
   }

@@ -10,14 +10,14 @@ import State
 import Wire
 import Workload
 
-/// What machines that join need from the region: a count of the uses of tokens, bans, and the other servers. Uses and
+/// Serves joining hosts: counts the uses of join tokens, checks key bans, and describes the other servers. Uses and
 /// bans are variables, which every release of Nomad since 1.4 replicates.
 public enum JoinService {
-  /// The end of the error of `Nomadd.UseJoinToken` when other machines have taken all uses.
+  /// The end of the error of `Nomadd.UseJoinToken` when other hosts have taken all uses.
   public static let usedUp = RPCErrorCode.joinTokenUsedUp.rawValue
 
-  /// Whether a reply of `Nomadd.UseJoinToken` says that the use is recorded. If not, another machine was faster, and
-  /// the call can be repeated.
+  /// Whether a reply of `Nomadd.UseJoinToken` says that the use is recorded. If not, another host was faster, and the
+  /// call can be retried.
   public static func isRecorded(_ reply: [UInt8]) -> Bool { reply.bytes.text(at: "Result") == "ok" }
 
   /// `Nomadd.UseJoinToken`: creates the variable of a use that is still free, on the condition that it does not exist.
@@ -29,7 +29,7 @@ public enum JoinService {
       if core.defers(request, until: [.accessRules], &effects) { return }
       try makeReplicationToken(for: region, &core, &effects)
     }
-    // Machines that come at once begin to look in different places.
+    // Hosts that join at the same time start their search at different slots, so that they rarely conflict.
     let first = Int(use.key.prefix(4), radix: 16)?.magnitude ?? 0
     var free: ScopedName?
     for offset in 0..<use.uses {
@@ -55,8 +55,8 @@ public enum JoinService {
     try VariableService(query: write).apply(for: request.caller, &core, &effects)
   }
 
-  /// Proposes a token for a further region alone, so that replacing the first management token does not end its
-  /// replication. It precedes the use in the log, so it exists when the use is answered.
+  /// Proposes a dedicated replication token for a new federated region, so that replacing the initial management token
+  /// does not stop replication. The token precedes the join token's use in the log, so it exists when the call returns.
   private static func makeReplicationToken(for region: NewRegion, _ core: inout ServerCore, _ effects: inout Effects)
     throws(RequestError)
   {
@@ -78,7 +78,7 @@ public enum JoinService {
 
   private static let replicationTokenPrefix = "Replication to region "
 
-  /// The regions that `init --federate-with` has given a token to copy these ACLs with, sorted.
+  /// The sorted names of the regions that have received a replication token through `init --federate-with`.
   public static func replicatingRegions(in state: borrowing StateStore) -> [String] {
     let tokens = state.access.tokens.filter { $0.name.hasPrefix(replicationTokenPrefix) }
     return Set(tokens.map { String($0.name.dropFirst(replicationTokenPrefix.count)) }).sorted()
@@ -97,7 +97,8 @@ public enum JoinService {
   /// The variable that bans the key with this `PublicKey.name`.
   static func ban(of key: String) -> ScopedName { variable("banned/" + key) }
 
-  /// Whether this is a use or a ban. Deleting one revives a join token or a stolen key, so it takes a management token.
+  /// Whether the variable is under `nomadd/`, like join token uses and bans. Deleting one of those revives a join token
+  /// or a stolen key, so access needs a management token.
   static func owns(_ key: ScopedName) -> Bool {
     let root = variable("")
     return key.namespace == root.namespace && key.name.hasPrefix(root.name)
@@ -120,9 +121,9 @@ public enum JoinService {
 }
 
 extension ServerMachine {
-  /// Asks the leader to record a use. Answered by `.answered`.
+  /// Asks the leader to record the use of a join token. Answered by `.answered`.
   ///
-  /// Only servers may call the method, and local calls are those of the HTTP API. So this one always goes over a
+  /// Only servers may call the method, and local calls are those of the HTTP API. So this call always goes over a
   /// connection, also when this server leads.
   public mutating func recordTokenUse(_ id: LocalCallID, _ use: TokenUse, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
@@ -185,7 +186,8 @@ extension ServerMachine {
     }
     // The suspension after a restore ends by itself, and the servers that join meanwhile need a token afterwards.
     let isSuspended = core.replicationSuspension.map { $0 != .restored } ?? false
-    // Strangers can make a server prepare this, so the tokens are read only for a joiner that has proved itself.
+    // Unauthenticated peers can make a server run this function, so the tokens are read lazily, only for an
+    // authenticated joiner.
     return { [details, state = core.replica.state] in
       var details = details
       let valid = JoinService.managementTokens(in: state).filter { !(isSuspended && $0.isGlobal) }

@@ -22,7 +22,8 @@ enum OverviewReads {
     let size = state.nodeCount + counts.jobs + counts.evaluations + counts.allocations
     let servers = core.region.directory.local.filter { !$0.expiries.isEmpty && $0.status != .left }
     let backups = core.backupReports.overview(alive: core.region.directory.localAlive, at: core.now)
-    // A survey decodes parts of many records, so less of it than of a list fits into a turn.
+    // A diagnostic scan decodes parts of many records, so it moves off the event loop at a smaller size than a list
+    // does.
     var reading = PreparedRead(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
       [cluster] in
       var overview = scan(query, cluster, expiring: servers)
@@ -48,7 +49,7 @@ enum OverviewReads {
     for server in expiring {
       scan.add(expiries: server.expiries, of: Overview.Cluster.name(server.gossipName, in: server.region))
     }
-    // Whoever may see nothing costs nothing.
+    // Skip the scan for a caller who may see no records.
     if !isForeign, !grants.node.isEmpty || rights.allows(anyOf: [.listJobs, .readJob], in: "*") {
       scan.addRecords(of: state, zones: query.configuration.timeZones, at: query.now)
     }

@@ -27,7 +27,8 @@ extension ServerMachine {
     for (session, node) in core.clients.sessions {
       guard let peer = core.rpc.certificate(of: session) else { continue }
       if query.prompted.contains(peer.keyFingerprint) {
-        // The answer is not awaited: the client comes by itself, and the command asks again until it has.
+        // The response is not awaited: the client renews its certificate by itself, and `nomadd rotate-ca` polls until
+        // it has.
         _ = core.rpc.call(
           .clientCheckCertificate, overSession: session, deadline: now.instant + ServerCore.pushTimeout,
           at: now.instant, effects: &effects
@@ -79,12 +80,12 @@ extension ServerMachine {
     return rows
   }
 
-  /// Whether this server copies the ACLs of another region when it leads.
+  /// Whether this server replicates the ACLs of another region when it leads.
   public var hasReplicationToken: Bool {
     !core.configuration.acl.replicationToken.isEmpty && !ACLAuthority.isHere(core)
   }
 
-  /// The server has taken the last step of a rotation, and so needs a new backup.
+  /// The server has taken the last step of a CA rotation, and so needs a new backup.
   public mutating func authorityReplaced(at now: Moment, effects: inout Effects) {
     core.advance(to: now)
     backups.authorityReplaced(core)
@@ -98,8 +99,8 @@ extension ServerMachine {
     return core.region.isEstablished && acl.replication.stop(at: now) != nil
   }
 
-  /// When `acl.replication_token` was made and when it ends, by the copy of it that has been replicated; nil if it
-  /// does not end, or is not known.
+  /// The creation and expiry times of `acl.replication_token`, read from its replicated copy; nil if the token does not
+  /// expire or is unknown.
   public var replicationTokenLife: (start: WallTime, end: WallTime)? {
     guard hasReplicationToken,
       let token = core.replica.state.access.token(secret: core.configuration.acl.replicationToken),

@@ -44,7 +44,7 @@ extension ServerMachine {
   private typealias EventHandler = (inout ServerMachine, ServiceEvent, inout Effects) -> Void
 
   /// The list of services, in the order in which they get events. The keyring comes before the planner, which waits for
-  /// keys that it has ordered. The rows are closures because a key path cannot start at a noncopyable type.
+  /// keys that the keyring is generating. The rows are closures because a key path cannot start at a noncopyable type.
   @inline(__always)
   private static func forEachService(_ visit: (DeadlineReader, EventHandler) -> Void) {
     visit({ $0.checks.deadline($0.core) }, { $0.checks.handle($1, &$0.core, &$2) })

@@ -11,7 +11,7 @@ public enum AccessTable: String, CaseIterable, Sendable {
   case authMethods = "acl_auth_methods"
   case bindingRules = "acl_binding_rules"
 
-  /// The kind of object that it holds.
+  /// The kind of object that the table holds.
   public var objects: any StoredACLObject.Type {
     switch self {
     case .policies: ACLPolicy.self
@@ -32,7 +32,7 @@ public struct ACLTable<Object: ACLObject>: Hashable, Sendable {
 
   var rows = Table<Row>()
 
-  /// How many there are.
+  /// The number of objects.
   public var count: Int { rows.count }
   /// The object with that name or ID.
   public subscript(key: String) -> Object? { rows[key]?.object }
@@ -42,7 +42,7 @@ public struct ACLTable<Object: ACLObject>: Hashable, Sendable {
     _ = rows.forEach(from: start) { body($0.object) }
   }
 
-  /// O(n).
+  /// The objects for which `isWanted` returns true, in the order of their keys. O(n).
   public func filter(_ isWanted: (Object) -> Bool) -> [Object] {
     var objects: [Object] = []
     rows.forEach { if isWanted($0.object) { objects.append($0.object) } }
@@ -50,7 +50,8 @@ public struct ACLTable<Object: ACLObject>: Hashable, Sendable {
   }
 }
 
-/// Tokens and what gives them their rights. A question is a few lookups: policies are compiled when they are stored.
+/// The ACL tables. Resolving a token's rights takes only a few lookups, because policies are compiled when they are
+/// stored.
 public struct AccessTables: Hashable, Sendable {
   /// By name.
   public internal(set) var policies = ACLTable<ACLPolicy>()
@@ -64,15 +65,15 @@ public struct AccessTables: Hashable, Sendable {
   public internal(set) var bindingRules = ACLTable<BindingRule>()
   var local = Local()
 
-  /// What is not in a snapshot, and so no part of the comparison of two states.
+  /// Data that is not in a snapshot, and is therefore ignored when two states are compared.
   struct Local: Hashable, Sendable {
-    /// A hash table, so that the time of a lookup says nothing about the secrets near the one that is tried.
+    /// Accessor IDs by secret. A hash table keeps the timing of a lookup from revealing secrets that resemble a guess.
     var accessors: [RecordID<ACLToken>: String] = [:]
     /// By the policy's name; nil if its rules cannot be read.
     var compiled: [String: Rights?] = [:]
     var boundPolicies = GroupIndex<String, String>()
     var roleIDs: [String: String] = [:]
-    /// By accessor. As in Nomad, a server that restores a snapshot forgets them.
+    /// Keyed by accessor ID. A server that restores a snapshot forgets its one-time tokens.
     var oneTimeTokens: [String: OneTimeToken] = [:]
     var oneTimeAccessors: [String: String] = [:]
 
@@ -80,12 +81,12 @@ public struct AccessTables: Hashable, Sendable {
     func hash(into hasher: inout Hasher) {}
   }
 
-  /// The token with this secret, also if it has expired.
+  /// The token with this secret, even if it has expired.
   public func token(secret: String) -> ACLToken? {
     RecordID(secret).flatMap { local.accessors[$0] }.flatMap { tokens[$0] }
   }
 
-  /// Also if it has expired.
+  /// The one-time token with this secret, even if it has expired.
   public func oneTimeToken(secret: String) -> OneTimeToken? {
     local.oneTimeAccessors[secret].flatMap { local.oneTimeTokens[$0] }
   }
@@ -93,14 +94,16 @@ public struct AccessTables: Hashable, Sendable {
   /// The role that has this name now.
   public func role(named name: String) -> ACLRole? { local.roleIDs[name].flatMap { roles[$0] } }
 
-  /// As a reply has it: the roles of a token have their present names, and those that were deleted are left out.
+  /// The object as a reply shows it: the roles of a token have their present names, and those that were deleted are
+  /// left out.
   public func shown<Object: ACLObject>(_ object: Object) -> Object {
     guard var token = object as? ACLToken else { return object }
     token.roles = token.roles.compactMap { link in roles[link.id].map { .init(id: $0.id, name: $0.name) } }
     return token as? Object ?? object
   }
 
-  /// Its own and those of its roles, whether they exist or not; a name may occur twice.
+  /// The names of the token's own policies and of its roles' policies, whether they exist or not. A name may occur
+  /// twice.
   public func policyNames(of token: ACLToken) -> [String] {
     token.policies + token.roles.flatMap { roles[$0.id]?.policies ?? [] }
   }
@@ -127,7 +130,7 @@ public struct AccessTables: Hashable, Sendable {
     var parts: [Rights] = []
     for name in names {
       guard let stored = local.compiled[name] else { continue }
-      // It may deny what the others grant.
+      // An unreadable policy may deny what the others grant, so the caller gets no rights.
       guard let rights = stored else { return .none }
       parts.append(rights)
     }

@@ -9,7 +9,7 @@ extension StateStore {
   /// The log index of the last ACL bootstrap; 0 if there was none.
   public var bootstrapIndex: UInt64 { indexes[Self.bootstrapKey] }
 
-  /// At least 1, as every index of a reply.
+  /// The log index of the table's last change; at least 1, like every index in a reply.
   public func index(ofAccess table: AccessTable) -> UInt64 { max(1, indexes[table.rawValue]) }
 
   /// False for other types of message. An entry that is refused changes nothing.
@@ -112,7 +112,7 @@ extension AccessTable {
 }
 
 extension MessageType {
-  /// The kind of ACL object that it writes or deletes.
+  /// The kind of ACL object that an entry of this type writes or deletes.
   var accessObjects: (any StoredACLObject.Type)? {
     AccessTable.allCases.lazy.map(\.objects).first { $0.storage.upsert == self || $0.storage.delete == self }
   }

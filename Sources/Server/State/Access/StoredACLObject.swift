@@ -3,28 +3,29 @@ import Wire
 
 /// An ACL object as the replicated state knows it.
 public protocol StoredACLObject: ACLObject {
-  /// Its table, for indexes and watches.
+  /// The table of these objects, for indexes and watches.
   static var table: AccessTable { get }
-  /// Its table, for lookups.
+  /// The key path of that table, for lookups.
   static var path: WritableKeyPath<AccessTables, ACLTable<Self>> { get }
-  /// Its numbers in the log and in snapshots, and its names in events and errors.
+  /// The type numbers of these objects in the log and in snapshots, and their names in events and errors.
   static var storage: ACLStorage { get }
 }
 
-/// Nomad's numbers and words for one kind of ACL object.
+/// Nomad's type numbers and names for one kind of ACL object. `Tests/State/AccessTests.swift` checks the numbers
+/// against a recorded log and snapshot.
 public struct ACLStorage: Sendable {
   /// The log entry whose body is an `ACLUpsert`.
   public let upsert: MessageType
   /// The log entry whose body is an `ACLDeletion`.
   public let delete: MessageType
   let snapshotType: UInt8
-  /// Of its events, whose types add `Upserted` or `Deleted`.
+  /// The topic of the object's events. Their types append `Upserted` or `Deleted` to it.
   let topic: String
   /// The field of an event's payload.
   let payload: StaticString
-  /// As errors call one.
+  /// The name of the kind in error messages.
   public let noun: String
-  /// The first Nomad that understands its log entries; nil if all do.
+  /// The first Nomad release that understands these log entries; nil if all do.
   public let firstRelease: String?
 
   fileprivate init(
@@ -74,7 +75,7 @@ extension BindingRule: StoredACLObject {
 }
 
 extension StoredACLObject {
-  /// As events show it.
+  /// The object with its secrets removed, as events show it.
   var withoutSecrets: any StoredACLObject {
     switch self {
     case var token as ACLToken:

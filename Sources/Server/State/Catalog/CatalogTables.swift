@@ -25,7 +25,7 @@ public enum CatalogTable: String, CaseIterable, Sendable {
     case .rootKeys: 30
     case .hostVolumes: 31
     case .namespaces: 64
-    // Nomad's snapshots lack them.
+    // Nomad's snapshots have no record type for claims, so claims are carried in an `IndexRecord`.
     case .volumeClaims: SnapshotRecord.index
     }
   }
@@ -155,17 +155,17 @@ extension StateStore {
 
   // MARK: Queries. Lists are ordered by key.
 
-  /// At least 1, as every index of a reply.
+  /// The log index of the table's last change; at least 1, like every index in a reply.
   public func index(ofCatalog table: CatalogTable) -> UInt64 { max(1, indexes[table.rawValue]) }
 
-  /// All of them, copied into a new array.
+  /// All namespaces, copied into a new array.
   public var namespaces: [Namespace] { catalog.namespaces.all }
   /// Nil if there is none of this name.
   public func namespace(_ name: String) -> Namespace? { catalog.namespaces[name] }
-  /// Whether `namespace(_:)` finds one.
+  /// Whether a namespace of this name exists.
   public func hasNamespace(_ name: String) -> Bool { namespace(name) != nil }
 
-  /// All of them by name, the built-in ones included.
+  /// All node pools, sorted by name, the built-in ones included.
   public var nodePools: [NodePool] {
     let builtIn = NodePool.builtIn.filter { catalog.nodePools[$0.key] == nil }
     return (builtIn + catalog.nodePools.all).sorted { $0.key < $1.key }
@@ -189,7 +189,7 @@ extension StateStore {
     catalog.servicesOfAllocation[allocation].compactMap(service)
   }
 
-  /// Those of all namespaces, still encrypted, copied into a new array.
+  /// The variables of all namespaces, still encrypted, copied into a new array.
   public var variables: [VariableRecord] { catalog.variables.all }
   /// The variable at a path, still encrypted; nil if there is none.
   public func variable(_ key: ScopedName) -> VariableRecord? { catalog.variables[key] }
@@ -203,7 +203,7 @@ extension StateStore {
     }
     return paths
   }
-  /// All of them, in any state, copied into a new array.
+  /// All root keys, in any state, copied into a new array.
   public var rootKeys: [WrappedRootKey] { catalog.rootKeys.all }
   /// Nil before the keyring has been initialised.
   public var activeRootKey: WrappedRootKey? { rootKeys.first(where: \.isActive) }

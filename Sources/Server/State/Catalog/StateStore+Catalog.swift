@@ -88,7 +88,7 @@ extension StateStore {
 
   private mutating func upsertServices(_ registrations: [ServiceRegistration], _ change: inout Change) {
     for var new in registrations {
-      // The allocation may have ended while the entry was on its way, and nothing would remove the service then.
+      // The allocation may have ended while the entry was being committed, and nothing would remove the service then.
       if new.allocation.flatMap(allocation)?.clientStatus.hasEnded == true { continue }
       let old = service(new.key)
       // A restarted client registers everything again, which must not wake every template.
@@ -125,7 +125,7 @@ extension StateStore {
       guard old.heldLock != nil else { return .failed(.refused("variable doesn't hold a lock")) }
       new = old.withoutLock
     }
-    // A lock without items leaves them alone, including those of a write that was still under way.
+    // Acquiring a lock without items keeps the stored items, including those of a write that was still pending.
     if message.keepsItems, let old {
       new.keyID = old.keyID
       new.data = old.data

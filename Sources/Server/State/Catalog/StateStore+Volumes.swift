@@ -36,20 +36,20 @@ struct VolumeTables: Hashable, Sendable {
 extension StateStore {
   // MARK: Queries
 
-  /// Those of all namespaces in the order of their keys, copied into a new array.
+  /// The dynamic host volumes of all namespaces in the order of their keys, copied into a new array.
   public var hostVolumes: [HostVolume] { catalog.storage.volumes.all }
-  /// By its ID; nil if there is none.
+  /// The volume with this ID; nil if there is none.
   public func hostVolume(_ key: ScopedName) -> HostVolume? { catalog.storage.volumes[key] }
-  /// From an index. The node may be gone.
+  /// The volumes on a node, from an index. The node itself may have been removed.
   public func hostVolumes(on node: NodeID) -> [HostVolume] {
     catalog.storage.volumesOnNode[node].compactMap(hostVolume)
   }
 
-  /// Those of all namespaces in the order of their keys, copied into a new array.
+  /// The volume claims of all namespaces in the order of their keys, copied into a new array.
   public var volumeClaims: [VolumeClaim] { catalog.storage.claims.all }
-  /// By its ID; nil if there is none.
+  /// The claim with this ID; nil if there is none.
   public func volumeClaim(_ key: ScopedName) -> VolumeClaim? { catalog.storage.claims[key] }
-  /// From an index.
+  /// The volume claims of a job, from an index.
   public func volumeClaims(of job: JobKey) -> [VolumeClaim] { catalog.storage.claimsOfJob[job].compactMap(volumeClaim) }
 
   /// The allocations that have the volume, or will have it when their client starts them.
@@ -57,7 +57,7 @@ extension StateStore {
     (volume.node.map(allocations(on:)) ?? []).filter { !$0.requests(forVolume: volume.site.name).isEmpty }
   }
 
-  /// The scheduler's view of a node, with what the servers know about its volumes. Those whose IDs are `withheld` fit
+  /// The scheduler's view of a node, with what the servers know about its volumes. Volumes whose IDs are `withheld` fit
   /// no job. Nil for a node that is unknown or cannot be decoded.
   public func profile(of id: NodeID, withholding withheld: Set<String> = []) -> NodeProfile? {
     guard var profile = node(id).flatMap({ NodeProfile($0) }) else { return nil }
@@ -86,7 +86,7 @@ extension StateStore {
     return .done
   }
 
-  /// Its claims go too, or their groups would wait for it for ever.
+  /// Removes a volume and its claims. Otherwise the claiming groups would wait for the volume forever.
   mutating func removeVolume(_ key: ScopedName, _ change: inout Change) {
     guard let volume = hostVolume(key) else { return }
     catalog.storage.removeVolume(key)
@@ -96,7 +96,8 @@ extension StateStore {
     if let node = volume.node { change.noteVolumes(of: node) }
   }
 
-  /// Sets the state of a node's volumes by what it offers now. Call after it has registered or was removed.
+  /// Sets the state of a node's volumes from the volumes that the node now reports. Call after the node has registered
+  /// or was removed.
   mutating func reviewVolumes(on id: NodeID, _ change: inout Change) {
     let volumes = hostVolumes(on: id)
     guard !volumes.isEmpty else { return }
@@ -132,7 +133,8 @@ extension StateStore {
       let held = volumeClaims(of: allocation.jobKey).filter {
         $0.group == allocation.groupName && $0.volumeName == volume.name
       }
-      // Nomad's servers each draw their own IDs for claims, so we miss the deletions of a Nomad leader until now.
+      // Each Nomad server generates its own claim IDs, so a Nomad leader's deletion of a claim matches none of ours.
+      // Such stale claims are removed here.
       let previous = allocation.previousAllocation?.description
       removeClaims(held.filter { $0.allocationID == previous && $0.volumeID != volume.id }, &change)
       let old = held.first { $0.volumeID == volume.id }

@@ -4,7 +4,7 @@
 public struct EventJournal: Sendable {
   /// Events with the same index, which a subscriber gets as one line.
   public struct Line: Sendable {
-    /// The log index of the entry that caused them.
+    /// The log index of the entry that caused these events.
     public let index: UInt64
     /// The event type that these events share.
     public let type: String

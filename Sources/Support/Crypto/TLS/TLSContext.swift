@@ -1,8 +1,9 @@
 import Base
 import COpenSSL
 
-/// What all TLS sessions of a program share: whom they trust, their own certificate, versions and ciphers. It never
-/// changes; new certificates get a new context, and running sessions keep the old one. For one thread only.
+/// The configuration that all TLS sessions of a program share: trusted CAs, the local certificate, versions and
+/// ciphers. It never changes; new certificates get a new context, and running sessions keep the old one. For one thread
+/// only.
 @safe public final class TLSContext {
   /// The oldest version that a peer may speak, by the names of `tls_min_version`.
   public enum Version: String, Hashable, Sendable, CaseIterable {
@@ -13,7 +14,6 @@ import COpenSSL
   public struct Credentials: Hashable, Sendable {
     /// The certificate, then the intermediates that lead to its CA.
     public let chain: [Certificate]
-    /// The private half of the certificate's key.
     public let key: PrivateKey
 
     /// Nil unless the key belongs to the first certificate.
@@ -30,16 +30,16 @@ import COpenSSL
   private static let knownCipherSuites =
     defaultCipherSuites + suites(["ECDHE_ECDSA", "ECDHE_RSA", "RSA"], ["AES_128_CBC_SHA", "AES_256_CBC_SHA"])
     + suites(["RSA"], ["AES_128_GCM_SHA256", "AES_256_GCM_SHA384"])
-  /// A stranger must not choose a key exchange that takes us long, as the large finite fields do.
+  /// Only elliptic curves, so that an unauthenticated peer cannot force a slow finite-field key exchange.
   private static let groups = "X25519:P-256:P-384:P-521"
   private static let chainBytesMax = 32 << 10
-  /// The most that one record holds.
+  /// The maximum plaintext size of a TLS record.
   static let recordBytes = 16 << 10
 
   let raw = unsafe SSL_CTX_new(TLS_method())
-  /// How sessions get and give their ciphertext.
+  /// The `BIO` method through which sessions read and write ciphertext.
   let transport = unsafe TLSSession.makeTransport()
-  /// Where sessions decrypt a record, so that an idle one holds no buffer.
+  /// A shared decryption buffer, so that idle sessions need none of their own.
   let scratch = UnsafeMutableRawPointer.allocate(byteCount: recordBytes, alignment: 16)
   let authorities: [Certificate]
 
@@ -53,7 +53,7 @@ import COpenSSL
     guard unsafe raw != nil, unsafe transport != nil else { throw OpenSSL.failure("TLS cannot be set up") }
     unsafe copenssl_configure(raw, Self.groups, Self.chainBytesMax)
     unsafe SSL_CTX_ctrl(raw, SSL_CTRL_SET_MIN_PROTO_VERSION, Self.number(of: versionMin), nil)
-    // These versions sign with SHA-1, which every other level forbids.
+    // These versions sign with SHA-1, which every higher OpenSSL security level forbids.
     if [.tls10, .tls11].contains(versionMin) { unsafe SSL_CTX_set_security_level(raw, 0) }
     unsafe TLSSession.installCallbacks(in: raw)
     if let cipherSuites { try choose(cipherSuites, for: versionMin == .tls13 ? nil : credentials?.key) }
@@ -67,7 +67,7 @@ import COpenSSL
     unsafe scratch.deallocate()
   }
 
-  /// The portable programs carry Debian's OpenSSL, and with it Debian's paths, to other distributions.
+  /// Also tries other distributions' CA paths, because portable builds contain Debian's OpenSSL with Debian's paths.
   private func trustSystem() {
     unsafe SSL_CTX_set_default_verify_paths(raw)
     unsafe SSL_CTX_load_verify_dir(raw, "/etc/ssl/certs")

@@ -1,7 +1,7 @@
 import Base
 import COpenSSL
 
-/// Judges the peer, and puts failures into words.
+/// Peer verification, and the mapping of OpenSSL errors to `TLSFailure`.
 extension TLSSession {
   static func installCallbacks(in context: OpaquePointer?) {
     unsafe SSL_CTX_set_cert_verify_callback(
@@ -18,7 +18,7 @@ extension TLSSession {
       if event & SSL_CB_LOOP != 0, session.peer != nil { session.stepsLeft -= 1 }
       if event & SSL_CB_ALERT != 0, event & SSL_CB_READ != 0 { session.alert = value & 0xFF }
     }
-    // Like Nomad we ignore what else is offered, such as HTTP/2.
+    // ALPN is used only for joins. Other connections ignore offers such as HTTP/2, as Nomad does.
     unsafe SSL_CTX_set_alpn_select_cb(
       context,
       { raw, chosen, chosenCount, offers, count, _ in
@@ -47,7 +47,7 @@ extension TLSSession {
         unsafe X509_STORE_CTX_set_error(check, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT)
         return .untrusted("its CA is not the one that the join token names")
       }
-      // This replaces whatever the context trusts.
+      // The pinned CAs replace the context's trust store.
       unsafe X509_STORE_CTX_set0_trusted_stack(check, pinned)
     }
     let found = unsafe Certificate.identity(of: certificate)
@@ -61,7 +61,7 @@ extension TLSSession {
       return unsafe .untrusted(Certificate.fault(in: check, at: Int64(time(nil))))
     }
     if let objection = handshake.objection(to: found) {
-      // The peer is told "bad certificate", as by Nomad.
+      // This error code sends the alert "bad certificate", which Nomad sends too.
       unsafe X509_STORE_CTX_set_error(check, X509_V_ERR_HOSTNAME_MISMATCH)
       return objection
     }

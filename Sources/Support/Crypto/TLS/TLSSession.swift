@@ -8,12 +8,11 @@ import COpenSSL
 @safe public final class TLSSession {
   /// Why nothing more will be received.
   public enum Ending: Hashable, Sendable {
-    /// The peer has said so.
+    /// The peer has sent `close_notify`.
     case closed
     case failed(TLSFailure)
   }
 
-  /// Which end this is, and what it demands of the peer.
   public let handshake: TLSHandshake
   /// Set when the handshake has succeeded.
   public private(set) var peer: TLSPeer?
@@ -28,21 +27,21 @@ import COpenSSL
   /// OpenSSL has asked for more input than there was.
   private var isStarved = false
   private var hasClosed = false
-  /// What `verify` has found.
+  /// This and the next two properties are the results of `verify`.
   var objection: TLSFailure?
   var identity: PeerIdentity?
   var authorityFingerprint: [UInt8] = []
   /// The alert that the peer has sent (RFC 8446, 6).
   var alert: Int32?
-  /// Steps that OpenSSL may still take in this call for messages after the handshake. A key update is 27 bytes to
-  /// send and much work to follow.
+  /// The remaining budget for post-handshake messages in this call. It stops floods of key updates, which cost the peer
+  /// 27 bytes each but are expensive to process.
   var stepsLeft = TLSSession.stepsMax
 
   static let joinProtocol = "nomadd-join/1"
   private static let stepsMax = 64
   private static let exporterLabel = "EXPORTER-nomadd-join"
 
-  /// Throws only if memory runs out, or a host name is not one.
+  /// Throws only if memory runs out, or if a host name is invalid.
   public init(_ handshake: TLSHandshake, in context: TLSContext) throws(TLSFailure) {
     guard let raw = unsafe SSL_new(context.raw) else { throw .broken("out of memory") }
     unsafe self.raw = raw
@@ -60,8 +59,8 @@ import COpenSSL
 
   // MARK: Traffic
 
-  /// Uses up `ciphertext`, which may end anywhere. Appends what it held to `plain`, and what the peer must be sent to
-  /// `reply`, also when the session fails.
+  /// Consumes `ciphertext`, which may end within a record. Appends the decrypted data to `plain`, and bytes for the
+  /// peer to `reply`, even if the session fails.
   public func receive(_ ciphertext: RawSpan, into plain: inout [UInt8], replying reply: inout [UInt8]) {
     guard ending == nil else { return }
     swap(&output, &reply)
@@ -95,7 +94,7 @@ import COpenSSL
     swap(&output, &ciphertext)
   }
 
-  /// Appends the record that tells the peer that nothing was cut off; once, and only to a sound session.
+  /// Appends `close_notify`, at most once and only if the session is established and has not failed.
   public func close(into ciphertext: inout [UInt8]) {
     if case .failed = ending { return }
     guard peer != nil, !hasClosed else { return }
@@ -132,7 +131,7 @@ import COpenSSL
       guard !name.isEmpty, unsafe SSL_set1_host(raw, name) == 1 else {
         throw OpenSSL.failure("\(name.quoted) is not a host name")
       }
-      // An agent that is both has only the certificate of a server.
+      // An agent that is both client and server has only a server certificate.
       if name.hasPrefix("client."), name.hasSuffix(".nomad") {
         unsafe SSL_add1_host(raw, "server" + name.dropFirst("client".count))
       }
@@ -180,7 +179,7 @@ import COpenSSL
 
   // MARK: The transport
 
-  /// A kind of `BIO` that reads and writes the caller's buffers. OpenSSL's own would keep the memory of their peak.
+  /// A kind of `BIO` that reads and writes the caller's buffers. OpenSSL's memory BIOs never shrink after a peak.
   static func makeTransport() -> OpaquePointer? {
     guard let method = unsafe BIO_meth_new(BIO_TYPE_SOURCE_SINK, "session") else { return nil }
     unsafe BIO_meth_set_read(method) { stream, buffer, size in

@@ -1,32 +1,29 @@
 import Base
 import COpenSSL
 
-/// An X.509 certificate and what it says. Reading one does not verify it.
+/// A parsed X.509 certificate. Parsing does not verify it.
 public struct Certificate: Hashable, Sendable {
   /// The binary (DER) encoding.
   public let der: [UInt8]
-  /// The key that the certificate vouches for.
   public let publicKey: PublicKey
   /// In decimal.
   public let serialNumber: String
-  /// Whom the certificate is for.
   public let subject: DistinguishedName
-  /// The subject of the CA that claims to have signed it.
   public let issuer: DistinguishedName
-  /// The first and last second of its life, counted from 1970.
+  /// The first second of the validity period, in Unix time.
   public let notBefore: Int64
-  /// The last second of its life, counted from 1970.
+  /// The last second of the validity period, in Unix time.
   public let notAfter: Int64
-  /// Whether it may sign certificates.
+  /// Whether this is a CA certificate.
   public let isAuthority: Bool
   /// The subject's alternative names.
   public let dnsNames: [String]
   /// The IP addresses among the subject's alternative names.
   public let addresses: [IPAddress]
-  /// The domains to which an authority is limited; empty if it is not.
+  /// The DNS name constraints of a CA; empty if it has none.
   public let permittedDomains: [String]
 
-  /// Roles and regions.
+  /// The DNS names and the common name, which give the holder's role and region.
   public var identity: PeerIdentity { PeerIdentity(names: dnsNames + (subject.commonName.map { [$0] } ?? [])) }
 
   /// The text form, between `BEGIN CERTIFICATE` and `END CERTIFICATE` lines.
@@ -87,8 +84,8 @@ public struct Certificate: Hashable, Sendable {
 
   // MARK: Verifying
 
-  /// Throws unless a chain leads from it to one of the authorities, and every certificate in it is valid at that time.
-  /// Names are the caller's to check.
+  /// Throws unless this certificate chains to one of `authorities`, and the whole chain is valid at `time`. The caller
+  /// must check the names.
   public func verify(
     against authorities: [Certificate], through intermediates: [Certificate] = [], at time: WallTime
   ) throws(CryptoError) {
@@ -108,7 +105,7 @@ public struct Certificate: Hashable, Sendable {
     throw unsafe CryptoError(Self.fault(in: context, at: time.unixSeconds))
   }
 
-  /// Whether it names this CA as its issuer and bears the signature of that CA's key. No date is looked at.
+  /// Whether this certificate names `authority` as its issuer and has its signature. Validity dates are not checked.
   public func isSigned(by authority: Certificate) -> Bool {
     guard issuer == authority.subject, let certificate = try? unsafe Self.load(der) else { return false }
     let key = unsafe authority.publicKey.load()
@@ -120,7 +117,7 @@ public struct Certificate: Hashable, Sendable {
     return unsafe key != nil && X509_verify(certificate, key) == 1
   }
 
-  /// Why a verification has failed. Both clocks are named when a date is wrong, because either may be.
+  /// Describes a verification failure. Date errors include the local time, because the local clock may be wrong.
   static func fault(in context: OpaquePointer?, at now: Int64) -> String {
     func date(_ seconds: Int64?) -> String { CalendarTime(clamping: seconds ?? 0).text + "Z" }
     let code = unsafe X509_STORE_CTX_get_error(context)
@@ -147,7 +144,7 @@ public struct Certificate: Hashable, Sendable {
   /// The caller frees the result.
   static func store(of authorities: [Certificate]) throws(CryptoError) -> OpaquePointer {
     guard let store = unsafe X509_STORE_new() else { throw OpenSSL.failure("the CAs cannot be loaded") }
-    // Like Go, trust what is listed, even if it is an intermediate.
+    // Like Go, treat every listed certificate as a trust anchor, even an intermediate.
     unsafe X509_STORE_set_flags(store, UInt(X509_V_FLAG_PARTIAL_CHAIN))
     do {
       for authority in authorities {
@@ -172,13 +169,13 @@ public struct Certificate: Hashable, Sendable {
     return unsafe certificate
   }
 
-  /// Much cheaper than reading all of the certificate.
+  /// Extracts only the names, which is much cheaper than parsing the whole certificate.
   static func identity(of certificate: OpaquePointer) -> PeerIdentity {
     let commonName = unsafe DistinguishedName(X509_get_subject_name(certificate)).commonName
     return unsafe PeerIdentity(names: alternativeNames(of: certificate).dns + (commonName.map { [$0] } ?? []))
   }
 
-  /// The SHA-256 of its public key, without the cost of decoding that; empty if there is no certificate.
+  /// The SHA-256 of the certificate's public key, computed without decoding the key; empty for a nil certificate.
   static func keyFingerprint(of certificate: OpaquePointer?) -> [UInt8] {
     guard unsafe certificate != nil,
       let der = unsafe OpenSSL.encode({ unsafe i2d_X509_PUBKEY(X509_get_X509_PUBKEY(certificate), $0) })

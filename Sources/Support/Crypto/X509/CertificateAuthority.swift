@@ -34,9 +34,9 @@ public struct CertificateAuthority: Hashable, Sendable {
     return try CertificateAuthority(certificate: draft.sign(with: key), key: key)
   }
 
-  /// Another certificate for this CA, with the same key, name and dates, under which its certificates are valid only
-  /// if all their names and addresses are among these (RFC 5280, 4.2.1.10). Throws if a name is no DNS name, or either
-  /// list is empty, since that kind of name would then be free.
+  /// Reissues the CA certificate with the same key, subject and dates, but with name constraints that permit only
+  /// `names` and `addresses` (RFC 5280, 4.2.1.10). Throws if a name is not a DNS name, or if either list is empty,
+  /// which would leave that name type unconstrained.
   public func certificate(limitedTo names: [String], addresses: [IPAddress]) throws(CryptoError) -> Certificate {
     guard !names.isEmpty, !addresses.isEmpty else { throw CryptoError("a limit needs names and addresses") }
     var rules = try names.map(CertificateDraft.dnsName).map { "permitted;" + $0 }
@@ -44,7 +44,7 @@ public struct CertificateAuthority: Hashable, Sendable {
       let mask = address.networkBytes.count == 4 ? "255.255.255.255" : "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff"
       rules.append("permitted;IP:\(address)/\(mask)")
     }
-    // A permitted name includes all names below it, and a host may be called `dev` or `app`.
+    // Exclude subdomains: a permitted name includes them, and a host name like `dev` is also a top-level domain.
     for name in names where !names.contains(where: { $0.lowercased().hasSuffix("." + name.lowercased()) }) {
       rules.append("excluded;DNS:." + name)
     }
@@ -59,8 +59,8 @@ public struct CertificateAuthority: Hashable, Sendable {
     return try draft.sign(with: key)
   }
 
-  /// Signs a certificate for both ends of a connection. The first name is also its common name; for an agent that is
-  /// `PeerIdentity.Role.name(in:)`. Nothing is added, not even `localhost`.
+  /// Signs a certificate for both server and client authentication. The first name is also its common name; for an
+  /// agent that is `PeerIdentity.Role.name(in:)`. Nothing is added, not even `localhost`.
   public func issue(
     to holder: PublicKey, names: [String], addresses: [IPAddress] = [], from start: WallTime, for life: Interval
   ) throws(CryptoError) -> Certificate {
@@ -103,7 +103,7 @@ public struct CertificateAuthority: Hashable, Sendable {
     unsafe X509_free(issuer)
   }
 
-  /// Without an issuer it is its own.
+  /// Sets the subject and the issuer. Without an issuer, the certificate is self-signed.
   func name(_ subject: DistinguishedName, issuer signer: Certificate?) throws(CryptoError) {
     if let signer { unsafe issuer = try Certificate.load(signer.der) }
     try unsafe subject.write(into: X509_get_subject_name(certificate))
@@ -125,7 +125,7 @@ public struct CertificateAuthority: Hashable, Sendable {
     }
   }
 
-  /// Refuses all that x509v3_config(5) could read as a second name.
+  /// Rejects characters that could inject a second name in the syntax of x509v3_config(5).
   static func dnsName(_ name: String) throws(CryptoError) -> String {
     let isPlain = name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-._*".contains($0)) }
     guard isPlain, !name.isEmpty else { throw CryptoError("\(name.quoted) is not a DNS name") }

@@ -7,7 +7,6 @@ public struct DistinguishedName: Hashable, Sendable, CustomStringConvertible {
   public struct Part: Hashable, Sendable {
     /// The attribute's short name, such as `CN`.
     public var key: String
-    /// The attribute's text.
     public var value: String
 
     public init(_ key: String, _ value: String) {

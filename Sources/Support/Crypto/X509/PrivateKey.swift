@@ -6,7 +6,6 @@ public struct PrivateKey: Hashable, Sendable {
   public let der: [UInt8]
   /// `EC PRIVATE KEY` or `RSA PRIVATE KEY`, which Nomad reads.
   public let pem: String
-  /// The half that may be shown to others.
   public let publicKey: PublicKey
   let isRSA: Bool
 

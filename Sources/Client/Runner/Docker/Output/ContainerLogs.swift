@@ -13,7 +13,7 @@ protocol ContainerLogs: AnyObject {
   func close()
 }
 
-/// Follows the engine's log files. It needs no answer from the engine, which may be down meanwhile.
+/// Follows the engine's log files. This works even while the engine is down.
 final class LogFileFollower: ContainerLogs {
   private let files: EngineLogFiles
   private let changes: DirectoryChanges
@@ -24,7 +24,7 @@ final class LogFileFollower: ContainerLogs {
 
   /// After this pause, a container that keeps writing has a batch worth the system calls.
   private static let batchPause = Interval.milliseconds(10)
-  /// For a host that has no inotify watches left.
+  /// The polling interval on a host that has no inotify watches left.
   private static let pollPause = Interval.milliseconds(200)
 
   init(_ files: EngineLogFiles, _ changes: DirectoryChanges, on loop: Loop) {
@@ -45,7 +45,7 @@ final class LogFileFollower: ContainerLogs {
     if let watch = watch.take() { changes.cancel(watch) }
   }
 
-  /// One batch in each turn of the loop. `isBehind`: the last turn has copied one too.
+  /// Copies one batch per turn of the loop. `isBehind` is true if the previous turn also copied a batch.
   private func copy(isBehind: Bool = false) {
     timer?.cancel()
     if files.copy() { return copy(after: .zero, isBehind: true) }
@@ -74,7 +74,7 @@ final class LogFileFollower: ContainerLogs {
 
 /// Follows a log through the engine's API, for a log driver without files, and for files out of the agent's reach.
 ///
-/// What the engine rotates away before it has sent it is lost without a sign.
+/// Output that the engine rotates away before sending it is silently lost.
 final class LogAPIFollower: ContainerLogs {
   private let source: LogSource
   private let output: ContainerOutput
@@ -87,7 +87,7 @@ final class LogAPIFollower: ContainerLogs {
   private var drained: (() -> Void)?
   private var hasReceived = false
   private var isRefused = false
-  /// How often the engine has not answered since the container has exited.
+  /// The number of requests without a response since the container exited.
   private var failureCount = 0
 
   private static let retryPause = Interval.seconds(1)
@@ -106,7 +106,8 @@ final class LogAPIFollower: ContainerLogs {
     ask(follows: true)
   }
 
-  /// When a container exits, Docker 20.10.24 may end the response without the last lines. So it is asked once more.
+  /// When a container exits, Docker 20.10.24 may end the response without the last lines. So the log is requested once
+  /// more.
   func drain(then next: @escaping () -> Void) {
     drained = next
     if isRefused { return finish() }
@@ -148,7 +149,7 @@ final class LogAPIFollower: ContainerLogs {
     timer?.cancel()
     if let failure, !failure.isUnanswered {
       isRefused = true
-      // With these the container is gone, or going.
+      // These statuses mean that the container has been removed or is being removed.
       if ![404, 409].contains(failure.status) {
         output.note("the engine does not give this container's output: \(failure.text)", upTo: output.position)
       }

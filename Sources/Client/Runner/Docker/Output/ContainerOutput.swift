@@ -4,20 +4,22 @@ import Glibc
 import Reactor
 import Workload
 
-/// Writes a container's output to the task's log files, each byte once, at whatever moment its process is killed.
+/// Writes a container's output to the task's log files, each byte exactly once, even if the copying process is killed.
 ///
-/// A checkpoint is stored before each write. It has the place in the engine's log that the bytes come from, and how
-/// long the task's files were. The next process reads from that place again, and leaves out what the files have gained.
+/// A checkpoint is stored before each write. It holds the position in the engine's log that the bytes come from, and
+/// how long the task's files were. The next process reads from that position again, and skips as many bytes as the
+/// files have grown by.
 final class ContainerOutput {
-  /// What has been read from the engine's log in one go.
+  /// The output from one read of the engine's log.
   struct Batch {
     var output: [UInt8] = []
     var errors: [UInt8] = []
-    /// When the engine got them. What has no entry counts as written now.
+    /// When the engine received the bytes. Bytes without an entry get the current time.
     var outputTimes: [OutputTime] = []
     var errorTimes: [OutputTime] = []
 
-    /// Sets the time of what is added next. Each entry costs a write, so those within a millisecond are one.
+    /// Sets the timestamp of the bytes added next. Each entry costs a write, so entries within a millisecond are
+    /// merged.
     mutating func advance(to time: Int64) {
       guard time / 1_000_000 != outputTimes.last.map({ $0.time / 1_000_000 }) else { return }
       outputTimes.append(OutputTime(offset: output.count, time: time))
@@ -33,11 +35,10 @@ final class ContainerOutput {
   private let output: GrowingLog
   private let errors: GrowingLog
 
-  /// Checkpoints have one length, so that each overwrites the last, which works on a full disk.
+  /// Checkpoints have a fixed length, so that each overwrites the last, which works on a full disk.
   private static let checkpointBytes = 512
 
-  /// Continues at the checkpoint in the file `checkpoint`, if that is about `source`, a word that names the engine's
-  /// log.
+  /// Resumes from the file `checkpoint` if it was written for the same `source`, which identifies the engine's log.
   init(_ task: TaskSpecification, in directory: TaskDirectory, source: String, checkpoint: String) {
     self.source = source
     self.checkpoint = checkpoint
@@ -64,7 +65,7 @@ final class ContainerOutput {
     store(output.intent(toAppend: 0), errors.intent(toAppend: 0))
   }
 
-  /// Tells the reader of the task's log something about the log itself, in both streams.
+  /// Writes a notice from nomadd, such as a warning about lost output, to both of the task's logs.
   func note(_ text: String, upTo next: [Int64]) {
     let line = Array("\n[nomadd: \(text)]\n".utf8)
     write(Batch(output: line, errors: line), upTo: next)
@@ -83,9 +84,9 @@ private final class GrowingLog {
   private let log: TaskLog
   private let directory: FoundFile?
   private let prefix: String
-  /// The number of the newest file, when that was last looked for.
+  /// The number of the newest log file, as of the last lookup.
   private var newest: Int64
-  /// So many of the next bytes are in the files already.
+  /// How many of the next bytes to skip because they are already in the files.
   private var skipCount: Int64 = 0
 
   init(_ stream: String, of task: TaskSpecification, in directory: FoundFile?) {
@@ -114,7 +115,7 @@ private final class GrowingLog {
     guard intent.count == 4, intent.allSatisfy({ (0..<1 << 48).contains($0) }) else { return }
     let count = intent[1]
     var written = count
-    // If the file of that time has been deleted, so has the beginning of what was written.
+    // If the checkpoint's log file has been deleted, the write cannot be measured and counts as complete.
     if let first = size(of: intent[2]) {
       written = first - intent[3]
       var number = intent[2] + 1

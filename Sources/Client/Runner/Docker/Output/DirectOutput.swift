@@ -5,28 +5,28 @@ import HTTP
 import Reactor
 import Workload
 
-/// Takes a container's output before it reaches dockerd, which in 20.10.24 drops lines whenever it stops.
+/// Captures a container's output before it reaches dockerd, which in 20.10.24 drops lines whenever it stops.
 ///
 /// The container starts with `nomadd-entrypoint`, which makes two `LogPipe`s its stdout and stderr, sends the engine's
 /// pipes to the supervisor, and executes the real program. The supervisor writes the logs, and passes everything on.
 final class DirectOutput {
   static let programName = "nomadd-entrypoint"
 
-  /// Keeps local users away from the pipes, which are open to every user of the container.
+  /// A private directory that keeps local users away from the pipes, which are open to every user of the container.
   private let parent: String
   private let directory: String
   private let pipes: [LogPipe]
   private let loop: Loop
-  /// These keep the pipes from ending before the container has opened them.
+  /// Write ends that keep the pipes from reaching EOF before the container has opened them.
   private var writers: [Int32] = []
   /// Reads the pipe in which `nomadd-entrypoint` says why it has failed.
   private var status: Int32?
   private var statusEndpoint: PipeEndpoint?
   private var limit: DelayedCall?
-  /// Whether the output of this run is taken in this way.
+  /// Whether this run's output is captured through the pipes.
   private(set) var isActive = false
 
-  /// Where the container has `directory`. A mount point in `/dev` leaves no trace in its file system.
+  /// Where `directory` is mounted in the container. A mount point in `/dev` leaves no trace in its file system.
   private static let target = "/dev/.nomadd"
   private static let streams = ["stdout", "stderr"]
 
@@ -38,7 +38,7 @@ final class DirectOutput {
     pipes = Self.streams.map { LogPipe($0, of: task, settings, containerDirectory: directory, on: loop) }
   }
 
-  /// Takes and returns the body of `POST /containers/create`, which stays as it is if it has no command.
+  /// Creates the pipes and adds them to the body of `POST /containers/create`. A body without a command is unchanged.
   func begin(_ body: JSONValue, image: ImageStore.Found, program: String) throws(TaskFailure) -> JSONValue {
     let (entrypoint, command) = Self.words(of: body, image: image)
     guard !(entrypoint + command).isEmpty, var result = body.object, var host = body["HostConfig"]?.object else {
@@ -60,7 +60,7 @@ final class DirectOutput {
     return .object(result)
   }
 
-  /// Takes up the container of an earlier agent, if that has given it pipes.
+  /// Reattaches to the container's pipes, if an earlier agent created any.
   func resume() {
     isActive = FileTree.isDirectory(directory)
     for pipe in pipes where isActive { pipe.resume() }
@@ -89,7 +89,7 @@ final class DirectOutput {
     pipes[0].finish { [self] in pipes[1].finish(then: next) }
   }
 
-  /// The copying goes on without the agent.
+  /// Detaches from the pipes. The supervisor continues to copy the output without the agent.
   func close() {
     endStart()
     for pipe in pipes { pipe.close() }
@@ -127,8 +127,8 @@ final class DirectOutput {
     for pipe in pipes { writers.append(try pipe.open()) }
   }
 
-  /// What Docker 20.10.24 would run. An entrypoint of the job's also drops the image's command, an empty list drops
-  /// only the image's entrypoint, and one empty word drops both.
+  /// The entrypoint and command that Docker 20.10.24 would run. An entrypoint in the job also drops the image's
+  /// command, an empty list drops only the image's entrypoint, and `[""]` drops both.
   private static func words(of body: JSONValue, image: ImageStore.Found) -> ([JSONValue], command: [JSONValue]) {
     let own = body["Entrypoint"]?.array
     let command = body["Cmd"]?.array ?? []

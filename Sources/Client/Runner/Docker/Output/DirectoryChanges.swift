@@ -2,8 +2,8 @@ import Base
 import Glibc
 import Reactor
 
-/// Tells when something is written or renamed in a directory. All watches share one inotify instance, because a user
-/// has few of those.
+/// Reports when something is written or renamed in a directory. All watches share one inotify instance, because the
+/// kernel allows each user only a few.
 final class DirectoryChanges {
   private let loop: Loop
   private var descriptor: Int32 = -1
@@ -15,7 +15,7 @@ final class DirectoryChanges {
 
   init(on loop: Loop) { self.loop = loop }
 
-  /// Calls back once. Returns the watch, or nil if there can be none. A directory can have one at a time.
+  /// Calls `changed` once. Returns the watch, or nil if it cannot be created. A directory can have one watch at a time.
   func awaitChange(in directory: String, then changed: @escaping () -> Void) -> Int32? {
     if events == nil { open() }
     let mask = UInt32(IN_MODIFY | IN_CREATE | IN_MOVED_TO) | UInt32(IN_ONESHOT)
@@ -51,13 +51,13 @@ final class DirectoryChanges {
     if events?.adopt(descriptor) != true { close() }
   }
 
-  /// The kernel returns whole events, in the byte order of the machine, which is little-endian wherever nomadd runs.
+  /// The kernel returns whole events, in the byte order of the host, which is little-endian wherever nomadd runs.
   private func take(_ bytes: [UInt8]) {
     var offset = 0
     while offset + Self.eventBytes <= bytes.count {
       let watch = Int32(bitPattern: bytes.bytes.uint32(at: offset).byteSwapped)
       offset += Self.eventBytes + Int(bytes.bytes.uint32(at: offset + 12).byteSwapped)
-      // -1 says that events were dropped.
+      // A watch of -1 means that the queue overflowed and events were dropped.
       for each in watch == -1 ? Array(waiters.keys) : [watch] { waiters.removeValue(forKey: each)?() }
     }
   }

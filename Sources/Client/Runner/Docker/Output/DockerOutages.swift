@@ -2,7 +2,7 @@ import Base
 import Client
 import Glibc
 
-/// Notices that dockerd has been away during one run of a container.
+/// Notices that dockerd has been down during one run of a container.
 ///
 /// With live-restore, Docker 20.10.24 drops output when it stops, even after SIGTERM, and its log shows no gap.
 struct DockerOutages {
@@ -13,7 +13,7 @@ struct DockerOutages {
   private let record: String
   private var lastFailure: Instant?
 
-  /// A wait that has failed is repeated every second, so failures that are closer than this belong to one outage.
+  /// A failed `wait` request is retried every second, so failures that are closer than this belong to one outage.
   private static let separation = Interval.seconds(5)
 
   init(socket: String, record: String) {
@@ -21,7 +21,7 @@ struct DockerOutages {
     self.record = record
   }
 
-  /// Call it before the container starts.
+  /// Records the current run of dockerd. Must be called before the container starts.
   func begin() { FileBytes.replace(record, with: Array(stamp.utf8)) }
 
   /// The wait for the container's exit has failed. Returns whether that begins an outage.
@@ -31,7 +31,7 @@ struct DockerOutages {
     return isNew
   }
 
-  /// The engine has described the container. Returns whether it has restarted unnoticed, as while no agent ran.
+  /// The engine has described the container. Returns whether dockerd has restarted unnoticed, as while no agent ran.
   func handleInspection() -> Bool {
     let recorded = FileBytes.read(record) ?? ""
     guard recorded != stamp else { return false }

@@ -3,10 +3,10 @@ import Client
 import Glibc
 import HTTP
 
-/// Where Docker has the directories of its containers. For the log driver `local`, 20.10.24 leaves `LogPath` empty, and
-/// a job's mounts can change the other paths in a container's description.
+/// The directory in which Docker stores its containers. For the log driver `local`, 20.10.24 leaves `LogPath` empty,
+/// and a job's mounts can change the other paths in a container's description.
 ///
-/// It is kept in a file, because an agent that restarts takes up its tasks before the engine has answered.
+/// The path is cached in a file, because an agent that restarts recovers its tasks before the engine has responded.
 struct DockerStore {
   private let record: String
   /// Exists if `DirectOutput` can work with the engine.
@@ -17,10 +17,10 @@ struct DockerStore {
 
   init(_ settings: RunnerSettings) { record = "\(settings.records)/docker-store" }
 
-  /// Nil if it is unknown, or if the agent cannot write there.
+  /// Nil if the directory is unknown, or if the agent cannot write there.
   var directory: String? { FileBytes.read(record) }
 
-  /// Takes the answer to `GET /info`.
+  /// Updates the cached values from the response to `GET /info`.
   func note(_ info: JSONValue) {
     recordOutput(info)
     guard let found = info["DockerRootDir"]?.string.map({ $0 + "/containers" }), unsafe access(found, W_OK) == 0 else {
@@ -32,8 +32,8 @@ struct DockerStore {
 
   var supportsDirectOutput: Bool { FileBytes.read(outputRecord) != nil }
 
-  /// An engine whose directory is not here runs on another machine, such as a virtual one. SELinux and remapped users
-  /// keep a container from the pipes.
+  /// An engine whose root directory does not exist here runs on another host, such as a VM. SELinux and user namespace
+  /// remapping deny a container access to the pipes.
   private func recordOutput(_ info: JSONValue) {
     let options = (info["SecurityOptions"]?.array ?? []).compactMap(\.string)
     guard FileTree.isDirectory((info["DockerRootDir"]?.string).map { $0 + "/" } ?? ""),

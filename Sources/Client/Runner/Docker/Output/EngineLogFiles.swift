@@ -3,8 +3,9 @@ import Glibc
 
 /// Reads a container's log from the engine's own files, where a byte offset says exactly what has been copied.
 ///
-/// The engine rotates its log without regard to readers. So each file gets a second name beside it, `.nomadd-log.N`,
-/// which keeps it until it has been read, also between two processes. The engine deletes these with the container.
+/// The engine rotates its log without regard to readers. So each file gets a hard link beside it, `.nomadd-log.N`,
+/// which keeps it until it has been read, even across a restart of the reader. The engine deletes the links with the
+/// container.
 ///
 /// - Docker 20.10.24 renames `LOG` to `LOG.1`, that to `LOG.2`, and so on. With `max-file = 1` it truncates `LOG`.
 /// - conmon 2.1.6 and 2.2.1, which write Podman's logs, rename an empty file over `LOG`, and ignore `max-file`.
@@ -16,7 +17,7 @@ final class EngineLogFiles {
   let directory: String
   private let output: ContainerOutput
   private var position: Position
-  /// The numbers of the files that have a second name. A number is left out where files may have been missed.
+  /// The numbers of the files that have a hard link. A number is left out where files may have been missed.
   private var kept: [Int]
   /// The file that `position` is in.
   private var file: FoundFile?
@@ -24,7 +25,7 @@ final class EngineLogFiles {
   private struct Position {
     var number: Int64 = 0
     var offset: Int64 = 0
-    /// A hash of the bytes before `offset`, which shows whether the file has been begun afresh.
+    /// A hash of the bytes before `offset`, which shows whether the file has been truncated and rewritten.
     var seal: Int64 = 0
     /// Lines up to this time were copied by a version of nomadd that knew no offsets; 0 once they are past.
     var copiedUntil: Int64 = 0
@@ -33,12 +34,12 @@ final class EngineLogFiles {
   }
 
   private static let prefix = ".nomadd-log."
-  /// A container that writes faster than its output can be copied must not fill the disk.
+  /// The limit on hard links. A container that writes faster than its output can be copied must not fill the disk.
   static let keptMax = 8
   /// Larger than any record: the engines split lines at 16 KB, and an escape takes six bytes.
   private static let batchBytes = 256 << 10
   private static let sealBytes: Int64 = 64
-  /// The times of files come from a clock that lags by a tick of the kernel.
+  /// File timestamps come from a clock that lags by a tick of the kernel.
   private static let tickNanos: Int64 = 20_000_000
   private static let gapNote = "output may be missing here: the engine rotated its log before it was copied"
 
@@ -77,7 +78,7 @@ final class EngineLogFiles {
 
   /// Copies one batch. Returns false if there was nothing to copy.
   func copy() -> Bool {
-    // A file is complete once the next exists, so that is looked for before the file is read.
+    // A file is complete once its successor exists, so look for new files before reading.
     keepNewFiles()
     if file == nil, kept.contains(where: { $0 == position.number }) {
       file = FoundFile(name(Int(position.number)), in: AT_FDCWD)?.readable()
@@ -112,7 +113,7 @@ final class EngineLogFiles {
       lastMillisecond = millisecond
       EngineLogRecord.decode(line, into: &batch)
     }
-    // So many bytes without a line break are no record, but the hole that a power cut or a truncation leaves.
+    // A full batch without a line break is not a record, but a hole left by a power failure or a truncation.
     if end == overlap, bytes.count == overlap + Self.batchBytes { end = bytes.count }
     guard end > overlap else { return false }
     position.offset += Int64(end - overlap)
@@ -135,9 +136,9 @@ final class EngineLogFiles {
     }
   }
 
-  // MARK: Keeping
+  // MARK: Hard links
 
-  /// Gives a second name to each file that is newer than the last one kept.
+  /// Creates a hard link to each file that is newer than the last one kept.
   private func keepNewFiles() {
     let last = kept.last.flatMap { FoundFile(name($0), in: AT_FDCWD) }
     let lastInode = last?.status?.st_ino
@@ -170,8 +171,8 @@ final class EngineLogFiles {
     while kept.count > Self.keptMax { releaseOldest() }
   }
 
-  /// The first line of a file's successor is the one that made the engine remove that file, so it is not younger than
-  /// the removal, which is the file's last change of status.
+  /// Whether a file was missed between `old` and `new`. The first line of a direct successor is the line that triggered
+  /// the rotation, so it is no newer than the removal of `old`, which is that file's ctime.
   private func wasBegun(_ new: FoundFile, afterRemovalOf old: FoundFile) -> Bool {
     guard let removal = old.status?.st_ctim, let head = new.readable()?.read(at: 0, Self.batchBytes),
       let line = firstRecord(in: head[...])?.record, let first = EngineLogRecord.time(of: line)
@@ -185,7 +186,7 @@ final class EngineLogFiles {
 
   private static func directory(of path: String) -> String { "/" + path.pathParts.dropLast().joined(separator: "/") }
 
-  /// 0 for no bytes.
+  /// Hashes the bytes; returns 0 if there are none.
   private static func seal(_ bytes: ArraySlice<UInt8>) -> Int64 {
     bytes.reduce(0) { ($0 ^ Int64($1)) &* 0x100_0000_01B3 }
   }

@@ -10,7 +10,7 @@ struct EngineLogFrames {
     /// Nanoseconds since 1970.
     var time: Int64 = 0
     var byteCount: Int64 = 0
-    /// While a response repeats what is known: the bytes with `time` that it has yet to repeat.
+    /// While a response repeats output that is already copied, the number of bytes stamped `time` still to skip.
     var repeatCount: Int64?
     var rotation = RepeatedFrames()
 

@@ -3,9 +3,9 @@ import Wire
 
 /// A line of an engine's log file.
 ///
-/// Docker 20.10.24 writes `{"log":"TEXT\n","stream":"stdout","time":"TIME"}`, with U+FFFD in place of what is not
-/// UTF-8. Podman's monitor, conmon 2.1.6 and 2.2.1, writes `TIME stdout F TEXT`, with `P` in place of `F` if the text
-/// does not end its line. Podman calls that format `json-file` too.
+/// Docker 20.10.24 writes `{"log":"TEXT\n","stream":"stdout","time":"TIME"}`, with U+FFFD in place of invalid UTF-8.
+/// Podman's monitor, conmon 2.1.6 and 2.2.1, writes `TIME stdout F TEXT`, with `P` in place of `F` if the text does not
+/// end its line. Podman calls that format `json-file` too.
 enum EngineLogRecord {
   private static let jsonStart = Array(#"{"log":""#.utf8)
   private static let jsonErrors = Array(#"","stream":"stderr""#.utf8)
@@ -14,7 +14,7 @@ enum EngineLogRecord {
   private static let quote = UInt8(ascii: "\"")
   private static let space = UInt8(ascii: " ")
 
-  /// Adds the output in `line`, which is without its line break. What is no record, as after a power cut, has none.
+  /// Adds the output in `line`, which excludes its line break. A corrupt line, as after a power failure, adds nothing.
   static func decode(_ line: ArraySlice<UInt8>, into batch: inout ContainerOutput.Batch) {
     if line.starts(with: jsonStart) { return decodeJSON(line.dropFirst(jsonStart.count), into: &batch) }
     if let record = LocalLogRecord(line) { return record.add(to: &batch) }
@@ -38,7 +38,7 @@ enum EngineLogRecord {
     return time(timeText(of: line))
   }
 
-  /// The text of that time up to its milliseconds, which is cheaper to compare than the time is to parse. Nil for a
+  /// The line's timestamp text up to the milliseconds, which is cheaper to compare than the time is to parse. Nil for a
   /// record of the `local` driver, whose time is a number.
   static func millisecond(of line: ArraySlice<UInt8>) -> ArraySlice<UInt8>? {
     LocalLogRecord(line) == nil ? timeText(of: line).prefix(23) : nil

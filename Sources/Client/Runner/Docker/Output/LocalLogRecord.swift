@@ -19,8 +19,8 @@ struct LocalLogRecord {
   /// Docker splits lines at 16 KB.
   private static let byteCountMax = 128 << 10
 
-  /// The first record without its lengths, and the index after it; nil until it is complete. Bytes that are no record,
-  /// as after a power cut, come as an empty one.
+  /// The first record without its lengths, and the index after it; nil until it is complete. Corrupt bytes, as after a
+  /// power failure, are skipped or returned as an empty record.
   static func first(in bytes: ArraySlice<UInt8>) -> (record: ArraySlice<UInt8>, end: Int)? {
     var rest = bytes
     while rest.count >= lengthBytes + start.count {
@@ -65,7 +65,7 @@ struct LocalLogRecord {
     if endsLine { stream.append(0x0A) }
   }
 
-  /// Each byte has seven bits of the number, the lowest first, and a high bit if another follows.
+  /// Reads a varint. Each byte has seven bits of the number, the lowest first, and a high bit if another follows.
   private static func takeNumber(from bytes: inout ArraySlice<UInt8>) -> UInt64? {
     var number: UInt64 = 0
     var index = bytes.startIndex

@@ -5,11 +5,11 @@ import HTTP
 import Reactor
 import Workload
 
-/// Where a container's output is to be had.
+/// Where to read a container's output from.
 struct LogSource: Hashable {
   /// The container's ID.
   var container: String
-  /// The engine's log file; empty: its API.
+  /// The engine's log file; empty if the log is read through the engine's API.
   var path = ""
   var isPodman = false
   var hasTerminal = false
@@ -17,7 +17,7 @@ struct LogSource: Hashable {
 
 /// Copies the output of all containers of a client, in the agent or else in its `StandbyLogger`.
 ///
-/// Each container has a record, so the other process goes on at once, without a word from the servers or the engine.
+/// Each container has a record, so either process can take over at once, without contacting the servers or the engine.
 final class LogCollector {
   private let settings: RunnerSettings
   private let loop: Loop
@@ -79,7 +79,7 @@ final class LogCollector {
     follower.drain(then: next)
   }
 
-  /// Stops copying. With `forGood`, the next process does not take it up either.
+  /// Stops copying. With `forGood`, the next process does not resume copying either.
   func stop(_ id: TaskID, forGood: Bool) {
     logs.removeValue(forKey: id)?.follower.close()
     if forGood { unsafe unlink(record(id)) }
@@ -103,7 +103,7 @@ final class LogCollector {
       source.path.isEmpty
       ? LogAPIFollower(source, to: output, copiedUntil: copiedUntil, engine, on: loop)
       : LogFileFollower(EngineLogFiles(source.path, to: output, copiedUntil: copiedUntil), changes, on: loop)
-    // The checkpoint has that time now.
+    // The old marker file can go, because the checkpoint now holds its timestamp.
     unsafe unlink(records.formerLogMark)
     logs[task.id] = (source.container, follower)
   }

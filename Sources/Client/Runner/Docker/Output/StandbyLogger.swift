@@ -14,7 +14,7 @@ public final class StandbyLogger {
   private let settings: RunnerSettings
   private let loop: Loop
   private let collector: LogCollector
-  /// The process waits for this to close. After a byte it has nothing to do.
+  /// The standby process takes over when this socket closes. If it receives a byte first, it exits instead.
   private var lifeline: PipeEndpoint?
   /// The tasks that have a container, whether or not its output is collected.
   private var watched: Set<TaskID> = []
@@ -22,13 +22,13 @@ public final class StandbyLogger {
 
   private static func record(_ settings: RunnerSettings) -> String { "\(settings.records)/\(word)" }
 
-  /// Ends the process of the previous agent, and takes over its containers.
+  /// Stops the standby process of the previous agent, and takes over its containers.
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.settings = settings
     self.loop = loop
     let record = Self.record(settings)
     if case .running(let process, let start, _, _) = ProcessRecord(FileBytes.read(record) ?? "") {
-      // Two writers would repeat lines, so it is waited for: a second after each signal.
+      // Two writers would duplicate lines, so wait for the process to exit, up to a second after each signal.
       for attempt in 0..<1000 {
         guard HostSystem.signal(process, start: start, attempt == 0 ? SIGTERM : attempt == 500 ? SIGKILL : 0) else {
           break
@@ -42,13 +42,13 @@ public final class StandbyLogger {
     if !collector.isEmpty { start() }
   }
 
-  /// The other process records the exit of the task's container if the agent is down by then.
+  /// The standby process records the exit of the task's container if the agent is down by then.
   func watch(_ id: TaskID) {
     watched.insert(id)
     if lifeline == nil { start() }
   }
 
-  /// Copies the output of a task's container from now on, here or in the other process.
+  /// Copies the output of a task's container from now on, in the agent or in the standby process.
   func follow(_ task: TaskSpecification, _ source: LogSource) {
     collector.follow(task, source)
     if lifeline == nil { start() }
@@ -65,12 +65,12 @@ public final class StandbyLogger {
     if collector.isEmpty, watched.isEmpty { release(isNeeded: false) }
   }
 
-  /// For an allocation whose tasks were never recovered.
+  /// Stops copying the logs of an allocation whose tasks were never recovered.
   func remove(allocation: AllocationID) {
     for id in collector.containers.keys where id.allocation == allocation { remove(id) }
   }
 
-  /// With `isNeeded`, the other process takes over now.
+  /// With `isNeeded`, the standby process takes over now.
   func close(isNeeded: Bool) {
     collector.close()
     release(isNeeded: isNeeded)
@@ -108,7 +108,7 @@ public final class StandbyLogger {
     }
   }
 
-  /// The process itself. Returns its exit status.
+  /// The entry point of the standby process. Returns its exit status.
   public static func run(_ arguments: [String]) -> Int32 {
     guard arguments.count == 3 else { return 2 }
     var byte: UInt8 = 0

@@ -12,7 +12,7 @@ struct ACLAdmitter {
   private let access: AccessTables
   private let settings: ACLSettings
   private let now: WallTime
-  /// `token 0`
+  /// Names the object in error messages, such as `token 0`.
   private let subject: String
   private let newID: String
 
@@ -49,7 +49,7 @@ struct ACLAdmitter {
 
   func token(_ posted: ACLToken, _ old: ACLToken?) throws(RequestError) -> ACLToken {
     guard old != nil || posted.accessorID.isEmpty else { throw .invalid("cannot find token \(posted.accessorID)") }
-    // Every request of its holder looks up each of its policies.
+    // The size is limited because every request with the token looks up each of its policies.
     try RequestError.checkSize(posted.packed.count, of: "the token")
     var token = old ?? ACLToken()
     token.name = posted.name
@@ -112,7 +112,7 @@ struct ACLAdmitter {
   // MARK: Policies and roles
 
   func policy(_ posted: ACLPolicy, _: ACLPolicy?) throws(RequestError) -> ACLPolicy {
-    // Every server parses it on its loop.
+    // The size is limited because every server parses the rules on its event loop.
     try RequestError.checkSize(posted.rules.utf8.count, of: "the text of the rules", limit: 256 << 10)
     var mistake = ""
     do { _ = try PolicyDocument(parsing: posted.rules, as: .submitted) } catch { mistake = error.description }
@@ -155,7 +155,7 @@ struct ACLAdmitter {
 
   // MARK: Logins
 
-  /// What a change leaves empty stays as it was.
+  /// Fields that an update leaves empty keep their stored values.
   func authMethod(_ posted: AuthMethod, _ old: AuthMethod?) throws(RequestError) -> AuthMethod {
     var method = old ?? AuthMethod()
     method.name = posted.name
@@ -164,7 +164,7 @@ struct ACLAdmitter {
     for text in [\AuthMethod.type, \.tokenLocality, \.tokenNameFormat] where !posted[keyPath: text].isEmpty {
       method[keyPath: text] = posted[keyPath: text]
     }
-    // Whoever sends back what the API has shown does not know the secrets.
+    // The API redacts the secrets, so a caller who posts a fetched method back must not overwrite them.
     if let known = old?.settings {
       if ["", "redacted"].contains(method.settings?.clientSecret) {
         method.settings?.clientSecret = known.clientSecret
@@ -214,7 +214,7 @@ struct ACLAdmitter {
     }
   }
 
-  /// What a change leaves empty stays as it was, except for the description and the selector.
+  /// Fields that an update leaves empty keep their stored values, except for the description and the selector.
   func bindingRule(_ posted: BindingRule, _ old: BindingRule?) throws(RequestError) -> BindingRule {
     guard old != nil || posted.id.isEmpty else { throw .invalid("cannot find binding rule \(posted.id)") }
     guard posted.authMethod.isEmpty || posted.authMethod == old?.authMethod ?? posted.authMethod else {

@@ -11,9 +11,9 @@ enum ACLAuthority {
     [core.configuration.region.name, ""].contains(core.configuration.acl.authoritativeRegion)
   }
 
-  /// Throws if ACLs are off. Sends a write to the authoritative region if that one owns its object, and returns true.
-  /// The token is judged there. Every server asks this, so a follower that does not know an object yet is corrected by
-  /// its leader.
+  /// Throws if ACLs are off. Sends a write to the authoritative region if that region owns its object, and returns
+  /// true. The token is checked there. Every server runs this check, so a follower that does not know an object yet is
+  /// corrected by its leader.
   static func redirects(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws -> Bool
   {
     guard request.method.needsACLs else { return false }
@@ -27,7 +27,7 @@ enum ACLAuthority {
         "the region \(earlier.quoted) takes \(own.quoted) for authoritative, and that one takes "
           + "\(home.quoted); set the same server.authoritative_region on all servers")
     }
-    // Only our leader knows when this region has the outcome, and holds the reply until then.
+    // Only our leader knows when this region has replicated the write, and holds the reply until then.
     if case .leader(let address) = core.route, !request.options.forwarded {
       core.forward(request, to: address, &effects)
       return true
@@ -50,7 +50,7 @@ enum ACLAuthority {
     }
   }
 
-  /// Deletes objects on the leader's own account.
+  /// Deletes objects as the leader's own write, without a caller.
   static func delete<Object: StoredACLObject>(
     _ keys: [String], of _: Object.Type, _ core: inout ServerCore, _ effects: inout Effects
   ) {
@@ -79,10 +79,10 @@ extension RPCMethod {
   }
 }
 
-/// What changes in a request that is passed on to the authoritative region.
+/// The fields that are changed in a request that is forwarded to the authoritative region.
 private struct Redirection: Record {
   var region = ""
-  /// The region that passed it on.
+  /// The region that forwarded the request.
   var by = ""
 
   mutating func declare(_ field: inout Fields) {

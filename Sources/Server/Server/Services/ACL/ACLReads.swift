@@ -5,10 +5,11 @@ import Policies
 import State
 import Wire
 
-/// Reads of ACL objects. A management token sees all of them; anybody else sees what gives them their own rights.
+/// Reads of ACL objects. A management token sees all of them; other callers see only the objects that grant their own
+/// rights.
 struct ACLReads<Object: StoredACLObject>: Sendable {
   private let query: StateQuery
-  /// Nil: all.
+  /// The keys of the objects that the caller may see; nil for all.
   private let visible: Set<String>?
 
   private init(_ query: StateQuery) throws(RequestError) {
@@ -30,7 +31,7 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
     }
   }
 
-  /// For an object that is not the caller's own.
+  /// The error for an object that the caller may not see.
   private var denial: RequestError { .forbidden(query.caller.denial(lacking: .management)) }
 
   private var table: ACLTable<Object> { query.state.access[keyPath: Object.path] }
@@ -61,28 +62,29 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
     return reading(isLong: objects.count > 64) { $0.derived(Object.names.many, shown, .neverNil) }
   }
 
-  /// `ACL.GetToken` and its kin. Whoever may not see an object does not learn whether it exists.
+  /// `ACL.GetToken` and the other reads of one object. A caller who may not see an object does not learn whether it
+  /// exists.
   static func one(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> PreparedRead {
     let reads = try Self(query)
     let key = asked.roleName.isEmpty ? asked.key : query.state.access.role(named: asked.roleName)?.id ?? ""
-    // Everybody has this policy, by leaving their token at home.
+    // The anonymous policy is public, since any caller gets it by sending no token.
     let isPublic = Object.table == .policies && ACLToken.anonymous.policies.contains(key)
     guard isPublic || reads.visible?.contains(key) != false else { throw reads.denial }
     guard var policy = reads.table[key] as? ACLPolicy else { return reads.reading(reads.table[key]) }
-    // Rules that a later Nomad has stored may be beyond us; their text is shown all the same.
+    // Rules that a later Nomad has stored may fail to parse here; their text is shown all the same.
     let parsed = try? PolicyDocument(parsing: policy.rules, as: .stored)
     policy.parsedRules = parsed.map { Encoded(bytes: $0.packed) } ?? Encoded()
     return reads.reading(policy as? Object)
   }
 
-  /// `ACL.GetPolicies` and its kin: a map by key, without those that do not exist.
+  /// `ACL.GetPolicies` and the other batch reads. Returns a map by key that omits missing objects.
   static func several(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> PreparedRead {
     let reads = try Self(query)
     guard reads.visible?.isSuperset(of: asked.keys) != false else { throw reads.denial }
     return reads.reading(Set(asked.keys).sorted().compactMap { reads.table[$0] })
   }
 
-  /// `ACL.ListPolicies` and its kin. As in Nomad, only tokens come in pages.
+  /// `ACL.ListPolicies` and the other lists. Only the list of tokens is paginated.
   static func list(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> PreparedRead {
     let reads = try Self(query)
     let options = query.options
@@ -109,7 +111,7 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
 }
 
 extension ACLReads<ACLPolicy> {
-  /// `ACL.GetClaimPolicies`: those that are bound to the calling task.
+  /// `ACL.GetClaimPolicies`: the policies that are bound to the calling task.
   static func ofTask(_ query: StateQuery) throws -> PreparedRead {
     guard case .workload(let scope) = query.caller.identity else { throw RequestError.denied }
     return try Self(query).reading(query.state.access.policies(of: scope))
@@ -120,7 +122,7 @@ extension ACLReads<ACLToken> {
   /// `ACL.ResolveToken`, with which clients before Nomad 1.5 look up a secret.
   static func resolve(_ asked: ACLToken, _ query: StateQuery) throws -> PreparedRead {
     guard !asked.secretID.isEmpty else { throw RequestError.refused("acl token lookup failed: missing secret id") }
-    // Those clients know nothing of expiry.
+    // Clients that use this method may not check the expiry themselves.
     let token = query.state.access.token(secret: asked.secretID).flatMap { $0.isExpired(at: query.now) ? nil : $0 }
     return Self(unchecked: query).reading(token)
   }

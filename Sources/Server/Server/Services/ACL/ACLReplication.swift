@@ -8,9 +8,10 @@ import State
 import Wire
 
 /// Copies policies, roles, global tokens, auth methods and binding rules from the authoritative region, on the leader
-/// of any other.
+/// of every other region.
 ///
-/// Each table has its own rounds: wait for a change of the list, delete what is gone, fetch what has another hash.
+/// Each table has its own rounds: wait for a change of the list, delete the objects that are gone, and fetch those
+/// whose hash differs.
 struct ACLReplication {
   private struct Follower {
     enum Step {
@@ -24,9 +25,10 @@ struct ACLReplication {
 
     let table: AccessTable
     var step: Step
-    /// Of the last list that our table is equal to.
+    /// The index of the last remote list that our table matches.
     var index: UInt64 = 0
-    /// Our last entry; lists are compared with the applied state.
+    /// The index of our last proposed entry. The next round waits for it, because lists are compared with the applied
+    /// state.
     var written = LogIndex(0)
     var pause = ACLReplication.roundPause
   }
@@ -39,7 +41,7 @@ struct ACLReplication {
   private static let entryBytes = 256 << 10
 
   private var followers: [Follower] = []
-  /// The token is known to be a management token. To another one a list of policies shows only its own, and we would
+  /// The replication token is known to be a management token. Any other token lists only its own policies, and we would
   /// delete the rest.
   private var isManagement = false
   /// Since when the tokens cannot be listed; nil while they can.
@@ -125,8 +127,8 @@ struct ACLReplication {
     }
   }
 
-  /// The end of the replication token stops the replication that would carry it here, so its copy would stay a
-  /// management token. If the refusal passes, the token is copied again.
+  /// Revoking the replication token stops the replication that would deliver the revocation, so the local copy would
+  /// remain a valid management token. If the token is accepted again later, it is replicated again.
   private func deleteCopyOfOwnToken(_ core: inout ServerCore, _ effects: inout Effects) {
     guard let copy = core.replica.state.access.token(secret: core.configuration.acl.replicationToken), copy.isGlobal
     else { return }
@@ -173,7 +175,7 @@ struct ACLReplication {
     }
   }
 
-  /// Deletes what is not listed, and returns the keys of what we lack or have in another version.
+  /// Deletes the objects that are not listed, and returns the keys of those that are missing or outdated here.
   private func compare<Object: StoredACLObject>(
     _ listed: [Object], _ core: inout ServerCore, _ effects: inout Effects
   ) throws(RequestError) -> [String] {
@@ -181,7 +183,8 @@ struct ACLReplication {
     let keys = Set(listed.map(\.key))
     let table = access[keyPath: Object.path]
     var gone = Set(table.filter { $0.isGlobal && !keys.contains($0.key) }.map(\.key))
-    // A role whose name has passed to another would block that one. It comes back with its own new name.
+    // A role whose name now belongs to another role would block that role's upsert. Delete it here; it is fetched again
+    // under its new name.
     for role in listed as? [ACLRole] ?? [] {
       if let holder = access.role(named: role.name), holder.id != role.id { gone.insert(holder.id) }
     }
@@ -204,8 +207,8 @@ struct ACLReplication {
     }
   }
 
-  /// Asks for the objects with these keys or, without keys, for the list. Only their leader may answer: a stale list
-  /// would bring back a token that was revoked.
+  /// Asks for the objects with these keys or, without keys, for the list. Only the authoritative region's leader may
+  /// answer: a stale list would bring back a token that was revoked.
   private func call<Object: StoredACLObject>(
     _: Object.Type, for keys: [String] = [], after index: UInt64 = 0, _ core: inout ServerCore, _ effects: inout Effects
   ) throws(RequestError) -> CallID {

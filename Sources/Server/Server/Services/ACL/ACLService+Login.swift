@@ -10,7 +10,7 @@ import Wire
 extension ACLService {
   /// One JWT can be used any number of times, and its tokens stay until they have expired and are collected.
   private static let tokensMax = 250_000
-  /// An unknown key makes us fetch its set again, in case the issuer has a new one; but no more often than this.
+  /// An unknown key makes us fetch the JWKS again, in case the issuer has rotated its keys, but at most this often.
   private static let refetchPause = Interval.seconds(10)
 
   /// `ACL.Login`.
@@ -21,7 +21,7 @@ extension ACLService {
     guard missing.isEmpty else {
       throw RequestError.invalid("invalid login request: \(RequestError.list(missing.map(\.1)))")
     }
-    // The auth method and its binding rules are copies too.
+    // The auth method and its binding rules are replicated too, and may be just as stale as the tokens.
     if let stop = core.replicationSuspension { throw RequestError.forbidden(stop.denial) }
     let access = core.replica.state.access
     guard let method = access.authMethods[login.method] else {
@@ -51,7 +51,7 @@ extension ACLService {
     try ACLWrites.store([token], answering: .login(token.accessorID), request, &core, &effects)
   }
 
-  /// What the method's binding rules give. Roles and policies that do not exist are left out.
+  /// The token that the method's binding rules grant. Roles and policies that do not exist are left out.
   private static func token(
     for claims: MappedClaims, by method: AuthMethod, _ access: AccessTables
   ) throws(RequestError) -> ACLToken {
@@ -81,13 +81,13 @@ extension ACLService {
     return token
   }
 
-  /// Nil while it is being fetched.
+  /// The auth method's JWKS; nil while it is being fetched.
   private mutating func keySet(
     of method: String, _ settings: AuthMethod.Settings, within age: Interval, _ request: borrowing AuthorizedRequest,
     _ core: inout ServerCore, _ effects: inout Effects
   ) throws(RequestError) -> JSONValue? {
-    // Anybody may try to log in, and is not told about our network. The log leaves the address out, which can have a
-    // password or a signature.
+    // The caller is unauthenticated, so the error reveals nothing about our network. The log omits the URL, which may
+    // contain a password or a signature.
     func failure(_ reason: String) -> RequestError {
       effects.log.logSparingly(
         .warn, "nomad.acl", "cannot fetch the keys of an auth method", ["method": method, "error": reason],

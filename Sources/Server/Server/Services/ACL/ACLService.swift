@@ -13,7 +13,7 @@ struct ACLService: Service {
   private var collectAt: Instant?
   /// When the record of a `ReplicationStop` is brought up to date; nil in a region that owns its ACLs.
   private var recordStopAt: Instant?
-  /// The authoritative region's replies to global writes, until this region has what they announce.
+  /// The authoritative region's replies to global writes, held until this region has replicated those writes.
   private var heldReplies: [HeldReply] = []
   private var reviewAt: Instant?
 
@@ -21,18 +21,18 @@ struct ACLService: Service {
     let caller: CallerID
     let bytes: [UInt8]
     let table: AccessTable
-    /// Of the write, in the authoritative region.
+    /// The index of the write in the authoritative region.
     let index: UInt64
     let until: Instant
   }
 
-  /// The write has been made, so its reply is sent after this time, or beyond this number, in any case.
+  /// Limits on held replies. The write has succeeded, so beyond these limits its reply is sent without further waiting.
   private static let replyHoldMax = Interval.seconds(3), heldRepliesMax = 1024
   private static let reviewInterval = Interval.milliseconds(10)
   private static let collectionInterval = Interval.minutes(5)
   private static let recordStopInterval = Interval.seconds(1)
   private static let oneTimeLife = Interval.minutes(10)
-  /// As long as the join tokens that are printed with it.
+  /// The first sign-in link lasts as long as the join tokens that are printed with it.
   private static let firstSignInLife = Interval.hours(1)
 
   func deadline(_ core: borrowing ServerCore) -> Instant? {
@@ -54,7 +54,7 @@ struct ACLService: Service {
         "ACLs are not replicated: this region's tokens are copies, but this server has no authoritative_region; run "
           + "`nomadd join` here with a token of a server that has it")
     }
-    // Before any request is served, so that no stranger can be first.
+    // Bootstrap before any request is served, so that no unauthenticated caller can do it first.
     let message = Self.bootstrap(secret, core, &effects)
     core.proposeOwn(MessageType.aclBootstrap.entry(message), &effects)
     if let secret = core.configuration.initialSignInSecret {
@@ -67,8 +67,7 @@ struct ACLService: Service {
     core.recordChange(to: [.accessRules])
   }
 
-  /// Whether this server takes its region for the authoritative one, although the region has tokens that no bootstrap
-  /// of its own has led to.
+  /// Whether this server considers its region authoritative, although the region has tokens and was never bootstrapped.
   static func hasLostAuthoritativeRegion(_ core: borrowing ServerCore) -> Bool {
     core.configuration.acl.isEnabled && core.configuration.initialManagementSecret != nil && ACLAuthority.isHere(core)
       && core.replica.state.hasCopiedTokens
@@ -84,7 +83,7 @@ struct ACLService: Service {
     collect(olderThan: core.configuration.acl.tokenGCThreshold, &core, &effects)
   }
 
-  /// A stop is cleared behind the deletions that it has delayed, so a deleted token never counts again.
+  /// A stop is cleared only after the deletions that it has delayed, so a deleted token never becomes valid again.
   private mutating func recordReplicationStop(_ core: inout ServerCore, _ effects: inout Effects) {
     let hasLostRegion = Self.hasLostAuthoritativeRegion(core)
     let ownsACLs = ACLAuthority.isHere(core) && !hasLostRegion
@@ -161,13 +160,14 @@ struct ACLService: Service {
     return message
   }
 
-  /// `ACL.Bootstrap`. Whoever can write the index of the last one into a file on the leader may repeat it.
+  /// `ACL.Bootstrap`. An operator may repeat it after writing the last bootstrap's index into the reset file on the
+  /// leader.
   mutating func bootstrap(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
     if core.defers(request, until: [.accessRules], &effects) { return }
     let last = core.replica.state.bootstrapIndex
-    // A further region whose first one is gone for good becomes authoritative in the same way.
+    // A federated region whose authoritative region is permanently gone becomes authoritative through the same reset.
     if last > 0 || Self.hasLostAuthoritativeRegion(core) {
       guard let file = try lookups.answer(to: .bootstrapReset, within: .zero, for: request, &core) else { return }
       let text = String(decoding: try file.mapError { RequestError.refused($0.text) }.get(), as: UTF8.self)
@@ -192,7 +192,7 @@ struct ACLService: Service {
 
   // MARK: One-time tokens
 
-  /// `ACL.UpsertOneTimeToken`. It replaces the token's last one, so there are never more of them than tokens.
+  /// `ACL.UpsertOneTimeToken`. Replaces the ACL token's previous one-time token, so each ACL token has at most one.
   static func makeOneTimeToken(
     _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
@@ -212,7 +212,8 @@ struct ACLService: Service {
   static func exchange(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
-    // The link of `nomadd init` may have waited for this leader, which has only just proposed it.
+    // A request with the sign-in link of `nomadd init` may have waited for this leader, which has only just proposed
+    // the link's token.
     if core.defers(request, until: [.accessRules], &effects) { return }
     let access = core.replica.state.access
     let now = core.now.wall

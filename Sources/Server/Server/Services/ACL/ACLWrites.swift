@@ -10,7 +10,7 @@ import Wire
 enum ACLWrites<Object: StoredACLObject> {
   private static var entryBytesMax: Int { 512 << 10 }
 
-  /// `ACL.UpsertTokens` and its kin.
+  /// `ACL.UpsertTokens` and the other ACL upserts.
   static func upsert(_ draft: @escaping (ACLAdmitter) -> (Object, _ old: Object?) throws -> Object) -> MethodRow {
     .leader { server, request, effects in
       try RequestError.checkSize(request.body.byteCount, of: "the request", limit: entryBytesMax)
@@ -40,7 +40,7 @@ enum ACLWrites<Object: StoredACLObject> {
     core.recordChange(to: subjects(objects.map(\.key)))
   }
 
-  /// `ACL.DeleteTokens` and its kin.
+  /// `ACL.DeleteTokens` and the other ACL deletions.
   static var delete: MethodRow {
     .leader { server, request, effects in
       try RequestError.checkSize(request.body.byteCount, of: "the request", limit: entryBytesMax)
@@ -65,8 +65,8 @@ enum ACLWrites<Object: StoredACLObject> {
     }
   }
 
-  /// Tokens are many and independent: a change must only not overtake the deletion of its own. The other objects refer
-  /// to each other and are rarely written, so they all take turns.
+  /// Tokens are many and independent, so a write waits only for earlier writes to the same token. The other objects
+  /// refer to each other and are rarely written, so all their writes are serialized.
   static func subjects(_ keys: [String]) -> [PendingWrites.Subject] {
     Object.table == .tokens ? keys.filter { !$0.isEmpty }.map { .token($0) } : [.accessRules]
   }
@@ -105,6 +105,6 @@ extension ProposalAnswer {
 }
 
 extension MessageType {
-  /// A log entry of this type. Unlike Nomad's, it does not hold the secret of whoever asked for it.
+  /// A log entry of this type. Unlike Nomad's, it does not hold the caller's token.
   func entry(_ message: some Record) -> [UInt8] { [rawValue] + message.packed }
 }

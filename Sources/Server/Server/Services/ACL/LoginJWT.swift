@@ -6,16 +6,16 @@ import RPC
 import State
 import Wire
 
-/// The JWT of a login, judged by an auth method.
+/// The JWT of a login, validated against an auth method.
 struct LoginJWT {
-  /// A stranger chooses how many keys are tried, by naming none.
+  /// Bounds the work of a login: an unauthenticated caller can make us try every key by omitting the key ID.
   static let keysTriedMax = 16
   private static let bytesMax = 64 << 10
 
   private let token: JWT
   private let settings: AuthMethod.Settings
 
-  /// Nomad's words for a JWT that proves nothing.
+  /// The error for an invalid JWT.
   static func refusal(_ reason: String) -> RequestError {
     .coded(401, "unable to validate provided token: \(reason)")
   }
@@ -54,7 +54,7 @@ struct LoginJWT {
 
   // MARK: The claims
 
-  /// Checks issuer, audience and times. As in Nomad, a missing `exp` or `nbf` follows from the others and a leeway.
+  /// Checks issuer, audience and times. A missing `exp` or `nbf` is derived from the other time claims and a leeway.
   func check(at wall: WallTime) throws(RequestError) {
     let claims = token.claims
     guard settings.issuers.isEmpty || claims["iss"]?.string.map(settings.issuers.contains) == true else {
@@ -106,7 +106,7 @@ struct LoginJWT {
     return mapped
   }
 
-  /// By its name, or by a JSON pointer (RFC 6901).
+  /// Finds a claim by its name, or by a JSON pointer (RFC 6901).
   private subscript(claim: String) -> JSONValue {
     guard claim.hasPrefix("/") else { return token.claims[claim] ?? .null }
     return claim.split(separator: "/", omittingEmptySubsequences: false).dropFirst().reduce(token.claims) {

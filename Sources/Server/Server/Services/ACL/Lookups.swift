@@ -13,11 +13,12 @@ public enum Lookup: Hashable, Sendable {
   public typealias Answer = Result<[UInt8], RPCErrorMessage>
 }
 
-/// Recent lookups, and the requests that wait for one. Strangers can cause them, so equal ones are shared and few run.
+/// A cache of recent lookups, and the requests that wait for one. Unauthenticated callers can trigger lookups, so equal
+/// lookups are shared and few run at a time.
 struct Lookups {
-  /// No answer is kept for longer.
+  /// The longest time that an answer is cached.
   static let lifeMax = Interval.minutes(10)
-  /// Each takes a thread of the pool.
+  /// Each running lookup occupies a thread of the pool.
   private static let runningMax = 2
   private static let waitingMax = 256
   private static let failureLife = Interval.seconds(5)

@@ -10,14 +10,14 @@ import Workload
 /// The leader records a stop as a variable. So every server knows of it, and neither an election nor a restart makes
 /// the copied tokens valid again.
 enum ReplicationStop: String, CaseIterable {
-  /// The replication token is refused or missing. That does not pass by itself, so it suspends global tokens at once.
+  /// The replication token is refused or missing. That does not resolve itself, so it suspends global tokens at once.
   case refused
   /// Any other failure, such as an outage. It suspends global tokens after `acl.replication_max_stale`.
   case interrupted
   /// The state comes from a backup, whose tokens may have been deleted since. It suspends global tokens at once.
   case restored
 
-  /// The time of the variable's creation is that of the stop.
+  /// The variable that records the stop. Its creation time is the time of the stop.
   var variable: ScopedName { ScopedName("nomadd/replication/" + rawValue, in: "default") }
 
   /// What the holder of a global token is told.
@@ -35,7 +35,8 @@ enum ReplicationStop: String, CaseIterable {
         + "replicated: " + remedy)
   }
 
-  /// Does nothing if the stop is on record. A region without a root key orders one, and needs another call.
+  /// Records the stop unless it is already on record. In a region without a root key, this only requests a key and must
+  /// be called again.
   func record(_ core: inout ServerCore, _ effects: inout Effects) throws {
     guard core.replica.state.variable(variable) == nil else { return }
     guard !core.replica.state.lacksRootKey else { return core.keyringRequests.wantKey(in: core.replica.state) }
@@ -51,12 +52,12 @@ enum ReplicationStop: String, CaseIterable {
 }
 
 extension StateStore {
-  /// Whether the state has tokens that no bootstrap in its own region has led to.
+  /// Whether the state has tokens although its region was never bootstrapped, which means that they were replicated.
   var hasCopiedTokens: Bool { bootstrapIndex == 0 && access.tokens.count > 0 }
 
-  /// Prepares a backup for its restore: global tokens that are copies from another region count only when they have
-  /// been compared with that region's. The record is part of the state, so no server ever has the tokens without it.
-  /// False if the region owns its ACLs, and nothing was changed.
+  /// Prepares a backup for its restore: global tokens that are copies from another region become valid only when they
+  /// have been compared with that region's. The record is part of the state, so no server ever has the tokens without
+  /// it. False if the region owns its ACLs, and nothing was changed.
   @discardableResult
   public mutating func suspendCopiedTokens(followsOtherRegion: Bool, at now: WallTime) -> Bool {
     guard followsOtherRegion || hasCopiedTokens else { return false }

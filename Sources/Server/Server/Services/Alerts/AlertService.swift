@@ -10,8 +10,8 @@ import Workload
 /// Notifies the operator's receiver of problems (docs/guide/observe.md). `AlertMachine` decides what is sent and when.
 ///
 /// The leader announces the region's problems, and then records that in a variable, which Nomad's servers replicate
-/// too. So a leader that is lost between the two steps causes a repetition, and never a silence. The lack of a leader
-/// cannot be recorded anywhere, so the server that announces it also announces its end.
+/// too. So a leader that is lost between the two steps causes a duplicate notification, and never a missed one. The
+/// lack of a leader cannot be recorded anywhere, so the server that announces it also announces its end.
 struct AlertService: Service {
   private enum Topic {
     case region, outage
@@ -20,14 +20,14 @@ struct AlertService: Service {
   /// Nil unless this server leads.
   private var region: AlertMachine?
   private var outage: AlertMachine?
-  /// Counts the machines that `region` has held, so that work for an earlier one is ignored.
+  /// Counts the state machines that `region` has held, so that work for an earlier one is ignored.
   private var generation = 0
   private var checkDue = Instant.start
   private var isScanning = false
-  /// The variable lacks what was last announced.
+  /// The latest announcement has not been written to the variable yet.
   private var needsRecording = false
 
-  /// It names jobs of all namespaces, so only a management token may read it.
+  /// The variable names jobs of all namespaces, so only a management token may read it.
   static let variable = ScopedName("nomadd/alerts", in: "default")
   private static let item = "announced"
 
@@ -90,8 +90,8 @@ struct AlertService: Service {
     deliver(news, about: .outage, &core)
   }
 
-  /// Of the servers that reach each other, the first by name speaks for all. Gossip alone would miss a dead one for
-  /// most of a minute.
+  /// Whether this server announces an outage: of the servers that reach each other, the first by name does. Gossip
+  /// alone would take most of a minute to notice a dead server.
   private static func speaks(for cluster: Overview.Cluster, _ core: borrowing ServerCore) -> Bool {
     let own = core.configuration.region.gossipName
     let reachable = cluster.servers.filter(\.isReachable).map(\.address)
@@ -134,7 +134,7 @@ struct AlertService: Service {
     }
   }
 
-  /// Waits for the region's first root key, which `takeOver` has ordered.
+  /// Stores the announced alerts in the variable. Does nothing until the root key that `takeOver` has requested exists.
   private mutating func record(_ core: inout ServerCore, _ effects: inout Effects) {
     guard needsRecording, let announced = region?.announced, !core.replica.state.lacksRootKey else { return }
     needsRecording = false

@@ -7,8 +7,9 @@ import Synchronization
 import Wire
 import Workload
 
-/// What the last scrape has found about each job and node, so that the next surveys only those that may have changed,
-/// by a write or by the passing of time. It holds kinds and severities. A verdict's sentences depend on more records.
+/// Caches the findings of the last metrics scrape for each job and node, so that the next scrape scans only those that
+/// a write or the passing of time may have changed. Only kinds and severities are cached, because the text of a
+/// diagnostic depends on further records.
 struct HealthLedger: Sendable {
   /// Hands the ledger from one scrape to the next, on whichever threads they run.
   final class Shared: Sendable {
@@ -18,7 +19,7 @@ struct HealthLedger: Sendable {
   struct JobEntry: Sendable {
     let key: JobKey
     let revision: Revision
-    /// Nil until the job has been surveyed.
+    /// Nil until the job has been scanned.
     var scannedAt: WallTime?
     var steadyFor: Interval?
     var parent: JobKey?
@@ -26,7 +27,7 @@ struct HealthLedger: Sendable {
     var problems: [Metrics.Labels] = []
     var failingChecks: [Metrics.Labels] = []
     var runs: HealthReport.Runs?
-    /// The drivers that its live and its failed allocations may need.
+    /// The drivers that the job's live and failed allocations may need.
     var drivers: [String] = []
 
     func holds(at now: WallTime) -> Bool {
@@ -46,13 +47,13 @@ struct HealthLedger: Sendable {
   /// In the order of their IDs.
   private var nodes: [NodeEntry] = []
 
-  /// Returns how many jobs it had to survey. O(jobs + nodes + the records of those jobs).
+  /// Returns how many jobs had to be scanned. O(jobs + nodes + the records of those jobs).
   @discardableResult
   mutating func update(from state: StateStore, zones: TimeZones, at now: WallTime) -> Int {
     let haveNodesChanged = updateNodes(from: state)
     var pending = alignJobs(with: state)
     for job in jobs where !job.holds(at: now) || (haveNodesChanged && job.dependsOnNodes) { pending.append(job.key) }
-    // A parent is judged by its runs, and a run by whether it has a parent.
+    // A parent job's diagnostics depend on its child jobs, and a child's on whether its parent exists.
     var due: Set<JobKey> = []
     while let key = pending.popLast() {
       guard due.insert(key).inserted else { continue }
@@ -64,13 +65,15 @@ struct HealthLedger: Sendable {
     return positions.count
   }
 
-  /// Adds the nodes that may have a verdict, with their allocations, and what the others have announced.
+  /// Adds the nodes that may have a diagnostic, with their allocations. Of the other nodes, only the expiry dates are
+  /// added.
   func addNodes(of state: StateStore, to scan: inout DiagnosticScan) {
     var drivers: Set<String> = []
     for job in jobs { drivers.formUnion(job.drivers) }
     let withProblems = Set(nodes.lazy.filter { $0.signs.hasProblem }.map { $0.signs.name })
     for (position, entry) in nodes.enumerated() {
-      // A survey without nodes says that there are none, and a node that is down is excused by a ready namesake.
+      // The first node is always added, or the scan would report that there are no nodes. Nodes with the name of a
+      // problem node are added because a ready node suppresses the diagnostic of a down node with the same name.
       let matters =
         position == 0 || withProblems.contains(entry.signs.name)
         || entry.signs.unhealthyDrivers.contains(where: drivers.contains)
@@ -151,7 +154,7 @@ struct HealthLedger: Sendable {
 }
 
 extension HealthLedger.JobEntry {
-  /// Adds the job's records to the survey, and notes what follows from them directly.
+  /// Adds the job's records to the scan, and fills in the fields of this entry that need no scan.
   fileprivate mutating func addRecords(
     of state: StateStore, to scan: inout DiagnosticScan, zones: TimeZones, at now: WallTime
   ) {

@@ -7,8 +7,8 @@ import Region
 import State
 import Workload
 
-/// A copy of all that the region's problems are found from, for notifications and metrics. Finding them takes
-/// up to O(records), and is done off the loop.
+/// A copy of the data from which the region's diagnostics are computed, for notifications and metrics. The scan takes
+/// up to O(records), and runs off the event loop.
 struct HealthScan: Sendable {
   private let state: StateStore
   private let zones: TimeZones
@@ -17,7 +17,7 @@ struct HealthScan: Sendable {
   private let servers: [ServerEntry]
   private let backups: [Overview.Backup]
 
-  /// Nil unless this server leads and holds all records. What it lacks would look like problems that have ended.
+  /// Nil unless this server leads and holds all records. Missing records would make problems look resolved.
   init?(_ core: borrowing ServerCore) {
     guard core.region.isEstablished, !core.replica.state.foreignTables.contains(.allocations) else { return nil }
     state = core.replica.state
@@ -34,7 +34,7 @@ struct HealthScan: Sendable {
     return scan.healthReport(cluster, backups: backups)
   }
 
-  /// These series are open to anybody, so they hold kinds, IDs and counts, and none of a verdict's sentences.
+  /// These metrics need no token, so they hold only kinds, IDs and counts, and never the text of a diagnostic.
   func measure(into metrics: inout Metrics, updating ledger: inout HealthLedger) {
     ledger.update(from: state, zones: zones, at: now)
     var scan = scanOfServers()
@@ -66,7 +66,7 @@ struct HealthScan: Sendable {
 }
 
 extension Diagnostic {
-  /// A job's verdict may name any of its nodes, and its series must stay the same while the problem lasts.
+  /// A job's diagnostic may name any of its nodes, and its series must stay the same while the problem lasts.
   var labels: Metrics.Labels {
     [
       ("kind", kind.rawValue), ("severity", severity.rawValue), ("namespace", namespace), ("job", jobID),

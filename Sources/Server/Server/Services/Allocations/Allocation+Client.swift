@@ -17,8 +17,8 @@ extension Allocation {
     out += (try? ConsulSubstitute.rewriting(bytes)) ?? bytes
   }
 
-  /// Refuses a report that later readers could not decode. What a task can make too long is cut instead, because a
-  /// client repeats a refused report for ever, together with those of other jobs.
+  /// Rejects a report that later readers could not decode. Fields that a task can make too long are truncated instead,
+  /// because a client retries a rejected report forever, together with the reports of other jobs.
   mutating func checkReport() throws(RequestError) {
     let statesBytesMax = 1 << 20
     let descriptionBytesMax = 16 << 10

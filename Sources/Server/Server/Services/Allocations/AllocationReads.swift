@@ -22,8 +22,8 @@ enum AllocationReads {
     }
   }
 
-  /// `Alloc.GetAlloc`. A node waits with it for the end of an allocation that one of its own replaces. So it may see
-  /// how the others of its pool are doing, but neither their jobs nor what their tasks and checks have said.
+  /// `Alloc.GetAlloc`. A node uses this to wait for the predecessor of one of its allocations to stop. So a node may
+  /// see the status of other allocations in its pool, but not their jobs, task states or check results.
   static func allocation(_ request: AllocationRequest, _ query: StateQuery) throws -> PreparedRead {
     let state = query.state
     let id = AllocationID(request.allocation)
@@ -54,7 +54,8 @@ enum AllocationReads {
 
   struct PullRequest: Record {
     var ids: [String] = []
-    /// A nomadd client asks again for the allocations that did not fit into this size. Nomad's need them all at once.
+    /// A nomadd client asks again for the allocations that did not fit into this size. Nomad's clients need them all at
+    /// once.
     var byteCountMax: Int64 = 0
 
     mutating func declare(_ field: inout Fields) {
@@ -83,7 +84,7 @@ enum AllocationReads {
     return reading
   }
 
-  /// Stored identities whose root key was removed by force prove nothing, so the active key signs others.
+  /// Drops stored identities whose root key was removed by force, so that the active key signs new ones.
   private static func withoutVoidIdentities(_ allocation: Allocation, _ state: StateStore) -> Allocation {
     guard !allocation.signingKeyID.isEmpty, state.rootKey(allocation.signingKeyID) == nil, state.activeRootKey != nil
     else { return allocation }

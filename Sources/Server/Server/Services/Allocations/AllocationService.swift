@@ -9,13 +9,13 @@ import Workload
 
 /// Allocation updates from clients, and user operations on single allocations.
 enum AllocationService {
-  /// `Node.UpdateAlloc`. Unknown allocations are skipped: clients repeat their report until it is accepted.
+  /// `Node.UpdateAlloc`. Unknown allocations are skipped: clients retry their report until it is accepted.
   static func report(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
   {
     let caller = request.caller
     let message = try ClientReport(decoding: request.body)
     guard !message.allocations.isEmpty else { throw RequestError.refused("must update at least one allocation") }
-    // A tiny report makes the leader decode the stored one, so repeating it would multiply the work.
+    // Even a tiny report makes the leader decode the stored allocation, so duplicates would multiply the work.
     guard Set(message.allocations.map(\.id)).count == message.allocations.count else {
       throw RequestError.invalid("an allocation is reported twice in one request")
     }
@@ -28,8 +28,8 @@ enum AllocationService {
     var unaware: [AllocationID] = []
     for var report in message.allocations {
       guard let old = state.allocation(report.id), !report.isSuperseded(by: old) else { continue }
-      // An end is final, because it has ended the identities of the tasks. A node that comes back reports its lost
-      // allocations as running until it has stopped them.
+      // A terminal client status is final, because it has revoked the identities of the tasks. A node that comes back
+      // reports its lost allocations as running until it has stopped them.
       if old.clientStatus.hasEnded, !report.clientStatus.hasEnded {
         if old.desiredStatus == .run { unaware.append(old.id) }
         continue
@@ -63,8 +63,8 @@ enum AllocationService {
     core.recordChange(to: subjects)
   }
 
-  /// Makes a client fetch allocations again that have ended and that it still runs, so that it stops them. It may have
-  /// started them again for a restored backup, while its report of their end was on its way.
+  /// Makes a client refetch terminal allocations that it still runs, so that it stops them. The client may have
+  /// restarted them after a backup was restored, while its report of their terminal status was still in flight.
   private static func remind(of ended: [AllocationID], _ core: inout ServerCore, _ effects: inout Effects) {
     guard let first = ended.first else { return }
     effects.log.logSparingly(

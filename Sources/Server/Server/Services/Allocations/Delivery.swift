@@ -9,7 +9,7 @@ struct Delivery: Sendable {
   let meta: QueryMeta
   let caller: CallerID
 
-  /// The only one that may fetch them.
+  /// The only node that may fetch these allocations.
   var node: RecordID<NodeProfile>? { allocations.first(where: \.awaitsSignatures)?.nodeID }
 
   /// The replies, in the same order. They are signed together, because loading a key costs as much as two signatures.
@@ -40,7 +40,7 @@ struct Delivery: Sendable {
 
 /// The deliveries that wait for a thread, oldest first.
 struct DeliveryQueue {
-  /// A client asks for one at a time, and again if that takes too long.
+  /// A client sends one request at a time, and retries if that takes too long.
   private static let perNodeMax = 4
   /// Allocations in one batch, unless a single delivery has more. Other work waits for at most one batch.
   private static let batchLength = 64

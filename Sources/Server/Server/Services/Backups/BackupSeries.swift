@@ -14,9 +14,9 @@ struct BackupSeries: Sendable {
   struct Member: Sendable {
     var name: String
     var manifest: ClusterBackup.Manifest
-    /// The operator's command has succeeded for it.
+    /// The operator's copy command has succeeded for this backup.
     var isCopied = false
-    /// It holds another CA than the server has now.
+    /// The backup holds a CA other than the server's current one.
     var hasFormerAuthority = false
   }
 
@@ -45,11 +45,12 @@ struct BackupSeries: Sendable {
     }
   }
 
-  /// An empty file of this name says that the command has succeeded for a backup.
+  /// An empty file of this name says that the copy command has succeeded for a backup.
   private func receipt(for name: String) -> String { "." + name + ".copied" }
 
   /// The newest backup whose checksums are right. Newer ones get the suffix `.damaged`, so that they do not count among
-  /// those that are kept, and a sentence in `damaged`. One that cannot be opened may be intact, and keeps its name.
+  /// the retained backups, and are described in `damaged`. A file that cannot be opened may be intact, and keeps its
+  /// name.
   func newest() throws -> (member: Member?, damaged: [String]) {
     let names = try store.names()
     var damaged: [String] = []
@@ -62,7 +63,7 @@ struct BackupSeries: Sendable {
       do {
         let backup = try ClusterBackup(reading: content)
         var member = Member(name: name, manifest: backup.manifest, isCopied: names.contains(receipt(for: name)))
-        // A key that cannot be read is reported by the backup that this brings about.
+        // An unreadable CA key triggers a new backup, which then reports the error.
         member.hasFormerAuthority = backup.authority != (try? store.authority())
         return (member, damaged)
       } catch {
@@ -100,7 +101,7 @@ struct BackupSeries: Sendable {
       try state.checkSnapshot { feed in _ = try SnapshotArchive.read(found.snapshot, state: feed) }
       try store.rename(draft, to: name)
     } catch {
-      // The first error is the one to report, and the next attempt replaces a draft that stays.
+      // The first error is the one to report, and the next attempt replaces a leftover draft.
       try? store.remove(draft)
       throw error
     }

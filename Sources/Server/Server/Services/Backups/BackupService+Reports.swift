@@ -6,7 +6,8 @@ import Region
 import State
 import Wire
 
-/// Which servers have this one's report. Any server may be asked for the overview, so each tells all.
+/// Tracks which servers have this server's backup report. Any server may be asked for the overview, so each sends its
+/// report to all others.
 struct BackupPeers {
   /// When `exchange` is to be called; nil before there is anything to tell.
   private(set) var due: Instant?
@@ -23,7 +24,8 @@ struct BackupPeers {
     due = now
   }
 
-  /// Sends the report to the servers that lack it; their replies are theirs. True once in each `refreshInterval`.
+  /// Sends the report to the servers that lack it, which reply with their own reports. Returns true once in each
+  /// `refreshInterval`.
   mutating func exchange(_ own: BackupReport, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     let isRefresh = core.isDue(refreshDue)
     if isRefresh { refreshDue = core.now.instant + Self.refreshInterval }
@@ -68,7 +70,7 @@ extension BackupService {
 
   /// `Nomadd.BackupStatus`
   func exchange(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws {
-    // Without TLS anybody can call, and could hide a failure or put words into the overview.
+    // Without TLS anybody can call, and could hide a failure or inject text into the overview.
     guard case .remote(_, let session) = request.caller, let peer = core.rpc.peer(of: session),
       core.region.raft.admits(peer.host)
     else { throw RequestError.refused("only servers of the region may ask this") }

@@ -8,7 +8,7 @@ import Wire
 /// Every server keeps backups of its own, so that any disk that survives has one.
 ///
 /// The wall clock is read once after a start, to learn the age of the newest backup. From then on only the monotonic
-/// clock decides. A failure of the operator's command repeats that command and not the backup, which would rotate the
+/// clock decides. A failure of the operator's command retries that command and not the backup, which would rotate the
 /// older ones away.
 struct BackupService: Service {
   private enum Stage {
@@ -33,16 +33,17 @@ struct BackupService: Service {
   private(set) var newest: Newest?
   private var backupDue = Instant.start
   private var copyDue = Instant.start
-  /// When the newest backup, or the lack of any, becomes a reason to complain.
+  /// When the newest backup, or the lack of any, is reported as overdue.
   private(set) var oldAt = Instant.distantFuture
   private(set) var writeFailure: String?
   private(set) var copyFailure: String?
-  /// Why a backup that is due has not begun. That is normal for a moment, so it only explains one that is old.
+  /// Why a backup that is due has not begun. That is normal for a moment, so the reason matters only once the backup is
+  /// overdue.
   private(set) var obstacle: String?
   private var failuresInARow = 0
-  /// A thread is looking whether the newest backup is still there.
+  /// A worker thread is checking whether the newest backup still exists.
   private var isCheckingPresence = false
-  /// That thread had not returned when the next look was due, as on a network file system whose server is gone.
+  /// The presence check had not returned when the next one was due, as on a network file system whose server is gone.
   private(set) var isDirectoryHanging = false
   /// The CA has been replaced since the last backup began.
   private var isAuthorityReplaced = false
@@ -99,7 +100,8 @@ struct BackupService: Service {
     if case .resting = stage { stage = .resting(until: core.now.instant) }
   }
 
-  /// A cluster that is rebuilt from a backup has that backup's CA, which may be the one that was stolen.
+  /// Triggers a new backup. A cluster that is rebuilt from a backup has that backup's CA, which may be the one that was
+  /// stolen.
   mutating func authorityReplaced(_ core: borrowing ServerCore) {
     isAuthorityReplaced = true
     if case .resting = stage { stage = .resting(until: core.now.instant) }
@@ -124,8 +126,8 @@ struct BackupService: Service {
 
   // MARK: What the directory holds
 
-  /// Raft's ID of the cluster is new in one that was rebuilt, even from a backup. Nomad's clusters have only the
-  /// one in their state.
+  /// The cluster's ID. Raft's ID is preferred because it changes when a cluster is rebuilt, even from a backup. Nomad's
+  /// clusters have only the ID in their state.
   private static func cluster(_ core: borrowing ServerCore) -> String? {
     core.region.raft.cluster ?? core.replica.state.cluster?.clusterID
   }
@@ -166,7 +168,7 @@ struct BackupService: Service {
       for text in damaged { effects.log.log(.error, "nomad.backup", "a backup is damaged", ["error": text]) }
       guard let member else { return }
       let age = Interval.seconds(core.now.wall.unixSeconds) - .seconds(member.manifest.unixSeconds)
-      // One of the two clocks was wrong if the backup is from the future, so nobody knows how old it is.
+      // A backup from the future means that the clock was or is wrong, so its age is unknown.
       if age < .zero { return }
       note(member, takenAt: now - age, core)
       if member.hasFormerAuthority { backupDue = min(backupDue, now + Self.firstDelay) }
@@ -185,10 +187,11 @@ struct BackupService: Service {
     min(max(core.configuration.backup.interval, .seconds(10)), .minutes(30))
   }
 
-  /// A backup that somebody has removed is none, unless the command has it, which may have moved the file.
+  /// Forgets the newest backup if its file was removed. A copied backup is exempt, because the copy command may have
+  /// moved the file.
   private mutating func checkPresence(_ core: inout ServerCore) {
     guard let store = series?.store, let member = newest?.member, !member.isCopied else { return }
-    // Each further look at a directory that hangs would hold another thread, until none is left for the planner.
+    // Each further check of a directory that hangs would hold another thread, until none is left for the planner.
     guard !isCheckingPresence else {
       isDirectoryHanging = true
       return peers.announceChange(at: core.now.instant)
@@ -219,7 +222,7 @@ struct BackupService: Service {
 
   /// A follower makes a consistent read of the leader's address, and then asks that server where its log ends. That
   /// server has led after the backup began, so its log holds every write that was acknowledged before. Nomad's servers
-  /// answer both questions too.
+  /// answer both RPCs too.
   private mutating func askLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     served = waiting
     waiting = []

@@ -2,7 +2,7 @@ import Base
 
 /// The block `server.backup`: when a server backs the cluster up, and where the files go.
 public struct BackupSettings: Hashable, Sendable {
-  /// False: this server keeps no backups, and nothing complains about that.
+  /// False: this server keeps no backups, and their absence is not reported as a problem.
   public var isEnabled = true
   /// The time from one backup to the next.
   public var interval = Interval.hours(12)
@@ -25,7 +25,7 @@ public struct BackupSettings: Hashable, Sendable {
 }
 
 /// The directory that holds a server's backups. Names have no slashes. Every method blocks, so the server calls them
-/// only off the loop, one at a time. What they throw describes the cause to an operator.
+/// only off the loop, one at a time. Their errors describe the cause to an operator.
 public protocol BackupStore: Sendable {
   /// The path by which an operator finds the file.
   func path(of name: String) -> String

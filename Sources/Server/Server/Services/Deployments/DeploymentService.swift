@@ -71,7 +71,7 @@ enum DeploymentService {
     }
   }
 
-  /// Writes what `decide` makes of an active deployment, with an evaluation of its job.
+  /// Writes the change that `decide` makes to an active deployment, with an evaluation of its job.
   private static func change(
     _ request: borrowing AuthorizedRequest, _ verb: String, _ type: MessageType, _ core: inout ServerCore,
     _ effects: inout Effects,

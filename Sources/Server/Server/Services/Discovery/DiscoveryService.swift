@@ -14,9 +14,9 @@ struct DiscoveryService {
   /// The names of the services in each namespace, with the tags of all their instances.
   func list() throws -> EncodedFields {
     var tags: [String: [String: Set<String>]] = [:]
-    // A stranger may ask about all namespaces, and must not cost a pass over the table.
+    // An unauthenticated caller may ask about all namespaces, and must not cost a pass over the table.
     let seesSome = query.namespace != "*" || query.caller.rights.allows(.readJob, in: "*")
-    // The identity of a task opens any one namespace, but not all at once.
+    // The identity of a task may list any single namespace, but not all at once.
     let visible = (seesSome ? query.state.services : []).filter {
       query.namespace == "*" ? query.shows($0.key.namespace) : query.covers($0.key.namespace)
     }
@@ -73,7 +73,7 @@ struct DiscoveryService {
     return all.filter { isReachable($0) || !tags.isSuperset(of: $0.tags) }
   }
 
-  /// Whether the instance's client would take it out of the catalogue if it failed. Others stay listed, as in Nomad.
+  /// Whether the instance's client would take it out of the catalog if it failed. Other instances stay listed.
   private func followsHealth(_ instance: ServiceRegistration) -> Bool {
     if node(instance.nodeID)?.attribute("nomadd.withdraw-failing-services") != nil { return true }
     guard let group = instance.allocation.flatMap(query.state.allocation)?.group else { return false }

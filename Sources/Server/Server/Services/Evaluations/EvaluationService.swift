@@ -3,8 +3,8 @@ import RPC
 import Region
 import Wire
 
-/// Evaluations for schedulers. There are none yet, but the workers of Nomad followers ask with a blocking call, which
-/// is answered when its time is up.
+/// Serves `Eval.Dequeue` to the scheduler workers of Nomad followers. The leader schedules everything itself, so each
+/// call waits for its timeout and gets no evaluation (docs/internals/protocol/rpc.md).
 struct EvaluationService: Service {
   private var waiting: [(caller: CallerID, until: Instant)] = []
 

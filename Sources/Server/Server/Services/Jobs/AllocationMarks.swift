@@ -8,7 +8,7 @@ import Workload
 struct AllocationMarks: Sendable {
   let job: JobKey
   var transition = DesiredTransition()
-  /// Those that have not been looked at yet.
+  /// The allocations that have not been processed yet.
   var rest: ArraySlice<AllocationID> = []
   let isWanted: @Sendable (Allocation) -> Bool
 

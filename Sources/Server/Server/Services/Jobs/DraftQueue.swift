@@ -6,12 +6,13 @@ import Scheduler
 import State
 import Wire
 
-/// Drafts jobs: small ones at once, large ones off the loop, from a copy of the state. One of those is drafted at a
-/// time, so that they leave threads for the planner and for snapshots.
+/// Runs job admission, which turns a request into a `JobDraft`. Small jobs are admitted at once, and large ones off the
+/// event loop, from a copy of the state. Only one large job is admitted at a time, to leave threads for the planner and
+/// for snapshots.
 struct DraftQueue {
   typealias Step<Body: JobOperation> = @Sendable (inout JobAdmitter, JobRequest<Body>) throws -> JobAdmitter.Result
 
-  /// A draft or a refusal, and what it was decided from.
+  /// A draft or a rejection, with the state and the subjects that it was decided from.
   private struct Outcome: Sendable {
     let admitter: JobAdmitter
     let subjects: [PendingWrites.Subject]
@@ -22,14 +23,15 @@ struct DraftQueue {
   private static let weightMax = 64 << 10
 
   private var isBusy = false
-  /// Set while its request is served again.
+  /// The outcome of a large job's admission, set only while that job's request is served again.
   private var finished: Box<Outcome>?
   private var waiting = FairQueue<IPAddress, RequestTable.Kept>(capacity: weightMax)
 
   /// The result of `step`, decided from the current state. Nil if that takes time: the request is then served again
   /// later, or has been refused.
   ///
-  /// Nothing is locked while a large job is drafted. If what the draft has read changes meanwhile, it is made again.
+  /// Nothing is locked while a large job is drafted. If the records that admission has read change meanwhile, admission
+  /// runs again.
   mutating func draft<Body>(
     _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects,
     _ step: @escaping Step<Body>
@@ -81,7 +83,7 @@ struct DraftQueue {
     throw JobRejection("too many large jobs are waiting to be checked; try again", status: 429)
   }
 
-  /// Gives the next request that waits its turn, once the one before has been served. False if there is none.
+  /// Resumes the next waiting request, once the one before has been served. False if there is none.
   mutating func resumeNext(_ core: inout ServerCore) -> Bool {
     guard !isBusy, !waiting.isEmpty, core.resumed.isEmpty, let next = waiting.popFirst() else { return false }
     core.resume([next])
@@ -94,8 +96,9 @@ extension DraftQueue {
   static let smallBytesMax = 64 << 10
   private static let smallMapsMax = 512
 
-  /// Maps count, because defaults turn a map of one byte into a whole group. Every byte that could begin one is taken
-  /// for one. A regular expression of ten bytes can take a third of a second to compile.
+  /// Whether admitting the request may be slow. Maps are counted, because defaults turn a one-byte map into a whole
+  /// group; every byte that could begin a MessagePack map counts as a map. Any regular expression makes a request
+  /// large, because one of ten bytes can take a third of a second to compile.
   static func isLarge(_ body: RawSpan) -> Bool {
     body.byteCount > smallBytesMax
       || (0..<body.byteCount).count { body.byte(at: $0) >> 4 == 8 || body.byte(at: $0) >> 1 == 0x6f } > smallMapsMax

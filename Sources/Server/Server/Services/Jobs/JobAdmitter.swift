@@ -7,7 +7,7 @@ import State
 import Wire
 import Workload
 
-/// A job that is ready to be written or planned. What is left to do costs little more than copying it.
+/// A job that is ready to be written or planned. The remaining work costs little more than copying it.
 struct JobDraft: Sendable {
   var job: Job
   /// The stored job has the same specification.
@@ -15,7 +15,7 @@ struct JobDraft: Sendable {
   var warnings = ""
   /// The job file, encoded.
   var file: JobSubmission?
-  /// Of the evaluation; 0: the job's.
+  /// The evaluation's priority; 0 means the job's priority.
   var priority: Int64 = 0
   /// For a dry run.
   var wantsDiff = false
@@ -50,7 +50,8 @@ struct JobAdmitter: Sendable {
     random = RandomSource(seed: effects.random.next())
   }
 
-  /// Whether `current` has everything that a draft about these subjects may have read as this drafter has it.
+  /// Whether the records that admission may have read for these subjects are the same in `current` as in this
+  /// admitter's copy of the state.
   func agrees(with current: StateStore, about subjects: [PendingWrites.Subject]) -> Bool {
     SchedulerSettings(current.scheduler).allowsMemoryOversubscription == admission.settings.allowsMemoryOversubscription
       && subjects.allSatisfy { subject in
@@ -112,9 +113,10 @@ struct JobAdmitter: Sendable {
     let number = request.body.version
     let version = state.versions(of: request.key).first { $0.version == number }?.definition
     var reverted = try job.reverted(to: number, version, enforcing: request.body.priorVersion)
-    // The new version gets the job file of this one.
+    // The new version gets the job file of the version that is restored.
     reverted.version = number
-    // Its namespace or pool may be gone, or a limit lower. A dispatched job could never be submitted as it is.
+    // Validate again: the job's namespace or pool may be gone, or a limit lowered. A dispatched job is exempt, since it
+    // could never be submitted as it is.
     let (_, errors, warnings) = try judge(reverted, isMerged: true)
     if !errors.isEmpty, state.job(request.key)?.isDispatched != true { throw JobRejection(RequestError.list(errors)) }
     var draft = try draft(reverted, isCopy: true)
@@ -212,7 +214,7 @@ struct JobAdmitter: Sendable {
     return (job, stored, warnings)
   }
 
-  /// For a job that has changed since its admission.
+  /// Rechecks the limits of a job that has changed since its admission.
   private func checkLimits(of job: JobDefinition) throws(JobRejection) {
     if let text = admission.exceededLimits(of: job).first { throw JobRejection(text, status: 400) }
   }
@@ -229,7 +231,8 @@ struct JobAdmitter: Sendable {
     _ given: JobDefinition, isMerged: Bool, adding warnings: [String] = []
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
     var job = admission.admitted(given, isMerged: isMerged)
-    // The HTTP API has seen to this, but not for a caller of the RPC. Identities name the region that the job has.
+    // The HTTP API sets the region, but a direct RPC caller could name another, which would end up in workload
+    // identities.
     job.region = admission.settings.region
     try submitter?.requirePermission(in: job.namespace)
     let patternErrors = Pattern.errors(
@@ -241,7 +244,8 @@ struct JobAdmitter: Sendable {
     var validationResult = admission.validationResult(on: job, in: surroundings)
     validationResult.warnings += warnings + NamedVolumes.warnings(for: job)
     var errors = validationResult.errors + PublicPorts.refusals(of: job)
-    // The default identity, which opens the API whatever its audience, is known by this ending of its subject.
+    // The default identity is accepted by the API whatever its audience, and is recognised by this suffix of its `sub`
+    // claim.
     let identities = job.groups.flatMap { $0.tasks }.flatMap { $0.identities }
     for identity in identities where identity.name.hasSuffix(":default") {
       errors.append("the identity \(identity.name.quoted) would pass for the default one; give it another name")
@@ -251,7 +255,7 @@ struct JobAdmitter: Sendable {
       errors += capabilities.violations(byContainersOf: job, in: namespace.name)
       errors += capabilities.violations(byTasksOf: job, in: namespace.name)
     }
-    // A gateway of Connect has no task of its own, and to hear that one is missing would not help.
+    // A Connect gateway has no task of its own, so an error about a missing task would mislead.
     let hasGateway = job.groups.contains { $0.tasks.isEmpty && $0.services.contains { $0.has(\.connect) } }
     if errors.isEmpty || hasGateway, let text = RequiredFeature.refusal(of: job, in: state) { errors = [text] }
     return (job, errors, validationResult.warningText)

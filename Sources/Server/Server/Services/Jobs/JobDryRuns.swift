@@ -14,7 +14,7 @@ struct JobDryRuns {
   /// The replies hold what is known before the plan.
   private var dryRuns: [UInt64: (caller: CallerID, reply: JobPlanReply)] = [:]
   private static let countMax = 256
-  /// They share their threads with real plans, so the others wait here.
+  /// Dry runs share their threads with real plans, so only this many run at a time.
   private static let runningMax = 2
   private var waiting: [PlanningWork] = []
 
@@ -41,7 +41,7 @@ struct JobDryRuns {
     reply.nextLaunch = draft.nextLaunch
     reply.warnings = draft.warnings
     reply.jobModifyIndex = stored?.jobModifyIndex ?? 0
-    // Not counted, because the result of one from an earlier term may still come.
+    // The number is random and not a counter, because the result of a dry run from an earlier term may still arrive.
     let number = effects.random.next()
     dryRuns[number] = (request.caller, reply)
     let evaluation = EvaluationCauses.evaluation(
@@ -80,9 +80,10 @@ struct JobDryRuns {
 }
 
 extension Pattern {
-  /// In `size`, which is what compiling costs. An ordinary expression has a few dozen.
+  /// In units of `Pattern.size`, which measures the cost of compiling. An ordinary expression has a size of a few
+  /// dozen.
   static let sizePerJobMax = 500_000
-  /// Those of a volume are compiled on the loop.
+  /// The limit is lower for a volume, whose expressions are compiled on the event loop.
   static let sizePerVolumeMax = 2000
 
   /// Why the regular expressions of one `owner`, such as "a job", are invalid; the valid ones are left out.
@@ -92,7 +93,7 @@ extension Pattern {
     for text in texts {
       if room >= 0 {
         do throws(PatternError) { room -= try Pattern(text, memoryMax: min(8 << 20, 24 * sizeMax)).size } catch {
-          // It may have failed for its size, after much work.
+          // The pattern may have been rejected as too large after much work, so a failure is charged too.
           room -= sizeMax / 8
           errors[text] = "\(error)"
           continue

@@ -14,7 +14,7 @@ struct JobRemoval: Sendable {
   var request: JobDeregisterRequest
   let author: JobAuthor
 
-  /// Whether it deletes so much that other such purges have to wait.
+  /// Whether this is a purge so large that other large purges have to wait for it.
   func takesTurns(in state: borrowing StateStore) -> Bool {
     request.purges && state.hasMoreAllocations(than: 16, of: key)
   }
@@ -40,7 +40,8 @@ struct JobRemoval: Sendable {
     var message = JobDeregistration(key, purges: request.purges && isLast, evaluation)
     message.skipsShutdownDelay = request.skipsShutdownDelay
     message.submitTime = core.now.wall
-    // A server of an earlier build would store the stopped version without it, and its state would differ for good.
+    // A server of an earlier build would store the stopped version without the author, and its state would differ for
+    // good.
     if core.region.directory.local.allSatisfy({ $0.status == .left || $0.isNomad || $0.recordsWhoStopped }) {
       message.author = author
     }
@@ -48,7 +49,8 @@ struct JobRemoval: Sendable {
     core.propose(data, isLast ? .reply(JobDeregistrationReply(evaluation?.id)) : next, caller, &effects)
   }
 
-  /// The entry that stops the job would visit all of them at once.
+  /// Marks the allocations in batches to skip their shutdown delay. The entry that stops the job would otherwise update
+  /// all of them at once.
   private func markAllocations(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
     var marks = AllocationMarks(job: key) { !$0.clientStatus.hasEnded }
     var rest = self

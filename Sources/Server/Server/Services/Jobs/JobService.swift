@@ -13,7 +13,7 @@ import Workload
 /// Job operations: register, stop, scale, restart, revert, dispatch. Each change is one entry holding the job and its
 /// evaluation.
 struct JobService {
-  /// Twenty are kept for each group.
+  /// The size of a scaling event is limited because twenty events are kept for each group.
   private static let scalingEventBytesMax = 64 << 10
 
   var drafts = DraftQueue()
@@ -44,7 +44,7 @@ struct JobService {
     removal.proceed(for: request.caller, &core, &effects)
   }
 
-  /// A request about a stored job; nil while a change to that job is on its way.
+  /// A request about a stored job; nil while a change to that job is pending.
   static func settled<Body>(
     _ request: borrowing AuthorizedRequest, as _: Body.Type, _ core: inout ServerCore, _ effects: inout Effects
   ) throws -> JobRequest<Body>? {
@@ -67,7 +67,7 @@ struct JobService {
     throws
   {
     guard case .draft(var draft) = try drafts.draft(request, &core, &effects, { try $0.force($1) }) else { return }
-    // Another launch of the same second came between.
+    // Another launch in the same second has created this child meanwhile.
     if draft.job.version == 0, core.replica.state.job(draft.job.key) != nil { draft.isUnchanged = true }
     Self.launch(draft, for: request.caller, &core, &effects)
   }

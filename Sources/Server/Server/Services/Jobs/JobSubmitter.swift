@@ -6,16 +6,16 @@ import State
 import Wire
 import Workload
 
-/// Who posts a job. Only the job itself says in which namespace the method's permission is needed.
+/// The caller who submits a job. Only the job itself says in which namespace the method's permission is needed.
 struct JobSubmitter: Sendable {
   let caller: Caller
   let permission: Permission
-  /// What a version that it makes records about it.
+  /// The author that a new job version records.
   let author: JobAuthor
 
   func requirePermission(in namespace: String) throws(JobRejection) { try require(permission, in: namespace) }
 
-  /// For `PolicyOverride`, which changes nothing here, but is refused as Nomad would.
+  /// Checks the capability that `PolicyOverride` needs, although the flag has no other effect in nomadd.
   func requireOverride(in namespace: String) throws(JobRejection) {
     try require(.namespace([.sentinelOverride]), in: namespace)
   }
@@ -53,7 +53,8 @@ extension Caller {
 
   /// The name for which the caller lacks the right to this host volume; nil if it has the right.
   ///
-  /// No rule can have brackets, so that for `data` is what guards `data[0]`, also from a job that writes the index out.
+  /// A rule's name cannot contain brackets, so the rule for `data` also guards `data[0]`, even if a job spells out the
+  /// index.
   private func refusedName(of volume: VolumeRequest) -> String? {
     let source = volume.source
     guard source.utf8.allSatisfy({ $0 < 0x80 }) else { return source }
@@ -61,7 +62,7 @@ extension Caller {
     return [source, base].first { !rights.allowsMounting(hostVolume: $0, readOnly: volume.isReadOnly) }
   }
 
-  /// Operators can close a region that is in trouble to everybody but themselves.
+  /// Rejects every caller without a management token while the scheduler configuration disables job registration.
   func requireOpenScheduler(_ state: borrowing StateStore) throws(RequestError) {
     guard !rights.isManagement, state.scheduler?.rejectsRegistrations == true else { return }
     throw .coded(

@@ -2,7 +2,8 @@ import Base
 import JSON
 import Workload
 
-/// `volumes = ["cache:/data"]` is a lasting volume to Compose, but a folder of the allocation to the container drivers.
+/// Warns about entries such as `volumes = ["cache:/data"]`. Docker Compose reads that as a persistent named volume, but
+/// the container drivers mount a directory of the allocation.
 enum NamedVolumes {
   private static let linesMax = 8
 

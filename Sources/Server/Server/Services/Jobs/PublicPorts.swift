@@ -73,7 +73,8 @@ enum PublicPorts {
     return lines
   }
 
-  /// The host networks with a public address on the nodes of a job, and whether one of those maps all ports on one.
+  /// The host networks that have a public address on the job's possible nodes, and whether any of those nodes maps all
+  /// ports on a public address.
   private static func publicOffer(for job: JobDefinition, in state: StateStore)
     -> (networks: Set<String>, mapsEverywhere: Bool)
   {
@@ -92,7 +93,7 @@ enum PublicPorts {
     return (networks, mapsEverywhere)
   }
 
-  /// A container's own `network_mode` wins over that of its group.
+  /// Whether the group has no network at all. A container's own `network_mode` overrides the mode of its group.
   private static func isCutOff(_ group: JobGroup) -> Bool {
     group.networks.first?.mode == "none" && group.tasks.allSatisfy { $0.config["network_mode"] == nil }
   }
@@ -111,7 +112,7 @@ enum PublicPorts {
     return Array(lines.prefix(linesMax))
   }
 
-  /// Those of the group, and those that tasks ask for in the manner of Nomad before 0.12.
+  /// The ports of the group, and the task-level ports that were usual before Nomad 0.12.
   private static func ports(in resources: AllocatedResources) -> [(label: String, host: String)] {
     var ports = resources.ports.map { (label: $0.label, host: $0.hostIP) }
     for network in resources.tasks.flatMap({ $0.value.networks }) {

@@ -4,8 +4,9 @@ import State
 import Wire
 import Workload
 
-/// Something that a job needs and that a nomadd client does not have by itself. Such a job would wait for ever, so it
-/// is refused unless a node of the region has it. Everything else is accepted, since its node may still join.
+/// A feature that a job requires and that is not built into nomadd's client. Such a job would stay blocked forever, so
+/// it is rejected unless a node of the region has the feature. A job with other unmet requirements is accepted, since a
+/// suitable node may still join.
 enum RequiredFeature: Hashable {
   case driver(String)
   case device(String)
@@ -18,12 +19,12 @@ enum RequiredFeature: Hashable {
   private static let ownDrivers = ["docker", "podman", "exec", "raw_exec"]
   private static let ownNetworks = ["", "host", "bridge", "none"]
 
-  /// One sentence about the first need of the job that no node meets; nil if there is none. Reads the nodes only if the
-  /// job has such needs.
+  /// Describes the first required feature that no node has; nil if there is none. Reads the nodes only if the job
+  /// requires such features.
   static func refusal(of job: JobDefinition, in state: StateStore) -> String? {
     var seen: Set<RequiredFeature> = []
     var open = job.isStopped ? [] : job.groups.flatMap(needs).filter { seen.insert($0.need).inserted }
-    // Every node has the same signals, but only a node can say which.
+    // All nodes support the same signals, but only their attributes list them, so the check needs at least one node.
     if state.nodeCount == 0 { open.removeAll { if case .signal = $0.need { true } else { false } } }
     guard !open.isEmpty else { return nil }
     state.forEachNode { node in

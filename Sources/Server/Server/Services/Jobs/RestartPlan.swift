@@ -3,11 +3,11 @@ import State
 import Wire
 import Workload
 
-/// What a rolling restart of a job would do. The command and the web page show this before they ask for one.
+/// What a rolling restart of a job would do. The CLI and the web UI show this before they ask for one.
 struct RestartPlan: Record, Sendable {
-  /// Why it would be refused; empty if it would not.
+  /// Why the restart would be rejected; empty if it is allowed.
   var refusal = ""
-  /// Sentences about the requests and the data that it may lose.
+  /// Warnings about the requests and the data that the restart may lose.
   var warnings: [String] = []
 
   private static let warningsMax = 20
@@ -84,7 +84,7 @@ struct RestartPlan: Record, Sendable {
     return RestartPlan(warnings: Array(warnings.prefix(warningsMax)))
   }
 
-  /// A canary runs beside the old instances, so it can take over neither the place nor the disk of one.
+  /// A canary runs beside the old instances, so it can take over neither the place nor the disk of an old instance.
   private static func canaryWarnings(of group: JobGroup, in job: Job) -> [String] {
     var warnings: [String] = []
     let hasStaticPort = group.networks.contains { !$0.reservedPorts.isEmpty }

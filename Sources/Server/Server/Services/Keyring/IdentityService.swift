@@ -47,7 +47,7 @@ enum IdentityService {
 /// The answer of `ACL.WhoAmI`. One of its fields is set.
 private struct AuthenticatedIdentity: Record {
   var token: ACLToken?
-  /// Of a verified identity.
+  /// The claims of a verified identity.
   var claims: JSONValue?
   /// The node whose secret was presented.
   var node = ""

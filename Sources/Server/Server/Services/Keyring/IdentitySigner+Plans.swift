@@ -7,10 +7,10 @@ import Wire
 import Workload
 
 /// The default identities of tasks. A plan only names the root key in each allocation that needs them: one that uses
-/// its identities, or whose node expects them. With ACLs, every node does that is not ours.
+/// its identities, or whose node expects them. With ACLs, every node that does not run nomadd expects them.
 ///
-/// The tokens follow from the allocation and that key alone, so every server signs the same ones whenever the client
-/// fetches it. They enter the log only while the region has a server that cannot do that.
+/// The JWTs are derived from the allocation and that key alone, so every server signs the same ones whenever the client
+/// fetches the allocation. They enter the log only while the region has a server that cannot do that.
 extension IdentitySigner {
   /// A placeholder for when no root key can sign: a Nomad client would otherwise give the task its node secret.
   private static let unsigned = "unsigned"
@@ -47,7 +47,7 @@ extension IdentitySigner {
     return plan
   }
 
-  /// Adds the tokens to those that await them. Takes about half a millisecond for each task.
+  /// Adds signed JWTs to the allocations that await them. Takes about half a millisecond for each task.
   func sign(_ allocations: inout [Allocation]) {
     let waiting = allocations.indices.filter { allocations[$0].awaitsSignatures }
     for (keyID, positions) in Dictionary(grouping: waiting, by: { allocations[$0].signingKeyID }) {
@@ -66,7 +66,7 @@ extension IdentitySigner {
     }
   }
 
-  /// One for each task, in their order.
+  /// One set of claims for each task, in the order of the tasks.
   private func defaultClaims(of allocation: Allocation) -> [JSONObject] {
     guard let job = allocation.job, let group = allocation.group else { return [] }
     var random = RandomSource(seed: allocation.id.high ^ allocation.id.low)

@@ -56,7 +56,7 @@ struct IdentitySigner: Sendable {
     return try JWT.sign([claims], with: try RootKey(state.activeRootKey)).joined()
   }
 
-  /// What a node presents instead of its secret.
+  /// Signs the JWT that a node presents instead of its secret.
   func identity(of node: Node, region: String, using random: inout RandomSource) throws -> String {
     let pool = node.nodePool.isEmpty ? "default" : node.nodePool
     let lifetime = state.nodePool(pool)?.identityLifetime ?? .zero
@@ -88,7 +88,7 @@ struct IdentitySigner: Sendable {
     guard let allocation = AllocationID(request.allocationID).flatMap(state.allocation),
       allocation.createIndex <= index, let job = allocation.job, let group = allocation.group
     else { throw Rejection.allocation }
-    // Vault and clouds cannot ask whether the allocation lives, so they rely on its identities running out.
+    // Vault and cloud providers cannot ask whether the allocation still runs, so they rely on its identities expiring.
     if allocation.clientStatus.hasEnded || state.isEndedByBan(allocation) { throw Rejection.ended }
     let workload = request.workload
     let name = request.name
@@ -112,7 +112,8 @@ struct IdentitySigner: Sendable {
       }
       result = claims(identity, of: workload, in: allocation, job, &random)
       let interpolated = request.interpolatedWorkload
-      // Only the node knows what a variable in the name stands for. It has no say in a name without one.
+      // Only the node can interpolate a variable in the service name. For a name without variables, its value is
+      // ignored.
       result.claim("nomad_service", interpolated.isEmpty || !workload.contains("${") ? workload : interpolated)
     }
     if name.hasPrefix("consul") { result.claim("consul_namespace", group.consul?.namespace ?? "") }
@@ -131,7 +132,7 @@ struct IdentitySigner: Sendable {
     ]
     var claims = JSONObject()
     for (name, text) in vaultClaims {
-      // In one pass, because a job chooses some of the values, and policies in Vault trust the result.
+      // Substitute in a single pass, because a job controls some of the values, and Vault policies trust the result.
       let parts = text.split(separator: "${", omittingEmptySubsequences: false)
       claims[name] = .string(
         parts.dropFirst().reduce(String(parts[0])) { result, part in

@@ -10,7 +10,7 @@ public struct KeyWork: Sendable {
     case generate(KeyRotation, CallerID?)
     /// Only for allocations that existed at `checkedAt`, when the request was found to come from their node.
     case identities([IdentityRequest], checkedAt: UInt64, CallerID)
-    /// Adds a new identity to the reply to a node that has proved itself.
+    /// Adds a new identity to the reply to an authenticated node.
     case nodeIdentity(Node, reply: NodeUpdateResponse, CallerID)
     case introduction(NodeIntroduction, CallerID)
   }

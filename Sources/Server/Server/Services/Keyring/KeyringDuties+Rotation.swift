@@ -3,12 +3,12 @@ import State
 import Wire
 import Workload
 
-/// Begins the regular key rotations, and completes all, including those started by a Nomad leader.
+/// Begins the regular key rotations, and completes all rotations, including those started by a Nomad leader.
 extension KeyringDuties {
   private static let variablesPerStep = 128
   /// The clock may be set while a prepublished key waits.
   private static let clockCheckInterval = Interval.minutes(1)
-  /// After this time a key that was ordered and is not in the state is ordered again.
+  /// A requested key that is still not in the state after this time is requested again.
   private static let orderPatience = Interval.minutes(10)
 
   mutating func continueRotation(_ core: inout ServerCore, _ effects: inout Effects) {
@@ -30,8 +30,8 @@ extension KeyringDuties {
     }
   }
 
-  /// Has the next key made after half of the active one's lifetime. It is published for the other half before it signs
-  /// anything, so that those who verify identities know it in time.
+  /// Requests the next key after half of the active key's lifetime. The new key is prepublished for the other half
+  /// before it signs anything, so that JWT verifiers learn of it in time.
   private mutating func orderNextKey(_ core: inout ServerCore) throws(RequestError) {
     let state = core.replica.state
     guard let lifetime = core.configuration.rootKeyLifetime, let active = state.activeRootKey?.metadata,
@@ -50,7 +50,8 @@ extension KeyringDuties {
     nextKeyRequestedAt = now.instant
   }
 
-  /// A key that was made under a clock that ran ahead waits for as long as was meant, counted from when that is seen.
+  /// The time until a prepublished key becomes active. A key that was created under a fast clock waits for its intended
+  /// prepublication period, counted from when this server notices the wrong date.
   private mutating func timeToPublication(of key: WrappedRootKey, at now: Moment) -> Interval {
     let created = key.metadata.createTime
     let published = key.metadata.publishTime

@@ -6,7 +6,8 @@ import State
 import Wire
 import Workload
 
-/// What services ask of the keyring, which takes it in the same turn, and what the planner has to know of it.
+/// The services' requests to the keyring, which `KeyringDuties` picks up in the same turn, and the keyring status that
+/// the planner needs.
 struct KeyringRequests {
   fileprivate static let waitingCountMax = 4096
 
@@ -21,7 +22,7 @@ struct KeyringRequests {
     tasks.append(task)
   }
 
-  /// Has the region's first root key made, if there is none.
+  /// Requests the region's first root key, if there is none.
   mutating func wantKey(in state: borrowing StateStore) {
     if state.lacksRootKey {
       wantsFirstKey = true
@@ -29,7 +30,7 @@ struct KeyringRequests {
     }
   }
 
-  /// The same, if tasks that use their identities like this need one.
+  /// Requests the first root key if tasks that use their identities in these ways need one.
   mutating func wantKey(for uses: some Collection<IdentityUse>, in state: borrowing StateStore) {
     guard state.lacksRootKey, !uses.isEmpty else { return }
     if uses.contains(.byTask) || !state.hasOnlyOldClients { wantKey(in: state) }
@@ -43,10 +44,10 @@ struct KeyringRequests {
 struct KeyringDuties: Service {
   private static let tasksPerBatch = 32
   private static let heldBytesMax = 128 << 10
-  /// More would leave a small machine no processor for plans and for the loop.
+  /// The most concurrent batches. More would leave a small host no CPU for planning and for the event loop.
   private static let runningMax = 3
 
-  /// Batches.
+  /// The number of running batches.
   private var running = 0
   private var awaitsFirstKey = false
   private var held: [RequestTable.Kept] = []
@@ -55,11 +56,11 @@ struct KeyringDuties: Service {
   var deadline: Instant?
   /// When the prepublished keys that a wrong clock has dated in the future become active, by their IDs.
   var misdatedKeys: [String: Instant] = [:]
-  /// When this server has last ordered the key of a regular rotation.
+  /// When this server last requested the key of a regular rotation.
   var nextKeyRequestedAt: Instant?
   var copies = KeyCopies()
 
-  /// Finding the primes of an RSA key takes a random time, which on a busy machine exceeds that of an election.
+  /// Finding the primes of an RSA key takes a random time, which on a busy host exceeds that of an election.
   private static let firstKeyHold = Interval.seconds(30)
 
   /// Holds a request until the first key is in the state.
@@ -127,7 +128,7 @@ struct KeyringDuties: Service {
 
   // MARK: Work off the loop
 
-  /// False if there was nothing to begin.
+  /// Starts the next batch of key work. Returns false if none was started.
   mutating func takeOrders(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     if core.keyringRequests.wantsFirstKey {
       core.keyringRequests.wantsFirstKey = false
@@ -138,7 +139,7 @@ struct KeyringDuties: Service {
     guard running < Self.runningMax else { return false }
     let tasks = Array(core.keyringRequests.tasks.prefix(Self.tasksPerBatch))
     core.keyringRequests.tasks.removeFirst(tasks.count)
-    // Heartbeats may wait for tasks, so those go first.
+    // Heartbeat replies may be waiting among the key tasks, so the tasks go before the deliveries.
     let deliveries = tasks.isEmpty ? core.keyringRequests.deliveries.takeBatch() : []
     guard !tasks.isEmpty || !deliveries.isEmpty else { return false }
     running += 1

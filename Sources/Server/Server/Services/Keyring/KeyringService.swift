@@ -78,7 +78,7 @@ struct KeyringService {
     let id = try query.field(.keyID)
     guard let key = query.state.rootKey(id) else { throw RequestError.refused("root key not found") }
     if key.isActive { throw RequestError.refused("active root key cannot be deleted - call rotate first") }
-    // After a theft the key is removed by force and in haste, which must not cost the variables.
+    // An operator may force the deletion of a stolen key in haste, which must not make variables unreadable.
     if key.state == "rekeying", query.state.variables.contains(where: { $0.keyID == id }) {
       throw RequestError.refused("variables are still being moved from this root key; try again when it is inactive")
     }

@@ -80,7 +80,7 @@ struct CombinedLists {
     return EncodedFields(reply: .actions, entries, .neverNil)
   }
 
-  // MARK: The web UI's job list
+  // MARK: The job list of Nomad's web UI
 
   private func statuses() throws -> Rows {
     let request: JobStatusesRequest = try query.decoded()
@@ -93,7 +93,7 @@ struct CombinedLists {
     }
     var options = query.options
     options.reverse.toggle()
-    // The web UI builds its own tokens from an index alone, meaning all jobs with that index.
+    // Nomad's web UI builds its own page tokens from an index alone, meaning all jobs with that index.
     if options.reverse, let index = UInt64(options.nextToken), index < .max { options.nextToken = String(index + 1) }
     // A token without an index counts as index 0.
     if options.nextToken.first?.isNumber == false { options.nextToken = "0" }

@@ -1,4 +1,5 @@
-/// Parses a filter expression. As in Nomad, an error lists what was expected at the farthest position reached.
+/// Parses a filter expression. An error lists what was expected at the farthest position reached, like the errors of
+/// Nomad that are recorded in `Tests/Command/Corpus/answers.jsonl`.
 struct FilterParser {
   private static let byteCountMax = 16 << 10
   private static let nestingMax = 32

@@ -38,7 +38,7 @@ enum FilterValue {
     }
   }
 
-  /// Go's name for it, for errors.
+  /// The Go name of the value's type, for error messages.
   var kind: String {
     switch self {
     case .absent: "invalid"

@@ -19,7 +19,7 @@ struct ListFilter {
   private let shape: Shape
   private var budget = allowance
   private var listBytes = 0
-  /// Holds one record after the other.
+  /// A buffer that is reused for each record.
   private var buffer = FilterValue.prefix
   private var patterns: [String: Pattern] = [:]
   /// The names of the enclosing loops, innermost last.

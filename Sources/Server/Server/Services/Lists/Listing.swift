@@ -6,8 +6,8 @@ import Workload
 
 /// How a list of one kind of record is filtered, sorted and paginated.
 ///
-/// Which rows a filter lets through, and which errors it meets, tells its author what the records hold. So a listing
-/// gets only the records that the caller may see, and `packer` leaves out the fields that the caller may not read.
+/// A filter's matches and errors reveal the contents of records to the caller. So a listing gets only the records that
+/// the caller may see, and `packer` leaves out the fields that the caller may not read.
 struct Listing<Record>: Sendable {
   /// Unique, and ordered like the list, so that a page can start where a record has since been deleted.
   let token: @Sendable (Record) -> PageToken
@@ -92,14 +92,14 @@ extension ListFilter {
 }
 
 extension Listing where Record: WireValue {
-  /// Of records that filters see as they are.
+  /// A listing whose filters see the whole record.
   init(token: @escaping @Sendable (Record) -> PageToken) where Record: Sendable {
     self.init(token: token, shape: Record.shape) { _ in { $0.pack(into: &$1) } }
   }
 }
 
 extension Listing where Record: Records.Record & Sendable {
-  /// Of records with many fields, of which only those are packed that the filter reads.
+  /// A listing for records with many fields, which packs only the fields that the filter reads.
   fileprivate static func selective(token: @escaping @Sendable (Record) -> PageToken) -> Listing {
     Listing(token: token, shape: Record.shape) { fields in
       let selection = FieldSelection(fields)
@@ -241,7 +241,7 @@ extension Listing<Allocation> {
     { AllocationStub($0).pack(into: &$1) }
   }
 
-  /// What an allocation has in common with its stub, which is much quicker to pack.
+  /// The fields that an allocation has in common with its stub, which is much quicker to pack.
   private static let stubFields: Set<String> = {
     guard case .structure(let stub) = AllocationStub.shape, case .structure(let whole) = Allocation.shape else {
       return []

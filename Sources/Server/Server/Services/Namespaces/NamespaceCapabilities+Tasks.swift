@@ -2,10 +2,10 @@ import Base
 import Wire
 import Workload
 
-/// The networks that tasks get without a `network` block naming them. Nomad 1.11.3 judges only those blocks, so it lets
+/// The networks that tasks get without a `network` block naming them. Nomad 1.11.3 checks only those blocks, so it lets
 /// a job into the host's network that leaves the block out, or that sets a container's `network_mode`.
 extension NamespaceCapabilities {
-  /// One sentence for each task that would get a network which the namespace does not allow.
+  /// One error for each task that would get a network which the namespace does not allow.
   func violations(byTasksOf job: JobDefinition, in namespace: String) -> [String] {
     guard !enabledModes.isEmpty || !disabledModes.isEmpty else { return [] }
     return job.groups.flatMap { group in
@@ -113,7 +113,7 @@ extension NamespaceCapabilities {
     }
     guard let value = config["network_mode"], value != .null, value != .text("") else { return nil }
     guard case .text(let mode) = value else { return "its network_mode must be a string" }
-    // Another container is a task that is judged by itself, or one that the client's operator has consented to.
+    // The other container is either a task that is checked separately, or one that the client's operator has allowed.
     if mode == "none" || mode.utf8.starts(with: "container:".utf8) { return nil }
     if isTemplate(mode) { return "its network_mode has a variable, which could stand for any mode; write the mode out" }
     // The engine also finds a network by the beginning of its ID, and that may be the host's.

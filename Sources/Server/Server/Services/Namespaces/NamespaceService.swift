@@ -22,7 +22,8 @@ struct NamespaceService {
     return query.reading(record?.indexes, in: .namespaces) { EncodedFields(reply: .namespace, record) }
   }
 
-  /// A map by name. With it, Nomad's leaders of other regions copy the namespaces of the authoritative one.
+  /// `Namespace.GetNamespaces`: a map by name. Nomad leaders of other regions use it to replicate the namespaces of the
+  /// authoritative region.
   static func several(_ query: StateQuery) throws -> PreparedRead {
     let found = Set(try query.field(.namespaceNames)).compactMap(query.state.namespace)
     return query.reading(nil, in: .namespaces) {
@@ -94,7 +95,7 @@ struct NamespaceService {
     if query.state.variables.contains(where: { $0.key.namespace == name }) {
       contents.append("variables associated with it")
     }
-    // Nomad lets it go, and keeps volumes that no job can use.
+    // Nomad allows this deletion, and keeps volumes that no job can use.
     if query.state.hostVolumes.contains(where: { $0.site.namespace == name }) { contents.append("host volumes") }
     return contents
   }

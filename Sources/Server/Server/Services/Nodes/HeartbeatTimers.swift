@@ -5,12 +5,12 @@ import Wire
 /// The leader's timers: one per client node, re-armed by every heartbeat.
 public struct HeartbeatTimers: Sendable {
   private var queue = DeadlineQueue<NodeID>()
-  /// A planted flaw: entries that earlier heartbeats have left.
+  /// Only for a planted bug: the stale entries that earlier heartbeats have left.
   private var leftovers: (nodes: [Int: NodeID], queue: DeadlineQueue<Int>, next: Int)?
 
   public init() {}
 
-  /// With the bug of an earlier version: a deadline that moves nearer gets a further entry, which stays for as long
+  /// With `growing`, enables a planted bug: a deadline that moves earlier gets an extra entry, which stays for as long
   /// as the node lives.
   package init(growing: Bool) {
     if PlantedBugs.areCompiledIn, growing { leftovers = ([:], DeadlineQueue(), 0) }
@@ -19,7 +19,7 @@ public struct HeartbeatTimers: Sendable {
   /// The number of armed timers.
   public var count: Int { queue.count }
 
-  /// What the timers hold in memory: at most two entries for each node, and `DeadlineQueue.spare`.
+  /// The number of entries in memory: at most two for each node, plus `DeadlineQueue.spare`.
   public var entryCount: Int { queue.entryCount + (leftovers?.queue.count ?? 0) }
 
   /// When the next timer may expire; can be earlier than the truth, never later.
@@ -44,7 +44,7 @@ public struct HeartbeatTimers: Sendable {
   /// When the node's timer expires; nil if it has none.
   public func deadline(of node: NodeID) -> Instant? { queue[node] }
 
-  /// The next node whose time is up at `now`; its timer is gone.
+  /// Removes the next timer that has expired at `now`, and returns its node.
   public mutating func popExpired(at now: Instant) -> NodeID? {
     while PlantedBugs.areCompiledIn, let number = leftovers?.queue.popDue(at: now) {
       guard let node = leftovers?.nodes.removeValue(forKey: number), let due = queue[node], due > now else { continue }

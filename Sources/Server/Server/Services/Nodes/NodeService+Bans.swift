@@ -8,7 +8,7 @@ import State
 import Wire
 import Workload
 
-/// What becomes of the nodes of a key when it is banned.
+/// Enforces the ban of a key on the nodes that have used it.
 extension NodeService {
   /// Every server closes the sessions of a newly banned key, and the leader has its nodes declared down.
   mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
@@ -19,8 +19,8 @@ extension NodeService {
     if core.region.isEstablished { expireBannedNodes(&core, &effects) }
   }
 
-  /// Lets the heartbeat timers of banned nodes run out now, and ends the allocations that a node with a new key still
-  /// has from a banned one. O(nodes) if there is a ban.
+  /// Expires the heartbeat timers of banned nodes now. If a node has moved from a banned key to a new one, its
+  /// allocations from the time of the banned key are marked as lost. O(nodes) if there is a ban.
   mutating func expireBannedNodes(_ core: inout ServerCore, _ effects: inout Effects) {
     let state = core.replica.state
     let now = core.now.instant
@@ -35,7 +35,7 @@ extension NodeService {
   mutating func declareBanned(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
     watch.settle(id)
     effects.log.log(.warn, "nomad.heartbeat", "node is down because its key is banned", ["node_id": "\(id)"])
-    // The scheduler marks those with `stop_on_client_after` itself, and delays their replacements by that time.
+    // The scheduler marks allocations with `stop_on_client_after` itself, and delays their replacements by that time.
     let allocations = core.replica.state.allocations(on: id).filter {
       $0.job?.type == .sysbatch || $0.clientStatus == .unknown || $0.group?.disconnect?.stopOnClientAfter == nil
     }
@@ -47,9 +47,9 @@ extension NodeService {
     watch.proposed(Node.down, of: id, at: core.region.raft.lastLogIndex.value, applied: core.replica.state.lastIndex)
   }
 
-  /// Ends allocations of a banned node, and so their identities, for good. The scheduler would leave those of sysbatch
-  /// jobs and with `disconnect { replace = false }` for the node's return, and all others if the node is back before it
-  /// has run.
+  /// Marks allocations of a banned node as lost, which permanently revokes their identities. The scheduler would not do
+  /// so for sysbatch jobs or with `disconnect { replace = false }`, nor for any job if the node returns before the
+  /// scheduler has run.
   static func markLost(_ allocations: [Allocation], _ core: inout ServerCore, _ effects: inout Effects) {
     let live = allocations.filter { !$0.clientStatus.hasEnded }
     guard !live.isEmpty, core.region.raft.role == .leader else { return }
@@ -75,8 +75,9 @@ extension NodeService {
     core.recordChange(to: live.map { .report($0.id) })
   }
 
-  /// Refuses a new key with the secret that the holder of the former key knows, so that the client takes a new secret.
-  /// Nomad's clients cannot do that, and must still be able to change their certificates.
+  /// Rejects a registration that has a new key but keeps the node secret, which the former key's holder knows. The
+  /// client then generates a new secret. Nomad's clients cannot do that and are exempt, so that they can still change
+  /// their certificates.
   static func requireNewSecret(withNewKeyIn request: borrowing Request, of id: NodeID, _ state: StateStore) throws {
     guard let former = state.keyName(ofNode: id),
       let node = try request.decoded(as: NodeRegistration.self).node.decoded(),

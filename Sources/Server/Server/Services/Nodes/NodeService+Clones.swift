@@ -17,7 +17,7 @@ struct CloneChecks: Sendable {
 
   /// Maximum concurrent checks. More are accepted unchecked, since an entire site is probably restarting.
   private static let maximum = 256
-  /// Clones reported in the log and in the node's events, in the life of a process.
+  /// The most clones that one process reports in the log and in node events.
   private static let reportedMax = 1024
 
   var checks: [NodeID: Check] = [:]
@@ -44,14 +44,15 @@ struct CloneChecks: Sendable {
     newSecrets = [:]
   }
 
-  /// True the first time.
+  /// Whether to report the clone that `text` identifies: true only the first time.
   mutating func report(_ text: String) -> Bool {
     reported.count < Self.reportedMax && reported.insert(text).inserted
   }
 }
 
-/// One node ID, two agents: a cloned machine, or a copied data directory. An agent that registers with the ID of
-/// another one (different name, HTTP address or boot) is accepted if the other is gone, and refused while it is alive.
+/// Detects two agents with one node ID, as from a cloned host or a copied data directory. An agent that registers with
+/// the ID of another one (different name, HTTP address or boot) is accepted if the other is gone, and refused while it
+/// is alive.
 extension NodeService {
   mutating func checkForClone(
     _ change: PreparedChange, _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects
@@ -83,7 +84,7 @@ extension NodeService {
     clones.checks[id] = CloneChecks.Check(waiting: [kept], registrant: registrant, rival: rival)
   }
 
-  /// The other agent has answered a ping, from `peer`, or it is gone.
+  /// Finishes a clone check. `peer` is the address from which the other agent answered a ping; nil if it is gone.
   private mutating func cloneLookupFinished(
     _ id: NodeID, aliveAt peer: String?, _ core: inout ServerCore, _ effects: inout Effects
   ) {
@@ -97,7 +98,7 @@ extension NodeService {
     // Another leader has to decide.
     guard core.region.isEstablished else { return core.resume(check.waiting) }
     if mayBeReconnecting(id, check, core) {
-      // The node must not go down meanwhile if this is the same machine at a new address.
+      // The node must not go down meanwhile if this is the same host at a new address.
       let patience = core.now.instant + CloneChecks.reconnectionTime * 2
       if let due = watch.timers.deadline(of: id), due < patience { watch.timers.arm(id, at: patience) }
       let text = "node \(id) was at \(check.rival.httpAddress), and a new leader waits a moment for it; try again"

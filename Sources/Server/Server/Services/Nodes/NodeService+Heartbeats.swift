@@ -7,7 +7,8 @@ import Wire
 import Workload
 
 /// Heartbeats, with two differences from Nomad that no client notices: a node is declared down only when no server has
-/// a live connection to it, and a new leader waits as long as a heartbeat can take, not five minutes.
+/// a live connection to it, and a new leader waits as long as a heartbeat can take, not five minutes
+/// (docs/internals/protocol/rpc.md).
 extension NodeService {
   /// Extra time for a client whose connection is alive but that sends no heartbeat. The connection itself is watched: a
   /// client that hangs does not answer yamux's pings and loses it after 40 s at most.
@@ -17,8 +18,8 @@ extension NodeService {
   private static let retryMargin = Interval.seconds(30)
 
   /// Only the old leader knew how much time each client still had, and none may be declared down because leaders have
-  /// changed. It can have given at most twice the base, and a client that finds no leader tries again within half a
-  /// minute. `failover_heartbeat_ttl` overrides this.
+  /// changed. The old leader granted at most twice the base TTL, and a client that finds no leader tries again within
+  /// half a minute. `failover_heartbeat_ttl` overrides this.
   mutating func armAllAfterFailover(_ core: borrowing ServerCore) {
     let nodes = core.replica.state.nodeCount
     let configuration = core.configuration
@@ -30,21 +31,22 @@ extension NodeService {
     armSomeAfterFailover(core)
   }
 
-  /// How much longer the clients of a cluster that was rebuilt from a backup have to join it; zero in any other. The
-  /// stored end may come from a wrong clock, so the wait begins anew if that is over while nodes are still awaited.
+  /// How much longer the clients of a cluster that was rebuilt from a backup have to join it; zero in any other
+  /// cluster. The stored end may come from a wrong clock, so the wait begins anew if that time has passed while nodes
+  /// are still awaited.
   static func waitForRestoredClients(_ core: borrowing ServerCore) -> Interval {
     guard let end = core.configuration.clientsAwaitedUntil else { return .zero }
     let left = Interval.seconds(end.unixSeconds - core.now.wall.unixSeconds)
     if left > .zero, left <= ServerConfiguration.clientsAwaitedFor { return left }
     let isAwaiting = core.replica.state.nodes(matching: .all).contains { node in
-      // Events that cannot be read are not ours.
+      // Events that cannot be decoded were not written by a restore.
       node.status == Node.initializing && (try? node.events.decoded())?.last?.message == NodeEvent.awaitedAfterRestore
     }
     return isAwaiting ? ServerConfiguration.clientsAwaitedFor : .zero
   }
 
-  /// A limited number in each turn: gossip and consensus must continue. Nodes that were heard from meanwhile have their
-  /// timers already.
+  /// Arms a limited number of timers in each turn, so that gossip and Raft keep running. Nodes that were heard from
+  /// meanwhile have their timers already.
   mutating func armSomeAfterFailover(_ core: borrowing ServerCore) {
     guard var pendingTimers = watch.pendingTimers, pendingTimers.at <= core.now.instant else { return }
     let next = core.replica.state.forEachNode(from: pendingTimers.next, limit: NodeWatch.armedPerTurn) { node in
@@ -131,9 +133,8 @@ extension NodeService {
 
   private static let collectedAtOnce = 1024
 
-  /// Deregisters nodes that have been down for longer than `limit` and hold nothing that anyone could want. The records
-  /// have wall-clock times, so a node must be found twice, one round apart: a clock that jumps must not clear the
-  /// table.
+  /// Deregisters nodes that have been down for longer than `limit`. The records have wall-clock times, so a node must
+  /// be found twice, one round apart: a clock that jumps must not clear the table.
   mutating func collect(
     downFor limit: Interval, atOnce: Bool, _ core: inout ServerCore, _ effects: inout Effects
   ) {
@@ -163,7 +164,7 @@ extension NodeService {
 }
 
 extension Allocation {
-  /// Its group's `lost_after` has not passed, so its silent node is disconnected and not down.
+  /// Whether the group's `lost_after` has yet to pass, so that the silent node counts as disconnected and not as down.
   fileprivate func awaitsItsNode(at now: WallTime) -> Bool {
     guard desiredStatus == .run, let limit = group?.disconnect?.lostAfter, limit > .zero else { return false }
     guard clientStatus == .unknown, let since = statusChanges.last?.time.wall else { return clientStatus == .running }

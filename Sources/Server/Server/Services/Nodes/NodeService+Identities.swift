@@ -6,28 +6,28 @@ import State
 import Wire
 import Workload
 
-/// What the reply to a node tells it to present from now on.
+/// The credential that a reply tells a node to present from now on.
 enum NodeCredential: Hashable, Sendable {
   case unchanged
-  /// Given only if the node still has this secret, because it may change hands before the reply.
+  /// A new JWT, issued only if the node still has this secret: another agent may take over the node before the reply.
   case newIdentity(secret: String)
-  /// Its secret, because this region cannot verify the identity that it has.
+  /// The node's secret, because this region cannot verify the node's current identity.
   case secret(String)
 }
 
 extension ServerConfiguration {
-  /// Otherwise nodes present their secrets, and the region needs no root key for them. An identity that a node already
-  /// has is always renewed.
+  /// Whether nodes get signed identities. Otherwise they present their secrets, and the region needs no root key for
+  /// them. An identity that a node already has is always renewed.
   var issuesNodeIdentities: Bool { acl.isEnabled || introduction.enforcement == "strict" }
 }
 
 /// The identities of nodes, and the introduction of new ones.
 extension NodeService {
-  /// The release of Nomad from which servers and clients know them.
+  /// The first release of Nomad whose servers and clients support node identities.
   static let firstWithIdentities = "1.11.0"
   private static let identitySpacing = Interval.minutes(1)
 
-  /// What the router has to know of a registration.
+  /// The fields of a registration that the router needs.
   struct Names {
     var id = ""
     var secret = ""
@@ -47,8 +47,8 @@ extension NodeService {
     }
   }
 
-  /// Refuses a new node that lacks what `client_introduction` demands. With `strict`, a node is new to every pool but
-  /// its own. `signedPool` is the pool in the identity that it presents.
+  /// Refuses a new node that lacks the token that `client_introduction` requires. With `strict`, a node is new to every
+  /// pool but its own. `signedPool` is the pool in the identity that the node presents.
   static func requireIntroduction(
     of change: PreparedChange, by caller: Caller, signedPool: String?, _ core: borrowing ServerCore,
     _ effects: inout Effects
@@ -61,7 +61,7 @@ extension NodeService {
     if let storedPool, storedPool == pool || enforcement != "strict" { return }
     let reason: String
     switch caller.identity {
-    // It was here before, and has been collected.
+    // The node was registered before, and has been garbage collected or is changing its pool.
     case .node(id, isSigned: true):
       if enforcement != "strict" || (storedPool == nil && signedPool == pool) { return }
       reason = "it was introduced to another node pool"
@@ -90,7 +90,7 @@ extension NodeService {
     -> NodeCredential
   {
     if core.configuration.issuesNodeIdentities { return .newIdentity(secret: secret) }
-    // This registration may change the node's key, which ends the identity that it has.
+    // This registration may change the node's key, which invalidates its current identity.
     if let claims = core.authenticator.claims(of: token, in: core.replica.state), case .node = claims.subject,
       claims.clientKey != nil || core.configuration.rpc.tls != nil
     {

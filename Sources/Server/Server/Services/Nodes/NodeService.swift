@@ -14,12 +14,12 @@ struct NodeService: Service {
 
   var watch = NodeWatch()
   var clones = CloneChecks()
-  /// When nodes were last given an identity, so that one that keeps presenting its secret cannot keep us signing.
+  /// When each node was last issued an identity. This rate-limits signing for a node that keeps presenting its secret.
   var identityTimes: [NodeID: Instant] = [:]
-  /// The bans that have been carried out.
+  /// The bans that this server has already enforced.
   var knownBans: [String] = []
 
-  /// Nodes that the leader watches; 0 on every other server.
+  /// The number of nodes whose heartbeats the leader tracks; 0 on every other server.
   var watchedCount: Int { watch.timers.count }
 
   func deadline(_ core: borrowing ServerCore) -> Instant? { core.region.isEstablished ? watch.deadline : nil }
@@ -41,7 +41,8 @@ struct NodeService: Service {
     accept(request.received, change, &core, &effects)
   }
 
-  /// Checks the secret and the key of a registration, and builds its log entry. One that has waited needs this again.
+  /// Checks the secret and the key of a registration, and builds its log entry. A registration that has waited must be
+  /// checked again.
   func prepareRegistration(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> PreparedChange {
     let state = core.replica.state
     let change = try state.prepareRegister(request.body, at: core.now.wall)
@@ -113,7 +114,7 @@ struct NodeService: Service {
     propose(change, .update(nil, status: ""), request.caller, &core, &effects)
   }
 
-  /// The client registers again only with a cluster that it knows as its own.
+  /// The "node not found" error. It names the cluster, because a client registers again only with its own cluster.
   static func notFoundText(for heartbeat: RawSpan) -> String {
     let cluster = heartbeat.text(at: ClusterMismatch.field)
     return RequestError.nodeNotFound.text + (cluster.isEmpty ? "" : " in cluster \(cluster)")
@@ -253,7 +254,7 @@ struct NodeService: Service {
 
   // MARK: Leadership
 
-  /// This server leads, or its state was replaced: the timers begin again.
+  /// Restarts all timers, when this server becomes the leader or its state is replaced.
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     watch = NodeWatch(growing: core.hasFlaw(.heartbeatTimersGrow), collectAt: core.now.instant)
     clones.takeover = (core.now.instant, core.region.raft.lastLogIndex.value)

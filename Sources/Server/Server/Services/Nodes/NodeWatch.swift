@@ -5,21 +5,22 @@ import Wire
 /// The leader's timers for its nodes, and nodes whose heartbeat is overdue.
 struct NodeWatch: Sendable {
   static let collectInterval = Interval.minutes(5)
-  /// Heartbeats declared missed in one turn. Many clients may fall silent at once (a switch, a change of leaders), and
-  /// gossip and consensus must continue meanwhile.
+  /// The most heartbeats that expire in one turn. Many clients may fall silent at once (a failed network switch, a
+  /// change of leaders), and gossip and consensus must continue meanwhile.
   static let expiriesPerTurn = 256
-  /// No more are declared missed while this much of the log is not committed.
+  /// No more heartbeats expire while this many log entries are uncommitted.
   static let uncommittedExpiries = 2048
   static let expiryPause = Interval.milliseconds(2)
   /// Timers that a new leader starts in one turn.
   static let armedPerTurn = 4096
-  /// Maximum overdue nodes surveyed at a time. Any more suggests that the leader itself was unreachable.
+  /// The most concurrent connection lookups for overdue nodes. Any more suggests that the leader itself was
+  /// unreachable.
   static let overdueNodesMax = 512
 
   /// The timers that a new leader has still to start.
   struct PendingTimers: Hashable, Sendable {
     var next: NodeID
-    /// What they are set to.
+    /// The deadline that the timers are set to.
     var until: Instant
     /// When to resume.
     var at: Instant
@@ -45,7 +46,7 @@ struct NodeWatch: Sendable {
   var collectAt: Instant?
   /// Statuses that are in the log and perhaps not in the state yet, with the indexes of their entries.
   private var statuses: [NodeID: (status: String, index: UInt64)] = [:]
-  /// When `statuses` has this many, those that are applied are dropped.
+  /// When `statuses` reaches this size, the applied ones are dropped.
   private var sweepCount = 64
 
   init() { timers = HeartbeatTimers() }

@@ -10,7 +10,7 @@ import Workload
 struct OperatorService: Service {
   /// Callers that wait for the end of a leadership transfer.
   private var transfers: [(caller: CallerID, target: RaftServer)] = []
-  /// Leadership is gone, and until then these callers wait for the name of the new leader.
+  /// After leadership is lost, the callers wait until this time for the new leader to become known.
   private var transferDue: Instant?
 
   func deadline(_ core: borrowing ServerCore) -> Instant? { transferDue }

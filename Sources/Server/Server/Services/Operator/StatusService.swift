@@ -6,9 +6,9 @@ import Region
 import Wire
 import Workload
 
-/// What every server answers for itself.
+/// The status RPCs, which each server answers from its own knowledge.
 struct StatusService {
-  /// Requests of other servers' bootstrap machines that wait for an answer.
+  /// Requests of other servers' bootstrap state machines that wait for an answer.
   private var bootstrapCallers: [BootstrapRequestToken: CallerID] = [:]
   private var nextToken: UInt64 = 1
 

@@ -19,7 +19,7 @@ struct DeploymentWatcher {
     /// No deadline passes before this time, until which the clients of a rebuilt cluster may be unable to report.
     var heldUntil: WallTime?
 
-    /// The deployment with the progress deadlines that this leader goes by.
+    /// The deployment with the progress deadlines that this leader enforces.
     func corrected(_ deployment: Deployment) -> Deployment {
       var deployment = deployment
       for (name, deadline) in progress {

@@ -46,7 +46,7 @@ struct FleetCache {
     return profile
   }
 
-  /// Refreshes stale nodes within the turn's budget, and orders the root key if a node needs it. Returns false if
+  /// Refreshes stale nodes within the turn's budget, and requests the root key if a node needs it. Returns false if
   /// planning must wait for either.
   mutating func prepareForPlanning(_ drainer: inout NodeDrainer, _ core: inout ServerCore) -> Bool {
     guard deadline == nil else { return false }

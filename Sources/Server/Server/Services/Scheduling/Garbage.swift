@@ -36,7 +36,7 @@ public struct Garbage: Sendable {
   /// The maximum number of records of each kind per collection.
   private static let limit = 4096
 
-  /// There may be more.
+  /// A limit was reached, so there may be more garbage.
   private(set) var isPartial = false
 
   /// A record with a time in the future was written before the clock was last set, so it is at least `steadyTime` old.
@@ -72,7 +72,7 @@ public struct Garbage: Sendable {
     state.forEachEvaluation {
       if !$0.status.isFinal || !isOld($0.modifyTime, retention.jobs) { busyJobs.insert($0.jobKey) }
     }
-    // Without its last run, a periodic job whose runs fail would look well until the next one.
+    // Without its last run, a periodic job whose runs fail would look healthy until the next one.
     if !failedJobs.isEmpty { busyJobs.formUnion(failedJobs.intersection(Self.lastRuns(in: state))) }
     state.forEachJob { job in
       guard job.status == JobStatus.dead.rawValue, job.isStopped || job.type.ends, !busyJobs.contains(job.key),
@@ -104,7 +104,8 @@ public struct Garbage: Sendable {
     if max(jobs.count, evaluations.count, allocations.count, deployments.count) >= Self.limit { isPartial = true }
   }
 
-  /// A client removes the directory of an allocation that the servers have forgotten, whoever still needs its disk.
+  /// Whether a replacement still needs the allocation's ephemeral disk. A client deletes the directory of an allocation
+  /// as soon as the servers have forgotten it.
   private static func hasAwaitedDisk(_ allocation: Allocation, in state: StateStore) -> Bool {
     if allocation.hasUnclaimedDisk {
       let queued = state.summary(of: allocation.jobKey)?.groups[allocation.groupName]?.queued ?? 0

@@ -58,7 +58,8 @@ struct PeriodicDispatcher {
   }
 
   /// After a restore or a recovery, a launch that is overdue when a leader begins, or when its clock is corrected, may
-  /// have been made by the lost servers. One that is only as late as an election makes it is still run.
+  /// have been made by the lost servers. Such a launch is skipped. A launch that is late by no more than an election
+  /// takes is still run.
   private mutating func skipLostLaunch(of job: JobKey, _ core: borrowing ServerCore) {
     guard let next = launches[job], core.now.wall - next.time > NextLaunch.electionDelay,
       core.replica.state.mayHaveLostLaunches(of: job)
@@ -92,7 +93,8 @@ struct PeriodicDispatcher {
     skipCoveredLaunch(of: key, core)
     guard launches[key]?.time == next.time else { return .done }
     let isLate = now - next.time > .seconds(1)
-    // A launch under a slow clock sets the record back, and only the children still show what has run since then.
+    // A launch under a slow clock sets the recorded launch time back, and only the children still show what has run
+    // since then.
     if isLate, let last = core.replica.state.children(of: key).compactMap(\.launchTime).filter({ $0 <= now }).max(),
       next.time <= last
     {

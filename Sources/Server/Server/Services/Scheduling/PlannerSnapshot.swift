@@ -19,7 +19,7 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
     settings = SchedulerSettings(state.scheduler)
   }
 
-  /// With the stale nodes in its fleet. Reads all their allocations.
+  /// A copy whose fleet includes the changes of the stale nodes. Reads all their allocations.
   var refreshed: PlannerSnapshot {
     var fleet = fleet
     for id in staleNodes.sorted() { fleet.refresh(id, from: state) }

@@ -41,7 +41,7 @@ public struct PlanningWork: Sendable {
     case .scan(let scan): return .scan(scan.carryOut(on: snapshot.state, at: now), seed: seed)
     case .dryRun(let number, let evaluation, let job, let wantsDiff):
       let snapshot = snapshot.refreshed
-      // Nothing goes on after a dry run, and only other dry runs wait for it.
+      // A dry run gets a larger work budget: no later evaluation continues it, and only other dry runs wait for it.
       let trial = DryRunSnapshot(base: snapshot, job: job)
       let plan = Scheduler.plan(evaluation, on: trial, at: now, slice: 16 * Scheduler.slice, using: &random)
       let diff = wantsDiff ? JobDiff(from: snapshot.state.job(job.key)?.definition, to: job.definition) : nil
@@ -54,8 +54,8 @@ public struct PlanningWork: Sendable {
     }
   }
 
-  /// Small plans share one write to disk. Each sees the capacity that earlier ones have taken, and nothing else of
-  /// them. So a plan that evicts, which reads and changes other jobs, is always alone.
+  /// Fills a batch, so that small plans share one disk write. Of the earlier plans in its batch, a plan sees only the
+  /// capacity that they have taken. So a plan that preempts, and thus reads and changes other jobs, is always alone.
   private func fill(_ batch: inout PlanBatch, _ random: inout RandomSource) {
     var snapshot = snapshot
     let signer = IdentitySigner(state: snapshot.state, issuer: issuer, now: now)
@@ -118,7 +118,7 @@ public struct PlanBatch: Sendable {
 }
 
 extension PlanResult {
-  /// The data of its log entry.
+  /// The data of the plan's log entry.
   var entry: [UInt8] {
     var data = [MessageType.plan.rawValue]
     data.reserveCapacity(updated.reduce(4096) { $0 + $1.byteCount + 512 })

@@ -9,7 +9,7 @@ import Workload
 public struct FuzzySearchSettings: Sendable {
   /// `fuzzy_enabled`: whether `/v1/search/fuzzy` is served.
   public var isEnabled = true
-  /// Per context.
+  /// The most results for each context.
   public var resultsMax = 20
   /// `limit_query`: how many objects of each context a search looks into. Nomad 1.11.3 looks into 20.
   public var objectsMax = 100
@@ -68,7 +68,8 @@ struct SearchService {
     }
   }
 
-  /// A search is short if it passes over nothing, and so ends at its limits.
+  /// Whether the search must run off the event loop. A search that skips no records is short, since it stops at its
+  /// limits.
   private static func isLong(_ query: StateQuery, isFuzzy: Bool) -> Bool {
     let state = query.state
     let skipsNothing =
@@ -113,7 +114,7 @@ struct SearchService {
     func consider(_ kind: String, _ name: String, _ scope: @autoclosure () -> [String]) {
       guard let position = name.position(ofLowercased: text) else { return }
       found[kind, default: []].append(Match(position: position, name: name, scope: scope()))
-      // One more than is shown stays, to tell that there are more.
+      // Keep one match beyond the limit, to detect that the result is truncated.
       if found[kind, default: []].count / 2 > max(512, settings.resultsMax) {
         found[kind] = Array(best(of: found[kind] ?? []).prefix(settings.resultsMax + 1))
       }
@@ -125,7 +126,7 @@ struct SearchService {
       let hasNames = context.hasNames
       truncations[kind] = false
       if !hasNames { found[kind] = [] }
-      // Only what the caller may see counts, so that the limit tells nothing about the rest.
+      // Only objects that the caller may see count, so that the limit tells nothing about the rest.
       var left = hasNames ? settings.objectsMax : max(settings.objectsMax, settings.resultsMax)
       forEach(in: context, withPrefix: hasNames ? "" : text) { id, name, namespace in
         guard left > 0 else {
@@ -191,8 +192,8 @@ struct SearchService {
     }
   }
 
-  /// Visits what the caller may see, and whose ID has this prefix, while `take` returns true. Writing an ID or a name
-  /// takes time, so that is left to `take`. `open` gets each job for which `take` has returned true.
+  /// Visits the objects that the caller may see and whose IDs have this prefix, while `take` returns true. Formatting
+  /// an ID or a name takes time, so that is left to `take`. `open` gets each job for which `take` has returned true.
   private func forEach(
     in context: Context, withPrefix prefix: String,
     while take: (_ id: () -> String, _ name: () -> String, _ namespace: String?) -> Bool,

@@ -9,7 +9,7 @@ struct EventFilter: Sendable {
   private var keys: [String: Set<String>] = [:]
   private let namespace: String
 
-  /// Gets only the events that it may read.
+  /// The subscriber, who gets only the events that its token may read.
   var reader: Caller
 
   init(_ request: EventSubscription, in namespace: String, for reader: Caller) {
@@ -41,7 +41,7 @@ struct EventFilter: Sendable {
   private func permission(for topic: String) -> Permission {
     switch topic {
     case "Job", "Allocation", "Evaluation", "Deployment": .namespace([.readJob])
-    // Unlike in Nomad, whoever may read the catalogue may watch it.
+    // Unlike in Nomad, any caller who may read the service catalog may watch it.
     case "Service": namespace == "*" ? .namespace([.readJob]) : .anyOf([.namespace([.readJob]), .signedIdentity])
     case "Node": .level(.read, on: .node)
     case "Operator": .level(.read, on: .operator)
@@ -62,7 +62,7 @@ struct EventFilter: Sendable {
     guard namespace == "*" || subject.namespace.isEmpty || subject.namespace == namespace else { return false }
     return [keys["*"], keys[subject.topic]].contains { wanted in
       guard let wanted else { return false }
-      // As in Nomad, `*` only counts where the topic has no other key.
+      // `*` is a wildcard only if the topic has no other key.
       return wanted == ["*"] || wanted.contains(subject.key) || !wanted.isDisjoint(with: subject.filterKeys ?? [])
     }
   }
@@ -71,7 +71,7 @@ struct EventFilter: Sendable {
 /// Events to be selected and encoded for some subscribers, off the loop. A line is encoded once for all subscribers
 /// that want the same events of it.
 public struct EventWork: Sendable {
-  /// Frames by the position of their line and the events of it that they hold.
+  /// Encoded frames, keyed by the position of their journal line and by the events selected from that line.
   struct Cache: Sendable {
     fileprivate struct Key: Hashable {
       let position: Int
@@ -82,7 +82,8 @@ public struct EventWork: Sendable {
     fileprivate var bytes = 0
   }
 
-  /// What the loop has to pass on in one turn. Subscribers that find it spent are served next time.
+  /// The most bytes that the event loop has to send in one turn. The remaining subscribers are served in the next
+  /// batch.
   private static let bytesPerBatch = 4 << 20
   private static let bytesPerSubscriber = 128 << 10
   private static let cacheBytes = 16 << 20

@@ -16,11 +16,11 @@ struct EventSubscribers: Sendable {
 
   /// The most recently served subscribers are last.
   fileprivate var list: [Subscriber] = []
-  /// At least as many as there are subscribers in `list` whose stream has ended.
+  /// An upper bound on the number of subscribers in `list` whose stream has ended.
   fileprivate var goneCount = 0
   fileprivate var isEncoding = false
   fileprivate var cache = EventWork.Cache()
-  /// The end of the journal when the list was last looked through, and whether anybody has made room since.
+  /// The end of the journal when the list was last scanned, and whether a subscriber has drained its buffer since.
   fileprivate var seenEnd = 0
   var mayHaveWork = false
   fileprivate(set) var heartbeatAt: Instant?
@@ -33,7 +33,7 @@ extension StreamService {
   private static let heartbeatInterval = Interval.seconds(30)
   private static let heartbeat = EventWork.frame(Array("{}".utf8))
   private static let eventsPerSubscriber = 512
-  /// Each costs a system call in the turn that passes its events on.
+  /// Each subscriber costs a system call in the turn that passes its events on.
   private static let subscribersPerBatch = 256
 
   mutating func subscribe(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
@@ -51,7 +51,7 @@ extension StreamService {
       let filter = EventFilter(fields, in: request.options.namespace, for: request.from)
       if let denial = filter.denial(of: request.from) { return failStream(id, 403, denial.text, &core, &effects) }
       do throws(RequestError) {
-        // The journal repeats past events, so a subscription is as good as a list.
+        // The journal replays past events, so a subscription reveals as much as a list.
         if filter.showsCredentials {
           try core.requireCurrentTokens(for: "the events of tokens and auth methods", from: request.from.address)
         }
@@ -87,7 +87,7 @@ extension StreamService {
       }
       if one.position < positions.upperBound, parts.count < Self.subscribersPerBatch, tasks[one.stream]?.hasRoom == true
       {
-        // No event is sent on the strength of rights that are gone.
+        // Recheck the token, so that no event is sent after its rights were revoked.
         guard let reader = reader(of: one.stream, &core), one.filter.isAllowed(reader) else {
           failStream(one.stream, 403, Denial.revoked.text, &core, &effects)
           continue

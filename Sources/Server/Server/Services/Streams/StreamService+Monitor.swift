@@ -135,7 +135,7 @@ extension StreamService {
       return failStream(id, 404, RPCErrorText.coded(404, "Unknown node \"\(node)\""), &core, &effects)
     }
     tasks[id]?.stage = .asking
-    // Also for a forwarded request: another region picks any of our servers.
+    // Even a forwarded request needs the lookup, because another region forwards to any of our servers.
     let isAsking = core.connectionLookup(node, for: .any, &effects) {
       $0.streams.clientLookupFinished(id, at: $1?.server, &$0.core, &$2)
     }

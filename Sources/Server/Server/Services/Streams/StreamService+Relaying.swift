@@ -175,8 +175,8 @@ extension StreamService {
     breakOff(id, "rpc error: the connection to the next agent was lost", &core, &effects)
   }
 
-  /// Ends a stream that is being relayed, so that it does not look complete. An error cannot be put into the middle of
-  /// what another agent sends.
+  /// Aborts a stream that is being relayed, so that it does not look complete. An error cannot be put into the middle
+  /// of what another agent sends.
   private mutating func breakOff(_ id: StreamTaskID, _ text: String, _ core: inout ServerCore, _ effects: inout Effects)
   {
     if case .local(let local)? = tasks[id]?.caller { core.events.append(.streamEnded(local, text)) }
@@ -199,7 +199,8 @@ extension StreamService {
         if servers.isEmpty { return failStream(id, status, core.noPathText(to: options.region), &core, &effects) }
         return relay(id, to: servers[effects.random.below(servers.count)].address, &core, &effects)
       }
-      // The token may be newer than our state. Streams of one agent stay here, since the leader may pass them back.
+      // The token may be newer than our state, so let the leader check it. Streams addressed to one agent stay here,
+      // since the leader may pass them back.
       if case .leader(let address) = core.route, !Self.streamsOfOneAgent.contains(task.method), !options.forwarded,
         (try? core.caller(presenting: options.authToken, from: task.origin)) == nil
       {

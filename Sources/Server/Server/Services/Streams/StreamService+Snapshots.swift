@@ -7,7 +7,7 @@ import Scheduler
 import State
 import Wire
 
-/// Operator snapshots. Archives are packed and unpacked on another thread, and lie in spools.
+/// Operator snapshots. Archives are packed and unpacked on another thread, and are buffered in spools.
 extension StreamService {
   /// An archive that arrives is written to the disk whenever this much of it waits.
   private static let spillBytes = 8 << 20
@@ -49,14 +49,15 @@ extension StreamService {
     queue(request.id, &core, &effects)
   }
 
-  /// True once when backups wait for a majority to confirm this leader, and it has.
+  /// Returns true, once, when snapshot requests are held and a majority has now confirmed this leader.
   mutating func takeConfirmedBackups(_ core: borrowing ServerCore) -> Bool {
     guard let until = backupsHeldUntil, core.isConfirmedLeader(since: until) else { return false }
     backupsHeldUntil = nil
     return true
   }
 
-  /// The reply names the digest of the archive, so all of it is made before any is sent.
+  /// Packs the archive. The reply starts with the archive's digest, so the whole archive is built before any of it is
+  /// sent.
   private mutating func pack(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
     guard core.replica.state.canSnapshot else {
       return failStream(
@@ -262,7 +263,7 @@ extension StreamService {
   ///
   /// From here until `.restoreSnapshot` is handled, the log belongs to the new state and the services still see the
   /// former one, so whatever they wrote would land on top of the restore. The caller therefore has no other event of
-  /// Raft pending, and handles that one next.
+  /// Raft pending, and handles `.restoreSnapshot` next.
   mutating func installRestore(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     guard !restores.isEmpty else { return false }
     let applied = core.replica.appliedIndex
@@ -273,7 +274,7 @@ extension StreamService {
     defer { core.discard(state) }
     // Change nothing if the caller has disconnected.
     guard let task = tasks[restore.task], task.stage != .ending else { return true }
-    // An upload can last for longer than its token. From here on the snapshot's own tokens count.
+    // The token may have expired during the upload. This is its last check, since the snapshot brings its own tokens.
     guard task.grant == nil || reader(of: restore.task, &core) != nil else {
       failStream(restore.task, 403, Permission.denied, &core, &effects)
       return true
@@ -337,7 +338,7 @@ struct UnpackedSnapshot: Sendable {
         bytes.append(piece)
         bytes.spill()
       }
-      // A spool tells only its reader that the disk was full, and that must not be Raft.
+      // A spool reports a full disk only when it is read. Read it now, so that the error does not first appear in Raft.
       try bytes.forEachPiece { _ in }
     }
     self.bytes = bytes

@@ -3,7 +3,8 @@ import Region
 import State
 import Wire
 
-/// An answer that is too long to be held: each piece is made off the loop, when the caller has taken the last one.
+/// A response that is too long to keep in memory: each piece is made off the loop, when the caller has taken the last
+/// one.
 struct StreamSource: Sendable {
   /// Makes the piece that begins at a position, and returns where the next one begins.
   let piece: @Sendable (_ position: Int) throws -> (bytes: [UInt8], next: Int)
@@ -43,7 +44,7 @@ extension StreamService {
       renew(id, at: core.now.instant)
       if piece.next < tasks[id]?.source?.end ?? 0 { return pump(id, &core, &effects) }
     case .failure(let error):
-      // There is no place for an error among the bytes. The caller sees that they end too early.
+      // The byte stream has no way to carry an error. The caller notices that it is truncated.
       effects.log.log(.error, "nomad", "failed to send a long answer", ["error": "\(error)"])
     }
     tasks[id]?.source = nil
@@ -52,11 +53,11 @@ extension StreamService {
   }
 }
 
-/// Lists in pieces; see `ChunkedList`.
+/// Chunked lists; see `ChunkedList`.
 extension StreamService {
-  /// Each holds the order of its rows, and keeps a version of the state alive. Further lists wait.
+  /// Each streamed list holds the order of its rows, and keeps a version of the state alive. Further lists wait.
   private static let listsMax = 64
-  /// For an address that is not trusted.
+  /// The limit for one untrusted address.
   private static let listsPerAddressMax = 16
   private static let pieceBytes = 48 << 10
 
@@ -66,7 +67,8 @@ extension StreamService {
     return core.isTrusted(host)
   }
 
-  /// A read that another agent was invited to repeat as a stream. It has done its waiting, so this does not block.
+  /// Serves a read that another agent repeats as a stream after `listNeedsStream`. The first request has already done
+  /// any blocking, so this one does not block.
   mutating func list(_ stream: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = tasks[stream.id], case .anyReplica(let row) = task.method.row else { return }
     do {
@@ -90,7 +92,7 @@ extension StreamService {
   mutating func send(
     _ rows: Rows, _ meta: QueryMeta, to id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects
   ) {
-    // Its token may have expired meanwhile.
+    // The stream may have ended meanwhile, for example because its token has expired.
     guard let task = tasks[id], task.stage != .ending else { return }
     lists[id] = task.host
     var head = ChunkedList()

@@ -8,7 +8,6 @@ import Wire
 
 /// Identifies a streaming RPC that the shell opened for HTTP.
 public struct LocalStreamID: Hashable, Sendable {
-  /// Only tells one from another; the value has no other meaning.
   public var number: UInt64
   /// The HTTP client's address.
   public var host: IPAddress
@@ -107,11 +106,11 @@ struct StreamTask: Sendable {
   let caller: Opener
   let origin: Origin
   let method: RPCMethod
-  /// What let it pass the check with ACLs on. The stream ends when that no longer holds.
+  /// The token and the target with which the stream passed the ACL check. The stream ends when they no longer pass it.
   var grant: (token: String, target: Caller.Target)?
   /// The token that a node has got in place of the caller's; empty for none.
   var delegation = ""
-  /// The connection of the node that serves it. The stream ends when that node's key is banned.
+  /// The connection of the node that serves the stream. The stream ends when that node's key is banned.
   var nodeSession: SessionID?
   /// The node of `nodeSession`, and the name of its key when the stream began.
   var nodeKey: (node: NodeID, name: String)?
@@ -149,7 +148,7 @@ struct StreamTask: Sendable {
 
 /// All streaming RPCs, and what they wait for.
 struct StreamService: Service {
-  /// Snapshots that are saved or restored at once. Each takes room on the disk.
+  /// The most snapshots that are saved or restored at once. Each takes disk space.
   static let snapshotsMax = 16
   /// A request must be complete within this time.
   static let requestTimeout = Interval.seconds(10)
@@ -164,7 +163,7 @@ struct StreamService: Service {
   private var callers: [StreamTask.Opener: StreamTaskID] = [:]
   private var nexts: [StreamHandle: StreamTaskID] = [:]
   private var tally = AddressTally()
-  /// One archive at a time is packed or unpacked, so that they leave threads and memory for the rest.
+  /// Only one archive is packed or unpacked at a time, to leave threads and memory for other work.
   var isArchiving = false
   /// The deadline of the last backup that waits for a majority to confirm this leader.
   var backupsHeldUntil: Instant?
@@ -191,7 +190,7 @@ struct StreamService: Service {
     if core.isDue(reviewAt) { review(&core, &effects) }
   }
 
-  /// What the two threads of a backup have finished: the checksum of a state that can be read, and that state packed.
+  /// The results of a backup's two threads: the checksum of the verified state, and the compressed state.
   struct PendingBackup {
     var description: (metadata: SnapshotArchiveMetadata, unixSeconds: Int64)?
     var checksum: Result<[UInt8]?, any Error>?
@@ -201,7 +200,7 @@ struct StreamService: Service {
   /// A restore waiting on Raft.
   struct PendingRestore: Sendable {
     var task: StreamTaskID
-    /// Nil once it is installed locally, and waits for a majority.
+    /// Nil once the snapshot is installed locally, and waits for a majority.
     var snapshot: UnpackedSnapshot?
   }
 

@@ -51,7 +51,7 @@ extension VariableService {
   }
 }
 
-/// When the locks on variables expire. Only the leader knows.
+/// The expiry timers of variable locks, which only the leader keeps.
 struct VariableLocks: Service {
   private var timers = DeadlineQueue<ScopedName>()
 
@@ -78,7 +78,8 @@ struct VariableLocks: Service {
     core.respond(request.caller, &effects) { reply.pack(into: &$0) }
   }
 
-  /// Twice the TTL, as in Nomad, so that the holder gives up well before anyone else can take over.
+  /// Restarts a lock's timer with twice the TTL plus the lock delay, so that the holder gives up well before anyone
+  /// else can take over.
   mutating func restart(_ key: ScopedName, _ core: borrowing ServerCore) {
     guard let lock = core.replica.state.variable(key)?.heldLock else { return timers.remove(key) }
     timers.set(key, at: core.now.instant + min(lock.lifetime + lock.lifetime + lock.delay, .hours(365 * 24)))

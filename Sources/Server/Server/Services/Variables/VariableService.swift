@@ -16,7 +16,7 @@ struct VariableService {
     let service = Self(query: query)
     let prefix = query.options.prefix
     let index = query.state.index(ofCatalog: .variables)
-    // A stranger may ask, and must not cost a pass over the table.
+    // An unauthenticated caller can make this request, and must not be able to cause a table scan.
     guard query.caller.rights.allowsSearchingVariables(in: "*") else {
       return PreparedRead(.catalog(.variables), index: index) { EncodedFields(reply: .data, Untyped()) }
     }
@@ -38,7 +38,8 @@ struct VariableService {
     }
   }
 
-  /// Whoever knows the ID of a lock can release it. It is removed before filters could probe it.
+  /// Only management tokens see locks, because a lock's ID is enough to release it. For other callers the lock is
+  /// removed before a filter could probe it.
   private var showsLocks: Bool { query.caller.rights.isManagement }
 
   private func withoutLock(_ variable: VariableRecord) -> VariableRecord {
@@ -94,7 +95,7 @@ struct VariableService {
     core.recordChange(to: [.namespaceUse(key.namespace), .rootKeyUse(variable.keyID)])
   }
 
-  /// Writes a variable on the leader's own account. Throws without an active root key.
+  /// Writes a variable as the leader's own write, without a caller. Throws without an active root key.
   static func setOwn(_ key: ScopedName, to items: NameMap<String>, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
@@ -145,7 +146,8 @@ struct VariableAnswer: Hashable, Sendable {
   let operation: VariableOperation
   let key: ScopedName
   let expectedIndex: UInt64
-  /// Who may only write learns neither the items of a conflict nor those that a lock has kept.
+  /// A caller who may only write sees neither the items of a conflicting variable nor the items kept when it takes a
+  /// lock.
   let mayRead: Bool
   let seesLocks: Bool
 

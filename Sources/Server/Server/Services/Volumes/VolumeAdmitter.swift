@@ -42,8 +42,8 @@ struct VolumeAdmitter {
     return volume
   }
 
-  /// A node has each name once, and the ready policies give the names `shop--*` to the namespace `shop`. So in any
-  /// other namespace, only a caller who may mount such a name can take it.
+  /// Volume names are unique on a node, and the ready-made policies give the names `shop--*` to the namespace `shop`.
+  /// So in any other namespace, only a caller who may mount such a name can take it.
   private func requireName(of volume: HostVolume) throws(RequestError) {
     let name = String(volume.site.name.prefix { $0 != "[" })
     guard name.contains("--"), !name.hasPrefix(volume.site.namespace + "--"),
@@ -88,7 +88,8 @@ struct VolumeAdmitter {
     return errors
   }
 
-  /// Nomad also lets the name and the plugin change, which leaves the old name on the node, and the data behind.
+  /// Merges an update with the stored volume. Unlike Nomad, this rejects a new name or plugin, which would leave the
+  /// old name and the data behind on the node.
   private func merge(into volume: inout HostVolume) throws(RequestError) {
     let id = volume.site.id.quoted
     guard let old = query.state.hostVolume(volume.key) else {
@@ -109,7 +110,7 @@ struct VolumeAdmitter {
     }
     guard errors.isEmpty else { throw refusal("validating volume \(id) update failed: \(RequestError.list(errors))") }
     volume.createTime = old.createTime
-    // No change of state will follow that the caller could wait for.
+    // A ready volume stays ready, because no later change of state would end the caller's wait.
     if old.state == HostVolume.ready { volume.state = old.state }
   }
 

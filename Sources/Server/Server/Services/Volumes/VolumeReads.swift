@@ -13,7 +13,7 @@ enum VolumeReads {
   static func list(_ wanted: VolumeSelection, _ query: StateQuery) -> PreparedRead {
     query.reading(nil, in: .hostVolumes) {
       let prefix = query.options.prefix
-      // A stranger may ask, and must not cost a pass over the table.
+      // An unauthenticated caller can make this request, and must not be able to cause a table scan.
       let seesSome = query.caller.rights.allows(.hostVolumeRead, in: "*")
       let all = (seesSome ? query.state.hostVolumes : []).filter { one in
         let isAsked = ["", one.site.nodeID].contains(wanted.node) && ["", one.nodePool].contains(wanted.pool)

@@ -12,15 +12,15 @@ import Workload
 /// Creates, registers and deletes dynamic host volumes, on the leader: it asks the volume's client, and then writes
 /// what has happened.
 ///
-/// A stored volume is only touched while no allocation has it. So it is first withheld from the planner; then the plans
-/// that were already being made are awaited; and only then does the state say whether it is in use.
+/// A stored volume is only touched while no allocation uses it. So it is first withheld from the planner; then the
+/// plans that were already being made are awaited; and only then does the state say whether it is in use.
 struct VolumeService: Service {
   private struct Operation {
     enum Stage {
-      /// For this batch of plans to be applied.
+      /// Waits for this batch of plans to be applied.
       case waiting(batch: UInt64?)
       case calling
-      /// For this entry to be applied. Its proposal answers the caller.
+      /// Waits for this entry to be applied. Its proposal answers the caller.
       case writing(LogIndex)
     }
 
@@ -139,7 +139,7 @@ struct VolumeService: Service {
     if operations.values.contains(where: { $0.volume.site.id == id }) {
       throw .refused("volume \(id) is being changed by another request; try again when that has ended")
     }
-    // What is plainly in use is not withheld, not even for a moment.
+    // Reject a volume that is already in use right away, so that it is never withheld from the planner.
     if let text = Self.refusal(of: operation, core.replica.state) { throw .refused(text) }
     operation.stage = .waiting(batch: operation.isNew ? nil : planning.openBatch)
     if !operation.isNew { planning.withhold(operation.volume, true, &core, &effects) }
@@ -210,7 +210,7 @@ struct VolumeService: Service {
       operations[number]?.volume.site.path = made.path
       operations[number]?.volume.site.bytes = made.bytes
     case .none(let text), .refused(let text):
-      // Force is for a node that cannot be reached, not for one that says no.
+      // Force is for a node that cannot be reached, not for one that rejects the request.
       let isUnreachable = answer == .none(text) || RPCErrorCode(parsing: text) == .noPathToNode
       if operation.isForced, isUnreachable { break }
       // Other endpoints answer this with 404, which here would mean that there is no such volume.
