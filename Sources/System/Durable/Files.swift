@@ -57,7 +57,7 @@ enum Files {
 
   /// Writes the parts one after another into a new file and makes its bytes durable, but not yet its name.
   static func write(_ parts: [[UInt8]], to path: String) throws(DurableError) {
-    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw failure("create", path) }
     var code: Int32 = 0
     for part in parts where code == 0 { code = writeAll(part, descriptor) }
@@ -81,7 +81,7 @@ enum Files {
 
   /// Creates a file of this size that starts with `start`, with all its blocks reserved. Durable except for its name.
   static func writeAllocated(_ start: [UInt8], bytes: Int, to path: String) throws(DurableError) {
-    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw failure("create", path) }
     var code = posix_fallocate(descriptor, 0, off_t(bytes))
     if code == 0 { code = writeAll(start, descriptor) }
@@ -223,11 +223,12 @@ enum Files {
     return unsafe stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
   }
 
-  static func takeOwner(of directory: String, for path: String) throws(DurableError) {
+  /// The owner of the directory; nil if that is this process's user and group.
+  static func otherOwner(of directory: String) throws(DurableError) -> (user: UInt32, group: UInt32)? {
     var status = stat()
     guard unsafe stat(directory, &status) == 0 else { throw failure("read the owner of", directory) }
-    guard status.st_uid != geteuid() || status.st_gid != getegid() else { return }
-    guard unsafe chown(path, status.st_uid, status.st_gid) == 0 else { throw failure("change the owner of", path) }
+    guard status.st_uid != geteuid() || status.st_gid != getegid() else { return nil }
+    return (status.st_uid, status.st_gid)
   }
 
   /// The names in a directory, sorted.

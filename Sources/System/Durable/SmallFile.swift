@@ -31,12 +31,8 @@ public struct SmallFile: Hashable, Sendable {
 
   /// Like `replace`, but gives the file the owner of its directory, for commands that root runs on a service's data.
   public func replaceForOwner(_ bytes: [UInt8]) throws(DurableError) {
-    let temporary = path + ".tmp"
     let directory = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
-    try Files.write([bytes], to: temporary)
-    try Files.takeOwner(of: directory, for: temporary)
-    try Files.rename(temporary, to: path)
-    try Files.synchronizeDirectory(directory)
+    try replace(bytes, mode: 0o600, owner: try Files.otherOwner(of: directory))
   }
 
   /// Like `replace`, with exactly this mode and, if one is given, this owner. It follows no symlink that the owner of
