@@ -114,10 +114,13 @@ extension GossipMachine {
     expanded.removeAll(keepingCapacity: true)
     defer { expandedScratch = expanded }
     guard expansionLimiter.take(0, from: peer.host, at: now) else { return count(.limit) }
-    try message.expand(
-      into: &expanded, limit: GossipLimits.decompressedDatagramBytes(compressed: message.buffer.byteCount),
-      using: &expander)
-    _ = expansionLimiter.take(expanded.count, from: peer.host, at: now)
+    do {
+      // A decompression that fails has done its work too.
+      defer { _ = expansionLimiter.take(expanded.count, from: peer.host, at: now) }
+      try message.expand(
+        into: &expanded, limit: GossipLimits.decompressedDatagramBytes(compressed: message.buffer.byteCount),
+        using: &expander)
+    }
     dispatch(
       expanded.bytes, mayExpand: false, mayContain: mayContain, from: peer, at: now, above: &above,
       effects: &effects)

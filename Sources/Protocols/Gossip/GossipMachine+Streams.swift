@@ -86,6 +86,9 @@ extension GossipMachine {
       handle(message, on: stream, at: now, above: &above, effects: &effects)
     } catch {
       let stream = streams.remove(at: index)
+      if stream.role == .inbound {
+        _ = expansionLimiter.take(stream.reader.decompressedByteCount, from: stream.peer.host, at: now)
+      }
       fail(stream, error, at: now, above: &above, effects: &effects)
     }
     recordFreshBroadcasts(at: now, above: above)

@@ -49,6 +49,8 @@ enum StreamMessage: Hashable {
 /// of unannounced length must fit into `valueBytesMax`.
 struct StreamReader {
   private(set) var buffer: [UInt8] = []
+  /// The size of the decompressed output, also if the decompression has failed.
+  private(set) var decompressedByteCount = 0
   private let expectsLabel: Bool
   private var required = 1
   private var stage = Stage.label
@@ -139,6 +141,7 @@ struct StreamReader {
 
   private mutating func expand(_ expander: inout LempelZivWelchDecoder) throws(StreamFailure) -> Bool {
     var expanded: [UInt8] = []
+    defer { decompressedByteCount = expanded.count }
     let received = buffer
     do throws(WireError) {
       let body = received.bytes.extracting(1..<received.count)
