@@ -24,7 +24,8 @@ struct TextCursor {
       throw error("the file starts with a byte order mark; save it as UTF-8 without one")
     }
     if String(validating: bytes, as: UTF8.self) == nil {
-      for (found, repaired) in zip(bytes, String(decoding: bytes, as: UTF8.self).utf8) where found == repaired {
+      for (found, repaired) in zip(bytes, String(decoding: bytes, as: UTF8.self).utf8) {
+        guard found == repaired else { break }
         advance()
       }
       throw error("this is not valid UTF-8; save the file as UTF-8")
