@@ -74,10 +74,11 @@ enum StatusCommand {
 
   private static func show(_ id: String, _ command: [String], _ call: Invocation) -> Int32 {
     var words = command
-    for option in [FlagName.verbose, .json, .noColor, .forceColor] where call.flags.bool(option) {
+    for option in [FlagName.verbose, .json, .noColor, .forceColor, .tlsSkipVerify] where call.flags.bool(option) {
       words.append("-\(option)")
     }
-    for option in [FlagName.address, .region, .namespace, .token, .t] where call.flags.isGiven(option) {
+    let tls: [FlagName] = [.caCert, .caPath, .clientCert, .clientKey, .tlsServerName]
+    for option in [FlagName.address, .region, .namespace, .token, .t] + tls where call.flags.isGiven(option) {
       words.append("-\(option)=\(call.flags.string(option))")
     }
     return Dispatcher(
