@@ -139,7 +139,7 @@ public struct DiagnosticScan {
     overview.jobs = top.prefix(Overview.rowsMax).map(\.row)
     overview.nodes = nodes.prefix(Overview.rowsMax).map(\.row)
     if max(top.count, nodes.count) > Overview.rowsMax {
-      overview.limits = "Only the first \(Overview.rowsMax) jobs and nodes are listed; the verdicts cover all."
+      overview.limits = "Only the first \(Overview.rowsMax) jobs and nodes are listed; the diagnostics cover all."
     }
     overview.activity = RecentActivity(allocation: allocation)
       .entries(jobs: all.filter(isReadable), nodes: nodes)

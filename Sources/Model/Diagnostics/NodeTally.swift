@@ -100,7 +100,7 @@ struct NodeTally {
     // A reinstalled host leaves its old node record behind, which is not worth reporting.
     let ready = Set(nodes.filter { $0.row.status == Node.ready }.map { [$0.row.name, $0.row.address] })
     let all = nodes.filter { $0.row.status != Node.down || !ready.contains([$0.row.name, $0.row.address]) }
-      .flatMap { [$0.diagnostic].compactMap(\.self) + $0.taskProblems }
+      .flatMap { [$0.diagnostic].compactMap(\.self) + $0.hostDiagnostics }
     let kinds: [(Diagnostic.Kind, String)] = [
       (.nodeDown, nodes.contains(where: \.row.isSilent) ? "are down or do not answer" : "are down"),
       (.nodeDraining, "are draining"), (.nodeIneligible, "take no new work"),
@@ -127,7 +127,7 @@ struct NodeTally {
   }
 
   /// The driver, disk and memory diagnostics of a node that is ready.
-  private var taskProblems: [Diagnostic] {
+  private var hostDiagnostics: [Diagnostic] {
     guard row.status == Node.ready else { return [] }
     let pressure = node.attribute(Pressure.attribute).map(Pressure.init)?.diagnostics(on: row.name) ?? []
     return ([driverDiagnostic].compactMap(\.self) + pressure).map { taskProblem in
