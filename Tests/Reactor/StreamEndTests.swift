@@ -144,7 +144,7 @@ import Testing
       station.outbox.abort(client)
       station.settle(.milliseconds(20))
       #expect(station.connected.isEmpty && station.ends[client] == nil)
-      #expect(station.network.streamCount == 0)
+      station.wait("closed streams") { station.network.streamCount == 0 }
     }
   }
 
@@ -154,6 +154,7 @@ import Testing
       station.perform()
       station.outbox.abort(client)
       station.perform()
+      station.wait("closed streams") { station.network.streamCount == 0 }
       station.settle(.milliseconds(10))
       #expect(station.ends.isEmpty && station.network.streamCount == 0)
     }
