@@ -17,7 +17,8 @@ public indirect enum AgentEvent: Sendable {
 
   /// Answered by `bootstrapPersisted`, in the order of the events.
   case persistBootstrap(BootstrapRecord)
-  /// The gossip snapshot only speeds up a restart. When the file has grown, it is replaced by `gossipSnapshot`.
+  /// Needs no answer, because the gossip snapshot only speeds up a restart.
+  /// When the file has grown, it is replaced by `gossipSnapshot`.
   case appendGossip([String])
   /// `keyringStored`
   case storeKeyring([[UInt8]])

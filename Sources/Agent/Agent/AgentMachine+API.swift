@@ -123,12 +123,15 @@ extension AgentMachine {
     case .join(let texts): events.append(.resolve(.join(expect(id, context), texts)))
     case .forceLeave(let node, let prune): forceLeave(node, prune: prune, id, context)
     case .bootstrap:
-      let obstacle = server?.withRegion(at: now, effects: &effects) { $0.forceBootstrap(effects: &$1) } ?? nil
+      let obstacle =
+        server?.withRegion(at: now, effects: &effects) { region, effects in
+          region.forceBootstrap(effects: &effects)
+        } ?? nil
       respond(id, context, obstacle.map { .failure(APIFailure($0, status: 409)) } ?? .done)
     case .detach(let region, let undo):
       let isSent =
-        server?.withRegion(at: now, effects: &effects) {
-          $0.detach(region, undo: undo, effects: &$1)
+        server?.withRegion(at: now, effects: &effects) { ownRegion, effects in
+          ownRegion.detach(region, undo: undo, effects: &effects)
         } ?? false
       let failure = APIFailure("region \(region) is this server's own, or its name is too long", status: 400)
       respond(id, context, isSent ? .done : .failure(failure))
@@ -287,7 +290,7 @@ extension AgentMachine {
     case .health(var answer):
       switch result {
       case .success(let bytes):
-        // An empty string is one byte: no leader is known.
+        // The reply is the leader's address. Without a leader it is empty, which takes one byte in MessagePack.
         answer.server =
           bytes.count > 1
           ? HealthAnswer.Check(isHealthy: true, message: "ok")
@@ -313,8 +316,8 @@ extension AgentMachine {
   }
 
   private mutating func forceLeave(_ node: String, prune: Bool, _ id: HTTPRequestID, _ context: APIContext) {
-    let outcome = server?.withRegion(at: now, effects: &effects) {
-      $0.forceLeave(node, prune: prune, effects: &$1)
+    let outcome = server?.withRegion(at: now, effects: &effects) { region, effects in
+      region.forceLeave(node, prune: prune, effects: &effects)
     }
     if outcome == .unknown {
       effects.log.log(.warn, "nomad", "force-leave did nothing: no member has this name, ID or address", ["node": node])
@@ -337,7 +340,9 @@ extension AgentMachine {
     case .remove(let key): change = .remove(key)
     }
     let call = expect(id, context)
-    server?.withRegion(at: now, effects: &effects) { $0.changeKeyring(call, change, effects: &$1) }
+    server?.withRegion(at: now, effects: &effects) { region, effects in
+      region.changeKeyring(call, change, effects: &effects)
+    }
   }
 
   private mutating func health(_ query: APIHealthQuery, _ id: HTTPRequestID, _ context: APIContext) {
@@ -369,7 +374,7 @@ extension AgentMachine {
 }
 
 extension HTTPRequest {
-  /// Whether reading the body may take more than a few milliseconds. Objects count, because defaults turn `{}` into a
-  /// whole group.
+  /// Whether reading the body may take more than a few milliseconds. The number of JSON objects matters too,
+  /// because defaults expand each `{}` in a job to a whole task group.
   fileprivate var isLarge: Bool { body.count > 64 << 10 || body.count { $0 == UInt8(ascii: "{") } > 256 }
 }

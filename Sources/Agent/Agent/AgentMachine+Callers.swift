@@ -120,6 +120,9 @@ extension SocketAddress {
 extension HTTPRequest {
   /// The approximate memory that the request occupies.
   var heldBytes: Int {
-    headers.reduce(1024 + target.utf8.count + body.count) { $0 + $1.name.utf8.count + $1.value.utf8.count }
+    let overheadBytes = 1024
+    return headers.reduce(overheadBytes + target.utf8.count + body.count) { sum, header in
+      sum + header.name.utf8.count + header.value.utf8.count
+    }
   }
 }

@@ -89,7 +89,7 @@ extension AgentMachine {
     events.append(.stopping("leaving the cluster"))
     client?.stop(at: now.instant, effects: &effects)
     if server == nil { return end(status: 0) }
-    server?.withRegion(at: now, effects: &effects) { $0.leave(effects: &$1) }
+    server?.withRegion(at: now, effects: &effects) { region, effects in region.leave(effects: &effects) }
   }
 
   /// A fatal error: prints the message and exits with status 1.

@@ -44,7 +44,11 @@ extension AgentMachine {
     let text = Expiry.text(of: found)
     let isNews = found != membership.expiries.announced
     membership.expiries.announced = found
-    if isNews { server?.withRegion(at: now, effects: &effects) { $0.announce(expiries: text, effects: &$1) } }
+    if isNews {
+      server?.withRegion(at: now, effects: &effects) { region, effects in
+        region.announce(expiries: text, effects: &effects)
+      }
+    }
 
     var attributes = membership.renewal == nil ? [] : [NodeAttribute(CertificateRenewal.attribute, "1")]
     if server == nil, !found.isEmpty { attributes.append(NodeAttribute(Expiry.attribute, text)) }

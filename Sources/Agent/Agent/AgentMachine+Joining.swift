@@ -56,18 +56,18 @@ extension AgentMachine {
   }
 
   mutating func joiningSecured(_ id: ConnectionID, _ peer: TLSPeer) {
-    driveDialers { [now] in $0.handleSecured(id, peer, at: now.instant, effects: &$1) }
+    driveDialers { [now] dialer, effects in dialer.handleSecured(id, peer, at: now.instant, effects: &effects) }
   }
 
   mutating func joiningReceived(_ id: ConnectionID, _ bytes: RawSpan) {
     let cluster = cluster
     membership.acceptor?.handleReceived(id, bytes, in: cluster, at: now, effects: &effects)
-    driveDialers { [now] in $0.handleReceived(id, bytes, at: now.instant, effects: &$1) }
+    driveDialers { [now] dialer, effects in dialer.handleReceived(id, bytes, at: now.instant, effects: &effects) }
   }
 
   mutating func joiningDisconnected(_ id: ConnectionID, _ end: StreamEnd) {
     membership.acceptor?.handleDisconnected(id)
-    driveDialers { [now] in $0.handleDisconnected(id, end, at: now.instant, effects: &$1) }
+    driveDialers { [now] dialer, effects in dialer.handleDisconnected(id, end, at: now.instant, effects: &effects) }
   }
 
   /// Each dialer ignores the events of connections that are not its own.

@@ -89,13 +89,17 @@ extension AgentMachine {
   /// Reports the free space in the server's data directory. Does nothing without a server.
   public mutating func serverDiskMeasured(freeBytes: Int, at now: Moment) {
     self.now = now
-    server?.withRegion(at: now, effects: &effects) { $0.recordFreeDisk(bytes: freeBytes, effects: &$1) }
+    server?.withRegion(at: now, effects: &effects) { region, effects in
+      region.recordFreeDisk(bytes: freeBytes, effects: &effects)
+    }
   }
 
   /// Completes `.storeKeyring`. `failure` is the error if the write failed.
   public mutating func keyringStored(failure: String?, at now: Moment) {
     self.now = now
-    server?.withRegion(at: now, effects: &effects) { $0.keyringStored(failure: failure, effects: &$1) }
+    server?.withRegion(at: now, effects: &effects) { region, effects in
+      region.keyringStored(failure: failure, effects: &effects)
+    }
   }
 
   /// The compacted content that can replace the gossip snapshot file.
@@ -112,15 +116,17 @@ extension AgentMachine {
     self.now = now
     switch query {
     case .joinEntries:
-      server?.withRegion(at: now, effects: &effects) {
-        $0.joinAddressesResolved(addresses, names: names, failures: failures, effects: &$1)
+      server?.withRegion(at: now, effects: &effects) { region, effects in
+        region.joinAddressesResolved(addresses, names: names, failures: failures, effects: &effects)
       }
     case .join(let call, _):
       if addresses.isEmpty { return answer(call, .join(JoinAnswer(joined: 0, errors: failures))) }
       for failure in failures {
         effects.log.log(.warn, "agent.joiner", "failed to resolve a join entry", ["error": failure])
       }
-      server?.withRegion(at: now, effects: &effects) { $0.join(call, addresses, effects: &$1) }
+      server?.withRegion(at: now, effects: &effects) { region, effects in
+        region.join(call, addresses, effects: &effects)
+      }
     case .clientServer(let name):
       for failure in failures {
         effects.log.log(.warn, "client", "cannot resolve a server name", ["name": name, "error": failure])

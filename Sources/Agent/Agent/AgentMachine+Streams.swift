@@ -273,7 +273,7 @@ extension AgentMachine {
 
   // MARK: Back-pressure
 
-  /// With more unsent bytes than this, the sources of a connection are paused. A log cannot wait, and loses lines.
+  /// With more unsent bytes than this, the sources of a connection are paused. A log monitor drops lines instead.
   private static let backlogMax = 1 << 20
   /// With more input than this waiting for its receiver, no more is read from a WebSocket or an upload.
   private static let inputMax = 256 << 10
@@ -284,8 +284,8 @@ extension AgentMachine {
   /// Whether the shell must report backlogs.
   public var hasFollowers: Bool { !followers.isEmpty || exchanges.hasStreams || dashboard.hasViewers }
 
-  /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `recordBacklog` for
-  /// each of them. Idle streams cost nothing.
+  /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `recordBacklog`
+  /// for each of them. Idle streams cost nothing.
   public mutating func takeFedConnections() -> [ConnectionID] {
     defer { fedConnections = [] }
     return fedConnections.union(backlogs.keys).sorted()

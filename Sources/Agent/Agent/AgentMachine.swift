@@ -7,7 +7,8 @@ import Region
 import Server
 
 /// One agent without IO: a server, a client or both, and the HTTP API. The daemon and the simulator drive this same
-/// state machine, so what is simulated is what ships.
+/// state machine, so what is simulated is what ships. The code that drives it and does its I/O is called
+/// the shell, and a turn is one iteration of the shell's event loop.
 ///
 /// Calling order: pass what happened to the `handle...` methods. At the end of a turn call `endTurn` and carry out
 /// `takeEvents()`, again until there are none. Then carry out `effects.outbox`, give the disk `takeStorage()` when it
@@ -197,7 +198,7 @@ public struct AgentMachine: ~Copyable {
 
   /// Lets a simulation change the server directly.
   package mutating func changeServer(_ body: (inout ServerMachine, Moment, inout Effects) -> Void) {
-    server?.change { body(&$0, now, &effects) }
+    server?.change { machine in body(&machine, now, &effects) }
   }
 
   // MARK: The turn

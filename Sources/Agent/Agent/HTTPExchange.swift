@@ -15,7 +15,7 @@ struct HTTPExchange {
     case processing
     /// The first message of the WebSocket will bring the token, with which the request is routed again. -> processing
     case awaitingHandshake(HTTPRequest)
-    /// The server, a peer or the shell has yet to answer. -> processing
+    /// The server, a peer or the I/O layer has yet to answer. -> processing
     case calling(PendingCall)
     /// The response comes out of a streaming RPC. -> processing
     case streaming(HTTPStream)

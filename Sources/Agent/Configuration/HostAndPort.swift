@@ -126,12 +126,17 @@ extension HostText {
     }
     if text.contains("://") || input.contains("://") { throw refused("is a URL; remove the scheme and the path") }
     if text.contains(":") { throw refused("is not an IPv6 address; write [address]:port") }
-    if text.utf8.allSatisfy({ $0.isDigit || $0 == 46 }) { throw refused("is not an IPv4 address; correct it") }
+    if text.utf8.allSatisfy({ $0.isDigit || $0 == UInt8(ascii: ".") }) {
+      throw refused("is not an IPv4 address; correct it")
+    }
     let labels = text.split(separator: ".", omittingEmptySubsequences: false)
+    // A name consists of digits, `-`, `.`, `_` and ASCII letters. Its last label may be empty, as in `example.com.`.
     guard text.utf8.count <= Self.nameBytesMax,
       text.utf8.allSatisfy({ $0.isDigit || $0 == 45 || $0 == 46 || $0 == 95 || ($0 | 0x20) >= 97 && ($0 | 0x20) <= 122 }
       ),
-      labels.enumerated().allSatisfy({ (1...63).contains($1.utf8.count) || $0 > 0 && $0 == labels.count - 1 })
+      labels.enumerated().allSatisfy({ position, label in
+        (1...63).contains(label.utf8.count) || position > 0 && position == labels.count - 1
+      })
     else {
       throw refused("is neither an IP address nor a host name; correct it")
     }

@@ -8,6 +8,7 @@ extension String {
     // The first word is the program, unless a variable was put before it as in a shell.
     let words = command.flatMap { $0.split(separator: "=") }.dropFirst()
     let values = words.filter { $0.count > 5 && !$0.hasPrefix("--") }
-    return values.sorted { $0.count > $1.count }.reduce(self) { $0.replacing($1, with: Self.redaction) }
+    return values.sorted { $0.count > $1.count }
+      .reduce(self) { message, value in message.replacing(value, with: Self.redaction) }
   }
 }

@@ -90,13 +90,13 @@ public struct DashboardMachine {
   public mutating func handleAbandoned(_ id: HTTPRequestID, at now: Moment) {
     guard let number = viewers[id.connection]?[id] else { return }
     forget(id)
-    change(number, at: now) { $0.remove(id, &$1) }
+    change(number, at: now) { session, port in session.remove(id, &port) }
   }
 
   /// Reports that the connection's send buffer is full, or has drained.
   public mutating func handleBacklog(of connection: ConnectionID, isFull: Bool, at now: Moment) {
     for (id, number) in (viewers[connection] ?? [:]).sorted(by: { $0.key < $1.key }) {
-      change(number, at: now) { $0.pause(id, isFull, &$1) }
+      change(number, at: now) { session, port in session.pause(id, isFull, &port) }
     }
   }
 
@@ -109,7 +109,7 @@ public struct DashboardMachine {
 
   /// The answer to `.call`; a failure is the RPC's error.
   public mutating func handleAnswer(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, at now: Moment) {
-    change(ticket.owner.number, at: now) { $0.answered(ticket, result, &$1) }
+    change(ticket.owner.number, at: now) { session, port in session.answered(ticket, result, &port) }
   }
 
   /// Bytes of a stream of `.open`, in any chunks.
@@ -131,18 +131,18 @@ public struct DashboardMachine {
 
   private mutating func deliver(_ news: StreamUpdate, on ticket: DashboardTicket, at now: Moment) {
     if case .bytes(let bytes) = news, sessions[ticket.owner.number] != nil { bytesLeft -= bytes.count }
-    change(ticket.owner.number, at: now) { $0.received(ticket, news, &$1) }
+    change(ticket.owner.number, at: now) { session, port in session.received(ticket, news, &port) }
   }
 
   /// The outcome of `.work`.
   public mutating func handleFinished(_ outcome: DashboardWork.Outcome, at now: Moment) {
-    change(outcome.session, at: now) { $0.finished(outcome.product, &$1) }
+    change(outcome.session, at: now) { session, port in session.finished(outcome.product, &port) }
   }
 
   /// Refreshes the overviews after a change of server status or leadership, which no Raft log entry would signal.
   public mutating func handleServersChanged(at now: Moment) {
     for number in feeds.values.map(\.owner.number).sorted() {
-      change(number, at: now) { ($0 as? OverviewFeed)?.askAgain(&$1) }
+      change(number, at: now) { session, port in (session as? OverviewFeed)?.askAgain(&port) }
     }
   }
 

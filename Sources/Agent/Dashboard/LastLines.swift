@@ -26,6 +26,7 @@ struct LastLines {
 
   private static let diagnosticsMax = 20
   private static let linesMax = 5
+  private static let lineLengthMax = 300
   private static let tail: Int64 = 4096
   private static let patience = Interval.seconds(5)
   /// The minimum interval between two fetches for one diagnostic, however fast its task crashes.
@@ -112,7 +113,7 @@ struct LastLines {
     }
   }
 
-  /// Without colours and other control characters, and at most 300 characters long.
+  /// Without colours and other control characters, and cut off after `lineLengthMax` characters.
   static func plain(_ line: String) -> String {
     var text = String.UnicodeScalarView()
     var rest = line.unicodeScalars.prefix(1000)
@@ -127,7 +128,7 @@ struct LastLines {
         text.append(scalar == "\t" ? " " : scalar)
       }
     }
-    return text.count > 300 ? String(text.prefix(300)) + "…" : String(text)
+    return text.count > lineLengthMax ? String(text.prefix(lineLengthMax)) + "…" : String(text)
   }
 }
 

@@ -142,7 +142,7 @@ struct LogStream {
   /// Drops the first line, because a tail usually starts in the middle of a line.
   private mutating func dropCutLine(of text: inout ArraySlice<UInt8>) {
     isCut = true
-    if let end = text.dropLast().firstIndex(of: 0x0A) { text = text[(end + 1)...] }
+    if let end = text.dropLast().firstIndex(of: UInt8(ascii: "\n")) { text = text[(end + 1)...] }
   }
 
   /// The offsets of `times` are indices of `text`.
@@ -154,11 +154,11 @@ struct LogStream {
       while let next = times.first, next.offset <= rest.startIndex { time = times.removeFirst().time }
       if partial.isEmpty { partialTime = time }
       let room = rest.prefix(Self.lineBytesMax - partial.count)
-      let end = room.firstIndex(of: 0x0A)
+      let end = room.firstIndex(of: UInt8(ascii: "\n"))
       partial += room[..<(end ?? room.endIndex)]
       rest = rest[(end.map { $0 + 1 } ?? room.endIndex)...]
       guard end != nil || partial.count == Self.lineBytesMax else { continue }
-      let line = partial.last == 0x0D ? partial.dropLast() : partial[...]
+      let line = partial.last == UInt8(ascii: "\r") ? partial.dropLast() : partial[...]
       lines.append(Line(text: String(decoding: line, as: UTF8.self), time: partialTime))
       partial = []
     }

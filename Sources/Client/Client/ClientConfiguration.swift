@@ -19,7 +19,7 @@ public struct ClientConfiguration: Sendable {
   public var rules = AllocationRules()
   /// Servers given as addresses, in the order to try them.
   public var servers: [SocketAddress] = []
-  /// Servers given by name, as the operator wrote them; the shell resolves them when needed.
+  /// Servers given by name, as the operator wrote them; the I/O layer resolves them when needed.
   public var serverNames: [String] = []
   /// How long the client looks for its first server before it gives up; nil for ever.
   public var joinTimeMax: Interval?
@@ -28,7 +28,7 @@ public struct ClientConfiguration: Sendable {
   /// Keep a blocking allocation query open, as every Nomad client does. This also keeps the session alive over which
   /// servers push their list.
   public var watchesAllocations = true
-  /// Report `ClientStats.Stats` requests from servers as events for the shell to answer; otherwise reject them.
+  /// Report `ClientStats.Stats` requests from servers as events for the I/O layer to answer; otherwise reject them.
   public var servesStatistics = false
   /// Whether the client checks ACL tokens, and how long it caches them.
   public var acl = ACLSettings()

@@ -248,6 +248,25 @@ struct ClientCore: Sendable {
   }
 }
 
+/// The public, read-only view of `ClientCore`.
+extension ClientMachine {
+  /// As given to `init`, with the node as `setHost` last described it.
+  public var configuration: ClientConfiguration { core.configuration }
+  /// Identity and last server list, to be kept on disk.
+  public var persisted: ClientPersistedState { core.persisted }
+  /// The state of the registration.
+  public var status: ClientStatistics { core.status }
+  /// The token that this node presents to its servers.
+  public var ownToken: String { core.token }
+  /// Whether `takeEvents` would return any.
+  public var hasEvents: Bool { !core.events.isEmpty }
+  /// The traces given to `restore` that have no record, and that the servers have not decided about yet.
+  public var unclaimedAllocations: Set<AllocationID> { core.allocations.restored.unclaimed }
+
+  /// Whether a streaming RPC is about this node or one of its allocations, so that `openStream` needs no server.
+  public func serves(_ method: RPCMethod, request: [UInt8]) -> Bool { core.servesStream(method, request: request) }
+}
+
 /// The result of a call, with its bytes.
 enum Answer: Hashable, Sendable {
   case reply([UInt8])

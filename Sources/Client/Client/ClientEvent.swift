@@ -4,7 +4,7 @@ import RPC
 import Wire
 import Workload
 
-/// What a client reports to its shell.
+/// What a client reports to its I/O layer.
 public enum ClientEvent: Hashable, Sendable {
   /// A server has accepted the registration. Also sent after each later one.
   case registered

@@ -7,11 +7,11 @@ import Workload
 /// A client agent. It registers its node, sends heartbeats, keeps its server list current, also from lists that servers
 /// push, and decides which tasks run on its host. Does no IO.
 ///
-/// Calling order: the shell passes each input to the matching `handle...` method and calls `handleTimeout` when
+/// Calling order: the I/O layer passes each input to the matching `handle...` method and calls `handleTimeout` when
 /// `deadline` has passed; after each call it takes `takeEvents()`. To start, call `handleTimeout` once after `init`.
 ///
 /// Each part owns its state and sees only `ClientCore`. This file contains only the wiring between the parts. They are
-/// private, so that the type cannot be extended.
+/// private, so that no extension in another file can change them.
 public struct ClientMachine: Sendable {
   private(set) var core: ClientCore
   private var heartbeats: Heartbeats
@@ -41,27 +41,16 @@ public struct ClientMachine: Sendable {
     heartbeats = Heartbeats(&core, &effects)
   }
 
-  /// As given to `init`, with the node as `setHost` last described it.
-  public var configuration: ClientConfiguration { core.configuration }
-  /// Identity and last server list, to be kept on disk.
-  public var persisted: ClientPersistedState { core.persisted }
-  /// The state of the registration.
-  public var status: ClientStatistics { core.status }
-  /// The token that this node presents to its servers.
-  public var ownToken: String { core.token }
   /// A snapshot of the client's metrics.
   public var metrics: ClientMetrics {
     ClientMetrics(core: core, eligibility: heartbeats.eligibility, restartTimes: restarts.times)
   }
 
-  /// Removes and returns the events that the shell must handle, in order.
+  /// Removes and returns the events that the I/O layer must handle, in order.
   public mutating func takeEvents() -> [ClientEvent] {
     defer { core.events.removeAll() }
     return core.events
   }
-
-  /// Whether `takeEvents` would return any.
-  public var hasEvents: Bool { !core.events.isEmpty }
 
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
@@ -130,7 +119,7 @@ public struct ClientMachine: Sendable {
     takeRPCEvents(at: now, effects: &effects)
   }
 
-  /// Call it when `deadline` has passed, and once in a turn at most: it renews the turn's budget.
+  /// Call it when `deadline` has passed, at most once per event loop turn: it renews the `WorkMeter` budget.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     core.allocations.workLeft = WorkMeter.turnLimit
     core.rpc.handleTimeout(at: now, effects: &effects)
@@ -160,9 +149,6 @@ public struct ClientMachine: Sendable {
     core.emit(core.allocations.restore(records, traces: traces, at: now, &effects))
     settle(&effects)
   }
-
-  /// The traces given to `restore` that have no record, and that the servers have not decided about yet.
-  public var unclaimedAllocations: Set<AllocationID> { core.allocations.restored.unclaimed }
 
   /// Handles the outcome of a `.task` directive, or a report about a running task.
   public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Instant, effects: inout Effects) {
@@ -330,9 +316,6 @@ public struct ClientMachine: Sendable {
   }
 
   // MARK: Streams
-
-  /// Whether a streaming RPC is about this node or one of its allocations, so that `openStream` needs no server.
-  public func serves(_ method: RPCMethod, request: [UInt8]) -> Bool { core.servesStream(method, request: request) }
 
   /// Opens a streaming RPC here, if this client `serves` it, or else at the first reachable server. `.streamBytes`
   /// events and one `.streamEnded` follow.
@@ -592,7 +575,7 @@ public struct ClientMachine: Sendable {
     guard call.method != .clientStatsStats else { return core.emit(.statisticsRequested(call.id)) }
     var directives: [TaskDirective] = []
     let answer = call.serve(&heartbeats, &restarts, &core, into: &directives)
-    // The record is written first.
+    // Store the allocation's record before the directives restart or signal its tasks.
     if call.method == .allocationsRestart || call.method == .allocationsSignal { settle(&effects) }
     core.emit(directives.map { .task($0) })
     if let answer { core.answer(call.id, answer, &effects) }

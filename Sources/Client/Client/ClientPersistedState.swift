@@ -39,7 +39,7 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   /// Creates a state without an identity, to decode into.
   public init() {}
 
-  /// The shell creates the identity from the operating system's random source, since it contains a secret.
+  /// The I/O layer creates the identity from the operating system's random source, since it contains a secret.
   public init(
     nodeID: String, secretID: String, machineID: String = "", signedIdentity: String = "",
     servers: [SocketAddress] = []

@@ -9,7 +9,7 @@ import Workload
 public struct RunnerSettings: Sendable {
   /// Contains a directory for each allocation.
   public var allocations: String
-  /// Records of running tasks; accessible only to the agent.
+  /// The directory with the state files ("records") of tasks, networks and images; accessible only to the agent.
   public var records: String
   /// The directory of `AllocationRecords`.
   public var allocationRecords: String
@@ -134,7 +134,7 @@ public final class TaskRunner {
     records = AllocationRecords(settings.allocationRecords, on: loop)
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
-    hooks = HookRunner(on: loop, settings: settings, removal: removal) { report($0, .hook($1)) }
+    hooks = HookRunner(on: loop, settings: settings, removal: removal) { id, outcome in report(id, .hook(outcome)) }
     // Task users can traverse the directory of allocations but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
       let isNew = unsafe mkdir(path, mode) == 0
@@ -145,7 +145,9 @@ public final class TaskRunner {
     }
     standby = StandbyLogger(settings, on: loop)
     ports = EngineFirewallWatch(settings, on: loop)
-    networks = GroupNetworks(settings, on: loop) { report(TaskID(allocation: $0, task: ""), .network($1)) }
+    networks = GroupNetworks(settings, on: loop) { allocation, outcome in
+      report(TaskID(allocation: allocation, task: ""), .network(outcome))
+    }
     images = ImageStore(settings, on: loop)
     images.garbageCollector.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
     cores.processes = { [weak self] in self?.processes(of: $0) }

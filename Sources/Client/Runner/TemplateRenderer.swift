@@ -16,6 +16,7 @@ final class TemplateRenderer {
 
   /// Half of the pool, which also plans, reads files and looks up names.
   private static let threadsMax = 2
+  private static let batchCountMax = 32
 
   init(on loop: Loop, report: @escaping (TaskID, HookOutcome) -> Void) {
     self.loop = loop
@@ -42,7 +43,7 @@ final class TemplateRenderer {
     while running.count < Self.threadsMax, let index = lanes.firstIndex(where: { !running.contains($0.owner) }) {
       var lane = lanes.remove(at: index)
       // Quick renderings are batched, because the client scans all its allocations after each turn.
-      let items = Array(lane.items.prefix(32))
+      let items = Array(lane.items.prefix(Self.batchCountMax))
       lane.items.removeFirst(items.count)
       if !lane.items.isEmpty { lanes.append(lane) }
       running.insert(lane.owner)

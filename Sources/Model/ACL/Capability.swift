@@ -7,7 +7,9 @@ public protocol Capability: RawRepresentable<UInt8>, CaseIterable, Hashable, Sen
 extension Capability {
   /// As a policy spells it: `list-jobs` for `listJobs`.
   public var name: String {
-    "\(self)".reduce(into: "") { $0 += $1.isUppercase ? "-" + $1.lowercased() : String($1) }
+    "\(self)".reduce(into: "") { text, letter in
+      text += letter.isUppercase ? "-" + letter.lowercased() : String(letter)
+    }
   }
 }
 

@@ -43,7 +43,9 @@ public struct ACLPolicy: ACLObject {
     /// Whether the identity of `scope` has the policy.
     public func covers(_ scope: TaskScope) -> Bool {
       !namespace.isEmpty && namespace == scope.namespace
-        && zip([job, group, task], [scope.job, scope.group, scope.task]).allSatisfy { $0.isEmpty || $0 == $1 }
+        && zip([job, group, task], [scope.job, scope.group, scope.task]).allSatisfy { bound, actual in
+          bound.isEmpty || bound == actual
+        }
     }
   }
 

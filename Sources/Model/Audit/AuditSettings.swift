@@ -17,12 +17,12 @@ public struct AuditSettings: Hashable, Sendable {
   /// Rotated files to keep besides the current one; 0 keeps all.
   public var rotateFiles = 10
 
-  /// Also bounds the lines of attempts where files have no limit of their own.
+  /// If `rotateBytes` is 0, the quota for refused and failed requests is derived from this size instead.
   public static let defaultRotateBytes = 10 << 20
 
   public init() {}
 
-  /// The file that takes the lines of attempts once they have used their share of the current one:
+  /// The file that takes refused and failed requests once they have used their share of the current one:
   /// `audit-overflow.log` beside `audit.log`.
   public var overflowPath: String {
     let name = path.lastIndex(of: "/").map { path.index(after: $0) } ?? path.startIndex

@@ -66,7 +66,7 @@ struct DeploymentDiagnostics {
   private func blame(_ allocation: Allocation, in diagnostic: inout Diagnostic) {
     if let taskProblem = TaskProblem.all(in: allocation, at: now).first {
       diagnostic.cause = sentences(taskProblem.summary, taskProblem.detail)
-      return taskProblem.name(in: &diagnostic)
+      return taskProblem.attach(to: &diagnostic)
     }
     let states = allocation.taskStates()
     let reason =
@@ -82,7 +82,7 @@ struct DeploymentDiagnostics {
     }
     diagnostic.cause = sentences(
       "Its instance on \(allocation.nodeName) \(what).", allocation.serviceProblem?.asSentence ?? usual)
-    diagnostic.name(allocation)
+    diagnostic.setAllocation(allocation)
     diagnostic.actions.append(
       Diagnostic.Action(.allocation, "Events", diagnostic.command("alloc status", diagnostic.allocationID.shortID)))
   }

@@ -42,7 +42,7 @@ struct JobDiagnostics {
       var diagnostic = tally.diagnostic(.unplaced, group?.running ?? 0 > 0 ? .warning : .error, summary)
       diagnostic.group = name
       diagnostic.since = evaluation.createTime.unixMilliseconds
-      // The scheduler's sentence begins with the counts.
+      // The scheduler's reason begins with counts that `summary` already gives, so only the rest is used.
       diagnostic.cause = (metric.reason.after(" placed; ") ?? Self.cause(from: metric)).asSentence
       diagnostic.remedy = remedy(forOversized: name, metric) ?? Self.remedy(for: metric)
       diagnostic.actions = [diagnostic.edit]
@@ -78,7 +78,7 @@ struct JobDiagnostics {
       ? "The instance\(whose) cannot be placed." : "None of the \(wanted) instances\(whose) can be placed."
   }
 
-  /// Nomad's scheduler names no node and no amount.
+  /// The fallback for a failure recorded by Nomad's scheduler, which gives counts of nodes but no `reason`.
   private static func cause(from metric: PlacementMetric) -> String {
     guard metric.nodesEvaluated > 0 else { return "no node of its datacenters and node pool is ready" }
     let short = metric.dimensionExhausted.map { "\($0.name) is exhausted on \(counted($0.value, "node"))" }
@@ -146,7 +146,7 @@ struct JobDiagnostics {
     if case .probation = taskProblem.phase, taskProblem.restarts == 1 { isMild = true }
     var diagnostic = tally.diagnostic(
       taskProblem.isWaiting ? .stalled : .crashing, isMild ? .warning : .error, taskProblem.summary)
-    taskProblem.name(in: &diagnostic)
+    taskProblem.attach(to: &diagnostic)
     diagnostic.deploymentID = taskProblem.allocation.deploymentID?.description ?? ""
     diagnostic.since = taskProblem.since.unixMilliseconds
     diagnostic.remedy = taskProblem.remedy
@@ -198,7 +198,7 @@ struct JobDiagnostics {
   private func memoryKill(in group: JobTally.Group) -> Diagnostic? {
     guard let kill = group.memoryKill, group.taskProblems[kill.task] == nil else { return nil }
     var diagnostic = tally.diagnostic(.outOfMemory, .warning, kill.summary)
-    kill.name(in: &diagnostic)
+    kill.attach(to: &diagnostic)
     diagnostic.since = kill.lastAt.unixMilliseconds
     diagnostic.cause = sentences(kill.detail, "It is running again.")
     diagnostic.remedy = kill.remedy
@@ -210,7 +210,7 @@ struct JobDiagnostics {
     guard group.outOfReach > 0, let allocation = group.unknown?.example else { return nil }
     let summary = "The state of \(counted(group.outOfReach, "instance")) is unknown."
     var diagnostic = tally.diagnostic(.instancesUnknown, group.running > 0 ? .warning : .error, summary)
-    diagnostic.name(allocation)
+    diagnostic.setAllocation(allocation)
     diagnostic.since = allocation.modifyTime.unixMilliseconds
     diagnostic.cause = "The node \(allocation.nodeName) is disconnected, and the group's disconnect block waits for it."
     let stop = diagnostic.command("alloc stop", diagnostic.allocationID.shortID)
@@ -219,9 +219,9 @@ struct JobDiagnostics {
   }
 
   private func templateGap(in group: JobTally.Group) -> Diagnostic? {
-    guard let allocation = group.incomplete, let gap = allocation.templateProblem else { return nil }
-    var diagnostic = tally.diagnostic(.templateIncomplete, .warning, gap.asSentence)
-    diagnostic.name(allocation)
+    guard let allocation = group.incomplete, let problem = allocation.templateProblem else { return nil }
+    var diagnostic = tally.diagnostic(.templateIncomplete, .warning, problem.asSentence)
+    diagnostic.setAllocation(allocation)
     diagnostic.cause = "The task runs without that value, or with an old one."
     diagnostic.remedy =
       "Correct the name, or provide what it names and let the job read it. If it may be absent, say so in the "
@@ -262,7 +262,7 @@ struct JobDiagnostics {
     }
     let summary = "\(subject)\(whose) \(count == 1 ? "is" : "are") not healthy in Consul."
     var diagnostic = tally.diagnostic(.serviceUnhealthy, group.running > 0 ? .warning : .error, summary)
-    diagnostic.name(allocation)
+    diagnostic.setAllocation(allocation)
     diagnostic.deploymentID = allocation.deploymentID?.description ?? ""
     diagnostic.since = allocation.modifyTime.unixMilliseconds
     diagnostic.cause = "On \(allocation.nodeName), \(taskProblem.asClause)."
@@ -276,7 +276,7 @@ struct JobDiagnostics {
   private func paused(_ task: String, of allocation: Allocation, in group: JobTally.Group) -> Diagnostic {
     let summary = "The container of task \(task.asClause) is paused on \(allocation.nodeName)."
     var diagnostic = tally.diagnostic(.containerPaused, group.running > 0 ? .warning : .error, summary)
-    diagnostic.name(allocation)
+    diagnostic.setAllocation(allocation)
     diagnostic.since = allocation.modifyTime.unixMilliseconds
     diagnostic.cause = "Somebody has paused it through its engine, so it does no work and answers no request."
     diagnostic.remedy = "Let it go on with 'docker unpause' or 'podman unpause' on that node."
@@ -307,7 +307,7 @@ struct JobDiagnostics {
     -> Diagnostic
   {
     var diagnostic = tally.diagnostic(.checksFailing, group.running > 0 ? .warning : .error, summary)
-    diagnostic.name(allocation)
+    diagnostic.setAllocation(allocation)
     diagnostic.deploymentID = allocation.deploymentID?.description ?? ""
     diagnostic.since = (allocation.failingChecks.first?.since ?? allocation.modifyTime).unixMilliseconds
     let isCanary = allocation.health?.isCanary == true && isDeploying(allocation)
@@ -362,7 +362,7 @@ struct JobDiagnostics {
     diagnostic.childID = run.job.key.id
     diagnostic.since = run.job.submitTime.unixMilliseconds
     if let allocation = run.recent.first(where: { !$0.isTerminal }), let task = allocation.group?.tasks.first?.name {
-      diagnostic.name(allocation)
+      diagnostic.setAllocation(allocation)
       let logs = diagnostic.command("alloc logs -stderr", diagnostic.allocationID.shortID, task)
       diagnostic.actions.append(Diagnostic.Action(.logs, "Logs", logs))
     }
@@ -387,7 +387,7 @@ struct JobDiagnostics {
     if let taskProblem = taskProblems.first(where: { !$0.isWaiting }) {
       diagnostic.cause = sentences(taskProblem.summary, taskProblem.detail)
       diagnostic.remedy = taskProblem.remedy
-      taskProblem.name(in: &diagnostic)
+      taskProblem.attach(to: &diagnostic)
     }
     if !job.isParameterized {
       diagnostic.actions.append(

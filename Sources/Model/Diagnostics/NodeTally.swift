@@ -130,8 +130,8 @@ struct NodeTally {
   private var hostDiagnostics: [Diagnostic] {
     guard row.status == Node.ready else { return [] }
     let pressure = node.attribute(Pressure.attribute).map(Pressure.init)?.diagnostics(on: row.name) ?? []
-    return ([driverDiagnostic].compactMap(\.self) + pressure).map { taskProblem in
-      var diagnostic = taskProblem
+    return ([driverDiagnostic].compactMap(\.self) + pressure).map { original in
+      var diagnostic = original
       diagnostic.nodeID = row.id
       diagnostic.actions = [Diagnostic.Action(.node, "Node", "nomad node status -verbose \(row.id.shortID)")]
       return diagnostic

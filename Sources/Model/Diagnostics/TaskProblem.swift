@@ -329,7 +329,7 @@ final class TaskProblem {
       return
         "Create it with 'nomad var put -namespace=\(need.namespace) \(need.path) KEY=VALUE', or correct the template."
     }
-    // The identity of a child names its parent.
+    // A periodic or dispatched child has the workload identity of its parent, so paths and policies name the parent.
     let job = allocation.job.flatMap { $0.parentID.isEmpty ? nil : $0.parentID } ?? allocation.jobKey.id
     let own = "Keep the job's variables at nomad/jobs/\(job), which it may read"
     guard isPlain, need.reason == .deniedVariable else { return own + ", or bind a policy to the job." }
@@ -342,8 +342,8 @@ final class TaskProblem {
   }
 
   /// Makes this task the one that the diagnostic's actions and lines are about, and adds the action that shows more.
-  func name(in diagnostic: inout Diagnostic) {
-    diagnostic.name(allocation)
+  func attach(to diagnostic: inout Diagnostic) {
+    diagnostic.setAllocation(allocation)
     diagnostic.task = task
     let id = diagnostic.allocationID.shortID
     guard let ranAt else {
@@ -355,7 +355,7 @@ final class TaskProblem {
 }
 
 extension Diagnostic {
-  mutating func name(_ allocation: Allocation) {
+  mutating func setAllocation(_ allocation: Allocation) {
     allocationID = "\(allocation.id)"
     group = allocation.groupName
     nodeID = allocation.nodeID?.description ?? ""

@@ -19,7 +19,7 @@ struct VolumeUse {
     for request in allocation.group?.volumes.values ?? [] where request.type == "host" && !request.isReadOnly {
       let name = request.sourceName(forIndex: allocation.index ?? 0)
       var byNode = stays[name] ?? [:]
-      // Moved out, so that changing it copies nothing.
+      // Leaves `byNode` as the only reference, which avoids a copy on write.
       stays[name] = nil
       var stay = byNode[node] ?? Stay(newest: allocation, firstIndex: allocation.createIndex, isLive: false)
       if allocation.createIndex > stay.newest.createIndex { stay.newest = allocation }
@@ -46,7 +46,7 @@ extension JobDiagnostics {
       let before = old.value.newest.nodeName
       let now = new.value.newest.nodeName
       var diagnostic = tally.diagnostic(.volumeChanged, .warning, "Group \(group.name) got another volume than before.")
-      diagnostic.name(new.value.newest)
+      diagnostic.setAllocation(new.value.newest)
       diagnostic.since = new.value.newest.createTime.unixMilliseconds
       diagnostic.cause =
         "It now uses the volume \(name) on \(now). What it wrote earlier is in the \(name) on \(before)."

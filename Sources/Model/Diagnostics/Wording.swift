@@ -49,11 +49,11 @@ extension String {
       word.prefix(while: \.isHexDigit).count == 64 ? "\(word.prefix(12))\(word.dropFirst(64))" : String(word)
     }
     let line: String = words.joined(separator: " ")
-    let ends = words.indices.filter { words[$0].hasSuffix(":") }
+    let clauseEnds = words.indices.filter { words[$0].hasSuffix(":") }
     let keptClauses = 5
-    guard line.count > 200, ends.count > keptClauses else { return line }
+    guard line.count > 200, clauseEnds.count > keptClauses else { return line }
     var kept = words
-    kept.replaceSubrange((ends[0] + 1)...ends[ends.count - keptClauses], with: ["…"])
+    kept.replaceSubrange((clauseEnds[0] + 1)...clauseEnds[clauseEnds.count - keptClauses], with: ["…"])
     return kept.joined(separator: " ")
   }
 

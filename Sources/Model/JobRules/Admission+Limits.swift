@@ -8,6 +8,9 @@ extension Admission {
   static let jobBytesMax = 8 << 20
   /// The approximate size that a port or a task adds to each allocation.
   private static let partBytes = 256
+  /// The approximate memory that the planner needs for a constraint, affinity or spread, besides its text.
+  private static let ruleOverheadBytes = 128
+  private static let datacenterOverheadBytes = 16
 
   /// The limits that a stored job exceeds. Call this after changing the counts or size of a job that has passed
   /// `validationResult(on:in:)`.
@@ -30,9 +33,10 @@ extension Admission {
     }
     // The planner prepares these for each group anew.
     let conditions = job.constraints + job.affinities.map(\.condition)
-    var shared: Int = conditions.reduce(0) { $0 + 128 + $1.left.utf8.count + $1.right.utf8.count }
-    for spread in job.spreads { shared += 128 + spread.byteCount }
-    for name in job.datacenters { shared += 16 + name.utf8.count }
+    var shared = 0
+    for rule in conditions { shared += Self.ruleOverheadBytes + rule.left.utf8.count + rule.right.utf8.count }
+    for spread in job.spreads { shared += Self.ruleOverheadBytes + spread.byteCount }
+    for name in job.datacenters { shared += Self.datacenterOverheadBytes + name.utf8.count }
     if shared * job.groups.count > 2 * Self.jobBytesMax {
       errors.append(
         "the job's constraints, affinities, spreads and datacenters take \(shared) bytes for each of "

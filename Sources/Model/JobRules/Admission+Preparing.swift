@@ -75,7 +75,7 @@ struct NameParts {
   var task = "group"
 
   func filled(into name: String) -> String {
-    guard name.utf8.contains(0x24) else { return name }
+    guard name.utf8.contains(UInt8(ascii: "$")) else { return name }
     var rest = Substring(name)
     var result = ""
     // A name that grows beyond this is refused anyway.

@@ -46,7 +46,9 @@ extension FieldDeclaration {
   fileprivate func posted(_ given: JSONValue?) -> JSONValue {
     if stage == .posted { return given ?? nil }
     let isEarly = stage == .always || stage == .managed
-    if let given, !given.isNull, !isEarly || !isEmpty(given) { return filled(given) { $0.posted($1) } }
+    if let given, !given.isNull, !isEarly || !isEmpty(given) {
+      return filled(given) { schema, block in schema.posted(block) }
+    }
     guard isEarly else { return nil }
     if case .part(let schema) = kind { return .object(schema.posted(JSONObject())) }
     return initial
@@ -54,7 +56,7 @@ extension FieldDeclaration {
 
   fileprivate func stored(_ given: JSONValue?, isDraft: Bool) -> JSONValue {
     if stage != .managed, stage != .obsolete, let given, !given.isNull, !isEmpty(given) {
-      return filled(given) { $0.stored($1, isDraft: isDraft) }
+      return filled(given) { schema, block in schema.stored(block, isDraft: isDraft) }
     }
     if isDraft, stage == .leader { return kind.zero }
     if case .part(let schema) = kind { return .object(schema.stored(JSONObject(), isDraft: isDraft)) }

@@ -14,8 +14,8 @@ public struct FieldDeclaration: Sendable {
     case map(MapSyntax)
     /// A map of string lists.
     case lists
-    /// Anything. Its numbers are stored as floats, as by Go's decoder: jobs are compared by value, so a 7 that changed
-    /// from integer to float would create a new job version.
+    /// A free-form block, such as a driver's `config`. Its numbers are stored as floats, as by Go's decoder: jobs are
+    /// compared by value, so a 7 that changed from integer to float would create a new job version.
     case tree
     /// Anything, passed on unchanged.
     case any

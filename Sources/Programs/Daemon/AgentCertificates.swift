@@ -36,7 +36,7 @@ struct AgentCertificates {
       throw StartFailure(sentence: "tls: \(error); check tls_cipher_suites and \(tls.certFile)")
     }
     certificate = chain[0]
-    // A file may hold a CA twice, with the old dates and the new.
+    // A file may hold a CA twice, with the old dates and the new, so take the copy that expires last.
     let root = authorities.filter { $0.subject == chain.last?.issuer }.max { $0.notAfter < $1.notAfter }
     authority = (chain.dropFirst() + [root].compactMap { $0 }).min { $0.notAfter < $1.notAfter }
     flaw = Self.flaw(of: chain, authorities, configuration, at: now)

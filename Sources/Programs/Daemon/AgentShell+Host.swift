@@ -9,7 +9,7 @@ extension AgentShell {
   func checkHost() {
     guard var node = agent.client?.configuration.node else { return }
     var present = HostFacts.current
-    // Containers bring interfaces with link-local addresses all the time.
+    // Ignore link-local addresses, which come and go with the interfaces of containers.
     present.interfaces.removeAll { !HostDescription.isLasting($0.address) }
     guard present.hostName != describedHost?.hostName || present.interfaces != describedHost?.interfaces else { return }
     describedHost = present

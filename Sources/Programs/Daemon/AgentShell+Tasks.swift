@@ -43,7 +43,7 @@ extension AgentShell {
       }
       self.runner = runner
       runner.nodeCredentials = configuration.nodeCredentials
-      runner.serveAPI = { [unowned self] in serveAPI(to: $0, at: $1) }
+      runner.serveAPI = { [unowned self] task, socket in serveAPI(to: task, at: socket) }
       runner.unclaimed = agent.client?.unclaimedAllocations ?? []
       files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
       let home = (storage.keepsTasks ? configuration.dataDirectory : nil) ?? storage.taskDirectory

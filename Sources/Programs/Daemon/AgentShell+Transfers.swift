@@ -6,7 +6,7 @@ import Reactor
 struct SpoolTransfers {
   /// Outgoing snapshots, each with the offset of its next chunk, which is sent when the connection has room.
   fileprivate var sending: [ConnectionID: (spool: Spool, offset: Int)] = [:]
-  /// Connections whose bytes are being written, and whether they are paused for that.
+  /// Connections whose bytes are being written to disk, and whether reading is paused until the write ends.
   fileprivate var storing: [ConnectionID: Bool] = [:]
 }
 

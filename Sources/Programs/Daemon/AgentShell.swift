@@ -63,7 +63,7 @@ final class AgentShell: LoopDelegate {
   var reloadAllowedNext: Instant
   /// Requests that the next reload answers.
   var reloadCallers: [LocalCallID] = []
-  /// The client's directory is gone, and the log says so.
+  /// Set once the loss of the client's directory has been logged.
   var isClientDirectoryGone = false
 
   init(
@@ -234,6 +234,7 @@ final class AgentShell: LoopDelegate {
   /// Whether an HTTP connection still has bytes queued for sending.
   var hasUnsentBytes: Bool { agent.httpConnections.contains { network.queuedBytes(of: $0) > 0 } }
 
+  /// Sends pending output to streaming API responses. These are not Raft followers.
   private func feedFollowers() {
     guard agent.hasFollowers else { return }
     for id in agent.takeFedConnections() { agent.recordBacklog(of: id, network.queuedBytes(of: id)) }

@@ -68,6 +68,7 @@ struct AuditFile: Sendable {
   private func hasRoom(for line: AuditBatch.Line, in file: AppendedFile) -> Bool {
     if line.priority == .change { return true }
     if settings.rotateBytes > 0, file.size + line.bytes.count > settings.rotateBytes { return false }
+    // The quota is 40% of a file for attempts, and otherwise 10%.
     let share = sizeMax / 10 * (line.priority == .attempt ? 4 : 1)
     return usedBytes[line.priority, default: 0] + line.bytes.count <= share
   }

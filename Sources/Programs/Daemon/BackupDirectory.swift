@@ -73,7 +73,7 @@ extension ProgramCall {
   /// Describes the failure of an operator's command by its exit status and the end of its output. The values of the
   /// command's arguments are redacted, because they may be secrets.
   func failure(of command: [String]) -> String {
-    // Cutting the text short first could leave a part of a secret.
+    // Redact before truncating, because a truncated secret would no longer be recognized.
     let printed = errors.redacting(argumentsOf: command)
     let lastLines = printed.split(whereSeparator: \.isNewline).suffix(2).joined(separator: " ").suffix(200)
     return [exitCode.map { "exit status \($0)" } ?? "", String(lastLines)].filter { !$0.isEmpty }

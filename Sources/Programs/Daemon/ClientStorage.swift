@@ -63,7 +63,7 @@ final class ClientStorage {
     return { lock.isInPlace ? nil : file.path }
   }
 
-  /// Tasks can be found again by the next run of the agent.
+  /// Whether task records are persisted, so that the agent's next run can find the tasks again.
   var keepsTasks: Bool { ephemeral == nil }
 
   func save(_ state: ClientPersistedState) throws(DurableError) { try file?.replaceChecked(state.packed) }

@@ -12,7 +12,7 @@ struct HeapTrimmer {
   private static let rest = Interval.milliseconds(500)
   /// Returned pages cost a fault when they are needed again, so a small growth is left alone.
   private static let growthBytesMin = 2 << 20
-  /// No thread can allocate during a trim, whose duration grows with the heap.
+  /// Larger heaps are not trimmed: no thread can allocate during a trim, whose duration grows with the heap.
   private static let heapBytesMax = 128 << 20
 
   mutating func recordWork(at now: Instant) { deadline = now + Self.rest }

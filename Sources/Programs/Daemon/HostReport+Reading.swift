@@ -12,7 +12,7 @@ extension AgentConfiguration {
 }
 
 extension HostReport {
-  /// Any other variable may hold a secret.
+  /// The environment variables that the report shows. Any other may hold a secret.
   private static let shownVariables = ["HOME", "LANG", "PATH", "TZ", "USER"]
 
   fileprivate static func read(directories: [String]) -> [UInt8] {

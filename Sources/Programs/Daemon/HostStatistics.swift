@@ -62,7 +62,7 @@ struct HostStatistics {
   private var takenAt: Instant?
   private(set) var history = UsageHistory()
   var pressure = Pressure()
-  /// A measurement of the host volumes is under way. A file system that hangs thus holds one thread at most.
+  /// Prevents concurrent measurements of the host volumes, so that a hanging file system blocks one thread at most.
   var isMeasuringVolumes = false
 
   /// Adds a sample to `history` and `pressure`. `directory` is where the agent's data is stored, if anywhere.

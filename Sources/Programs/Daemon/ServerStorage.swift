@@ -8,8 +8,8 @@ import State
 import Wire
 
 /// Everything a server keeps on disk, in Nomad's layout where Nomad has one:
-/// `node-id`, `serf/snapshot`, `raft/` (log and term), `raft/snapshots/`, and `bootstrap` for the first quorum that
-/// was promised.
+/// `node-id`, `serf/snapshot`, `raft/` (log and term), `raft/snapshots/`, and `bootstrap` for the initial voters
+/// that this server has agreed to bootstrap with.
 final class ServerStorage {
   let directory: String
   let log: LogStore
@@ -18,7 +18,7 @@ final class ServerStorage {
   let gossipFile: SmallFile
   /// Nomad's `serf.keyring`: a JSON list of base64 keys, the first is the primary.
   let keyringFile: SmallFile
-  /// A ready `peers.json` of the last committed configuration.
+  /// The last committed Raft configuration, in a form that can be used as `peers.json`.
   let currentPeersFile: SmallFile
   let commitMarkFile: CommitMarkFile
   /// The gossip snapshot is rewritten when this much has been appended.

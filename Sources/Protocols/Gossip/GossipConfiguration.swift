@@ -33,8 +33,8 @@ public struct GossipConfiguration: Sendable {
   /// `suspicionMultiplier` minus two.
   public var suspicionConfirmations: Int?
   /// Whether a suspicion that we learn from a state exchange counts as confirmed by us, as in memberlist
-  /// (docs/internals/protocol/gossip.md, "Timing"). That is hearsay: with it, a single accusation that spreads soon
-  /// collects all the confirmations it needs.
+  /// (docs/internals/protocol/gossip.md, "Timing"). We have not checked it ourselves, so a single accusation that
+  /// spreads soon collects all the confirmations it needs.
   public var hearsayConfirms = false
   /// Time between state exchanges in a pool of up to `pushPullScaleThreshold` nodes.
   public var pushPullInterval: Interval = .seconds(60)
@@ -73,7 +73,7 @@ public struct GossipConfiguration: Sendable {
   /// A pool with more nodes than this is a large one. In a small pool every member watches every other, and a server
   /// that comes back is needed at once.
   public var smallPoolMaximum = 32
-  /// Corrects outdated news about us at the member that sent it, and asks a suspect that answers us for its state
+  /// Corrects outdated claims about us at the member that sent them, and asks a suspect that answers us for its state
   /// instead of declaring it dead: where packets are lost, its refutation may have been lost too.
   public var verifiesSuspicions = true
   /// How long a helper waits for an answer to its ping before it sends a nack; nil means `probeTimeout`.
@@ -95,7 +95,7 @@ public struct GossipConfiguration: Sendable {
   /// How long a dead node keeps its name when another address claims it; zero means until it is purged.
   public var deadNodeReclaimTime: Interval = .zero
 
-  /// News is gossiped at once instead of at the next tick, but not more often than this.
+  /// An update is gossiped at once instead of at the next tick, but not more often than this.
   public var urgentGossipSpacing: Interval = .milliseconds(10)
   /// Number of nodes that receive such an urgent round in a small pool; larger pools use `gossipNodes`.
   public var urgentGossipNodes = 10

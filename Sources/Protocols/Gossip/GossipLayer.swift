@@ -4,8 +4,8 @@ import MessagePack
 /// The callbacks from the gossip machine to the layer above it (Serf). The calls happen inside the machine's
 /// `handle...` methods; the layer must not call back.
 public protocol GossipLayer {
-  /// Decides whether this node may be in the pool. Called for every alive message with news, our own included. Returns
-  /// `nil` to admit it, otherwise the reason, for the log.
+  /// Decides whether this node may be in the pool. Called for every alive message that changes something, our own
+  /// included. Returns `nil` to admit it, otherwise the reason, for the log.
   func refusal(of node: AliveMessage) -> String?
   /// True for a node that is not admitted and must not take us for a member of its pool either: we do not answer it.
   func shuns(_ node: AliveMessage) -> Bool

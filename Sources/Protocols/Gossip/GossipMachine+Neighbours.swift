@@ -163,7 +163,7 @@ extension GossipMachine {
     return heard * 2 <= population
   }
 
-  // MARK: Correcting outdated news
+  // MARK: Correcting outdated claims
 
   func hasAnswered(_ id: Int, since start: Instant) -> Bool {
     configuration.verifiesSuspicions && nodes[id].lastHeard > start

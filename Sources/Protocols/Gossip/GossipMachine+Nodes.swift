@@ -24,7 +24,7 @@ extension GossipMachine {
     }
   }
 
-  /// Never wraps to zero, because every peer would take that for old news.
+  /// Never wraps to zero, because every peer would take that for an outdated message.
   private mutating func raiseIncarnation(above other: UInt32) {
     let highest = max(incarnation, other)
     incarnation = highest == .max ? .max : highest + 1

@@ -83,8 +83,8 @@ extension GossipMachine {
     }
   }
 
-  /// Runs right after news was queued. All targets get the same packets, which count as one transmission, so that a
-  /// small pool hears the news at once and the regular ticks still repeat it.
+  /// Runs right after an update was queued. All targets get the same packets, which count as one transmission, so that
+  /// a small pool hears the update at once and the regular ticks still repeat it.
   mutating func gossipUrgently(at now: Instant, above: inout some GossipLayer, effects: inout Effects) {
     urgentGossip = nil
     lastUrgentGossip = now

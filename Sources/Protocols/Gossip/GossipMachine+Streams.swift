@@ -26,7 +26,7 @@ extension GossipMachine {
   public mutating func handleAccepted(
     _ id: ConnectionID, from peer: SocketAddress, at now: Instant, effects: inout Effects
   ) {
-    let perHost = streams.reduce(0) { $0 + ($1.role == .inbound && $1.peer.host == peer.host ? 1 : 0) }
+    let perHost = streams.count(where: { $0.role == .inbound && $0.peer.host == peer.host })
     // All servers of a test pool on one host share the loopback address.
     let isHostFull = perHost >= configuration.streamsPerHostMax && !peer.host.isLoopback
     let isOften = !peer.host.isLoopback && !streamLimiter.take(1, from: peer.host, at: now)
@@ -127,7 +127,8 @@ extension GossipMachine {
           ["reason": reason, "from": stream.peer.description], at: now)
         return sendError(reason, on: stream, effects: &effects)
       }
-      // Answer before validating anything else, as memberlist's listeners do.
+      // Answer before validating anything else. Nomad 1.1.2 was observed to do so: a joiner with a wrong role or
+      // protocol version got the complete state, and was then dropped without notice.
       sendState(on: stream.id, isJoin: header.isJoin, isDialer: false, above: &above, effects: &effects)
       effects.outbox.close(stream.id)
       _ = merge(

@@ -68,7 +68,7 @@ public struct GossipMachine {
   var nextUrgentCredit: Instant
   var nextWarningAt: Instant
   var nextRefutationLine: Instant
-  /// When outdated news about us may be corrected again.
+  /// When outdated claims about us may be corrected again.
   var nextCorrection: Instant
   /// When a probe may again make us ask its sender for the pool.
   var nextRejoin: Instant
@@ -239,7 +239,7 @@ public struct GossipMachine {
       urgentCredit += 1
       nextUrgentCredit += configuration.urgentGossipRefill
     }
-    // Out of credit: the news goes out with the next regular tick.
+    // Out of credit: the update goes out with the next regular tick.
     guard urgentCredit > 0 else { return }
     if let last = lastUrgentGossip {
       urgentGossip = max(now, last + configuration.urgentGossipSpacing)

@@ -40,7 +40,7 @@ public enum DropCause: Int, Hashable, Sendable, CaseIterable {
 public struct GossipStatistics: Hashable, Sendable {
   /// UDP packets that arrived.
   public internal(set) var packetsReceived: UInt64 = 0
-  /// UDP packets handed to the shell.
+  /// UDP packets handed to the I/O layer.
   public internal(set) var packetsSent: UInt64 = 0
   /// TCP streams that peers opened to this member.
   public internal(set) var streamsAccepted: UInt64 = 0

@@ -42,7 +42,7 @@ struct Suspicion: Sendable {
     deadline = time
   }
 
-  /// True if the accusation is news and worth passing on; call `confirm` next. Most are not, so this check changes and
+  /// True if the accusation is new and worth passing on; call `confirm` next. Most are not, so this check changes and
   /// allocates nothing.
   func isNews(from accuser: RawSpan) -> Bool {
     guard confirmations < wanted else { return false }

@@ -52,7 +52,7 @@ struct HTTPConnection {
   enum Awaited: Hashable {
     /// The first byte of this handshake.
     case hello(TLSHandshake)
-    /// The rest of the handshake, whose timeout the shell enforces.
+    /// The rest of the handshake, whose timeout the I/O layer enforces.
     case handshake
     /// The rest of a request's head; for the first request also its first byte.
     case head
@@ -160,8 +160,8 @@ struct HTTPConnection {
     }
   }
 
-  /// Passes the first bytes back to the shell for the TLS handshake. Plain HTTP gets the same 400 response as from Go's
-  /// server.
+  /// Passes the first bytes back to the I/O layer for the TLS handshake. Plain HTTP gets the same 400 response as from
+  /// Go's server.
   mutating func beginHandshake(_ bytes: RawSpan, within limit: Interval, at now: Instant, effects: inout Effects) {
     guard bytes.byteCount > 0 else { return }
     guard case .hello(let handshake) = awaited else {

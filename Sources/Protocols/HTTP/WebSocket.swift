@@ -40,6 +40,16 @@ public struct WebSocket: Sendable {
   /// The longest message that is accepted: what a program prints may be longer than what a person types.
   public var messageBytesMax: Int { side == .server ? 1 << 20 : 16 << 20 }
 
+  /// The frame types of section 5.2.
+  private enum Opcode {
+    static let continuation: UInt8 = 0
+    static let text: UInt8 = 1
+    static let binary: UInt8 = 2
+    static let close: UInt8 = 8
+    static let ping: UInt8 = 9
+    static let pong: UInt8 = 10
+  }
+
   private let side: Side
   private var buffer: [UInt8] = []
   /// How much of `buffer` was read. It is dropped at once, so that many small frames cost linear time.
@@ -63,16 +73,16 @@ public struct WebSocket: Sendable {
   public mutating func next() throws(Malformed) -> Message? {
     while let (isLast, operation, content) = try nextFrame() {
       switch operation {
-      case 0, 1, 2:
+      case Opcode.continuation, Opcode.text, Opcode.binary:
         fragments += content
         guard isLast else { continue }
         defer { fragments = [] }
         return .data(fragments)
-      case 8:
+      case Opcode.close:
         let status = content.count >= 2 ? Status(code: UInt16(content[0]) << 8 | UInt16(content[1])) : .absent
         return .close(status, reason: String(decoding: content.dropFirst(2), as: UTF8.self))
-      case 9: return .ping(content)
-      case 10: return .pong(content)
+      case Opcode.ping: return .ping(content)
+      case Opcode.pong: return .pong(content)
       default: throw Malformed()
       }
     }
@@ -105,10 +115,10 @@ public struct WebSocket: Sendable {
   public static func frame(_ message: Message, mask: [UInt8] = []) -> [UInt8] {
     let (operation, content): (UInt8, [UInt8]) =
       switch message {
-      case .data(let bytes): (1, bytes)
-      case .close(let status, let reason): (8, bigEndian(Int(status.code), 2) + shortened(reason))
-      case .ping(let bytes): (9, bytes)
-      case .pong(let bytes): (10, bytes)
+      case .data(let bytes): (Opcode.text, bytes)
+      case .close(let status, let reason): (Opcode.close, bigEndian(Int(status.code), 2) + shortened(reason))
+      case .ping(let bytes): (Opcode.ping, bytes)
+      case .pong(let bytes): (Opcode.pong, bytes)
       }
     var head: [UInt8] =
       switch content.count {

@@ -56,7 +56,7 @@ public struct CertificateRenewal: Sendable {
   /// When `handleTimeout` must be called next.
   public var deadline: Instant { dialer?.deadline ?? checksAt }
 
-  /// Returns the update that the shell must store and use. Call `handleStored` with the result in the same turn.
+  /// Returns the update that the I/O layer must store and use. Call `handleStored` with the result in the same turn.
   public mutating func takeUpdate() -> CertificateUpdate? { update.take() }
 
   /// Whether the certificate is due, and the last attempt to renew it has failed.
@@ -78,7 +78,7 @@ public struct CertificateRenewal: Sendable {
     recordClock(now)
     guard deadline <= now.instant else { return }
     guard dialer == nil else {
-      return drive(at: now, &effects) { $0.handleTimeout(at: now.instant, effects: &$1) }
+      return drive(at: now, &effects) { dialer, effects in dialer.handleTimeout(at: now.instant, effects: &effects) }
     }
     checksAt = now.instant + Self.checkInterval
     switch signer {

@@ -43,7 +43,9 @@ public struct DuplicateNodeWatch: Sendable {
   /// for the probe.
   public mutating func handleTimeout(beside acceptor: JoinAcceptor, at now: Moment, effects: inout Effects) {
     guard deadline <= now.instant else { return }
-    guard dialer == nil else { return drive(at: now, &effects) { $0.handleTimeout(at: now.instant, effects: &$1) } }
+    guard dialer == nil else {
+      return drive(at: now, &effects) { dialer, effects in dialer.handleTimeout(at: now.instant, effects: &effects) }
+    }
     asksAt = now.instant + min(max((now.instant - startedAt) / 10, Self.pauseMin), Self.pauseMax)
     do throws(CryptoError) {
       dialer = JoinDialer(

@@ -3,7 +3,8 @@ import Crypto
 
 /// The joining host's side: asks one server after the other until one admits it or rejects it permanently.
 ///
-/// The dialer sends nothing until the shell has checked that the peer holds a server's certificate of the pinned CA.
+/// The dialer sends nothing until the I/O layer has checked that the peer holds a server's certificate of the pinned
+/// CA.
 ///
 /// Calling order: the `handle...` methods for connections that it `owns` and `handleTimeout` at `deadline`, until there
 /// is an `outcome`.

@@ -68,7 +68,7 @@ extension MembershipMachine {
 
   /// Call this once the keys of the last `.keyringChanged` are stored, or with the reason in `failure` if that is
   /// impossible. Reports the result to everyone who asked for a change since the last call. Even a change that was not
-  /// stored remains active until the process ends, as in Serf.
+  /// stored remains active until the process ends, because other members may already rely on it.
   public mutating func keyringStored(failure: String?, at now: Instant, effects: inout Effects) {
     let waiting = unstored
     unstored.removeAll()

@@ -13,7 +13,8 @@ public struct NameConflictResult: Hashable, Sendable {
 
   /// True if at least one member responded.
   public var isDecided: Bool { answers > 0 }
-  /// Serf's rule: the name is ours if a majority of the responses know it under our address.
+  /// True if more than half of the responses know the name under our address, so that the same responses cannot favour
+  /// both claimants.
   public var isOurs: Bool { agreeing * 2 > answers }
 
   public init(claimant: SocketAddress, answers: Int, agreeing: Int) {
@@ -31,8 +32,10 @@ struct NameClaimant {
   var nextAnswer: Instant
 }
 
-// Two nodes with the same name. The pool keeps the first one. Both ask the other members who owns the name, and log the
-// result. A plain Serf agent exits if it is in the minority. Nomad's servers keep running, and so do ours.
+// Two nodes with the same name. The pool keeps the first one, as real Serf agents do in
+// Tests/Interop/SerfConditionTests.swift ("a name in use stays with its first owner"). Both ask the other members who
+// owns the name, and log the result. The one in the minority keeps running, because stopping a server could cost its
+// region the quorum.
 extension SerfLayer {
   /// Minimum time between two queries about our own name.
   static let conflictQueryInterval = Interval.minutes(1)

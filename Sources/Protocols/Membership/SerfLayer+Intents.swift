@@ -2,7 +2,7 @@ import Base
 import Gossip
 import MessagePack
 
-// Join and leave intents. The functions return true if the intent is news that must be passed on.
+// Join and leave intents. The functions return true if the intent is new and must be passed on.
 extension SerfLayer {
   mutating func applyJoin(_ name: RawSpan, at time: UInt64, now: Instant, effects: inout Effects) -> Bool {
     guard LamportClock.isPlausible(time), isUsable(name) else { return false }

@@ -6,9 +6,9 @@ struct RPCConnection: Sendable {
   enum Stage: UInt8, Sendable {
     /// Accepted; waiting for the first byte, also inside TLS. Next: securing, securingJoiner, plain, multiplexed, gone.
     case accepted
-    /// The shell is performing the TLS handshake. Next: accepted, or gone.
+    /// The I/O layer is performing the TLS handshake. Next: accepted, or gone.
     case securing
-    /// The shell is performing the TLS handshake with a joining host that has no certificate yet. Next: gone.
+    /// The I/O layer is performing the TLS handshake with a joining host that has no certificate yet. Next: gone.
     case securingJoiner
     /// We are dialing. Next: multiplexed, or gone.
     case dialing

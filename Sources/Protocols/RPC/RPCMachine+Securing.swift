@@ -24,7 +24,7 @@ public struct RPCSecurity: Hashable, Sendable {
   }
 }
 
-/// The shell performs TLS. This machine decides when a handshake starts, and keeps the peer's verified identity.
+/// The I/O layer performs TLS. This machine decides when a handshake starts, and keeps the peer's verified identity.
 extension RPCMachine {
   /// The role in the peer's certificate. It is `.other` if the session has ended and roles are checked.
   public func certificateRole(of session: SessionID) -> CertificateRole {

@@ -3,8 +3,8 @@ import Wire
 
 /// All RPC connections of an agent: accepted and dialed, requests served and calls made. Does no IO.
 ///
-/// The shell passes external events to the `handle...` methods and calls `handleTimeout` when `deadline` has passed.
-/// After any of them, and after commands, the owner takes the events with `takeEvents` and reacts with commands
+/// The I/O layer passes external events to the `handle...` methods and calls `handleTimeout` when `deadline` has
+/// passed. After any of them, and after commands, the owner takes the events with `takeEvents` and reacts with commands
 /// (`respond`, `call`, ...) until there are no more events. Network directives are in `effects.outbox`.
 ///
 /// Requests of one stream are handed out one at a time, so that answers keep their order, as peers require. Requests of

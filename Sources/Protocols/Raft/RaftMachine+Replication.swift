@@ -61,11 +61,11 @@ extension RaftMachine {
     }
     // Idle peers that know the commit index need only rare refreshes, to detect dead connections.
     let knowsCommit = told == commitIndex && leadership.peers[position].confirmedCommit >= commitIndex
-    let pace = knowsCommit ? timings.heartbeatTimeout : timings.commitTimeout
+    let refreshInterval = knowsCommit ? timings.heartbeatTimeout : timings.commitTimeout
     // A link that drops large packets has to show as a stall before a write or a restart depends on it, also while
     // small writes pass. A request that is stuck outlasts the padding interval, so its retry is padded too.
     request.isPadded = leadership.peers[position].takePadding(at: now, every: timings.heartbeatTimeout)
-    leadership.peers[position].refreshAt = now + effects.random.interval(pace, pace * 2)
+    leadership.peers[position].refreshAt = now + effects.random.interval(refreshInterval, refreshInterval * 2)
     let exchange = RaftExchange.append(
       term, epoch: leadership.peers[position].epoch, previous: previous, count: entries.count, commit: told)
     outputs.append(.request(.appendEntries(request), to: leadership.peers[position].server, .replication, exchange))

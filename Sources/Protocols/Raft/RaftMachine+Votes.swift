@@ -1,7 +1,9 @@
 import Base
 import MessagePack
 
-// Responses to candidates. The order of the checks is that of HashiCorp's library.
+// Responses to candidates. The checks for an unknown candidate and for a live leader come before the candidate's term
+// is adopted, so that a removed or cut-off server cannot depose a working leader (Raft dissertation, section 4.2.3).
+// The checks of term, earlier vote and log are those of figure 2 of the Raft paper.
 
 extension RaftMachine {
   mutating func handleRequestVote(
@@ -17,6 +19,7 @@ extension RaftMachine {
         ["from": candidate, "leader": leader.address])
       return refuseVote(token)
     }
+    // Just after our restart, a leader's lease may still rest on a heartbeat that we answered before it.
     if let end = promisedUntil {
       guard now >= end || request.leadershipTransfer else { return refuseVote(token) }
       promisedUntil = nil
@@ -85,10 +88,10 @@ extension RaftMachine {
 
   /// What our own configuration says about a candidate.
   ///
-  /// HashiCorp's newer library rejects every candidate it does not know. Taken literally, that can block a cluster: a
-  /// voter with an older configuration than the candidate's would reject it forever, although its vote is needed. So a
-  /// candidate whose log is strictly newer than ours counts as a voter: our configuration may be outdated, but its
-  /// cannot.
+  /// An unknown candidate is rejected, because it may have been removed. Without an exception, that could block a
+  /// cluster: a voter with an older configuration than the candidate's would reject it forever, although its vote is
+  /// needed. So a candidate whose log is strictly newer than ours counts as a voter: our configuration may be outdated,
+  /// but its cannot.
   private func candidateSuffrage(
     of header: RaftHeader, address: String, _ lastIndex: LogIndex, _ lastTerm: Term
   ) -> CandidateSuffrage {
@@ -99,6 +102,7 @@ extension RaftMachine {
     return server.isVoter ? .voter : .nonvoter
   }
 
+  /// Raft's election restriction. `voteFloor` is 0 except after a rollback, and `flaw` is a bug that only tests inject.
   private func isUpToDate(_ lastIndex: LogIndex, _ lastTerm: Term) -> Bool {
     (lastTerm, lastIndex) >= (log.lastTerm, log.lastIndex) && lastTerm >= voteFloor || flaw == .voteIgnoresLog
   }

@@ -97,7 +97,8 @@ struct RaftMachine {
   var isUnfit = false
   /// The last snapshot of our own could not be written.
   var hasFailedSnapshot = false
-  /// Before the restart we may have promised a leader to follow it, so until then no other server gets our vote.
+  /// Votes are refused until this time after a restart, because a leader's lease may still rest on a heartbeat that we
+  /// answered before it.
   var promisedUntil: Instant?
 
   init(
@@ -133,6 +134,7 @@ struct RaftMachine {
   static let termLead: UInt64 = 1 << 32
   func isPlausible(_ other: Term) -> Bool { other <= term || other.value - term.value <= Self.termLead }
 
+  /// A bug that a test has injected; always nil in a release.
   var flaw: PlantedFlaw? { configuration.deviations.flaw }
   var timings: RaftTimings { configuration.timings }
   var header: RaftHeader {

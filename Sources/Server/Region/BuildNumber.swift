@@ -1,4 +1,4 @@
-/// A version as Nomad servers compare it: any suffix is ignored.
+/// A version for deciding which features an agent has: any suffix is ignored.
 ///
 /// `VersionNumber` would order `1.7.0-dev` before `1.7.0`, whose features it has, and refuse an unusual suffix.
 public struct BuildNumber: Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -27,8 +27,9 @@ public struct BuildNumber: Hashable, Comparable, Sendable, CustomStringConvertib
 }
 
 extension ServerDirectory {
-  /// The build this server announces. Nomad disables features while any server is too old, so we match the oldest Nomad
-  /// server in the region, or else in the pool. Failed servers count too, as in some of Nomad's checks.
+  /// The build this server announces. Nomad disables features while any server is too old
+  /// (docs/internals/protocol/gossip.md, "Tags of a Nomad server"), so we match the oldest Nomad server in the region,
+  /// or else in the pool. Failed servers count too, because they may come back with the same version.
   func build(atLeast own: String) -> String {
     let theirs = all.filter { $0.isNomad && $0.status != .left }
     let near = theirs.filter { $0.region == ownRegion }

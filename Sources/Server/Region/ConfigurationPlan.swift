@@ -73,8 +73,9 @@ struct ConfigurationPlan {
         reason: "server \(member.gossipName) moved to \(address)",
         claims: id == own ? [] : claims(of: member, movedFrom: known.address))
     }
-    // This is Nomad's rule. A Nomad server cannot say which cluster it belongs to, so it is not added if both it and
-    // another member have the tag `bootstrap`.
+    // Two servers that each bootstrap alone may have founded separate clusters, whose logs must not mix. A Nomad server
+    // cannot say which cluster it belongs to, so it is not added if both it and another member have the tag
+    // `bootstrap`.
     let isRival = { (other: ServerEntry) in other.bootstrapsAlone && other.gossipName != member.gossipName }
     if member.bootstrapsAlone, member.isNomad, members.contains(where: isRival) { return nil }
     // Autopilot promotes the server when it has been healthy for a while.

@@ -133,8 +133,8 @@ struct ServerCore: ~Copyable {
       index: 0, lastContact: region.raft.lastContact(at: now.instant) ?? .zero, knownLeader: region.raft.leader != nil)
   }
 
-  /// The host whose share a request counts against. A caller that has disconnected gets the unspecified address, which
-  /// is never trusted.
+  /// The host whose per-address limits a request counts against. A caller that has disconnected gets the unspecified
+  /// address, which is never trusted.
   func host(of caller: CallerID) -> IPAddress {
     switch caller {
     case .remote(_, let session): rpc.peer(of: session)?.host ?? .any4

@@ -4,7 +4,7 @@ import Region
 import State
 import Wire
 
-/// What the shell must do or announce.
+/// What the I/O layer must do or announce.
 public indirect enum ServerEvent: Sendable {
   /// An event of the region; each case documents how to answer it. `serversChanged` and `bootstrapReply` are handled
   /// inside the server and never appear here.
@@ -13,11 +13,11 @@ public indirect enum ServerEvent: Sendable {
   case answered(LocalCallID, Result<[UInt8], RPCErrorMessage>)
   /// In place of `answered`: the list comes as this stream, in the form of `ChunkedList`.
   case answeredInPieces(LocalCallID, LocalStreamID)
-  /// A host wants to join and has finished its TLS handshake. The shell now owns the connection.
+  /// A host wants to join and has finished its TLS handshake. The I/O layer now owns the connection.
   case joiner(ConnectionID, from: SocketAddress, TLSPeer)
-  /// Bytes for a stream that the shell opened.
+  /// Bytes for a stream that the I/O layer opened.
   case streamBytes(LocalStreamID, [UInt8])
-  /// The end of a stream that the shell opened; with a text if it could not begin.
+  /// The end of a stream that the I/O layer opened; with a text if it could not begin.
   case streamEnded(LocalStreamID, String?)
   /// `carryOut` off the loop, and call `finished`.
   case work(ServerWork)

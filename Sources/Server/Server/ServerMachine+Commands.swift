@@ -83,7 +83,7 @@ extension ServerMachine {
     settle(&effects)
   }
 
-  /// Closes a stream that the shell has opened; no event follows.
+  /// Closes a stream that the I/O layer has opened; no event follows.
   public mutating func closeStream(_ id: LocalStreamID, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
     streams.close(id, &core, &effects)

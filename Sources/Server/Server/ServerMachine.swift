@@ -9,9 +9,9 @@ import Wire
 
 /// A Nomad server without IO: the region, the replicated state, the connections, and the services that answer requests.
 ///
-/// Calling order: the shell passes what happened to the `handle...` methods, and calls `handleTimeout` when `deadline`
-/// has passed. After every call it carries out `effects.outbox`, takes `takeStorage()` when the disk is idle, and
-/// drains `takeEvents()`. Commands (`call`, `join`, `leave`, ...) are answered by events too.
+/// Calling order: the I/O layer passes what happened to the `handle...` methods, and calls `handleTimeout` when
+/// `deadline` has passed. After every call it carries out `effects.outbox`, takes `takeStorage()` when the disk is
+/// idle, and drains `takeEvents()`. Commands (`call`, `join`, `leave`, ...) are answered by events too.
 public struct ServerMachine: ~Copyable {
   /// The port on which a connection was accepted.
   public enum Listener: Hashable, Sendable {
@@ -226,7 +226,8 @@ public struct ServerMachine: ~Copyable {
     let queries = core.region.takeQueries()
     for query in queries {
       core.call(query.method, to: query.address, within: query.timeout, query.body, &effects) {
-        $0.core.region.handleAnswer($1, to: query.purpose, effects: &$2)
+        server, answer, effects in
+        server.core.region.handleAnswer(answer, to: query.purpose, effects: &effects)
       }
     }
     let raised = core.region.takeEvents()

@@ -1,6 +1,6 @@
 import Base
 
-/// Work that is too slow for the event loop. The shell calls `carryOut` on any thread, and hands the outcome to
+/// Work that is too slow for the event loop. The I/O layer calls `carryOut` on any thread, and hands the outcome to
 /// `ServerMachine.finished`.
 public struct ServerWork: Sendable {
   /// What is left to do on the loop.
@@ -21,7 +21,7 @@ extension ServerCore {
   ) {
     let work = ServerWork(name: name) {
       let result = work()
-      return ServerWork.Outcome { finish(&$0, result, &$1) }
+      return ServerWork.Outcome { server, effects in finish(&server, result, &effects) }
     }
     events.append(.work(work))
   }

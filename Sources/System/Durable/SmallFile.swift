@@ -1,6 +1,6 @@
 import Base
 
-/// A small file that is always read and replaced as a whole: identity, server lists, promises. After a crash, a
+/// A small file that is always read and replaced as a whole: a node ID or a server list, say. After a crash, a
 /// replacement is there either completely or not at all.
 public struct SmallFile: Hashable, Sendable {
   /// Where the file is; it need not exist yet.

@@ -72,7 +72,9 @@ final class SnapshotFile: SpoolFile {
   func append(_ bytes: RawSpan) { waiting.withLock { $0.append(contentsOf: bytes) } }
 
   func spill() {
-    disk.withLock { if $0.descriptor >= 0 || waitingBytes >= Self.spillBytes { writeWaiting(&$0) } }
+    disk.withLock { disk in
+      if disk.descriptor >= 0 || waitingBytes >= Self.spillBytes { writeWaiting(&disk) }
+    }
   }
 
   func read(_ range: Range<Int>) throws(SpoolError) -> [UInt8] {

@@ -3,7 +3,7 @@ import CSystem
 import Crypto
 import Glibc
 
-/// Carries out an `Outbox` on real sockets: the listeners, datagrams and streams of one loop.
+/// The I/O layer. Carries out an `Outbox` on real sockets: the listeners, datagrams and streams of one loop.
 ///
 /// Contains no protocol logic. Events go to the delegate of the running loop. No method of this type calls the delegate
 /// before it returns, so the owner may hold exclusive access to its state machines while calling.

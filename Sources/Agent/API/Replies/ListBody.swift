@@ -16,8 +16,8 @@ public struct ListBody: Sendable {
   /// Nil unless `context.isList`.
   public init?(count: Int64, _ meta: QueryMeta, for context: APIContext) {
     let packed = meta.packed
-    guard case .member(_, .rows(let element), let kind, nil) = context.projection,
-      let reply = try? ReplyMeta(packed.bytes, kind)
+    guard case .member(_, .rows(let element), let metaHeaders, missing: nil) = context.projection,
+      let reply = try? ReplyMeta(packed.bytes, metaHeaders)
     else { return nil }
     headers = [HTTPHeader("Content-Type", "application/json")] + reply.headers
     self.element = element
@@ -45,6 +45,6 @@ public struct ListBody: Sendable {
 }
 
 extension APIContext {
-  /// Whether the response is one list of the reply, which may then arrive in chunks.
-  public var isList: Bool { if case .member(_, .rows, _, nil) = projection { true } else { false } }
+  /// Whether the HTTP body is a single list field of the RPC reply, which may then arrive in chunks.
+  public var isList: Bool { if case .member(_, .rows, _, missing: nil) = projection { true } else { false } }
 }

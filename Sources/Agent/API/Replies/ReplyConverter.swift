@@ -149,6 +149,7 @@ struct ReplyConverter: ~Copyable {
     _ bytes: RawSpan, at offset: Int, _ kind: Shape.Members.Key.Kind, of fields: Shape.Members, _ index: Int, depth: Int
   ) throws(WireError) -> Int {
     let lead = try bytes.lead(at: offset)
+    // MessagePack: below 0x80 fixint, 0xA0...0xBF fixstr, 0xDA str 16, 0xCC...0xD3 integers of 1 to 8 bytes.
     switch kind {
     case .string where lead == 0xA0: json.write(encoded: #""""#)
     case .string where lead & 0xE0 == 0xA0 || lead == 0xDA:

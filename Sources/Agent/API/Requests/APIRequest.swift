@@ -95,7 +95,7 @@ struct APIRequest: Sendable {
     return .call(node.map(isOwn) == true ? .ownClient(rpc) : .rpc(rpc), projection)
   }
 
-  /// Builds a read that returns one list of the reply.
+  /// Builds a read that returns a single list field of the RPC reply.
   func list(
     _ member: ReplyField, of shape: Shape = .any, _ request: some Record = EncodedFields()
   ) throws(APIFailure) -> RouteAction {

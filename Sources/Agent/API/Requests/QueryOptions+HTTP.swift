@@ -11,7 +11,9 @@ extension QueryOptions {
       maxQueryTime = wait
     }
     if let text = query.first("index") {
-      guard let index = UInt64(text), text.utf8.first != 0x2B else { throw APIFailure("Invalid index", status: 400) }
+      guard let index = UInt64(text), text.utf8.first != UInt8(ascii: "+") else {
+        throw APIFailure("Invalid index", status: 400)
+      }
       minQueryIndex = index
     }
     if let text = query.first("stale") {

@@ -15,7 +15,8 @@ extension AgentConfiguration {
       "server.server_join.start_join": serverJoin.start != other.serverJoin.start,
       "client.server_join.retry_join": clientJoin.retry != other.clientJoin.retry,
     ]
-    return zip(values, other.values).filter { changedLists[$0.path] ?? ($0.value != $1.value) }.map(\.0.path)
+    return zip(values, other.values)
+      .filter { ours, theirs in changedLists[ours.path] ?? (ours.value != theirs.value) }.map(\.0.path)
   }
 
   /// `config` of `GET /v1/agent/self`, without `Version`: the values in effect under Nomad's names.

@@ -5,7 +5,7 @@ import Workload
 /// The addresses of an allocation. Stored, so that its services do not change when the agent restarts.
 struct AllocationNetwork: Record, Sendable {
   enum Phase {
-    /// The shell must create the namespace, or confirm that it still exists. -> asked, released
+    /// The I/O layer must create the namespace, or confirm that it still exists. -> asked, released
     case unknown
     /// -> answered, released
     case asked

@@ -167,7 +167,10 @@ struct AllocationMachine: Sendable {
   }
   /// The cost of encoding and writing the allocation's record, in `WorkMeter` units.
   var storingCost: Int {
-    tasks.reduce(job.byteCount) { $1.rendered.values.reduce($0 + 4096) { $0 + $1.utf8.count } }
+    let costPerTask = 4096
+    return tasks.reduce(job.byteCount) { cost, run in
+      run.rendered.values.reduce(cost + costPerTask) { $0 + $1.utf8.count }
+    }
   }
   /// No task is running or will run.
   var hasEnded: Bool { tasks.allSatisfy(\.isDead) }
@@ -177,8 +180,8 @@ struct AllocationMachine: Sendable {
 
   var deadline: Instant? {
     guard !hasEnded else { return nil }
-    var due = tasks.reduce(earliest(services.deadline, templateDeadline)) {
-      earliest($0, $1.deadline(mayStart: !isAwaitingServers && (ending == nil || $1.kind == .poststop)))
+    var due = tasks.reduce(earliest(services.deadline, templateDeadline)) { soonest, run in
+      earliest(soonest, run.deadline(mayStart: !isAwaitingServers && (ending == nil || run.kind == .poststop)))
     }
     due = earliest(due, earliest(turn.deadline, resumesAt))
     if let ending, !ending.hasBegun { due = earliest(due, ending.deadline) }

@@ -59,7 +59,7 @@ struct AllocationPoll: Sendable {
     query.ask(
       RPCMethod.nodeGetClientAllocations.name, core.queryOptions(allowStale: !asksLeader), wait: ClientTiming.pollWait,
       for: .poll, &core, &effects
-    ) { request.pack(with: $0, into: &$1) }
+    ) { options, bytes in request.pack(with: options, into: &bytes) }
   }
 
   mutating func finish(

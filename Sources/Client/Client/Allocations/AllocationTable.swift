@@ -195,7 +195,7 @@ struct AllocationTable: Sendable {
     if machines[id]?.tasks.count(where: \.isDead) != ended { synchronising[id, default: (true, 0)].isWanted = true }
   }
 
-  /// Defers settling after the kinds of report that a job can cause in any number, so that those of one turn are
+  /// Defers advancing after the kinds of report that a job can cause in any number, so that those of one turn are
   /// handled together. Returns false for other kinds.
   mutating func deferSettling(after report: TaskReport, of id: AllocationID, at now: Instant) -> Bool {
     switch report {

@@ -66,7 +66,7 @@ public struct ContainerAddress: Record, Hashable, Sendable {
   }
 }
 
-/// What the shell reports about the network of a group or of a container.
+/// What the I/O layer reports about the network of a group or of a container.
 public enum NetworkReport: Hashable, Sendable {
   case ready(GroupNetwork)
   case failed(TaskFailure)

@@ -30,7 +30,7 @@ public struct ConsulMachine: Sendable {
     case failure(status: Int, String)
   }
 
-  /// What the shell must pass on.
+  /// What the I/O layer must pass on.
   public enum Event: Hashable, Sendable {
     /// The node attributes that describe Consul from now on.
     case attributes([NodeAttribute])

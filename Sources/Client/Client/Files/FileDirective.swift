@@ -21,7 +21,7 @@ public struct FileQueryID: Hashable, Sendable {
   let request: RequestID
 }
 
-/// What the client wants its shell to do with the files of allocations.
+/// What the client wants its I/O layer to do with the files of allocations.
 public enum FileDirective: Hashable, Sendable {
   /// Respond with `answerFiles`.
   case ask(FileQueryID, FileQuery)

@@ -3,7 +3,7 @@ import Metrics
 import Wire
 import Workload
 
-/// A client's metrics, under Nomad's names. The shell measures actual host and task usage.
+/// A client's metrics, under Nomad's names. The I/O layer measures actual host and task usage.
 public struct ClientMetrics {
   let core: ClientCore
   let eligibility: String

@@ -3,7 +3,7 @@ import RPC
 import Wire
 import Workload
 
-/// An operation on a dynamic host volume for the shell to run. Report the result to `ClientMachine.handleVolume`.
+/// An operation on a dynamic host volume for the I/O layer to run. Report the result to `ClientMachine.handleVolume`.
 public struct VolumeDirective: Hashable, Sendable {
   /// The raw values `create` and `delete` are the operation names that plugins receive.
   public enum Action: String, Sendable {

@@ -8,7 +8,8 @@ import Workload
 extension AllocationRequest {
   // MARK: Calls
 
-  /// The answer, or nil if the shell or `restarts` will give it. `directives` must follow the next write of the record.
+  /// The answer, or nil if the I/O layer or `restarts` will give it. `directives` must follow the next write of the
+  /// record.
   func serve(
     _ method: RPCMethod, as id: RequestID, _ restarts: inout RestartRequests, _ core: inout ClientCore,
     into directives: inout [TaskDirective]
@@ -70,7 +71,7 @@ extension AllocationRequest {
   /// Whether the request is for the ephemeral disk, as one archive.
   func wantsDisk(_ method: RPCMethod) -> Bool { method == .fileSystemStream && path == diskSnapshotPath }
 
-  /// What the shell must do to serve a stream.
+  /// What the I/O layer must do to serve a stream.
   func opening(_ method: RPCMethod, for reader: FileReaderID, _ core: ClientCore) throws(FileFailure) -> ClientEvent {
     if method == .agentMonitor {
       guard let level = LogLevel(requested: logLevel) else { throw FileFailure(400, "Unknown log level") }

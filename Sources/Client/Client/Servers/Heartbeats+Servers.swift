@@ -83,7 +83,7 @@ extension Heartbeats {
 
   // MARK: Names
 
-  /// Asks the shell to resolve the names, at most once a second.
+  /// Asks the I/O layer to resolve the names, at most once a second.
   mutating func requestResolution(_ core: inout ClientCore) {
     guard !core.configuration.serverNames.isEmpty, core.now >= nextResolve else { return }
     nextResolve = core.now + ClientTiming.resolveMin

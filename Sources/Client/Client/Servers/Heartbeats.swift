@@ -58,7 +58,7 @@ struct Heartbeats: Sendable {
   /// The last registration was refused with the introduction token, which a known node does not need.
   var skipsIntroduction = false
 
-  /// The shell's answers to `.resolve`, one row per name.
+  /// The I/O layer's answers to `.resolve`, one row per name.
   var resolved: [(name: String, addresses: [SocketAddress])] = []
   var nextResolve: Instant
   var nextRebalance: Instant

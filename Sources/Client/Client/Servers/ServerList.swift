@@ -11,7 +11,7 @@ struct ServerList: Hashable, Sendable {
   private(set) var first: SocketAddress?
   /// The last address that answered, if the servers do not list it.
   private(set) var detour: SocketAddress?
-  /// Listed addresses that failed while the detour worked. They are asked last.
+  /// Listed addresses that failed while `detour` worked. They are asked last.
   private var unreachable: Set<SocketAddress> = []
   /// Addresses at which another cluster answers. Only heartbeats go there, and last.
   private(set) var foreign: Set<SocketAddress> = []

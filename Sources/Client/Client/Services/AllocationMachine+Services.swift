@@ -161,7 +161,7 @@ extension AllocationMachine {
     let isJudgedByConsul = services.consul.isUsed && offered.contains { $0.consul != nil }
     if offered != services.offered || services.checks.contains(where: { $0.isJudgedByConsul != isJudgedByConsul }) {
       services.offered = offered
-      var former = Dictionary(services.checks.map { ($0.check.id, $0) }) { $1 }
+      var former = Dictionary(services.checks.map { ($0.check.id, $0) }) { _, last in last }
       services.checks = []
       for check in offered.flatMap(\.checks) {
         if let run = former.removeValue(forKey: check.id), run.check == check,

@@ -1,7 +1,7 @@
 import Base
 import Workload
 
-/// A health check for the shell to run.
+/// A health check for the I/O layer to run.
 public struct CheckRequest: Hashable, Sendable {
   /// The `type` of a `check` block.
   public enum Kind: String, Sendable {

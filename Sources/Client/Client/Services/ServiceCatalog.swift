@@ -43,7 +43,7 @@ struct ServiceCatalog: Sendable {
   /// The owners of the services that the servers have yet to confirm, unless an attempt has failed.
   private var registering: [String: AllocationID] = [:]
   private var callCount = 0
-  /// What the shell was last told to register with Consul.
+  /// What the I/O layer was last told to register with Consul.
   private var announced: ConsulAnnouncement?
   private var shares: [AllocationID: ConsulRegistration] = [:]
 

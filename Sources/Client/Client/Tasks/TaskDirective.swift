@@ -16,7 +16,7 @@ public struct TaskID: Hashable, Comparable, Sendable {
   }
 }
 
-/// What the client wants its shell to do with tasks. Answer with `ClientMachine.handleTask`.
+/// What the client wants its I/O layer to do with tasks. Answer with `ClientMachine.handleTask`.
 public enum TaskDirective: Hashable, Sendable {
   /// Starts a task: `.started` or `.failed`, and later `.exited`.
   case start(TaskSpecification)
@@ -42,7 +42,7 @@ public enum TaskDirective: Hashable, Sendable {
   case removeDirectory(AllocationID)
 }
 
-/// What the shell reports about a task.
+/// What the I/O layer reports about a task.
 public enum TaskReport: Hashable, Sendable {
   /// Progress worth an event: `Downloading image`.
   case message(String, details: NameMap<String>)

@@ -3,10 +3,12 @@ import JSON
 import Templates
 import Workload
 
-/// The shell renders templates (`TemplateWork`). This extension decides when, and applies their `change_mode`.
+/// The I/O layer renders templates (`TemplateWork`). This extension decides when, and applies their `change_mode`.
 extension AllocationMachine {
   var templateDeadline: Instant? {
-    tasks.reduce(nil) { earliest($0, templates[$1.task.name]?.deadline(takesChanges: $1.takesChanges)) }
+    tasks.reduce(nil) { soonest, run in
+      earliest(soonest, templates[run.task.name]?.deadline(takesChanges: run.takesChanges))
+    }
   }
 
   mutating func handle(
@@ -200,7 +202,7 @@ extension AllocationMachine {
 
   // MARK: Changes
 
-  /// The unit of a change is the task: one splay, then all files, then each action once.
+  /// Applies a task's changes together: waits for one splay, writes all files, then runs each `change_mode` once.
   private mutating func applyChanges(
     _ state: inout TaskTemplates, of index: Int, _ host: TaskHost, at now: Moment, _ effects: inout Effects,
     into out: inout [TaskDirective]

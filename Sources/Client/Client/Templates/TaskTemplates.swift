@@ -26,7 +26,7 @@ struct TaskTemplates: Sendable {
   /// The positions that must be evaluated anew before the task restarts, and how long it waits for that.
   var stale: Set<Int> = []
   var staleUntil = Instant.start
-  /// When the task is told of the changes that are due: the end of the one splay that they share.
+  /// When `change_mode` is applied for the changes that are due: the end of the one splay that they share.
   var actsAt: Instant?
   /// `actsAt` has passed, and the allocation is waiting for its turn to restart.
   var isQueued = false
@@ -150,9 +150,13 @@ struct TaskTemplates: Sendable {
 extension JSONValue {
   /// An estimate of the value's size.
   fileprivate var bytesInMemory: Int {
-    if let string { return 32 + string.utf8.count }
-    if let array { return array.reduce(32) { $0 + $1.bytesInMemory } }
-    return (object?.members ?? []).reduce(32) { $0 + 16 + $1.name.utf8.count + $1.value.bytesInMemory }
+    let valueOverhead = 32
+    let nameOverhead = 16
+    if let string { return valueOverhead + string.utf8.count }
+    if let array { return array.reduce(valueOverhead) { $0 + $1.bytesInMemory } }
+    return (object?.members ?? []).reduce(valueOverhead) { total, member in
+      total + nameOverhead + member.name.utf8.count + member.value.bytesInMemory
+    }
   }
 }
 

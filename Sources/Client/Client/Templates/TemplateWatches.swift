@@ -31,7 +31,7 @@ struct TemplateWatch: Sendable {
 
   var deadline: Instant? { isHeld ? nil : query.nextAt }
 
-  /// How often the shell must hear that a Consul query is still wanted.
+  /// How often the I/O layer must hear that a Consul query is still wanted.
   static let renewal = Interval.minutes(1)
   static let spacing = Interval.milliseconds(100)
   /// Jobs get equal shares of the blocking calls. Their other watches poll, so that no watch is ever left out.

@@ -3,7 +3,7 @@ import JSON
 import Templates
 import Workload
 
-/// One evaluation of the templates of a task. It may take seconds, so the shell carries it out on another thread.
+/// One evaluation of the templates of a task. It may take seconds, so the I/O layer carries it out on another thread.
 public struct TemplateWork: Hashable, Sendable {
   /// What `carryOut` found; only the client reads it.
   public struct Outcome: Hashable, Sendable {

@@ -7,7 +7,7 @@ final class WorkMeter {
   /// The budget for each turn of the event loop.
   static let turnLimit = 2 << 20
   static let stepLimit = 16 << 20
-  /// The cost of a directive for which the shell starts a process. `connectionCost` is for opening a connection.
+  /// The cost of a directive for which the I/O layer starts a process. `connectionCost` is for opening a connection.
   static let processCost = 64 << 10
   static let connectionCost = 16 << 10
 

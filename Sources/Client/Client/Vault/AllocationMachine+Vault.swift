@@ -3,7 +3,7 @@ import JSON
 import Templates
 import Workload
 
-/// Connects the `VaultSession` of each task with the shell, and with the templates that read from it.
+/// Connects the `VaultSession` of each task with the I/O layer, and with the templates that read from it.
 extension AllocationMachine {
   /// Call it when the task's templates are set up.
   mutating func beginVault(of index: Int) throws(TaskFailure) {

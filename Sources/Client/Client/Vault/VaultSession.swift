@@ -57,7 +57,8 @@ struct VaultSession: Hashable, Sendable {
     return list
   }
 
-  /// Templates that lack data have not shown all their queries, so unless `isComplete`, no secret is given up.
+  /// Sets the secrets to keep valid. A template that still lacks data may ask for more once it has that data, so
+  /// secrets that `queries` omits are kept unless `isComplete`.
   mutating func want(_ queries: Set<TemplateQuery>, isComplete: Bool, _ settings: VaultSettings) {
     let keepsAll = !isComplete && secrets.count <= Self.keptMax
     secrets.removeAll { !queries.contains($0.query) && !(keepsAll && $0.value != nil) }

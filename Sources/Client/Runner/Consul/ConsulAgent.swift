@@ -63,7 +63,7 @@ public final class ConsulAgent {
 
   func announce(_ wanted: ConsulAnnouncement) {
     machine.announce(wanted, at: loop.now)
-    // The client is in the middle of its directives, and cannot take events now.
+    // Deferred to the next turn: the client is calling us, and `notify` must not reenter it.
     advance(after: .zero)
   }
 

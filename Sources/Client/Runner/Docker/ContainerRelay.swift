@@ -13,6 +13,7 @@ public struct ContainerRelay {
 
   /// The agent runs itself with this subcommand, the socket, the container, `true` for a terminal, and the command.
   public static let word = "container-exec"
+  private static let cannotRunExitCode: Int32 = 126
   private static let pieceBytes = 32 << 10
   private static let resizeMilliseconds: Int32 = 200
   private static let inspectionMilliseconds: Int32 = 100
@@ -31,7 +32,7 @@ public struct ContainerRelay {
         .execute(Array(arguments[3...]), in: arguments[1])
     } catch {
       _ = FileBytes.write(Array("\(error.text)\n".utf8), to: STDERR_FILENO)
-      return 126
+      return Self.cannotRunExitCode
     }
   }
 
@@ -41,7 +42,7 @@ public struct ContainerRelay {
       "Cmd": .array(words.map(JSONValue.string)),
     ]
     let path = "/exec/" + (try ask("POST", "/containers/\(container)/exec", body)?["Id"]?.string ?? "")
-    guard !Self.isAbandoned(within: 0) else { return 126 }
+    guard !Self.isAbandoned(within: 0) else { return Self.cannotRunExitCode }
     let upgrade = [HTTPHeader("Connection", "Upgrade"), HTTPHeader("Upgrade", "tcp")]
     let stream = try send("POST", path + "/start", ["Detach": false, "Tty": .bool(hasTerminal)], headers: upgrade)
     var head: [UInt8] = []
@@ -58,7 +59,9 @@ public struct ContainerRelay {
     var pause: Int32 = 0
     while !Self.isAbandoned(within: pause) {
       let state = try ask("GET", path + "/json")
-      if state?["Running"]?.bool != true { return Int32(clamping: state?["ExitCode"]?.integer ?? 126) }
+      if state?["Running"]?.bool != true {
+        return Int32(clamping: state?["ExitCode"]?.integer ?? Int64(Self.cannotRunExitCode))
+      }
       pause = Self.inspectionMilliseconds
     }
     try kill(path, in: container)
@@ -130,6 +133,7 @@ public struct ContainerRelay {
       defer { output = [] }
       return FileBytes.write(output, to: STDOUT_FILENO)
     }
+    // The 8-byte header of a frame has the stream (2 is stderr), three unused bytes, and the big-endian length.
     while output.count >= 8 {
       let end = 8 + output[4..<8].reduce(0) { $0 << 8 | Int($1) }
       guard end <= output.count else { break }

@@ -13,7 +13,7 @@ import Workload
 final class DockerGarbageCollector {
   /// The container names of current tasks.
   var expected: () -> Set<String> = { [] }
-  /// Allocations whose containers may still be claimed.
+  /// Allocations without saved state. Their containers are kept, because the servers may still want them to run.
   var spared: Set<AllocationID> = []
   /// The ID of each current task's image, which may have no container yet.
   var heldImages: [TaskID: String] = [:]
@@ -118,7 +118,7 @@ final class DockerGarbageCollector {
     else { return false }
     let hasDirectory = FileTree.status("\(settings.allocations)/\(allocation)") != nil
     if name == PauseContainer.name(allocation) {
-      // A network that has a record is removed by `GroupNetworks`.
+      // A network that has a state file is removed by `GroupNetworks`.
       return container["Labels"]?[PauseContainer.ownerLabel]?.string == settings.allocations && !hasDirectory
         && !NetworkAttachment(allocation, settings).exists
     }
@@ -192,7 +192,7 @@ final class DockerGarbageCollector {
     storeImages()
   }
 
-  // MARK: Records
+  // MARK: State files
 
   /// A line for each image: its ID and its names, with spaces between them.
   private static let imagesFile = "/images"

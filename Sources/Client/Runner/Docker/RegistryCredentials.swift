@@ -33,7 +33,7 @@ struct RegistryCredentials: Hashable, Sendable {
   /// function throws, and leaves that choice to `auth_soft_fail`. `run` runs a helper program with the given input.
   static func find(
     for image: DockerImage, _ settings: DockerSettings,
-    run: (String, [UInt8]) -> ProgramCall = { ProgramCall([$0, "get"], input: $1) }
+    run: (String, [UInt8]) -> ProgramCall = { helper, input in ProgramCall([helper, "get"], input: input) }
   ) throws(TaskFailure) -> RegistryCredentials {
     var found = RegistryCredentials()
     if !settings.credentialsFile.isEmpty {

@@ -25,7 +25,7 @@ struct ExecRecipe: ProcessRecipe {
   /// Outer directories first.
   private var shown: [(source: String, target: String)] {
     hostPaths.map { ($0.key.canonicalPath, ("/" + $0.value).canonicalPath) }
-      .sorted { ($0.1, $0.0) < ($1.1, $1.0) }
+      .sorted { left, right in (left.1, left.0) < (right.1, right.0) }
   }
 
   private func name(_ task: TaskSpecification) -> String { "\(task.id.allocation).\(task.id.task)" }
@@ -127,7 +127,7 @@ struct ExecRecipe: ProcessRecipe {
       "terminal": false,
       "user": [
         "additionalGids": .array(user.groups.map { .integer(Int64($0)) }), "gid": .integer(Int64(user.group)),
-        "uid": .integer(Int64(user.id)), "umask": 18,
+        "uid": .integer(Int64(user.id)), "umask": 0o022,
       ],
     ]
     return [

@@ -37,6 +37,8 @@ final class ExecSession {
 
   private static let shortest = Interval.milliseconds(2)
   private static let longest = Interval.milliseconds(50)
+  /// The character that a terminal turns into EOF.
+  private static let controlD: UInt8 = 4
   private static let pieceBytes = 32 << 10
   /// The limit on reads per turn of the loop, since a program can write faster than it is read.
   private static let piecesMax = 16
@@ -280,7 +282,7 @@ final class ExecSession {
     }
     if isInputEnded, input.isEmpty {
       isInputEnded = false
-      if hasTerminal { input = [4] } else { closeInput() }
+      if hasTerminal { input = [Self.controlD] } else { closeInput() }
       return true
     }
     return offset > 0

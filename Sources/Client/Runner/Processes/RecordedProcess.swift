@@ -28,7 +28,8 @@ final class RecordedProcess {
 
   /// Why a process failed to start, from the supervisor's response.
   static func reason(_ line: String) -> String {
-    line.hasPrefix("failed ") ? String(line.dropFirst(7).prefix { $0 != "\n" }) : "the task supervisor was killed"
+    line.hasPrefix("failed ")
+      ? String(line.dropFirst("failed ".count).prefix { $0 != "\n" }) : "the task supervisor was killed"
   }
 
   /// Kills the `raw_exec` tasks with a directory at or below this one, and their children, when no record names them.

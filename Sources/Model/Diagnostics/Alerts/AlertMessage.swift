@@ -13,6 +13,9 @@ public struct AlertMessage: Sendable {
 
   /// Discord takes 2,000 characters with the title, and ntfy makes an attachment of more than 4,096 bytes.
   static let textBytesMax = 1700
+  private static let lineBytesMax = 600
+  /// Room for the last line, which counts the alerts that were left out.
+  private static let footerBytes = 60
 
   public init(_ alerts: [Alert], region: String, server: String) {
     self.alerts = alerts
@@ -34,7 +37,8 @@ public struct AlertMessage: Sendable {
     var brief: [String] = []
     var detailed: [String] = []
     for (start, alert) in zip(lines, alerts) {
-      let line = (start + (alert.status == .resolved ? "(was) " : "") + alert.summary).clipped(toBytes: 600)
+      let line = (start + (alert.status == .resolved ? "(was) " : "") + alert.summary)
+        .clipped(toBytes: Self.lineBytesMax)
       let details = sentences(alert.cause, alert.remedy)
       brief.append(line)
       detailed.append(details.isEmpty ? line : line + "\n  " + details)
@@ -44,7 +48,7 @@ public struct AlertMessage: Sendable {
     }
     var text = ""
     var left = brief[...]
-    while let line = left.first, text.utf8.count + line.utf8.count < Self.textBytesMax - 60 {
+    while let line = left.first, text.utf8.count + line.utf8.count < Self.textBytesMax - Self.footerBytes {
       text += line + "\n"
       left = left.dropFirst()
     }

@@ -107,7 +107,7 @@ extension ZoneRules {
       try reader.skip(2)
     }
     guard kinds.allSatisfy({ $0 < offsets.count }), let first = offsets.first else { return nil }
-    let changes = zip(times, kinds).map { Change(time: $0, offset: offsets[$1]) }
+    let changes = zip(times, kinds).map { time, kind in Change(time: time, offset: offsets[kind]) }
     let rule = isWide ? bytes.extracting(footer..<bytes.byteCount).text().filter { $0 != "\n" } : ""
     return ZoneRules(firstOffset: first, changes: changes, yearly: YearlyClockChange(rule))
   }

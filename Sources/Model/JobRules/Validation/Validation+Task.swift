@@ -209,7 +209,7 @@ extension Validation {
   static func escapes(_ path: String, depth: Int) -> Bool {
     var depth = depth
     // As bytes, like the kernel: a slash next to a combining mark is not the character "/".
-    for part in path.utf8.split(separator: 0x2F) where !part.elementsEqual(".".utf8) {
+    for part in path.utf8.split(separator: UInt8(ascii: "/")) where !part.elementsEqual(".".utf8) {
       depth += part.elementsEqual("..".utf8) ? -1 : 1
       if depth < 0 { return true }
     }

@@ -6,8 +6,8 @@ extension Job: WireValue {
 }
 
 extension Shape {
-  /// With every declared field, so that a filter can name one that the version which stored a job did not write. A
-  /// scalar that may be null shows its type itself.
+  /// Lists all declared fields, so that a filter can name one that is missing from a job stored by an older version.
+  /// Nullable scalars are `.any`: the encoded value gives their type.
   fileprivate init(_ schema: BlockSchema) {
     var members: [String: Shape] = [:]
     for field in schema.fields {
@@ -17,6 +17,7 @@ extension Shape {
       case .flag: members[field.name] = field.initial.isNull ? .any : .bool
       case .any: members[field.name] = .any
       case .texts, .integers: members[field.name] = .list(.any)
+      // A `.tree` is a free-form block, such as a driver's `config`.
       case .map, .tree: members[field.name] = .map(.any)
       case .lists: members[field.name] = .map(.list(.any))
       case .block(let inner), .part(let inner): members[field.name] = Shape(inner)

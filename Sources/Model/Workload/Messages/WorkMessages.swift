@@ -94,7 +94,9 @@ public struct JobBatchDeregistration: WorkMessage {
   public var evaluations: [Evaluation] = []
 
   /// The entries as single deregistrations, which have no evaluation.
-  public var jobs: [JobDeregistration] { options.list.map { JobDeregistration($0, purges: $1.purges, nil) } }
+  public var jobs: [JobDeregistration] {
+    options.list.map { key, option in JobDeregistration(key, purges: option.purges, nil) }
+  }
 
   public init() {}
   /// A batch of one job.

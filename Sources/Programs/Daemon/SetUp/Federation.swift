@@ -58,7 +58,7 @@ struct Federation {
     grant.details?.managementTokens.contains { $0.secret == secret } ?? false
   }
 
-  /// Requests a grant from the other region unless one is `known`, and puts the resulting settings into the drafts.
+  /// Requests a grant from the other region unless one is `known`, and puts the resulting settings into `setUp`.
   /// `hasState` says whether this server has its region's state or a backup of it.
   init(_ token: JoinToken, known: ReceivedGrant?, region: String, hasState: Bool, _ setUp: inout SetUp) throws {
     guard token.terms.role == .server else {

@@ -243,7 +243,8 @@ struct InitCommand {
     if let federation, !federation.isAuthoritative { return federation.managementSecret(preferring: own) }
     let isSame = setUp.directory.trusted.contains(authority.authority.certificate) && !changesRegion
     if isSame, state == nil, let current = try currentManagementSecret(authority, preferring: own) { return current }
-    if let own, own.utf8.count == 36, isSame, state == nil, seed == nil, try !founds || followsOtherRegion() {
+    let uuidLength = 36
+    if let own, own.utf8.count == uuidLength, isSame, state == nil, seed == nil, try !founds || followsOtherRegion() {
       guard hasLog, try !setUp.isAgentRunning() else { return own }
       let valid = try JoinService.managementTokens(in: secrets.storedState()).map(\.secret)
       return valid.contains(own) ? own : valid.first ?? own

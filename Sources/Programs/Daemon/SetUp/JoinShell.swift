@@ -19,7 +19,7 @@ final class JoinShell: LoopDelegate {
     // A client's certificate names the address that the server sees.
     let own = try ResolvedAddresses(given).bindRPC.host
     if !own.isUnspecified { network.dialFrom = [own] }
-    let shell = JoinShell(loop, network) { start(loop.now, &$0) }
+    let shell = JoinShell(loop, network) { effects in start(loop.now, &effects) }
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
     return shell.dialer

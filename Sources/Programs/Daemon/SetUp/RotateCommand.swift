@@ -237,7 +237,7 @@ private struct RotateCommand {
       }
     let widths = head.indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
     return rows.map { row in
-      let cells = zip(row, widths).map { $0 + String(repeating: " ", count: $1 - $0.count) }
+      let cells = zip(row, widths).map { cell, width in cell + String(repeating: " ", count: width - cell.count) }
       var line = "    " + cells.joined(separator: "  ")
       while line.last == " " { line.removeLast() }
       return line

@@ -5,7 +5,7 @@ import Reactor
 
 /// Pausing the agent while its files change, and starting it.
 extension SetUp {
-  /// An agent looks at the lock every three seconds, and may have a write to finish.
+  /// How long an agent may take to pause or resume. It polls the lock every three seconds, and may be in a write.
   private static let handOverTime = Interval.seconds(30)
 
   /// Whether an agent holds the lock on the data directory.

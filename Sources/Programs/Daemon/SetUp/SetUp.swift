@@ -14,9 +14,9 @@ import Reactor
 struct SetUp {
   let directory: SetUpDirectory
   let flags: Flags
-  /// Becomes `options.hcl`.
+  /// The draft, held in memory until it is written, of `options.hcl`.
   var options: SettingsDraft
-  /// Becomes `secure.hcl`.
+  /// The draft, held in memory until it is written, of `secure.hcl`.
   var secure = SettingsDraft()
   /// Whether the package's systemd service will run the agent.
   let usesService: Bool

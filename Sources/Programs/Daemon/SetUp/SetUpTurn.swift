@@ -4,7 +4,7 @@ import Glibc
 /// Makes the `init` and `join` commands of one configuration directory run one after the other. Two at once would each
 /// make a CA or a key, and leave a mixture of their files.
 ///
-/// The turn is a lock on a file in that directory. A command that writes nothing else leaves neither the file nor the
+/// This is a lock on a file in that directory. A command that writes nothing else leaves neither the file nor the
 /// directory behind.
 final class SetUpTurn {
   private let path: String

@@ -35,7 +35,7 @@ struct ReadyPolicy: Equatable {
     return Self.descriptionPrefix + rights + " in " + (namespace.map { "the namespace \($0)" } ?? "all namespaces")
   }
 
-  /// The policy in HCL. No ready policy allows a snapshot, which holds the management tokens. A policy for one
+  /// The policy in HCL. No built-in policy allows a snapshot, which holds the management tokens. A policy for one
   /// namespace allows no change outside it, so it cannot register a host's directory as a volume.
   var rules: String {
     let isEverywhere = namespace == nil
@@ -67,18 +67,18 @@ struct PolicyChoice {
   let call: Invocation
   let client: APIClient
 
-  /// The namespace to which ready policies are limited. Only `-namespace` is read, because an inherited
+  /// The namespace to which built-in policies are limited. Only `-namespace` is read, because an inherited
   /// `NOMAD_NAMESPACE` is not a deliberate choice of permissions.
   static func namespace(of call: Invocation) throws(ClientError) -> String? {
     let name = call.flags.string(.namespace)
-    // An unset variable of the shell must not widen a policy.
+    // `-namespace "$UNSET"` gives an empty name, which must not widen the policy to all namespaces.
     if name.isEmpty, call.flags.isGiven(.namespace) {
       throw ClientError(text: "-namespace is empty; name a namespace, or leave the option out for all")
     }
     return name.isEmpty || name == "*" ? nil : name
   }
 
-  /// Returns the policy names for a token, and creates missing ready policies once all names are validated. Throws for
+  /// Returns a token's policy names, and creates missing built-in policies once all names are validated. Throws for
   /// any other policy that does not exist, unless `-force` is given.
   func resolve() throws(ClientError) -> [String] {
     var names: [String] = []
@@ -102,7 +102,7 @@ struct PolicyChoice {
       try requireNamespace(of: ready)
       if let other = ready.overlappingNamespace, !call.flags.bool(.force) {
         throw ClientError(
-          text: "The ready policies of a namespace \(other.quoted) could mount the volumes of \(ready.name.quoted). "
+          text: "The built-in policies of a namespace \(other.quoted) could mount the volumes of \(ready.name.quoted). "
             + "Use a namespace without \"--\" or a final \"-\", or add -force.")
       }
       let existing = ready.namespace == nil ? stored : try policy(ready.name)
@@ -144,7 +144,7 @@ struct PolicyChoice {
       "Name": .string(ready.name), "Description": .string(ready.description), "Rules": .string(ready.rules),
     ]
     try client.ask("PUT", "/v1/acl/policy/" + ready.name.percentEncoded(), policy, failing: "Error writing ACL policy")
-    call.console.print(bytes: Array("Created the ready policy \(ready.name.quoted).\n".utf8), to: .error)
+    call.console.print(bytes: Array("Created the built-in policy \(ready.name.quoted).\n".utf8), to: .error)
   }
 
   private func unknown(_ name: String) -> ClientError {

@@ -114,7 +114,8 @@ enum AllocationCommands {
       ("Output", check.output),
     ]
     let width = pairs.map(\.0.count).max() ?? 0
-    return pairs.map { $0 + String(repeating: " ", count: width - $0.count) + "  =  " + $1 }.joined(separator: "\n")
+    return pairs.map { key, value in key + String(repeating: " ", count: width - key.count) + "  =  " + value }
+      .joined(separator: "\n")
   }
 
   private static func signal(_ call: inout Invocation) -> Int32 {

@@ -70,7 +70,8 @@ enum DeploymentCommands {
   /// Finds a deployment by its ID or a prefix. Prints an error and returns `nil` unless exactly one matches.
   private static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> DeploymentView? {
     do throws(ClientError) {
-      if argument.count == 36 {
+      let uuidLength = 36
+      if argument.count == uuidLength {
         return try client.get("/v1/deployment/\(argument.percentEncoded())", as: DeploymentView.self)
       }
       guard argument.count > 1 else {

@@ -15,7 +15,7 @@ struct Subcommand {
   private(set) var errorCode: Int32
   /// Everything after the first argument belongs to another program, even `-h`.
   private let forwardsArguments: Bool
-  /// `nil` for commands that nomadd runs, because they need the agent's files or its resolver.
+  /// `nil` for commands delegated to the `nomadd` binary, because they need the agent's files or its DNS resolver.
   let run: ((inout Invocation) -> Int32)?
 
   /// - Parameter usesAPI: false for commands that never talk to an agent. The others also get the general options.

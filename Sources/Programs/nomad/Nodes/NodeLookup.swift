@@ -59,7 +59,8 @@ enum NodeLookup {
   /// Resolves a node name or ID prefix for an API parameter that needs the full ID; empty for an empty argument. A full
   /// ID is not looked up, because that would need `node:read`. Returns `nil` after printing an error.
   static func fullID(_ argument: String, _ client: APIClient, _ call: Invocation) -> String? {
-    if argument.isEmpty || (argument.count == 36 && Identifier(argument).mayBeID) { return argument }
+    let uuidLength = 36
+    if argument.isEmpty || (argument.count == uuidLength && Identifier(argument).mayBeID) { return argument }
     guard case .found(let id) = find(argument, client, call) else { return nil }
     return id
   }

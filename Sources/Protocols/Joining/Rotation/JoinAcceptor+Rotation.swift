@@ -42,7 +42,7 @@ extension JoinAcceptor {
 
   // MARK: Inputs
 
-  /// Takes the result of every update that the shell was given to store, whether an order or a renewal caused it.
+  /// Takes the result of every update that the I/O layer was given to store, whether an order or a renewal caused it.
   /// `failure` is nil if the update is on disk and in use.
   public mutating func handleStored(_ update: CertificateUpdate, failure: String?, effects: inout Effects) {
     if failure == nil, let stored = update.authority { use(stored, &effects) }

@@ -41,7 +41,7 @@ public struct RotationSurvey: Sendable {
     }
   }
 
-  /// Returns nil if another round is needed. Throws, with one line for each obstacle, if a rotation cannot work.
+  /// Returns nil if another round is needed. Throws, with one line for each reason, if a rotation cannot work.
   public mutating func handle(_ answers: [OrderAnswer], at now: Instant) throws(JoinFailure) -> RotationList? {
     guard let first = answers.first, case .done(let own, _) = first else {
       throw JoinFailure(

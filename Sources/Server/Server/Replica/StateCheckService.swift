@@ -7,14 +7,15 @@ import Wire
 
 /// Servers check each other while they run: equal logs must have made equal states.
 ///
-/// From time to time, if something has changed, the leader writes a mark. Every server computes the digest of its state
-/// at exactly that entry and reports it to the leader, which commits the majority's digest. A server with a different
-/// digest restores the leader's state. If the leader itself has diverged, it transfers leadership first.
+/// From time to time, if something has changed, the leader writes a marker entry, the mark. Every server computes the
+/// digest of its state at exactly that entry and reports it to the leader, which commits the majority's digest. A
+/// server with a different digest restores the leader's state. If the leader itself has diverged, it transfers
+/// leadership first.
 struct StateCheckService: Service {
   private static let askInterval = Interval.seconds(5)
 
-  /// The last entry that changed the state, and the last settled mark. No check is needed while the mark is the later
-  /// one.
+  /// The last entry that changed the state, and the last mark whose comparison has finished. No check is needed while
+  /// the mark is the later one.
   private var changedAt: LogIndex = 0
   private var settledAt: LogIndex = 0
   /// The newest mark and the digests at that mark: this server's, the majority's, and each server's (on the leader
@@ -37,7 +38,8 @@ struct StateCheckService: Service {
     tellLeader(StateReport(id: core.configuration.region.raftID, wantsState: true), &core, &effects)
   }
 
-  /// Compares once after each election, even if nothing has changed: a restart may have shown what a server lacks.
+  /// Compares once after each election, even if nothing has changed: a restarted server may have restored an incomplete
+  /// state.
   mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
     changedAt = core.replica.appliedIndex
     markAt = core.now.instant + core.configuration.stateCheckInterval
@@ -67,7 +69,7 @@ struct StateCheckService: Service {
     return voters.allSatisfy { reports[$0] != nil } ? .disagreement : .open
   }
 
-  /// Looks at a committed entry that was just applied.
+  /// Call for each applied entry: a mark starts a digest, and the majority's digest is compared with ours.
   mutating func note(_ entry: LogEntry, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let check = StateCheck(entry) else {
       if entry.kind == .command { changedAt = entry.index }
@@ -80,7 +82,9 @@ struct StateCheckService: Service {
       begin(at: entry.index)
       let state = core.replica.state
       let index = core.replica.appliedIndex
-      core.offLoop("digest", { state.digest() }) { $0.checks.stateDigested($1, at: index, &$0.core, &$2) }
+      core.offLoop("digest", { state.digest() }) { server, digest, effects in
+        server.checks.stateDigested(digest, at: index, &server.core, &effects)
+      }
     case .agreed(let settled, let digest):
       settledAt = max(settledAt, settled)
       guard settled == mark else { return }

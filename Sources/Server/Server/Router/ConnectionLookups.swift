@@ -114,7 +114,9 @@ extension ServerCore {
     var hasAsked = false
     if goal == .answering, let own = acceptedConnection(of: node, except: session) {
       let connection = ConnectionLookups.Connection(server: nil, since: .zero, peer: peerText(own.id))
-      ping(own.id, &effects) { $0.connectionLookupAnswered(id, $1 ? connection : nil, &$2) }
+      ping(own.id, &effects) { server, isAlive, effects in
+        server.connectionLookupAnswered(id, isAlive ? connection : nil, &effects)
+      }
       connectionLookups.asked(id)
       hasAsked = true
     }
@@ -124,8 +126,9 @@ extension ServerCore {
     for other in region.directory.localAlive where other.gossipName != configuration.region.gossipName {
       let address = other.address
       call(.statusHasNodeConnection, to: address, within: ConnectionLookups.timeout, body, &effects) {
-        guard case .reply(let reply) = $1 else { return $0.connectionLookupAnswered(id, nil, &$2) }
-        $0.connectionLookupAnswered(id, .init(reply.bytes, server: address), &$2)
+        server, answer, effects in
+        guard case .reply(let reply) = answer else { return server.connectionLookupAnswered(id, nil, &effects) }
+        server.connectionLookupAnswered(id, .init(reply.bytes, server: address), &effects)
       }
       connectionLookups.asked(id)
       hasAsked = true
@@ -141,7 +144,9 @@ extension ServerCore {
       .statusPing, overSession: session, deadline: now.instant + ConnectionLookups.pingTimeout, at: now.instant,
       effects: &effects
     ) { EncodedFields().pack(into: &$0) }
-    calls[id] = .then { if case .none = $1 { finish(&$0, false, &$2) } else { finish(&$0, true, &$2) } }
+    calls[id] = .then { server, answer, effects in
+      if case .none = answer { finish(&server, false, &effects) } else { finish(&server, true, &effects) }
+    }
   }
 
   private func peerText(_ session: SessionID) -> String { rpc.peer(of: session).map { "\($0)" } ?? "(unknown)" }
@@ -161,7 +166,9 @@ extension ServerCore {
     }
     let caller = request.caller
     let peer = peerText(session.id)
-    ping(session.id, &effects) { $0.core.respondConnection(caller, since: $1 ? session.since : nil, peer: peer, &$2) }
+    ping(session.id, &effects) { server, isAlive, effects in
+      server.core.respondConnection(caller, since: isAlive ? session.since : nil, peer: peer, &effects)
+    }
   }
 
   /// `peer` is sent to nomadd servers only.

@@ -34,7 +34,7 @@ enum MethodRow {
 
 /// How a method reads the replicated state.
 struct ReadRow {
-  /// The tables that must be empty for this server to know the answer.
+  /// This server cannot answer if these tables hold Nomad data that nomadd does not model.
   var foreignTables = ForeignTables.none
   var traits: Traits = []
   let prepare: (borrowing AuthorizedRequest, borrowing ServerCore) throws -> PreparedRead
@@ -48,7 +48,7 @@ struct ReadRow {
     static let steersTasks = Traits(rawValue: 2)
     /// The leader first makes the region's root key, if there is none yet.
     static let needsRootKey = Traits(rawValue: 4)
-    /// A server that `lacksState` answers as if there were no token, since it would refuse even a good one.
+    /// A server that `lacksState` cannot resolve tokens, so it treats the caller as anonymous.
     static let explainsOutage = Traits(rawValue: 8)
     /// The read helps to diagnose an outage, so even a server that `lacksState` answers it.
     static let isDiagnostic = Traits(rawValue: 16)
@@ -126,7 +126,7 @@ extension PreparedRead {
 /// A write that becomes one log entry.
 struct PreparedWrite {
   let type: MessageType
-  /// The subjects that the write depends on. The write waits while a pending entry changes one of them.
+  /// The records (job, node, ...) that the write depends on. It waits while a pending entry changes one of them.
   var needs: [PendingWrites.Subject] = []
   var changes: [PendingWrites.Subject] = []
   var answer = ProposalAnswer.writeMeta
@@ -155,7 +155,8 @@ extension MethodRow {
     of tables: ForeignTables = [], with traits: ReadRow.Traits = [],
     _ prepare: @escaping (StateQuery) throws -> PreparedRead
   ) -> MethodRow {
-    .anyReplica(ReadRow(foreignTables: tables, traits: traits) { try prepare(StateQuery($0, $1)) })
+    .anyReplica(
+      ReadRow(foreignTables: tables, traits: traits) { request, core in try prepare(StateQuery(request, core)) })
   }
 
   /// A read whose request has fields of its own.
@@ -164,10 +165,12 @@ extension MethodRow {
     _ prepare: @escaping (Body, StateQuery) throws -> PreparedRead
   ) -> MethodRow {
     .anyReplica(
-      ReadRow(foreignTables: tables, traits: traits) { try prepare(Body(decoding: $0.body), StateQuery($0, $1)) })
+      ReadRow(foreignTables: tables, traits: traits) { request, core in
+        try prepare(Body(decoding: request.body), StateQuery(request, core))
+      })
   }
 
-  /// A read that waits for any change to one table.
+  /// A read that waits for any change to one table of the state store.
   static func read(
     _ table: CatalogTable, of tables: ForeignTables = [], with traits: ReadRow.Traits = [],
     isLong: @escaping (StateQuery) -> Bool = { _ in false },

@@ -15,23 +15,29 @@ extension RPCMethod {
     case .statusRaftStats: .status(StatusService.raftStatistics)
     case .statusMembers: .status(StatusService.members)
     case .statusVersion: .status(StatusService.version)
-    case .statusHasNodeConnection: .everyServer { try $0.core.answerNodeConnection($1, &$2) }
+    case .statusHasNodeConnection:
+      .everyServer { server, request, effects in try server.core.answerNodeConnection(request, &effects) }
     case .regionList: .status { $0.region.directory.regions }
-    case .nomaddBootstrap: .everyServer { $0.status.passBootstrap($1, &$0.core, &$2) }
-    case .nomaddCheckState: .everyServer { try $0.checks.serve($1, &$0.core, &$2) }
+    case .nomaddBootstrap:
+      .everyServer { server, request, effects in server.status.passBootstrap(request, &server.core, &effects) }
+    case .nomaddCheckState:
+      .everyServer { server, request, effects in try server.checks.serve(request, &server.core, &effects) }
     case .nomaddUseJoinToken: .leader(needsRootKey: true, JoinService.record)
     case .nomaddOverview:
       .anyReplica(ReadRow(traits: [.isDiagnostic, .explainsOutage], prepare: OverviewReads.overview))
-    case .agentHost: .agent { try $0.describeHost($1, &$2) }
-    case .agentMonitor: .stream(.pieces) { $0.monitor($1, &$2, &$3) }
-    case .eventStream: .stream(.pieces) { $0.subscribe($1, &$2, &$3) }
+    case .agentHost: .agent { server, request, effects in try server.describeHost(request, &effects) }
+    case .agentMonitor:
+      .stream(.pieces) { streams, request, core, effects in streams.monitor(request, &core, &effects) }
+    case .eventStream:
+      .stream(.pieces) { streams, request, core, effects in streams.subscribe(request, &core, &effects) }
 
     // MARK: Operators
     case .operatorRaftGetConfiguration:
       .anyReplica(ReadRow(traits: .isDiagnostic, prepare: OperatorService.raftConfiguration))
     case .operatorRaftRemovePeerByAddress, .operatorRaftRemovePeerByID:
       .leader(OperatorService.removePeer)
-    case .operatorTransferLeadershipToPeer: .leader { try $0.operators.transferLeadership($1, &$0.core, &$2) }
+    case .operatorTransferLeadershipToPeer:
+      .leader { server, request, effects in try server.operators.transferLeadership(request, &server.core, &effects) }
     case .operatorAutopilotGetConfiguration:
       .anyReplica(ReadRow(traits: .isDiagnostic, prepare: OperatorService.autopilot))
     case .operatorAutopilotSetConfiguration: .leader(OperatorService.setAutopilot)
@@ -40,21 +46,35 @@ extension RPCMethod {
     case .operatorServerHealth: .leader(OperatorService.health)
     case .operatorUpgradeCheckVault: .read(of: .allocations, OperatorService.checkVaultUpgrade)
     case .nomaddBackup: .agent { server, request, _ in try server.backups.takeNow(request, &server.core) }
-    case .nomaddBackupStatus: .everyServer { try $0.backups.exchange($1, &$0.core, &$2) }
-    case .operatorSnapshotSave: .stream(.snapshot) { $0.save($1, &$2, &$3) }
-    case .operatorSnapshotRestore: .stream(.snapshot) { $0.restore($1, &$2, &$3) }
-    case .systemGarbageCollect: .leader { $0.collectGarbage($1, &$2) }
-    case .systemReconcileJobSummaries: .leader { $0.core.respond($1.caller, &$2, with: WriteMeta(index: 0)) }
+    case .nomaddBackupStatus:
+      .everyServer { server, request, effects in try server.backups.exchange(request, &server.core, &effects) }
+    case .operatorSnapshotSave:
+      .stream(.snapshot) { streams, request, core, effects in streams.save(request, &core, &effects) }
+    case .operatorSnapshotRestore:
+      .stream(.snapshot) { streams, request, core, effects in streams.restore(request, &core, &effects) }
+    case .systemGarbageCollect: .leader { server, request, effects in server.collectGarbage(request, &effects) }
+    case .systemReconcileJobSummaries:
+      .leader { server, request, effects in server.core.respond(request.caller, &effects, with: WriteMeta(index: 0)) }
 
     // MARK: Nodes
-    case .nodeRegister: .leader { try $0.nodes.register($1, &$0.core, &$2) }
-    case .nodeUpdateStatus: .leader { try $0.nodes.updateStatus($1, &$0.core, &$2) }
-    case .nodeUpdateDrain: .leader { try $0.nodes.updateDrain($1, &$0.core, &$2) }
-    case .nodeUpdateEligibility: .leader { try $0.nodes.updateEligibility($1, &$0.core, &$2) }
-    case .nodeEvaluate: .leader { try $0.nodes.evaluate($1, &$0.core, &$2) }
-    case .nodeDeregister: .leader { try $0.nodes.deregister($1, &$0.core, &$2) }
-    case .nodeBatchDeregister: .leader { try $0.nodes.deregisterBatch($1, &$0.core, &$2) }
-    case .nodeEmitEvents: .leader { $0.core.propose(try $0.state.prepareEvents($1.body), .writeMeta, $1.caller, &$2) }
+    case .nodeRegister:
+      .leader { server, request, effects in try server.nodes.register(request, &server.core, &effects) }
+    case .nodeUpdateStatus:
+      .leader { server, request, effects in try server.nodes.updateStatus(request, &server.core, &effects) }
+    case .nodeUpdateDrain:
+      .leader { server, request, effects in try server.nodes.updateDrain(request, &server.core, &effects) }
+    case .nodeUpdateEligibility:
+      .leader { server, request, effects in try server.nodes.updateEligibility(request, &server.core, &effects) }
+    case .nodeEvaluate:
+      .leader { server, request, effects in try server.nodes.evaluate(request, &server.core, &effects) }
+    case .nodeDeregister:
+      .leader { server, request, effects in try server.nodes.deregister(request, &server.core, &effects) }
+    case .nodeBatchDeregister:
+      .leader { server, request, effects in try server.nodes.deregisterBatch(request, &server.core, &effects) }
+    case .nodeEmitEvents:
+      .leader { server, request, effects in
+        server.core.propose(try server.state.prepareEvents(request.body), .writeMeta, request.caller, &effects)
+      }
     case .nodeList: .anyReplica(ReadRow(prepare: NodeReads.list))
     case .nodeGetNode: .anyReplica(ReadRow(prepare: NodeReads.node))
     case .nodeGetClientAllocations:
@@ -84,19 +104,24 @@ extension RPCMethod {
     case .jobScaleStatus: .read(of: .allocations, ScalingService.status)
     case .scalingListPolicies: .read(of: .allocations) { ScalingService.policies($0) { try $0.list() } }
     case .scalingGetPolicy: .read(of: .allocations) { ScalingService.policies($0) { try $0.policy() } }
-    case .jobRegister: .leader { try $0.jobs.register($1, &$0.core, &$2) }
-    case .jobValidate: .leader { try $0.jobs.validate($1, &$0.core, &$2) }
-    case .jobPlan: .leader { try $0.planning.dryRun($1, &$0.jobs.drafts, &$0.core, &$2) }
+    case .jobRegister: .leader { server, request, effects in try server.jobs.register(request, &server.core, &effects) }
+    case .jobValidate: .leader { server, request, effects in try server.jobs.validate(request, &server.core, &effects) }
+    case .jobPlan:
+      .leader { server, request, effects in
+        try server.planning.dryRun(request, &server.jobs.drafts, &server.core, &effects)
+      }
     case .jobDeregister: .leader(JobService.deregister)
     case .jobEvaluate: .leader(JobService.evaluate)
-    case .jobRevert: .leader { try $0.jobs.revert($1, &$0.core, &$2) }
-    case .jobScale: .leader { try $0.jobs.scale($1, &$0.core, &$2) }
-    case .jobDispatch: .leader { try $0.jobs.dispatch($1, &$0.core, &$2) }
+    case .jobRevert: .leader { server, request, effects in try server.jobs.revert(request, &server.core, &effects) }
+    case .jobScale: .leader { server, request, effects in try server.jobs.scale(request, &server.core, &effects) }
+    case .jobDispatch: .leader { server, request, effects in try server.jobs.dispatch(request, &server.core, &effects) }
     case .nomaddPlanRestart: .read(of: .allocations, RestartPlan.read)
-    case .nomaddRestartJob: .leader { try $0.jobs.restart($1, &$0.core, &$2) }
+    case .nomaddRestartJob:
+      .leader { server, request, effects in try server.jobs.restart(request, &server.core, &effects) }
     case .jobStable: .leader(JobService.markStable)
     case .jobTagVersion: .write(VersionService.tag)
-    case .periodicForce: .leader { try $0.jobs.forceLaunch($1, &$0.core, &$2) }
+    case .periodicForce:
+      .leader { server, request, effects in try server.jobs.forceLaunch(request, &server.core, &effects) }
 
     // MARK: Allocations
     case .allocationList: .read(of: .allocations, AllocationReads.list)
@@ -113,8 +138,10 @@ extension RPCMethod {
     case .clientAllocationsRestart: .clientOfAllocation(as: .allocationsRestart)
     case .clientAllocationsSignal: .clientOfAllocation(as: .allocationsSignal)
     case .clientAllocationsCollect: .clientOfAllocation(as: .allocationsCollect)
-    case .fileSystemLogs, .fileSystemStream: .stream(.pieces) { $0.relayToAllocation($1, &$2, &$3) }
-    case .allocationsExec: .stream(.pieces) { $0.execute($1, &$2, &$3) }
+    case .fileSystemLogs, .fileSystemStream:
+      .stream(.pieces) { streams, request, core, effects in streams.relayToAllocation(request, &core, &effects) }
+    case .allocationsExec:
+      .stream(.pieces) { streams, request, core, effects in streams.execute(request, &core, &effects) }
 
     // MARK: Evaluations and deployments
     case .evalList: .read(of: .allocations, EvaluationReads.list)
@@ -122,7 +149,8 @@ extension RPCMethod {
     case .evalGetEval: .read(of: .allocations, EvaluationReads.evaluation)
     case .evalAllocations: .read(of: .allocations, AllocationReads.ofEvaluation)
     case .evalDelete: .leader(EvaluationService.delete)
-    case .evalDequeue: .leader { try $0.evaluations.dequeue($1, &$0.core, &$2) }
+    case .evalDequeue:
+      .leader { server, request, effects in try server.evaluations.dequeue(request, &server.core, &effects) }
     case .deploymentList: .read(of: .allocations, DeploymentReads.list)
     case .deploymentGetDeployment: .read(of: .allocations, DeploymentReads.deployment)
     case .deploymentAllocations: .read(of: .allocations, AllocationReads.ofDeployment)
@@ -161,10 +189,11 @@ extension RPCMethod {
     case .variablesList: .read(of: .secrets, with: .steersTasks, VariableService.list)
     case .variablesRead: .read(of: .secrets, with: .steersTasks, VariableService.read)
     case .variablesApply:
-      .leader(needsRootKey: true) {
-        try VariableService(query: StateQuery($1, $0.core)).apply(for: $1.caller, &$0.core, &$2)
+      .leader(needsRootKey: true) { server, request, effects in
+        try VariableService(query: StateQuery(request, server.core)).apply(for: request.caller, &server.core, &effects)
       }
-    case .variablesRenewLock: .leader { try $0.locks.renew($1, &$0.core, &$2) }
+    case .variablesRenewLock:
+      .leader { server, request, effects in try server.locks.renew(request, &server.core, &effects) }
     case .keyringGet: .read(.rootKeys, of: .secrets) { try KeyringService(query: $0).export() }
     case .keyringList: .read(.rootKeys, of: .variables, with: .needsRootKey) { KeyringService(query: $0).list() }
     case .keyringListPublic:
@@ -177,8 +206,9 @@ extension RPCMethod {
     case .aclWhoAmI: .read(with: .isDiagnostic, IdentityService.whoAmI)
     case .aclCreateClientIntroductionToken:
       .leader(needsRootKey: true, IdentityService.introduce)
-    case .aclBootstrap: .leader { try $0.acl.bootstrap($1, &$0.core, &$2) }
-    case .aclLogin: .leader { try $0.acl.login($1, &$0.core, &$2) }
+    case .aclBootstrap:
+      .leader { server, request, effects in try server.acl.bootstrap(request, &server.core, &effects) }
+    case .aclLogin: .leader { server, request, effects in try server.acl.login(request, &server.core, &effects) }
     case .aclUpsertOneTimeToken: .leader(ACLService.makeOneTimeToken)
     case .aclExchangeOneTimeToken: .leader(ACLService.exchange)
     case .aclExpireOneTimeTokens: .leader(ACLService.expireOneTimeTokens)
@@ -213,8 +243,14 @@ extension RPCMethod {
     // MARK: Volumes
     case .hostVolumeList: .read(of: .allocations, VolumeReads.list)
     case .hostVolumeGet: .read(of: .allocations, VolumeReads.volume)
-    case .hostVolumeCreate, .hostVolumeRegister: .leader { try $0.volumes.store($1, &$0.planning, &$0.core, &$2) }
-    case .hostVolumeDelete: .leader { try $0.volumes.delete($1, &$0.planning, &$0.core, &$2) }
+    case .hostVolumeCreate, .hostVolumeRegister:
+      .leader { server, request, effects in
+        try server.volumes.store(request, &server.planning, &server.core, &effects)
+      }
+    case .hostVolumeDelete:
+      .leader { server, request, effects in
+        try server.volumes.delete(request, &server.planning, &server.core, &effects)
+      }
     case .clientHostVolumeCreate: .client(as: .hostVolumeCreate)
     case .clientHostVolumeRegister: .client(as: .hostVolumeRegister)
     case .clientHostVolumeDelete: .client(as: .hostVolumeDelete)

@@ -203,7 +203,9 @@ enum ProposalAnswer: Sendable {
 
   /// A reply that depends on the outcome, or on the state right after the entry.
   static func made(_ reply: @escaping @Sendable (AppliedEntry, StateStore) -> any WireValue) -> ProposalAnswer {
-    .then { $0.core.respond($1.caller, &$2, with: reply($1, $0.core.replica.state)) }
+    .then { server, applied, effects in
+      server.core.respond(applied.caller, &effects, with: reply(applied, server.core.replica.state))
+    }
   }
 
   var isRepeatable: Bool { if case .repeatable = self { true } else { false } }

@@ -52,7 +52,7 @@ extension ServerCore {
   private static func blockingTime(_ options: QueryOptions, _ random: inout RandomSource) -> Interval {
     let asked = options.maxQueryTime
     let limit = asked > .zero ? min(asked, blockingDefault) : blockingDefault
-    return limit + random.interval(.zero, limit / 16)
+    return limit + random.interval(.zero, limit / Self.blockingJitterDivisor)
   }
 
   /// A blocking query timed out: reply with the current state.

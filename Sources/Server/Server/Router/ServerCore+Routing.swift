@@ -14,6 +14,8 @@ extension ServerCore {
   /// The timeout of a forwarded request, not counting a blocking query's wait.
   private static let forwardTimeout = Interval.seconds(30)
   static let blockingDefault = Interval.seconds(300)
+  /// A blocking query waits longer by a random part of its wait time: at most that time divided by this.
+  static let blockingJitterDivisor = 16
   /// The most attempts to forward one request.
   private static let triesMax = 3
   /// The most regions that an error message lists.
@@ -185,7 +187,7 @@ extension ServerCore {
     if request.options.minQueryIndex > 0 {
       let longest = Self.blockingDefault
       let asked = request.options.maxQueryTime > .zero ? min(request.options.maxQueryTime, longest) : longest
-      wait = wait + asked + asked / 16
+      wait = wait + asked + asked / Self.blockingJitterDivisor
     }
     relay.method = request.method
     relay.name = request.name

@@ -47,19 +47,43 @@ extension ServerMachine {
   /// keys that the keyring is generating. The rows are closures because a key path cannot start at a noncopyable type.
   @inline(__always)
   private static func forEachService(_ visit: (DeadlineReader, EventHandler) -> Void) {
-    visit({ $0.checks.deadline($0.core) }, { $0.checks.handle($1, &$0.core, &$2) })
-    visit({ $0.streams.deadline($0.core) }, { $0.streams.handle($1, &$0.core, &$2) })
-    visit({ $0.keyring.deadline($0.core) }, { $0.keyring.handle($1, &$0.core, &$2) })
-    visit({ $0.locks.deadline($0.core) }, { $0.locks.handle($1, &$0.core, &$2) })
-    visit({ $0.acl.deadline($0.core) }, { $0.acl.handle($1, &$0.core, &$2) })
-    visit({ $0.nodes.deadline($0.core) }, { $0.nodes.handle($1, &$0.core, &$2) })
-    visit({ $0.pings.deadline($0.core) }, { $0.pings.handle($1, &$0.core, &$2) })
-    visit({ $0.planning.deadline($0.core) }, { $0.planning.handle($1, &$0.core, &$2) })
-    visit({ $0.volumes.deadline($0.core) }, { $0.volumes.handle($1, &$0.core, &$2) })
-    visit({ $0.operators.deadline($0.core) }, { $0.operators.handle($1, &$0.core, &$2) })
-    visit({ $0.evaluations.deadline($0.core) }, { $0.evaluations.handle($1, &$0.core, &$2) })
-    visit({ $0.backups.deadline($0.core) }, { $0.backups.handle($1, &$0.core, &$2) })
-    visit({ $0.alerts.deadline($0.core) }, { $0.alerts.handle($1, &$0.core, &$2) })
+    visit(
+      { $0.checks.deadline($0.core) },
+      { server, event, effects in server.checks.handle(event, &server.core, &effects) })
+    visit(
+      { $0.streams.deadline($0.core) },
+      { server, event, effects in server.streams.handle(event, &server.core, &effects) })
+    visit(
+      { $0.keyring.deadline($0.core) },
+      { server, event, effects in server.keyring.handle(event, &server.core, &effects) })
+    visit(
+      { $0.locks.deadline($0.core) },
+      { server, event, effects in server.locks.handle(event, &server.core, &effects) })
+    visit({ $0.acl.deadline($0.core) }, { server, event, effects in server.acl.handle(event, &server.core, &effects) })
+    visit(
+      { $0.nodes.deadline($0.core) },
+      { server, event, effects in server.nodes.handle(event, &server.core, &effects) })
+    visit(
+      { $0.pings.deadline($0.core) },
+      { server, event, effects in server.pings.handle(event, &server.core, &effects) })
+    visit(
+      { $0.planning.deadline($0.core) },
+      { server, event, effects in server.planning.handle(event, &server.core, &effects) })
+    visit(
+      { $0.volumes.deadline($0.core) },
+      { server, event, effects in server.volumes.handle(event, &server.core, &effects) })
+    visit(
+      { $0.operators.deadline($0.core) },
+      { server, event, effects in server.operators.handle(event, &server.core, &effects) })
+    visit(
+      { $0.evaluations.deadline($0.core) },
+      { server, event, effects in server.evaluations.handle(event, &server.core, &effects) })
+    visit(
+      { $0.backups.deadline($0.core) },
+      { server, event, effects in server.backups.handle(event, &server.core, &effects) })
+    visit(
+      { $0.alerts.deadline($0.core) },
+      { server, event, effects in server.alerts.handle(event, &server.core, &effects) })
   }
 
   mutating func tellServices(_ event: ServiceEvent, _ effects: inout Effects) {

@@ -122,7 +122,8 @@ final class LogAPIFollower: ContainerLogs {
 
   private func ask(follows: Bool) {
     timer?.cancel()
-    // The output of a terminal has no frames. The time of its arrival stands in, since the engine has the same clock.
+    // The output of a terminal has no frames. So it has no timestamps, and is resumed from the time at which the last
+    // bytes arrived. That works because the engine uses the same clock.
     let arrival = WallTime(unixNanoseconds: output.position.first ?? 0)
     let since =
       source.hasTerminal

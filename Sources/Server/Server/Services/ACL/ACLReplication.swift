@@ -231,7 +231,9 @@ struct ACLReplication {
         $0.embed(&options)
       }
     }
-    core.calls[id] = .then { $0.acl.replication.answered(id, $1, &$0.core, &$2) }
+    core.calls[id] = .then { server, answer, effects in
+      server.acl.replication.answered(id, answer, &server.core, &effects)
+    }
     return id
   }
 

@@ -2,7 +2,7 @@ import Base
 import RPC
 import State
 
-/// Something outside the cluster that only the shell can read.
+/// Something outside the cluster that only the I/O layer can read.
 public enum Lookup: Hashable, Sendable {
   /// The file `acl-bootstrap-reset` in the server's directory; no bytes if there is none.
   case bootstrapReset

@@ -21,6 +21,7 @@ public struct AlertSettings: Hashable, Sendable {
 
 /// The webhook or the command that gets notifications.
 public protocol AlertReceiver: Sendable {
-  /// Blocks, so the server calls it only off the loop. Either result is a clause for an operator, without the URL.
+  /// Blocks, so the server calls it only off the loop. Success and failure both carry a short message to show the
+  /// operator, which omits the secret URL.
   func deliver(_ message: AlertMessage) -> Result<String, RPCErrorMessage>
 }

@@ -20,7 +20,9 @@ struct AllocationMarks: Sendable {
     let part = rest.prefix(core.configuration.allocationsPerWrite)
     let marks = part.filter { core.replica.state.allocation($0).map(isWanted) == true }.map { ($0, transition) }
     let next = Self(job: job, transition: transition, rest: rest.dropFirst(part.count), isWanted: isWanted)
-    let more = ProposalAnswer.then { next.write(last: evaluations, answer: answer, for: caller, &$0.core, &$2) }
+    let more = ProposalAnswer.then { server, _, effects in
+      next.write(last: evaluations, answer: answer, for: caller, &server.core, &effects)
+    }
     let data = core.workEntry(.allocationTransition, TransitionUpdate(marks, next.rest.isEmpty ? evaluations : []))
     core.propose(data, next.rest.isEmpty ? answer : more, caller, &effects)
     core.recordChange(to: [.job(job)])

@@ -28,7 +28,7 @@ struct JobRemoval: Sendable {
     let isLarge = core.replica.state.hasMoreAllocations(than: limit, of: key)
     if isLarge, request.skipsShutdownDelay { return markAllocations(for: caller, &core, &effects) }
     let isLast = !request.purges || !isLarge
-    let next = ProposalAnswer.then { proceed(for: caller, &$0.core, &$2) }
+    let next = ProposalAnswer.then { server, _, effects in proceed(for: caller, &server.core, &effects) }
     // Other changes to the job wait until the last entry is applied.
     defer { core.recordChange(to: takesTurns(in: core.replica.state) ? [.job(key), .purge] : [.job(key)]) }
     if !isLast, job.isStopped {
@@ -57,7 +57,7 @@ struct JobRemoval: Sendable {
     marks.transition.skipsShutdownDelay = true
     rest.request.skipsShutdownDelay = false
     marks.rest = core.replica.state.allocationIDs(of: key, limit: .max)[...]
-    let next = ProposalAnswer.then { [rest] in rest.proceed(for: caller, &$0.core, &$2) }
+    let next = ProposalAnswer.then { [rest] server, _, effects in rest.proceed(for: caller, &server.core, &effects) }
     marks.write(last: [], answer: next, for: caller, &core, &effects)
   }
 

@@ -72,7 +72,8 @@ extension KeyringDuties {
     var body: [UInt8] = []
     EncodedFields(.keyID, key.key).pack(with: options, into: &body)
     core.call(.keyringGet, to: servers[copies.attempts % servers.count].address, within: .seconds(5), body, &effects) {
-      if case .reply(let reply) = $1 { $0.keyring.legacyKeyFetched(reply.bytes, &$0.core, &$2) }
+      server, answer, effects in
+      if case .reply(let reply) = answer { server.keyring.legacyKeyFetched(reply.bytes, &server.core, &effects) }
     }
   }
 

@@ -149,7 +149,9 @@ struct KeyringDuties: Service {
     let work = KeyWork(
       tasks: tasks, deliveries: deliveries, signer: signer, region: core.configuration.region.name,
       seed: effects.random.next())
-    core.offLoop("keys", { work.carryOut() }) { $0.keyring.finished($1, &$0.core, &$2) }
+    core.offLoop("keys", { work.carryOut() }) { server, outcome, effects in
+      server.keyring.finished(outcome, &server.core, &effects)
+    }
     return true
   }
 

@@ -43,7 +43,9 @@ struct NodePingService: Service {
     // Nomad's servers do not ping the clients that are connected to them.
     guard !core.nomadServers.contains(where: { $0.status == .alive }) else { return }
     for id in chooseNodes(in: core.replica.state) where pinging.insert(id).inserted {
-      let isAsking = core.connectionLookup(id, for: .answering, &effects) { $0.pings.finish(id, $1, &$0.core, &$2) }
+      let isAsking = core.connectionLookup(id, for: .answering, &effects) { server, connection, effects in
+        server.pings.finish(id, connection, &server.core, &effects)
+      }
       if !isAsking { finish(id, nil, &core, &effects) }
     }
   }

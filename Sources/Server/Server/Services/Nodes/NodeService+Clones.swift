@@ -75,8 +75,8 @@ extension NodeService {
     }
     var own: SessionID?
     if case .remote(_, let session) = caller { own = session }
-    let finish: Continuation<ConnectionLookups.Connection?> = {
-      $0.nodes.cloneLookupFinished(id, aliveAt: $1?.peer, &$0.core, &$2)
+    let finish: Continuation<ConnectionLookups.Connection?> = { server, connection, effects in
+      server.nodes.cloneLookupFinished(id, aliveAt: connection?.peer, &server.core, &effects)
     }
     guard !clones.isFull, core.connectionLookup(id, for: .answering, except: own, &effects, then: finish) else {
       return accept(request.received, change, &core, &effects)

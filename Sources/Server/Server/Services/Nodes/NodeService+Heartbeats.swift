@@ -89,8 +89,8 @@ extension NodeService {
     guard core.connectionLookups.count < NodeWatch.overdueNodesMax else {
       return watch.timers.arm(id, at: now + .seconds(1))
     }
-    let isAsking = core.connectionLookup(id, for: .any, &effects) {
-      $0.nodes.heartbeatLookupFinished(id, isConnected: $1 != nil, &$0.core, &$2)
+    let isAsking = core.connectionLookup(id, for: .any, &effects) { server, connection, effects in
+      server.nodes.heartbeatLookupFinished(id, isConnected: connection != nil, &server.core, &effects)
     }
     guard isAsking else { return declareDown(id, &core, &effects) }
     watch.overdueNodes[id] = NodeWatch.OverdueNode(since: since, isAsked: true)

@@ -31,7 +31,9 @@ public struct PlanningWork: Sendable {
   }
 
   func begin(_ core: inout ServerCore) {
-    core.offLoop("plan", { carryOut() }) { $0.planning.planned($1, &$0.core, &$2) }
+    core.offLoop("plan", { carryOut() }) { server, outcome, effects in
+      server.planning.planned(outcome, &server.core, &effects)
+    }
   }
 
   /// Does the work on the calling thread. It depends only on the snapshot, the time and the seed in this value.

@@ -71,7 +71,7 @@ struct EventFilter: Sendable {
 /// Events to be selected and encoded for some subscribers, off the loop. A line is encoded once for all subscribers
 /// that want the same events of it.
 public struct EventWork: Sendable {
-  /// Encoded frames, keyed by the position of their journal line and by the events selected from that line.
+  /// Encoded frames, keyed by the position of their event buffer entry and by the events selected from it.
   struct Cache: Sendable {
     fileprivate struct Key: Hashable {
       let position: Int

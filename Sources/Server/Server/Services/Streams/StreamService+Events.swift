@@ -5,12 +5,12 @@ import State
 import Wire
 import Workload
 
-/// The subscribers to this server's event journal.
+/// The subscribers to this server's event buffer.
 struct EventSubscribers: Sendable {
   fileprivate struct Subscriber {
     let stream: StreamTaskID
     var filter: EventFilter
-    /// The next line of the journal.
+    /// The next entry of the event buffer to send. An entry holds the events of one Raft index.
     var position: Int
   }
 
@@ -20,7 +20,7 @@ struct EventSubscribers: Sendable {
   fileprivate var goneCount = 0
   fileprivate var isEncoding = false
   fileprivate var cache = EventWork.Cache()
-  /// The end of the journal when the list was last scanned, and whether a subscriber has drained its buffer since.
+  /// The event buffer's end when the list was last scanned, and whether a subscriber has drained its buffer since.
   fileprivate var seenEnd = 0
   var mayHaveWork = false
   fileprivate(set) var heartbeatAt: Instant?
@@ -51,7 +51,7 @@ extension StreamService {
       let filter = EventFilter(fields, in: request.options.namespace, for: request.from)
       if let denial = filter.denial(of: request.from) { return failStream(id, 403, denial.text, &core, &effects) }
       do throws(RequestError) {
-        // The journal replays past events, so a subscription reveals as much as a list.
+        // The event buffer replays past events, so a subscription reveals as much as a list.
         if filter.showsCredentials {
           try core.requireCurrentTokens(for: "the events of tokens and auth methods", from: request.from.address)
         }

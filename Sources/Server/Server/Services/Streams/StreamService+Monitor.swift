@@ -136,8 +136,8 @@ extension StreamService {
     }
     tasks[id]?.stage = .asking
     // Even a forwarded request needs the lookup, because another region forwards to any of our servers.
-    let isAsking = core.connectionLookup(node, for: .any, &effects) {
-      $0.streams.clientLookupFinished(id, at: $1?.server, &$0.core, &$2)
+    let isAsking = core.connectionLookup(node, for: .any, &effects) { server, connection, effects in
+      server.streams.clientLookupFinished(id, at: connection?.server, &server.core, &effects)
     }
     if !isAsking { clientLookupFinished(id, at: nil, &core, &effects) }
   }

@@ -7,10 +7,10 @@ import Wire
 
 /// Accepts, serves and forwards streaming RPCs, with backpressure.
 extension StreamService {
-  // MARK: For the shell
+  // MARK: For the I/O layer
 
-  /// Opens a streaming RPC for the shell. `request` is one encoded value and `input` everything that the caller sends
-  /// after it. Answered by `.streamBytes` and one `.streamEnded`.
+  /// Opens a streaming RPC for the I/O layer. `request` is one encoded value and `input` everything that the caller
+  /// sends after it. Answered by `.streamBytes` and one `.streamEnded`.
   mutating func open(
     _ id: LocalStreamID, _ method: RPCMethod, request: [UInt8], input: [UInt8] = [], _ core: inout ServerCore,
     _ effects: inout Effects
@@ -26,12 +26,12 @@ extension StreamService {
     route(task, until: nil, &core, &effects)
   }
 
-  /// Closes a stream at the shell's request; no event follows.
+  /// Closes a stream at the I/O layer's request; no event follows.
   mutating func close(_ id: LocalStreamID, _ core: inout ServerCore, _ effects: inout Effects) {
     if let task = self.task(ofCaller: id) { drop(task, &core, &effects) }
   }
 
-  /// More input from the shell.
+  /// More input from the I/O layer.
   mutating func send(_ id: LocalStreamID, _ bytes: [UInt8], _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = self.task(ofCaller: id) else { return }
     guard tasks[task]?.stage == .relaying else {
@@ -47,7 +47,7 @@ extension StreamService {
     task(ofCaller: id).flatMap { tasks[$0] }.map { $0.isBusy ? .max : $0.input.count + $0.toNext.count } ?? 0
   }
 
-  /// Pauses or resumes delivery to the shell. Received bytes are buffered, and the sender waits for its window.
+  /// Pauses or resumes delivery to the I/O layer. Received bytes are buffered, and the sender waits for its window.
   mutating func pause(_ id: LocalStreamID, _ isPaused: Bool, _ core: inout ServerCore, _ effects: inout Effects) {
     guard let task = self.task(ofCaller: id) else { return }
     tasks[task]?.isPaused = isPaused
@@ -226,7 +226,7 @@ extension StreamService {
   private static func handler(of method: RPCMethod) -> MethodRow.StreamHandler? {
     switch method.row {
     case .stream(_, let handler): handler
-    case .anyReplica: { $0.list($1, &$2, &$3) }
+    case .anyReplica: { streams, request, core, effects in streams.list(request, &core, &effects) }
     default: nil
     }
   }

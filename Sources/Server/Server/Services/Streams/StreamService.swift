@@ -6,7 +6,7 @@ import Raft
 import State
 import Wire
 
-/// Identifies a streaming RPC that the shell opened for HTTP.
+/// Identifies a streaming RPC that the I/O layer opened for HTTP.
 public struct LocalStreamID: Hashable, Sendable {
   public var number: UInt64
   /// The HTTP client's address.

@@ -191,7 +191,8 @@ struct VolumeService: Service {
     }
     operations[number]?.stage = .calling
     let isSent = core.call(client: node, operation.method, operation.volume.site.packed, &effects) {
-      $0.volumes.answered(number, $1, &$0.core, &$2)
+      server, answer, effects in
+      server.volumes.answered(number, answer, &server.core, &effects)
     }
     if !isSent { answered(number, .none(ServerCore.noPathToNode), &core, &effects) }
   }
