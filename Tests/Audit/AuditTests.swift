@@ -34,14 +34,14 @@ extension AuditEntry {
 
   fileprivate func settled(_ outcome: Outcome) -> AuditEntry {
     var copy = self
-    copy.settle(outcome)
+    copy.setOutcome(outcome)
     return copy
   }
 
   fileprivate func answered(_ reply: JSONObject) -> AuditEntry {
     var copy = self
     let bytes = packed(reply)
-    copy.settle(reply: bytes.bytes)
+    copy.setOutcome(reply: bytes.bytes)
     return copy
   }
 }
@@ -57,7 +57,7 @@ extension AuditEntry {
 
   @Test func `no line holds contents, arguments, errors or the caller's secret`() {
     var failed = entry(.variablesApply, ["Op": "set", "Var": ["Path": "db", "Items": ["password": "hush"]]])
-    failed.settle(error: "RPC Error:: 400,cannot read \"hush\"")
+    failed.setOutcome(error: "RPC Error:: 400,cannot read \"hush\"")
     let entries = [
       failed, entry(.allocationsExec, ["Cmd": ["PASSWORD=hush mysql", "-phush"]]),
       entry(.jobDeregister, ["JobID": .string(secret)]), entry(.aclLogin, ["LoginToken": "hush"]),
@@ -96,13 +96,13 @@ extension AuditEntry {
   ])
   func `an error after which the write may have happened is unknown`(error: String, outcome: AuditEntry.Outcome) {
     var one = entry()
-    one.settle(error: error)
+    one.setOutcome(error: error)
     #expect(one.outcome == outcome)
   }
 }
 
 @Suite struct AuditLedgerTests {
-  private var ledger = AuditLedger<Int>()
+  private var ledger = PendingAuditEntries<Int>()
 
   private mutating func outcomes() -> [AuditEntry.Outcome] { ledger.takeFinished().map(\.outcome) }
 
@@ -111,7 +111,7 @@ extension AuditEntry {
       ledger.begin(entry(), for: key, at: start.instant)
       ledger.abandon(key, awaiting: key + 10, at: start.instant)
     }
-    ledger.end(11) { $0.settle(.done) }
+    ledger.end(11) { $0.setOutcome(.done) }
     #expect(outcomes() == [.done])
     ledger.expire(at: ledger.deadline)
     #expect(outcomes() == [.unknown])
@@ -142,7 +142,7 @@ extension AuditEntry {
     ledger.expire(at: later(.seconds(3)).instant)
     for key in [2, 3] { ledger.begin(entry(.allocationsExec), for: key, at: start.instant) }
     for key in [1, 2] { ledger.observe(StreamPiece(error: .init(text: text)).packed, of: key) }
-    ledger.end(3) { $0.settle(status: 403, body: Array(text.utf8)) }
+    ledger.end(3) { $0.setOutcome(status: 403, body: Array(text.utf8)) }
     #expect(outcomes() == [.open, .unknown, .unknown])
   }
 
@@ -155,7 +155,7 @@ extension AuditEntry {
     ]
     for (method, text) in errors {
       ledger.begin(entry(method), for: 1, at: start.instant)
-      ledger.end(1) { $0.settle(error: text) }
+      ledger.end(1) { $0.setOutcome(error: text) }
     }
     #expect(outcomes() == [.unknown, .failed, .unknown, .failed])
   }
@@ -195,7 +195,7 @@ extension AuditEntry {
     let exec = entry(.allocationsExec)
     #expect(exec.outcome == .unknown && exec.priority == .change)
     #expect(exec.settled(.refused).priority == .attempt)
-    #expect(entry(.allocationsExec, by: AuditActor(.anonymous)).priority == .strangerAttempt)
+    #expect(entry(.allocationsExec, by: AuditActor(.anonymous)).priority == .unauthenticatedAttempt)
   }
 
   @Test mutating func `lines wait for a disk that fails, up to a limit, and the loss is recorded`() {
@@ -215,7 +215,7 @@ extension AuditEntry {
 
   @Test mutating func `a disk that does not answer is a failure`() {
     _ = queue.takeBatch(at: start)
-    let noticed = [29, 30, 31].map { queue.noticeStall(at: later(.seconds($0)).instant) }
+    let noticed = [29, 30, 31].map { queue.detectStall(at: later(.seconds($0)).instant) }
     #expect(noticed == [false, true, false] && queue.failure != nil)
   }
 }

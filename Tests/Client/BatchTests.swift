@@ -56,7 +56,7 @@ import Workload
   @Test func `all limited calls together leave room for the client's own`() {
     let rpc = ClientConfiguration.defaultRPC
     let others =
-      TemplateWatch.blockingMax + TemplateWatch.briefMax + PeerQueries.callsMax
+      TemplateWatch.blockingMax + TemplateWatch.nonBlockingMax + PeerQueries.callsMax
       + CatalogEntry.callsMax
       + Forwards.countMax
     #expect(others + 256 <= min(rpc.callsMax, RPCConfiguration.callsPerSession))

@@ -76,10 +76,10 @@ import Workload
     let now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
     let all = try (0..<3).map { try AllocationMachine(AllocationPlayer.decode(allocation($0, job: "a")), at: now) }
     for machine in all { allocationTable.machines[machine.id] = machine }
-    allocationTable.settlesAt = .start
-    _ = allocationTable.settle(only: all[1].id, at: now, &effects)
+    allocationTable.advancesAt = .start
+    _ = allocationTable.advanceAllocations(only: all[1].id, at: now, &effects)
     #expect(all.map { allocationTable.machines[$0.id]?.tasks[0].phase } == [.waiting, .starting, .waiting])
-    #expect(allocationTable.settlesAt == .start)
+    #expect(allocationTable.advancesAt == .start)
   }
 
   @Test func `the report of a task does not take away the deadline of restored allocations`() throws {
@@ -89,9 +89,9 @@ import Workload
     for machine in all { allocationTable.machines[machine.id] = machine }
     allocationTable.restored.unconfirmed = [all[0].id]
     allocationTable.restored.waitsUntil = .start
-    _ = allocationTable.settle(only: all[1].id, at: now, &effects)
+    _ = allocationTable.advanceAllocations(only: all[1].id, at: now, &effects)
     #expect(allocationTable.deadline == .start)
-    _ = allocationTable.settle(at: now, &effects)
+    _ = allocationTable.advanceAllocations(at: now, &effects)
     #expect(allocationTable.machines[all[0].id]?.tasks[0].phase == .starting)
   }
 
@@ -107,8 +107,10 @@ import Workload
     repeat {
       allocationTable.workLeft = WorkMeter.turnLimit
       counts.append(
-        allocationTable.settle(at: now, &effects).count { if case .task(.start) = $0 { true } else { false } })
-    } while allocationTable.settlesAt != nil && counts.count < 60
+        allocationTable.advanceAllocations(at: now, &effects).count {
+          if case .task(.start) = $0 { true } else { false }
+        })
+    } while allocationTable.advancesAt != nil && counts.count < 60
     #expect(counts.count > 1 && counts.reduce(0, +) == 60)
   }
 
@@ -138,23 +140,23 @@ import Workload
       let machine = try AllocationMachine(AllocationPlayer.decode(one), at: start)
       table.machines[machine.id] = machine
     }
-    _ = table.settle(at: start, &effects)
+    _ = table.advanceAllocations(at: start, &effects)
     let now = Moment(instant: .start + .seconds(5), wall: start.wall)
     var checked: Set<AllocationID> = []
     var visits: [Int] = []
     for _ in 0..<5 {
       var outputs: [AllocationTable.Output] = []
       table.workLeft = WorkMeter.turnLimit
-      visits.append(table.settleChecks(at: now, &effects, into: &outputs).count)
+      visits.append(table.advanceChecks(at: now, &effects, into: &outputs).count)
       for case .task(.check(let task, let number, _)) in outputs {
         let report = TaskReport.checked(number: number, .connected)
         table.handle(report, of: task, at: now, &effects)
-        _ = table.deferSettling(after: report, of: task.allocation, at: now.instant)
+        _ = table.deferAdvancing(after: report, of: task.allocation, at: now.instant)
         checked.insert(task.allocation)
       }
     }
     #expect(visits == [5, 2, 2, 2, 2])
-    #expect(checked.count == 5 && table.settlesAt == nil)
+    #expect(checked.count == 5 && table.advancesAt == nil)
   }
 
   @Test func `the watches of one job leave room for those of another`() throws {
@@ -167,7 +169,7 @@ import Workload
     for _ in 0..<500 where world.client.watches.watches.count < 1251 { world.run(.milliseconds(1)) }
     let calling = world.client.watches.watches.values.filter { $0.query.call != nil }.map(\.owner.id)
     #expect(world.client.watches.watches.count == 1251)
-    #expect(calling.count { $0 == "many" } == TemplateWatch.briefOfJobMax && calling.contains("one"))
+    #expect(calling.count { $0 == "many" } == TemplateWatch.nonBlockingPerJobMax && calling.contains("one"))
   }
 
   @Test func `a task that waits to restart does not keep the loop busy while its group stops`() throws {

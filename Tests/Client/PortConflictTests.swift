@@ -32,7 +32,7 @@ import Workload
     let list = Dictionary(uniqueKeysWithValues: allocations.map { ($0.id, $0.allocModifyIndex) })
     _ = table.take(list: list, index: list.values.max() ?? 0)
     for allocation in allocations.suffix(fetching) { table.take(allocation, at: now, &effects) }
-    _ = table.settle(at: now, &effects)
+    _ = table.advanceAllocations(at: now, &effects)
   }
 
   private func report(_ reports: [TaskReport], to table: inout AllocationTable) throws {
@@ -40,7 +40,7 @@ import Workload
     let task = TaskID(allocation: try #require(AllocationID(TestAllocation.id)), task: "main")
     for report in reports {
       table.handle(report, of: task, at: now, &effects)
-      _ = table.settle(at: now, &effects)
+      _ = table.advanceAllocations(at: now, &effects)
     }
   }
 

@@ -50,7 +50,7 @@ extension LogLine {
     world.run(.minutes(1))
     world.addServer(2, list: [2]).knowsNode = true
     world.run(.minutes(11))
-    #expect(world.client.core.servers.first == World.address(2) && world.client.core.servers.detour == nil)
+    #expect(world.client.core.servers.first == World.address(2) && world.client.core.servers.unlistedServer == nil)
   }
 
   @Test func `a name is looked up again while its old addresses are silent`() {

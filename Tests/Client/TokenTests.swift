@@ -14,11 +14,11 @@ import Workload
   private let server: FakeServer
 
   /// A client with one running task of `raw_exec` in the namespace `default`.
-  init() throws { try self.init(isBesideServer: false) }
+  init() throws { try self.init(isAlsoServer: false) }
 
-  private init(isBesideServer: Bool) throws {
+  private init(isAlsoServer: Bool) throws {
     var configuration = World.configuration([1])
-    configuration.isBesideServer = isBesideServer
+    configuration.isAlsoServer = isAlsoServer
     configuration.acl.isEnabled = true
     world = World(configuration)
     server = world.addServer(1, list: [1])
@@ -128,7 +128,7 @@ import Workload
   }
 
   @Test func `beside a server a stream ends within seconds of its token`() throws {
-    let agent = try Self(isBesideServer: true)
+    let agent = try Self(isAlsoServer: true)
     agent.grant("read-logs")
     #expect(agent.opens(.fileSystemLogs, "a"))
     agent.world.run(.seconds(10))

@@ -8,8 +8,8 @@ import Testing
   private let invitation = Invitation(
     address: "https://10.0.0.1:4646", token: "hush", serverName: "server.global.nomad", namespace: "shop")
 
-  private func rights(_ kind: ReadyPolicy.Kind, in namespace: String? = nil) throws -> Rights {
-    try #require(Rights(storedRules: ReadyPolicy(kind: kind, namespace: namespace).rules))
+  private func rights(_ kind: BuiltInPolicy.Kind, in namespace: String? = nil) throws -> Rights {
+    try #require(Rights(storedRules: BuiltInPolicy(kind: kind, namespace: namespace).rules))
   }
 
   @Test func `an invitation survives line breaks, and no other change`() throws {
@@ -22,7 +22,7 @@ import Testing
   }
 
   @Test func `a namespace whose volumes another one could mount is noticed`() {
-    let found = ["shop-", "shop--eu", "shop-eu"].map { ReadyPolicy(kind: .admin, namespace: $0).overlappingNamespace }
+    let found = ["shop-", "shop--eu", "shop-eu"].map { BuiltInPolicy(kind: .admin, namespace: $0).overlappingNamespace }
     #expect(found == ["shop", "shop", nil])
   }
 
@@ -33,8 +33,8 @@ import Testing
     #expect(!viewer.allows(.read, variable: "a", in: "any") && !viewer.allows(.read, on: .agent))
   }
 
-  @Test(arguments: ReadyPolicy.Kind.allCases)
-  func `a policy for one namespace reaches no other, and none gives a snapshot`(kind: ReadyPolicy.Kind) throws {
+  @Test(arguments: BuiltInPolicy.Kind.allCases)
+  func `a policy for one namespace reaches no other, and none gives a snapshot`(kind: BuiltInPolicy.Kind) throws {
     let limited = try rights(kind, in: "shop")
     #expect(limited.allows(.submitJob, in: "shop") == (kind != .viewer))
     #expect(limited.allowsMounting(hostVolume: "shop--db", readOnly: false) == (kind != .viewer))

@@ -184,7 +184,7 @@ private struct Stage {
   }
 
   @Test func `output becomes lines, whatever its pieces`() {
-    var port = DashboardPort(APISettings(region: "global", isServer: true, isClient: false))
+    var port = DashboardOutbox(APISettings(region: "global", isServer: true, isClient: false))
     let owner = SessionOwner(number: 1, host: .loopback)
     var stream = LogStream(TailRequest(tail: 8), QueryOptions(), for: owner, &port)
     let long = String(repeating: "x", count: LogStream.lineBytesMax)
@@ -197,7 +197,7 @@ private struct Stage {
   }
 
   @Test func `a line has the time of its first byte, and a stream that is opened again repeats nothing`() {
-    var port = DashboardPort(APISettings(region: "global", isServer: true, isClient: false))
+    var port = DashboardOutbox(APISettings(region: "global", isServer: true, isClient: false))
     let owner = SessionOwner(number: 1, host: .loopback)
     var output = TimedOutput()
     output.text = Array("ut\none\ntwo\n".utf8)
@@ -215,7 +215,7 @@ private struct Stage {
 
   @Test(arguments: [(65_536, 8192), (80_000, 10_000), (100_000, 12_499)])
   func `a long tail loses its first line only if the log is longer`(bytes: Int, count: Int) {
-    var port = DashboardPort(APISettings(region: "global", isServer: true, isClient: false))
+    var port = DashboardOutbox(APISettings(region: "global", isServer: true, isClient: false))
     let owner = SessionOwner(number: 1, host: .loopback)
     var stream = LogStream(TailRequest(tail: 100_000), QueryOptions(), for: owner, &port)
     let text = Array(String(repeating: "1234567\n", count: bytes / 8).utf8)

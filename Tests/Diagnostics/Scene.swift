@@ -33,7 +33,7 @@ struct Scene {
   mutating func node(_ name: String, _ change: (inout Node) -> Void = { _ in }) throws {
     var (node, capacity) = (Node(), NodeCapacity())
     (capacity.cpu, capacity.memoryMB) = (4000, 1024)
-    node.spelledID = "\(RecordID<Node>(high: next() << 32, low: 0))"
+    node.idAsRegistered = "\(RecordID<Node>(high: next() << 32, low: 0))"
     (node.name, node.httpAddress, node.status) = (name, "10.0.0.\(nodes.count + 1):4646", Node.ready)
     (node.capacity, node.modifyIndex) = (Encoded(capacity), index)
     change(&node)
@@ -65,7 +65,7 @@ struct Scene {
     resources.tasks["app"] = task
     var one = Allocation(id: AllocationID(high: next() << 32, low: 1), resources: resources, metric: PlacementMetric())
     (one.job, one.jobKey, one.groupName) = (jobs.last, jobs[jobs.count - 1].key, "main")
-    (one.nodeID, one.nodeName) = (RecordID(nodes[nodes.count - 1].spelledID), nodes[nodes.count - 1].name)
+    (one.nodeID, one.nodeName) = (RecordID(nodes[nodes.count - 1].idAsRegistered), nodes[nodes.count - 1].name)
     (one.name, one.deploymentID) = ("\(one.jobKey.id).main[0]", deployments.last?.id)
     (one.createIndex, one.modifyIndex, one.clientStatus) = (index, index, status)
     (one.createTime, one.modifyTime) = (events.first?.time ?? Self.now, events.last?.time ?? Self.now)

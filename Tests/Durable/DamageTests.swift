@@ -135,10 +135,10 @@ import Testing
     let bench = try Bench()
     try bench.fill()
     let store = try bench.open()
-    #expect(store.displacedFile == nil)
+    #expect(store.removedOrReplacedFile == nil)
     let path = bench.directory.path + "/" + name
     try SmallFile(path).replace(Array(bench[name]))
-    #expect(store.displacedFile == path)
+    #expect(store.removedOrReplacedFile == path)
   }
 
   @Test(arguments: [DatabaseFile.name, Journal.name])

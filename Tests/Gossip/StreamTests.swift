@@ -121,7 +121,7 @@ import Testing
   func `a state exchange does not make us a witness`(_ hearsay: (isHeard: Bool, seconds: Int64)) {
     var bench = Bench {
       $0.suspicionConfirmations = 1
-      $0.hearsayConfirms = hearsay.isHeard
+      $0.pushPullConfirmsSuspicion = hearsay.isHeard
       $0.probeInterval = .seconds(1000)
       $0.suspicionMultiplier = 1
       $0.suspicionMaximumMultiplier = 6

@@ -10,7 +10,7 @@ import Testing
 
   private func bench() -> HTTPBench {
     var limits = HTTPLimits()
-    limits.strangerBytes = 250_000
+    limits.unauthenticatedBytes = 250_000
     return HTTPBench(limits: limits)
   }
 

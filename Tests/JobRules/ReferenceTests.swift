@@ -158,8 +158,8 @@ private struct PageWriter {
     case .map: "map of strings"
     case .lists: "map of lists"
     case .tree, .any: "anything"
-    case .block(let schema), .part(let schema): link("block", schema)
-    case .blocks(let schema), .table(let schema): link("blocks", schema)
+    case .block(let schema), .defaultedBlock(let schema): link("block", schema)
+    case .blocks(let schema), .labelledBlocks(let schema): link("blocks", schema)
     }
   }
 

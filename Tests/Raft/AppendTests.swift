@@ -93,9 +93,9 @@ import Testing
     var node = try MachineFixture(voters: 3)
     let other = RaftConfiguration((1...4).map(MachineFixture.server))
     _ = node.append(2, after: 1, 1, [LogEntry(index: 2, term: 2, kind: .configuration, data: other.encoded)])
-    #expect(node.machine.history.latest.servers.count == 4)
+    #expect(node.machine.configurationHistory.latest.servers.count == 4)
     _ = node.append(3, from: 3, after: 1, 1, [.command(2, 3)])
-    #expect(node.machine.history.latest.servers.count == 3)
+    #expect(node.machine.configurationHistory.latest.servers.count == 3)
     #expect(node.sync().count == 2)
   }
 
@@ -141,7 +141,8 @@ import Testing
     let replies = node.sync()
     #expect(replies == [RaftReply(.installSnapshot(InstallSnapshotResponse(term: 3, success: true)))])
     #expect(node.machine.commitIndex == 50 && node.machine.log.lastIndex == 50 && node.machine.log.lastTerm == 2)
-    #expect(node.machine.history.latest == configuration && node.machine.history.latestIndex == 40)
+    #expect(
+      node.machine.configurationHistory.latest == configuration && node.machine.configurationHistory.latestIndex == 40)
     #expect(node.disk.durable.entries.isEmpty && node.disk.durable.state == [1, 2, 3])
     #expect(node.append(3, after: 50, 2, [.command(51, 3)], commit: 51) == nil)
     node.sync()

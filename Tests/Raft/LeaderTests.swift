@@ -33,7 +33,7 @@ import Testing
     try node.machine.bootstrap(servers)
     node.sync()
     #expect(node.disk.durable.entries.map(\.kind) == [.removePeer])
-    #expect(node.machine.history.latest.servers == servers && node.machine.isVoter)
+    #expect(node.machine.configurationHistory.latest.servers == servers && node.machine.isVoter)
   }
 
   @Test func `a pre-vote comes first and does not raise the term`() throws {

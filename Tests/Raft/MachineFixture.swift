@@ -48,7 +48,7 @@ struct MachineFixture {
         id: "n1", address: Self.address(1), protocolVersion: version, limits: limits),
       restoring: disk.restored, reader: disk, at: now, effects: &effects)
     // Most tests are about a server that has been running for a while.
-    if !isJustRestarted { machine.promisedUntil = nil }
+    if !isJustRestarted { machine.refusesVotesUntil = nil }
   }
 
   /// Passes in a request and returns the reply, if there is one immediately.

@@ -14,7 +14,7 @@ import Testing
     pace.heardFromLeader(1, at: .start)
     pace.heardFromLeader(1, at: .start + .seconds(5))
     #expect(pace.heartbeatTimeout == timings.heartbeatTimeout)
-    let news = pace.takeNews()
+    let news = pace.takeChangesToLog()
     #expect(news == nil)
   }
 
@@ -29,17 +29,17 @@ import Testing
     }
     contacts(3, every: .milliseconds(1200), &pace)
     #expect(pace.heartbeatTimeout == .milliseconds(1800))
-    let news = pace.takeNews()
+    let news = pace.takeChangesToLog()
     #expect(news?.first?.value == "1000ms -> 1800ms")
-    let again = pace.takeNews()
+    let again = pace.takeChangesToLog()
     #expect(again == nil)
     contacts(20, every: .seconds(30), &pace)
     #expect(pace.heartbeatTimeout == timings.heartbeatTimeout * 10)
-    let most = pace.takeNews()
+    let most = pace.takeChangesToLog()
     #expect(most?.first?.value == "1800ms -> 10000ms")
     contacts(1300, every: .milliseconds(100), &pace)
     #expect(pace.heartbeatTimeout == timings.heartbeatTimeout)
-    let last = pace.takeNews()
+    let last = pace.takeChangesToLog()
     #expect(last?.first?.value == "10000ms -> 1000ms")
   }
 

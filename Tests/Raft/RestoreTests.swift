@@ -50,7 +50,7 @@ import Testing
     #expect(disk.snapshot?.index == last + 1 && disk.bounds == confirmed...confirmed)
     #expect(node.disk.durable.state == Self.state.inMemory)
     let again = try MachineFixture(voters: 1, disk: node.disk)
-    #expect(again.machine.log.lastIndex == confirmed && again.machine.history.latest.servers.count == 1)
+    #expect(again.machine.log.lastIndex == confirmed && again.machine.configurationHistory.latest.servers.count == 1)
   }
 
   @Test func `the index is also above that of the archive`() throws {
@@ -125,7 +125,7 @@ import Testing
     #expect(!response.success && response.needsSnapshot)
     let request = InstallSnapshotRequest(
       header: MachineFixture.header(2), term: 9, leader: MachineFixture.address(2), lastIndex: 2, lastTerm: 2,
-      configuration: node.machine.history.latest, configurationIndex: 1, state: [4])
+      configuration: node.machine.configurationHistory.latest, configurationIndex: 1, state: [4])
     _ = node.request(.installSnapshot(request))
     return node
   }

@@ -32,9 +32,9 @@ import Wire
     twin.gossipName = "a.global"
     twin.nomaddVersion = 0
     gossip(twin)
-    #expect(!region.raft.standsLast)
+    #expect(!region.raft.campaignsLast)
     answer(ServerIdentity(), at: 2)
-    #expect(region.raft.standsLast)
+    #expect(region.raft.campaignsLast)
   }
 
   @Test func `forged tags and status do not count while the server answers`() {

@@ -72,7 +72,7 @@ import Workload
   @Test func `a log goes on after a rotation has failed, and says what is missing`() throws {
     let host = try RunnerHost()
     defer { host.end() }
-    let directory = try #require(FoundFile(onHost: host.directory))
+    let directory = try #require(OpenedFile(onHost: host.directory))
     let log = TaskLog(.init(name: "t", filesMax: 5, megabytesMax: 1), in: directory.descriptor)
     for name in ["t.1", "t.2"] { try #require(unsafe mkdir("\(host.directory)/\(name)", 0o700) == 0) }
     log.append([UInt8](repeating: 0x0A, count: 1 << 20) + Array("lost\n".utf8))
@@ -160,11 +160,11 @@ import Workload
   @Test func `a tree deeper than the longest path is removed`() throws {
     let host = try RunnerHost()
     defer { host.end() }
-    var directory = try #require(FoundFile(onHost: host.directory))
+    var directory = try #require(OpenedFile(onHost: host.directory))
     let name = String(repeating: "d", count: 100)
     for _ in 0..<100 {
       try #require(unsafe mkdirat(directory.descriptor, name, 0o700) == 0)
-      directory = try #require(FoundFile(name, in: directory.descriptor))
+      directory = try #require(OpenedFile(name, in: directory.descriptor))
     }
     HostSystem.removeTree("\(host.directory)/\(name)")
     #expect(FileTree.status("\(host.directory)/\(name)") == nil)

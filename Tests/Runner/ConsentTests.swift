@@ -99,7 +99,7 @@ import Workload
       try settings.apply(options)
       let config = try DockerConfig(of: task)
       let directory = TaskDirectory("/data", Self.id)
-      try config.requireConsent(of: settings, in: directory, of: Self.id.allocation)
+      try config.requireOperatorOptIn(of: settings, in: directory, of: Self.id.allocation)
       _ = try ContainerRequest(
         specification: task, config: config, settings: settings, directory: directory, readFile: { _ in nil }
       ).body()
@@ -133,10 +133,10 @@ import Workload
       [TaskMount(source: "/srv", destination: "/v", isReadOnly: true, propagation: propagation)]
     }
     var settings = DockerSettings()
-    try settings.requireConsent(to: mount("rslave"))
-    #expect(throws: TaskFailure.self) { try settings.requireConsent(to: mount("rshared")) }
+    try settings.requireOperatorOptIn(to: mount("rslave"))
+    #expect(throws: TaskFailure.self) { try settings.requireOperatorOptIn(to: mount("rshared")) }
     try settings.apply(["docker.volumes.enabled": "true"])
-    try settings.requireConsent(to: mount("rshared"))
+    try settings.requireOperatorOptIn(to: mount("rshared"))
   }
 
   @Test(arguments: ["/a,b", "/a\"b", "/a\nb", "/a b"], ["Source", "Target"])
@@ -147,9 +147,9 @@ import Workload
       directory: TaskDirectory("/data", Self.id), readFile: { _ in nil })
     let mount = JSONObject(members: [.init(name: field, value: .string(path))])
     let body: JSONValue = ["HostConfig": ["Mounts": [.object(mount)]]]
-    try request.requirePlainMounts(in: body)
+    try request.rejectSeparatorsInMounts(in: body)
     request.podmanVersion = 4
-    #expect(((try? request.requirePlainMounts(in: body)) != nil) == (path == "/a b"))
+    #expect(((try? request.rejectSeparatorsInMounts(in: body)) != nil) == (path == "/a b"))
   }
 
   @Test(arguments: ["/dev/a:b", "/dev/a"], ["PathOnHost", "PathInContainer"])
@@ -159,9 +159,9 @@ import Workload
       settings: DockerSettings(), directory: TaskDirectory("/data", Self.id), readFile: { _ in nil })
     let device = JSONObject(members: [.init(name: field, value: .string(path))])
     let body: JSONValue = ["HostConfig": ["Devices": [.object(device)]]]
-    try request.requirePlainMounts(in: body)
+    try request.rejectSeparatorsInMounts(in: body)
     request.podmanVersion = 4
-    #expect(((try? request.requirePlainMounts(in: body)) != nil) == (path == "/dev/a"))
+    #expect(((try? request.rejectSeparatorsInMounts(in: body)) != nil) == (path == "/dev/a"))
   }
 
   @Test func `with SELinux a job has no tree labelled unless the operator does`() throws {
@@ -169,9 +169,11 @@ import Workload
     let directory = TaskDirectory("/data", Self.id)
     var settings = DockerSettings()
     settings.hasSELinux = true
-    #expect(throws: TaskFailure.self) { try config.requireConsent(of: settings, in: directory, of: Self.id.allocation) }
+    #expect(throws: TaskFailure.self) {
+      try config.requireOperatorOptIn(of: settings, in: directory, of: Self.id.allocation)
+    }
     settings.selinuxLabel = "z"
-    try config.requireConsent(of: settings, in: directory, of: Self.id.allocation)
+    try config.requireOperatorOptIn(of: settings, in: directory, of: Self.id.allocation)
   }
 
   @Test(arguments: ["/dev/other", "/local/device", "/dev/shm/device", "/dev/../local/device"])
@@ -209,7 +211,7 @@ import Workload
     let directory = TaskDirectory("/data", Self.id)
     var text = "accepted"
     do throws(TaskFailure) {
-      try DockerConfig(of: task).requireConsent(of: DockerSettings(), in: directory, of: Self.id.allocation)
+      try DockerConfig(of: task).requireOperatorOptIn(of: DockerSettings(), in: directory, of: Self.id.allocation)
     } catch {
       text = error.text
     }

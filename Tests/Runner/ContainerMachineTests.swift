@@ -42,7 +42,7 @@ private struct ContainerWorld {
       return machine.handleTimeout(at: now)
     }
     let call = pending.remove(at: index)
-    var answer: Result<JSONValue, EngineFailure> = .failure(EngineFailure(status: 0, text: "EOF"))
+    var answer: Result<JSONValue, HTTPRequestFailure> = .failure(HTTPRequestFailure(status: 0, text: "EOF"))
     if !random.chance(faults), call != .wait || container != .running {
       let result = carryOut(call)
       if !random.chance(faults) { answer = result }
@@ -67,20 +67,20 @@ private struct ContainerWorld {
       if !random.chance(faults) { record = exit }
       machine.handleExitStored(record != nil)
     case .end(let outcome): outcomes.append(outcome)
-    case .followLogs, .followLocalLogs, .checkLogs, .noteVolumes, .report, .watchProcess, .watchFirewall: break
+    case .followLogs, .followLocalLogs, .checkLogs, .recordVolumes, .report, .watchProcess, .watchFirewall: break
     }
   }
 
-  private mutating func carryOut(_ call: ContainerMachine.Call) -> Result<JSONValue, EngineFailure> {
+  private mutating func carryOut(_ call: ContainerMachine.Call) -> Result<JSONValue, HTTPRequestFailure> {
     switch (call, container) {
-    case (.create, _) where refuses: return .failure(EngineFailure(status: 500, text: "no such runtime"))
+    case (.create, _) where refuses: return .failure(HTTPRequestFailure(status: 500, text: "no such runtime"))
     case (.create, nil): container = .created
-    case (.create, _): return .failure(EngineFailure(status: isPodman ? 500 : 409, text: "name in use"))
-    case (_, nil): return .failure(EngineFailure(status: 404, text: "no such container"))
+    case (.create, _): return .failure(HTTPRequestFailure(status: isPodman ? 500 : 409, text: "name in use"))
+    case (_, nil): return .failure(HTTPRequestFailure(status: 404, text: "no such container"))
     case (.start, .running), (.interrupt, _), (.signal, _): break
     case (.start, _): (container, starts) = (.running, starts + 1)
     case (.remove, _): container = nil
-    case (.unpause, _): return .failure(EngineFailure(status: 500, text: "it is not paused"))
+    case (.unpause, _): return .failure(HTTPRequestFailure(status: 500, text: "it is not paused"))
     case (.stop, _): if container == .running { container = .exited(137) }
     case (_, .created): return .success(["State": ["Status": "created"]])
     case (_, .running): return .success(["State": ["Status": "running", "Running": true]])
@@ -115,7 +115,7 @@ private struct ContainerWorld {
     world.machine.stop(signal: "", within: .seconds(5), at: world.now)
     for _ in 0..<5 {
       #expect(world.machine.nextDirective() == .ask(.stop(seconds: 5)))
-      world.machine.handle(.failure(EngineFailure(status: 0, text: "EOF")), to: .stop(seconds: 5), at: world.now)
+      world.machine.handle(.failure(HTTPRequestFailure(status: 0, text: "EOF")), to: .stop(seconds: 5), at: world.now)
       world.now += .seconds(5)
       world.machine.handleTimeout(at: world.now)
     }

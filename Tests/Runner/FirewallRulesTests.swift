@@ -15,7 +15,7 @@ import Workload
       .replacing("ID", with: ours)
     let need = EngineRules.FirewallRequirement(address: IPAddress("10.88.0.3"), hasPorts: true)
     let found = [jump + own, jump, own].map { text in
-      [ours, other].filter { EngineRules(saved: text).meet(need, of: $0) }
+      [ours, other].filter { EngineRules(saved: text).satisfy(need, of: $0) }
     }
     #expect(found == [[ours], [], []])
   }
@@ -45,7 +45,7 @@ import Workload
     let forward = "-A FORWARD -i docker0 ! -o docker0 -j ACCEPT\n"
     let masquerade = "-A POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE\n"
     func isMet(_ text: String, at address: String = "172.17.0.2") -> Bool {
-      EngineRules(saved: text).meet(.init(address: IPAddress(address), hasPorts: true, isDocker: true), of: "ab")
+      EngineRules(saved: text).satisfy(.init(address: IPAddress(address), hasPorts: true, isDocker: true), of: "ab")
     }
     #expect(isMet(forward + masquerade))
     #expect(!isMet(forward))
@@ -59,7 +59,7 @@ import Workload
   ])
   func `a Podman container without ports needs its way out`(rule: String, isMet: Bool) {
     let need = EngineRules.FirewallRequirement(address: IPAddress("10.88.0.3"), hasPorts: false)
-    #expect(EngineRules(saved: "-A POSTROUTING -s \(rule)\n").meet(need, of: "ab") == isMet)
+    #expect(EngineRules(saved: "-A POSTROUTING -s \(rule)\n").satisfy(need, of: "ab") == isMet)
   }
 
   @Test(arguments: [
@@ -72,7 +72,7 @@ import Workload
       \t\tip daddr 127.0.0.1 tcp dport 8080 dnat ip to 10.88.0.3:80
       """
     let need = EngineRules.FirewallRequirement(address: IPAddress(address), hasPorts: hasPorts)
-    #expect(EngineRules(ruleset: ruleset).meet(need, of: "ab") == isMet)
+    #expect(EngineRules(ruleset: ruleset).satisfy(need, of: "ab") == isMet)
   }
 
   private static let id = RunnerHost.allocation

@@ -17,7 +17,7 @@ import Workload
 
   /// Opens the log anew, and writes `text` at each of these seconds.
   private func write(_ text: String, at seconds: ClosedRange<Int64>) throws {
-    let directory = try #require(FoundFile(onHost: logs))
+    let directory = try #require(OpenedFile(onHost: logs))
     let log = withExtendedLifetime(directory) {
       TaskLog(.init(name: "t.stdout", filesMax: 2, megabytesMax: 1), in: directory.descriptor)
     }

@@ -97,7 +97,7 @@ import Workload
     try #require(unsafe mkfifo(host.directory + "/pipe", 0o600) == 0)
     FileBytes.replace(host.directory + "/file", with: Array("text".utf8))
     let texts = [host.directory + "/pipe", "/dev/null", host.directory + "/file"].map {
-      FoundFile(onHost: $0)?.text(maximum: 4)
+      OpenedFile(onHost: $0)?.text(maximum: 4)
     }
     #expect(texts == [nil, nil, "text"])
   }

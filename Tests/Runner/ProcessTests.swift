@@ -45,7 +45,7 @@ import Workload
     FileBytes.replace(outside, with: [])
     try FileManager.default.createSymbolicLink(atPath: host.directory + "/link.0", withDestinationPath: outside)
     try #require(unsafe mkfifo(host.directory + "/pipe.0", 0o600) == 0)
-    let directory = try #require(FoundFile(onHost: host.directory))
+    let directory = try #require(OpenedFile(onHost: host.directory))
     for name in ["link", "pipe", "file"] {
       let log = TaskLog(.init(name: name, filesMax: 2, megabytesMax: 1), in: directory.descriptor)
       log.append(Array("line\n".utf8))
@@ -64,7 +64,7 @@ import Workload
       ("nobody", 0o755, "daemon"), ("daemon", 0o755, "daemon"),
     ] {
       try directory.build([])
-      try directory.admit(user)
+      try directory.grantAccess(user)
       let attributes = try FileManager.default.attributesOfItem(atPath: directory.allocation)
       #expect((attributes[.posixPermissions] as? NSNumber)?.intValue == mode)
       #expect(attributes[.groupOwnerAccountName] as? String == group)

@@ -48,7 +48,7 @@ private struct Trial {
     // Every plan is cut short as early as it can be.
     if seed % 3 == 0 { player.cluster.slice = 1 }
     type = [.service, .service, .system, .system, .batch, .sysbatch][random.below(6)]
-    if !type.ends {
+    if !type.runsToCompletion {
       let canaries = random.chance(0.5) ? 0 : type == .system ? 30 : 1 + random.below(2)
       group[member: "Update"] = [
         "MaxParallel": .integer(Int64(random.below(4))), "Canary": .integer(Int64(canaries)),
@@ -118,7 +118,9 @@ private struct Trial {
     case 12: return ["node": node, "eligible": .bool(random.chance(0.7))]
     case 13, 14: return ["wait": .integer([6, 40, 700][random.below(3)])]
     case 15:
-      return ["of": "j", "node": node, "status": .string(type.ends && random.chance(0.6) ? "complete" : "failed")]
+      return [
+        "of": "j", "node": node, "status": .string(type.runsToCompletion && random.chance(0.6) ? "complete" : "failed"),
+      ]
     case 16: return ["stop_copy": .string("j.g[\(random.below(2))]"), "reschedule": .bool(random.chance(0.5))]
     case 17: return ["promote": "j"]
     case 18: return random.chance(0.6) ? ["fail": "j"] : ["pause": "j", "on": .bool(random.chance(0.5))]
@@ -139,7 +141,7 @@ private struct Trial {
     let known = Set(before.map(\.id))
     let new = all.filter { !known.contains($0.id) }
     if failed != nil, failed == deployment?.id { try checkHalted(new, before) }
-    if type.ends { try checkNotRepeated(new, before) }
+    if type.runsToCompletion { try checkNotRepeated(new, before) }
   }
 
   /// The clients do what they were told.
@@ -211,7 +213,7 @@ private struct Trial {
     // These have had their turn: they finished, failed for good, or were stopped for good.
     let spent = all.count {
       $0.isTerminal && $0.nextAllocation == nil
-        && ($0.desiredStatus == .run || (type.ends && $0.transition.migrates == true))
+        && ($0.desiredStatus == .run || (type.runsToCompletion && $0.transition.migrates == true))
         && (type != .batch || $0.job?.version == job.version)
     }
     let wanted = job.groups[0].count * (type.runsEverywhere ? Self.nodes.count : 1)

@@ -104,11 +104,11 @@ import Workload
   }
 
   @Test func `a node cannot fill the queue of deliveries`() throws {
-    var (queue, allocation) = (DeliveryQueue(), Allocation())
+    var (queue, allocation) = (UnsignedReplyQueue(), Allocation())
     allocation.signingKeyID = "key"
     func add(for node: UInt64) throws {
       allocation.nodeID = RecordID(high: node, low: 0)
-      try queue.add(Delivery(allocations: [allocation], meta: QueryMeta(), caller: .local(LocalCallID(number: 1))))
+      try queue.add(UnsignedReply(allocations: [allocation], meta: QueryMeta(), caller: .local(LocalCallID(number: 1))))
     }
     for _ in 0..<4 { try add(for: 1) }
     #expect(throws: RequestError.self) { try add(for: 1) }

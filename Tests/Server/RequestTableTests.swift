@@ -12,8 +12,8 @@ import Wire
   private static let greedy = IPAddress.v4(1)
   private static let honest = IPAddress.v4(2)
 
-  private func query(_ number: UInt64, from host: IPAddress, bytes: Int = 100) -> RequestTable.Kept {
-    RequestTable.Kept(
+  private func query(_ number: UInt64, from host: IPAddress, bytes: Int = 100) -> RequestTable.RetainedRequest {
+    RequestTable.RetainedRequest(
       caller: .local(LocalCallID(number: number, host: host)), host: host, method: .nodeList, name: "",
       body: [UInt8](repeating: 0, count: bytes), until: .start + .seconds(300))
   }

@@ -13,8 +13,8 @@ struct JobShape {
     let types = [JobType.service, .service, .batch, .batch, .system, .sysbatch]
     type = types[random.below(types.count)]
     key = JobKey(id: "\(type)-\(number)")
-    isPeriodic = type.ends && random.chance(0.35)
-    isParameterized = type.ends && random.chance(0.35)
+    isPeriodic = type.runsToCompletion && random.chance(0.35)
+    isParameterized = type.runsToCompletion && random.chance(0.35)
   }
 
   /// The body of a registration. Half of all versions can be applied in place.
@@ -42,7 +42,7 @@ struct JobShape {
         "Interval": \(Self.seconds(10)), "Mode": "\(random.chance(0.7) ? "fail" : "delay")"}
       """)
     if !type.runsEverywhere { group.append(Self.rescheduling) }
-    if !type.ends, random.chance(0.7) {
+    if !type.runsToCompletion, random.chance(0.7) {
       let canaries = random.chance(0.4) ? (type == .system ? 50 : 1) : 0
       group.append(
         """
@@ -67,7 +67,9 @@ struct JobShape {
   }
 
   private func tasks(_ random: inout RandomSource) -> String {
-    var tasks = [Self.task(type.ends ? .batch : .main, #""ShutdownDelay": \#(Self.seconds(random.below(2)))"#)]
+    var tasks = [
+      Self.task(type.runsToCompletion ? .batch : .main, #""ShutdownDelay": \#(Self.seconds(random.below(2)))"#)
+    ]
     for role in [TaskRole.prestart, .sidecar, .poststart, .poststop] where random.chance(0.25) {
       let hook = role == .sidecar ? TaskRole.prestart : role
       tasks.append(Self.task(role, #""Lifecycle": {"Hook": "\#(hook)", "Sidecar": \#(role == .sidecar)}"#))

@@ -256,7 +256,7 @@ public final class TaskScenario: Scenario {
     let live = state.allocations(of: key).filter { !$0.isTerminal }
     if job.isStopped { return live.first.map { "\(key.id) is stopped, but \($0.id) is not" } }
     // A periodic job has a child under way at most times.
-    if job.type.ends {
+    if job.type.runsToCompletion {
       let isLate = { (one: Allocation) in self.simulation.moment(self.clients[0]).wall - one.createTime > .seconds(30) }
       return live.first(where: isLate).map { "\(key.id) does not finish \($0.id), which is \($0.clientStatus)" }
     }

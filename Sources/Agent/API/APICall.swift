@@ -51,7 +51,7 @@ public enum APICall: Hashable, Sendable {
 
 extension APICall {
   /// Whether the call is forwarded as an RPC to a server or client, which then checks the caller's token itself.
-  var isPassedOn: Bool {
+  var isForwarded: Bool {
     switch self {
     case .rpc, .stream, .watch: true
     default: false

@@ -30,29 +30,29 @@ extension APISettings {
 
   /// Rejects cross-origin requests. A GET that changes state or reveals secrets needs this check, because any website
   /// can make an operator's browser send a GET.
-  func refuseForeignPages(_ request: HTTPRequest) throws(APIFailure) {
+  func rejectCrossOrigin(_ request: HTTPRequest) throws(APIFailure) {
     if let refusal = refusal(ofPage: request) { throw refusal }
   }
 
   private func refusal(ofPage request: HTTPRequest) -> APIFailure? {
     if let origin = request.header("origin") {
-      return isOwnPage(origin, for: request) ? nil : Self.crossOrigin
+      return isTrustedOrigin(origin, for: request) ? nil : Self.crossOrigin
     }
     if let site = request.header("sec-fetch-site") {
       return site == "same-origin" || site == "none" ? nil : Self.crossOrigin
     }
     // Over plain HTTP, browsers send neither `Origin` nor `Sec-Fetch-Site` with a GET.
-    return request.header("referer").map { isOwnPage($0, for: request) } == false ? Self.crossOrigin : nil
+    return request.header("referer").map { isTrustedOrigin($0, for: request) } == false ? Self.crossOrigin : nil
   }
 
   /// Whether `url` is a trusted origin. The scheme matters as well as the host, because an on-path attacker can forge a
   /// plain HTTP page under any name.
-  private func isOwnPage(_ url: String, for request: HTTPRequest) -> Bool {
+  private func isTrustedOrigin(_ url: String, for request: HTTPRequest) -> Bool {
     let parts = url.split(separator: "/", maxSplits: 2)
     guard parts.count > 1, ["http:", "https:"].contains(parts[0]) else { return false }
     let page = String(parts[1])
     let isPageEncrypted = parts[0] == "https:"
-    if isPageEncrypted, isNamedHost(page) { return true }
+    if isPageEncrypted, isConfiguredHost(page) { return true }
     let isSameHost = page.equalsIgnoringCase(request.header("host") ?? "")
     // WebSocket libraries make up an origin from the host.
     if isSameHost, !isFromBrowser(request) { return true }
@@ -61,7 +61,7 @@ extension APISettings {
     if isSameHost, request.header("sec-websocket-key") == nil, let site = request.header("sec-fetch-site") {
       return site == "same-origin"
     }
-    return (isSameHost || isNamedHost(page)) && isPageEncrypted == Self.hasBrowserUsedTLS(request)
+    return (isSameHost || isConfiguredHost(page)) && isPageEncrypted == Self.hasBrowserUsedTLS(request)
   }
 
   /// A cross-origin page cannot add `X-Forwarded-Proto`. Some proxies write `wss` there for a WebSocket.
@@ -88,11 +88,11 @@ extension APISettings {
 
   private func isOwnHost(_ host: String) -> Bool {
     let name = Self.hostName(host)
-    return name.isEmpty || IPAddress(name) != nil || isNamedHost(host)
+    return name.isEmpty || IPAddress(name) != nil || isConfiguredHost(host)
       || (ownNames + ["localhost"]).contains { name.equalsIgnoringCase($0) }
   }
 
-  private func isNamedHost(_ host: String) -> Bool {
+  private func isConfiguredHost(_ host: String) -> Bool {
     let name = Self.hostName(host)
     return hosts.contains { name.equalsIgnoringCase($0) }
   }
@@ -135,7 +135,7 @@ extension APISettings {
   /// Throws if an operator-only route is requested cross-origin or, without ACLs, by a caller who is not an operator.
   func admit(_ request: HTTPRequest, from sender: Sender, to route: Route) throws(APIFailure) {
     guard route.isForOperators else { return }
-    try refuseForeignPages(request)
+    try rejectCrossOrigin(request)
     // These routes change state for any HTTP method, as in Nomad. A link or a redirect must not trigger them.
     if case .rpc = route.responder, route.verbs == .any, request.method == .get || request.method == .head,
       isFromBrowser(request)

@@ -10,7 +10,7 @@ extension APIMachine {
       // A JSON error body is not logged: it is a record, such as the variable that a write conflicted with.
       let isObject = response.body.first == UInt8(ascii: "{")
       // An error about a token may quote the accessor from the path or body, which may be a secret by mistake.
-      let showsError = !isObject && !request.namesToken && !request.postsToken
+      let showsError = !isObject && !request.pathHasTokenAccessor && !request.bodyMayHaveTokenAccessor
       log.log(
         .debug, "http", "request failed",
         [
@@ -28,7 +28,7 @@ extension HTTPRequest {
   /// The target for a log line. A query can hold a sign-in secret or a command with a password, so only the values of
   /// parameters that are known to be harmless are shown.
   public var loggedTarget: String {
-    let path = namesToken ? Self.tokenPath + "REDACTED" : String(target.prefix { $0 != "?" })
+    let path = pathHasTokenAccessor ? Self.tokenPath + "REDACTED" : String(target.prefix { $0 != "?" })
     guard !query.text.isEmpty else { return path }
     let pairs = query.text.split(separator: "&").map { pair -> String in
       let name = pair.prefix { $0 != "=" }
@@ -40,7 +40,7 @@ extension HTTPRequest {
   }
 
   /// Whether the path has a token's accessor. A secret looks the same, and is often given in its place by mistake.
-  fileprivate var namesToken: Bool {
+  fileprivate var pathHasTokenAccessor: Bool {
     // A mistake in the address can double a slash, or put something before the path.
     let rest = path.split(separator: "/").drop { $0 != "acl" }.dropFirst()
     return rest.first == "token"
@@ -48,7 +48,9 @@ extension HTTPRequest {
   }
 
   /// Whether the body may have a token's accessor.
-  fileprivate var postsToken: Bool { !body.isEmpty && (path == Self.tokenPath || path + "/" == Self.tokenPath) }
+  fileprivate var bodyMayHaveTokenAccessor: Bool {
+    !body.isEmpty && (path == Self.tokenPath || path + "/" == Self.tokenPath)
+  }
 
   private static let tokenPath = "/v1/acl/token/"
 

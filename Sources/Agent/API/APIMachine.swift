@@ -43,7 +43,7 @@ public struct APIMachine: Sendable {
       case .rpc(_, let function), .stream(_, let function), .agent(_, let function): handler = function
       case .upgrade(let method, let function):
         guard request.webSocketKey != nil else { throw APIFailure("websocket connection not found in context") }
-        try settings.refuseForeignPages(request)
+        try settings.rejectCrossOrigin(request)
         // `alloc exec` expects a handshake message only with `ws_handshake=true`; nomadd's own WebSockets always do.
         let shakesHands =
           method != .allocationsExec || request.query.first("ws_handshake").flatMap(Bool.init(word:)) == true
@@ -54,7 +54,7 @@ public struct APIMachine: Sendable {
       // Local endpoints are authorized before the request is parsed. An RPC is authorized below, unless it is
       // forwarded.
       if route.responder.method == nil, try !isAllowed(route, request, sender) { return .identify }
-      if case .rpc = route.responder, try !mayBeRead(request, from: sender) { return .identify }
+      if case .rpc = route.responder, try !mayParseBody(request, from: sender) { return .identify }
       let plan = try handler(
         APIRequest(
           http: request, route: route, captures: captures, token: sender.token, settings: settings,
@@ -63,12 +63,12 @@ public struct APIMachine: Sendable {
         projection: plan.projection, method: route.responder.method, isPretty: isPretty(request),
         mayShowKeys: settings.mayShowKeys(request, sender),
         host: request.remote.host, isOperator: settings.hasACLs || settings.isOperator(request, sender))
-      if case .call(let call) = plan.action, call.isPassedOn { return .call(call, context) }
+      if case .call(let call) = plan.action, call.isForwarded { return .call(call, context) }
       guard try isAllowed(route, request, sender) else { return .identify }
       switch plan.action {
       case .call(let call): return .call(call, context)
       case .answer(let answer): return .respond(response(to: answer, for: context))
-      case .response(let response): return .respond(complete(response))
+      case .response(let response): return .respond(addingCommonHeaders(response))
       }
     } catch {
       return .respond(response(to: .failure(error), for: .plain))
@@ -90,8 +90,8 @@ public struct APIMachine: Sendable {
   /// Parsing JSON takes twenty times its size in memory, so with ACLs a large body needs a token that this agent's
   /// region knows, or an anonymous policy that allows jobs. Throws if the caller has neither. Returns false if the
   /// token is not resolved yet.
-  private func mayBeRead(_ request: HTTPRequest, from sender: Sender) throws(APIFailure) -> Bool {
-    guard settings.hasACLs, request.body.count > Self.strangerBodyBytesMax else { return true }
+  private func mayParseBody(_ request: HTTPRequest, from sender: Sender) throws(APIFailure) -> Bool {
+    guard settings.hasACLs, request.body.count > Self.anonymousBodyBytesMax else { return true }
     guard let caller = sender.caller else { return false }
     let sendsJobs = Permission.namespace([.submitJob, .registerJob, .planJob, .dispatchJob])
     guard caller.identity != .anonymous || caller.may(sendsJobs, on: Caller.Target(namespace: "*")) else {
@@ -100,15 +100,15 @@ public struct APIMachine: Sendable {
     return true
   }
 
-  private static let strangerBodyBytesMax = 512 << 10
+  private static let anonymousBodyBytesMax = 512 << 10
 
   /// Turns the agent's answer into HTTP.
   public func response(to answer: APIAnswer, for context: APIContext) -> HTTPResponse {
     do throws(APIFailure) {
-      return complete(try project(answer, context))
+      return addingCommonHeaders(try project(answer, context))
     } catch {
       let status = error.httpStatus
-      return complete(
+      return addingCommonHeaders(
         error.text.isEmpty ? HTTPResponse(status: status) : HTTPResponse(status: status, text: error.text))
     }
   }
@@ -118,7 +118,7 @@ public struct APIMachine: Sendable {
   /// The answer for an unregistered path: no body, no content type.
   static let unknownPath = HTTPResponse(status: 404)
 
-  private func complete(_ response: HTTPResponse) -> HTTPResponse {
+  private func addingCommonHeaders(_ response: HTTPResponse) -> HTTPResponse {
     var response = response
     response.headers += commonHeaders
     return response
@@ -162,11 +162,11 @@ public struct APIMachine: Sendable {
     case .keyring(let answer): return jsonResponse(json(answer.json, context))
     case .servers(let servers): return jsonResponse(json(.array(servers.sorted().map { .string($0) }), context))
     case .json(let value): return jsonResponse(json(value, context))
-    case .parsedJob(let job): return jsonResponse(json(.object(try finished(job, context)), context))
+    case .parsedJob(let job): return jsonResponse(json(.object(try canonicalizedIfRequested(job, context)), context))
     }
   }
 
-  private func finished(_ job: JSONObject, _ context: APIContext) throws(APIFailure) -> JSONObject {
+  private func canonicalizedIfRequested(_ job: JSONObject, _ context: APIContext) throws(APIFailure) -> JSONObject {
     guard case .parsedJob(isCanonical: true) = context.projection else { return job }
     do throws(JobShapeError) {
       return try Admission().canonical(job)

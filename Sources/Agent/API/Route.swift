@@ -66,12 +66,12 @@ final class Route: Sendable {
   /// While a server has no leader, callers on its own host need no token for this route.
   let explainsOutage: Bool
   /// The error for an HTTP method that no route of this path accepts. Only the value on the path's first route is used.
-  let otherVerbs: APIFailure
+  let wrongMethodFailure: APIFailure
 
   /// `audience` overrides the audience derived from the RPC method or the permission.
   init(
     _ verbs: Verbs, _ path: String, _ responder: Responder, _ help: String, on role: Role? = nil,
-    audience: Audience? = nil, explainsOutage: Bool = false, otherVerbs: APIFailure = .invalidMethod
+    audience: Audience? = nil, explainsOutage: Bool = false, wrongMethodFailure: APIFailure = .invalidMethod
   ) {
     self.verbs = verbs
     self.path = PathPattern(path)
@@ -80,7 +80,7 @@ final class Route: Sendable {
     self.role = role
     self.explainsOutage = explainsOutage
     isForOperators = audience ?? responder.method?.audience ?? responder.permission.audience != .anyone
-    self.otherVerbs = otherVerbs
+    self.wrongMethodFailure = wrongMethodFailure
   }
 
   convenience init(refusing path: String, _ verbs: Verbs = .any, with failure: APIFailure) {

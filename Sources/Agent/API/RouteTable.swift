@@ -30,19 +30,19 @@ enum RouteTable {
   static var routes: [Route] { groups.flatMap(\.routes) }
 
   /// The routes indexed by their second segment, which is always a literal: `job` in `/v1/job/*id`.
-  private static let byNoun = Dictionary(grouping: routes) { $0.path.segments[1] }
+  private static let byResource = Dictionary(grouping: routes) { $0.path.segments[1] }
 
   /// The row for a request; nil for an unknown path. Throws if the path has no row for the verb.
   static func find(_ request: HTTPRequest) throws(APIFailure) -> (route: Route, captures: PathPattern.Captures)? {
     let path = PathPattern.segments(of: request.path)
-    guard path.count > 1, let candidates = byNoun[path[1]] else { return nil }
+    guard path.count > 1, let candidates = byResource[path[1]] else { return nil }
     for (position, first) in candidates.enumerated() {
       guard let captures = first.path.captures(in: path) else { continue }
       let route = candidates[position...].first {
         $0.path.segments == first.path.segments && $0.verbs.contains(Route.Verbs(request.method))
           && $0.path.accepts(request.query)
       }
-      guard let route else { throw first.otherVerbs }
+      guard let route else { throw first.wrongMethodFailure }
       return (route, captures)
     }
     return nil

@@ -17,16 +17,16 @@ extension AgentMachine {
 
   /// False if there were no events.
   mutating func drainHTTP() -> Bool {
-    vouchForKnownSenders()
-    let raised = http.takeEvents()
-    for event in raised {
+    exemptAuthenticatedUploads()
+    let pendingEvents = http.takeEvents()
+    for event in pendingEvents {
       switch event {
       case .request(let id, let request): queue(id, request)
       case .message(let id, let bytes): received(message: bytes, id)
       case .abandoned(let id): abandon(id)
       }
     }
-    return !raised.isEmpty
+    return !pendingEvents.isEmpty
   }
 
   /// Stops the work for a request whose caller has hung up.
@@ -63,7 +63,7 @@ extension AgentMachine {
 
   /// Routes a request. Called again whenever more has become known about the sender.
   mutating func route(_ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender) {
-    guard request.isLarge else { return proceed(id, request, sender, api.handle(request, from: sender)) }
+    guard request.isLarge else { return handleRoutingOutcome(id, request, sender, api.handle(request, from: sender)) }
     guard largeRequests.append((id, request, sender), bytes: request.heldBytes, to: request.remote.host.network) else {
       beginAudit(id, request, sender)
       return send(id, HTTPResponse(status: 429, text: "too many large requests are waiting; try again"))
@@ -82,11 +82,13 @@ extension AgentMachine {
 
   mutating func routed(_ request: HTTPRequest, _ id: HTTPRequestID, _ sender: Sender, _ outcome: APIOutcome) {
     isRoutingLargeRequest = false
-    if http.isOpen(id.connection) { proceed(id, request, sender, outcome) }
+    if http.isOpen(id.connection) { handleRoutingOutcome(id, request, sender, outcome) }
     routeNextLargeRequest()
   }
 
-  private mutating func proceed(_ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender, _ outcome: APIOutcome) {
+  private mutating func handleRoutingOutcome(
+    _ id: HTTPRequestID, _ request: HTTPRequest, _ sender: Sender, _ outcome: APIOutcome
+  ) {
     switch outcome {
     case .respond(let response):
       beginAudit(id, request, sender)
@@ -112,22 +114,22 @@ extension AgentMachine {
   private mutating func carryOut(_ call: APICall, _ id: HTTPRequestID, _ context: APIContext) {
     switch call {
     case .rpc(let rpc) where context.isList:
-      start(rpc.method, ChunkedList.allowing(rpc.body), expect(id, context, .list(rpc)))
-    case .rpc(let rpc): start(rpc.method, rpc.body, expect(id, context))
-    case .ownClient(let rpc): askOwnClient(rpc, expect(id, context))
+      start(rpc.method, ChunkedList.allowing(rpc.body), beginPendingCall(id, context, .list(rpc)))
+    case .rpc(let rpc): start(rpc.method, rpc.body, beginPendingCall(id, context))
+    case .ownClient(let rpc): askOwnClient(rpc, beginPendingCall(id, context))
     case .stream(let stream): open(stream, id, context)
     case .watch(let watch):
       recordNomadServers()
       dashboard.handleRequest(id, watch, context, at: now)
     case .agentSelf: respond(id, context, .agentSelf(agentSelf))
-    case .join(let texts): events.append(.resolve(.join(expect(id, context), texts)))
+    case .join(let texts): events.append(.resolve(.join(beginPendingCall(id, context), texts)))
     case .forceLeave(let node, let prune): forceLeave(node, prune: prune, id, context)
     case .bootstrap:
-      let obstacle =
+      let blockingReason =
         server?.withRegion(at: now, effects: &effects) { region, effects in
           region.forceBootstrap(effects: &effects)
         } ?? nil
-      respond(id, context, obstacle.map { .failure(APIFailure($0, status: 409)) } ?? .done)
+      respond(id, context, blockingReason.map { .failure(APIFailure($0, status: 409)) } ?? .done)
     case .detach(let region, let undo):
       let isSent =
         server?.withRegion(at: now, effects: &effects) { ownRegion, effects in
@@ -136,12 +138,12 @@ extension AgentMachine {
       let failure = APIFailure("region \(region) is this server's own, or its name is too long", status: 400)
       respond(id, context, isSent ? .done : .failure(failure))
     case .leave(let isForced):
-      if !isForced, let obstacle = readServer({ $0.region.leaveObstacle }) ?? nil {
-        return respond(id, context, .failure(APIFailure("this server does not leave: \(obstacle)", status: 409)))
+      if !isForced, let blockingReason = readServer({ $0.region.leaveObstacle }) ?? nil {
+        return respond(id, context, .failure(APIFailure("this server does not leave: \(blockingReason)", status: 409)))
       }
       respond(id, context, .done)
       leave(at: now)
-    case .reload: events.append(.reload(expect(id, context)))
+    case .reload: events.append(.reload(beginPendingCall(id, context)))
     case .testAlert:
       guard let send = readServer({ $0.alertTest }) ?? nil else {
         let text =
@@ -150,26 +152,26 @@ extension AgentMachine {
           : "only servers send notifications, and this agent is none; name one with -address"
         return respond(id, context, .failure(APIFailure(text, status: 400)))
       }
-      events.append(.work(.testAlert(expect(id, context), server: settings.api.name, send)))
+      events.append(.work(.testAlert(beginPendingCall(id, context), server: settings.api.name, send)))
     case .servers:
       respond(id, context, .servers((client?.status.servers ?? []).map(\.description).sorted()))
-    case .setServers(let texts): events.append(.resolve(.setServers(expect(id, context), texts)))
+    case .setServers(let texts): events.append(.resolve(.setServers(beginPendingCall(id, context), texts)))
     case .health(let query): health(query, id, context)
     case .quorumReport: respond(id, context, quorumReport)
-    case .metrics(let isPrometheus): askForMetrics(expect(id, context), isPrometheus: isPrometheus)
+    case .metrics(let isPrometheus): askForMetrics(beginPendingCall(id, context), isPrometheus: isPrometheus)
     case .host:
       respond(
         id, context, settings.hostReport.map { .reply($0.data()) } ?? .failure(APIFailure(rpcError: HostReport.refusal))
       )
     case .keyring(let operation): changeKeyring(operation, id, context)
     case .parseJob(let file):
-      events.append(.work(.parse(expect(id, context), file, seed: effects.random.next())))
+      events.append(.work(.parse(beginPendingCall(id, context), file, seed: effects.random.next())))
     }
   }
 
   mutating func respond(_ id: HTTPRequestID, _ context: APIContext, _ answer: APIAnswer) {
     if case .join(let join) = answer, join.joined == 0 {
-      audit.requests.end(.request(id)) { $0.settle(.failed, because: "no server was joined") }
+      audit.requests.end(.request(id)) { $0.setOutcome(.failed, because: "no server was joined") }
     }
     guard case .reply(let bytes) = answer, bytes.count > Self.largeReplyBytes else {
       return send(id, api.response(to: answer, for: context))
@@ -187,7 +189,7 @@ extension AgentMachine {
   private static let renderingBytesMax = 256 << 20
 
   mutating func send(_ id: HTTPRequestID, _ response: HTTPResponse) {
-    audit.requests.end(.request(id)) { $0.settle(status: response.status, body: response.body) }
+    audit.requests.end(.request(id)) { $0.setOutcome(status: response.status, body: response.body) }
     let exchange = exchanges.end(id)
     if let (request, since) = exchange.logEntry {
       api.log(request, response, took: now.instant - since, into: &effects.log)
@@ -213,7 +215,7 @@ extension AgentMachine {
     return LocalCallID(number: nextCall, host: host)
   }
 
-  private mutating func expect(
+  private mutating func beginPendingCall(
     _ id: HTTPRequestID, _ context: APIContext, _ kind: PendingCall.Kind = .reply
   ) -> LocalCallID {
     let call = makeCallID(for: context.host)
@@ -321,14 +323,14 @@ extension AgentMachine {
     }
     if outcome == .unknown {
       effects.log.log(.warn, "nomad", "force-leave did nothing: no member has this name, ID or address", ["node": node])
-      audit.requests.end(.request(id)) { $0.settle(.failed, because: "there is no such member") }
+      audit.requests.end(.request(id)) { $0.setOutcome(.failed, because: "there is no such member") }
     }
     respond(id, context, .done)
   }
 
   private mutating func changeKeyring(_ operation: APIKeyring, _ id: HTTPRequestID, _ context: APIContext) {
     do {
-      try server?.requireCurrentTokens(for: "the use of the gossip keyring", from: context.host, at: now)
+      try server?.requireLeaderOrLocalCaller(for: "the use of the gossip keyring", from: context.host, at: now)
     } catch {
       return respond(id, context, .failure(APIFailure(error.text, status: 500)))
     }
@@ -339,7 +341,7 @@ extension AgentMachine {
     case .use(let key): change = .use(key)
     case .remove(let key): change = .remove(key)
     }
-    let call = expect(id, context)
+    let call = beginPendingCall(id, context)
     server?.withRegion(at: now, effects: &effects) { region, effects in
       region.changeKeyring(call, change, effects: &effects)
     }
@@ -362,11 +364,11 @@ extension AgentMachine {
       answer.server = .init(isHealthy: false, message: "server not enabled")
       return respond(id, context, .health(answer))
     }
-    if let obstacle = server?.writeObstacle(at: now) {
-      answer.server = .init(isHealthy: false, message: obstacle)
+    if let blockingReason = server?.writeObstacle(at: now) {
+      answer.server = .init(isHealthy: false, message: blockingReason)
       return respond(id, context, .health(answer))
     }
-    let call = expect(id, context, .health(answer))
+    let call = beginPendingCall(id, context, .health(answer))
     var body: [UInt8] = []
     QueryOptions(region: query.region, allowStale: query.allowStale).pack(into: &body)
     start(.statusLeader, body, call)

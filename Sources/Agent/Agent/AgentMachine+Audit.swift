@@ -15,12 +15,12 @@ struct AuditTrail {
   }
 
   /// Requests of the HTTP API that have no outcome yet.
-  var requests = AuditLedger<Key>()
+  var requests = PendingAuditEntries<Key>()
   /// Entries that wait for the client to resolve their tokens with a server.
-  var unnamed: [AuditEntry] = []
+  var awaitingActor: [AuditEntry] = []
   var queue = AuditQueue()
 
-  static let unnamedMax = 1024
+  static let awaitingActorMax = 1024
   /// The limit on concurrent token lookups for unsuccessful requests, so that unauthenticated callers cannot exhaust
   /// the client's lookups.
   static let refusedLookupsMax = 16
@@ -38,7 +38,7 @@ extension AgentMachine {
     guard settings.audit.isEnabled, var entry = api.auditEntry(for: request, from: sender, call: call, at: now.wall)
     else { return }
     // Resolve the actor now, because the request may delete its own token.
-    nameActor(of: &entry)
+    resolveActor(of: &entry)
     if !looksUpToken, !entry.actor.isIdentified { entry.forgetToken() }
     audit.requests.begin(entry, for: .request(id), at: now.instant)
   }
@@ -54,8 +54,8 @@ extension AgentMachine {
     guard !audit.requests.isEmpty else { return }
     audit.requests.end(exchanges.request(awaiting: call).map { .request($0) } ?? .call(call)) { entry in
       switch result {
-      case .success(let reply): entry.settle(reply: reply.bytes)
-      case .failure(let error): entry.settle(error: error.text)
+      case .success(let reply): entry.setOutcome(reply: reply.bytes)
+      case .failure(let error): entry.setOutcome(error: error.text)
       }
     }
   }
@@ -63,7 +63,7 @@ extension AgentMachine {
   /// Queues the entries that have their outcome. False if there were none.
   mutating func drainAudit() -> Bool {
     guard settings.audit.isEnabled else { return false }
-    if audit.queue.noticeStall(at: now.instant) { reportAuditFailure(isNews: true) }
+    if audit.queue.detectStall(at: now.instant) { reportAuditFailure(hasChanged: true) }
     audit.requests.expire(at: now.instant)
     let finished = audit.requests.takeFinished() + (server?.takeAuditEntries() ?? [])
     for entry in finished { record(entry) }
@@ -71,27 +71,27 @@ extension AgentMachine {
   }
 
   /// Takes the entry of a request that a server has sent to this agent's client, which has checked its token.
-  mutating func recordServed(_ entry: AuditEntry) {
+  mutating func attributeAndEnqueue(_ entry: AuditEntry) {
     var entry = entry
-    nameActor(of: &entry)
+    resolveActor(of: &entry)
     enqueue(entry)
   }
 
   /// The client's servers have answered about `token`, or cannot be reached.
-  mutating func auditIdentified(_ token: String) {
-    guard !audit.unnamed.isEmpty else { return }
-    let named = audit.unnamed.filter { $0.token == token }
-    audit.unnamed.removeAll { $0.token == token }
-    for entry in named { recordServed(entry) }
+  mutating func resumeAuditEntries(_ token: String) {
+    guard !audit.awaitingActor.isEmpty else { return }
+    let named = audit.awaitingActor.filter { $0.token == token }
+    audit.awaitingActor.removeAll { $0.token == token }
+    for entry in named { attributeAndEnqueue(entry) }
   }
 
   private mutating func record(_ entry: AuditEntry) {
     var entry = entry
     // A follower may have learnt of a new token only together with the write.
     if entry.actor.kind == .unknown, !entry.token.isEmpty {
-      nameActor(of: &entry)
+      resolveActor(of: &entry)
       if entry.actor.kind == .unknown, mayLookUpToken(of: entry) {
-        audit.unnamed.append(entry)
+        audit.awaitingActor.append(entry)
         _ = client?.caller(presenting: entry.token, at: now.instant, effects: &effects)
         return
       }
@@ -109,11 +109,13 @@ extension AgentMachine {
   }
 
   private func mayLookUpToken(of entry: AuditEntry) -> Bool {
-    guard server == nil, client != nil, !hasEnded, audit.unnamed.count < AuditTrail.unnamedMax else { return false }
-    return entry.outcome == .done || audit.unnamed.count { $0.outcome != .done } < AuditTrail.refusedLookupsMax
+    guard server == nil, client != nil, !hasEnded, audit.awaitingActor.count < AuditTrail.awaitingActorMax else {
+      return false
+    }
+    return entry.outcome == .done || audit.awaitingActor.count { $0.outcome != .done } < AuditTrail.refusedLookupsMax
   }
 
-  private mutating func nameActor(of entry: inout AuditEntry) {
+  private mutating func resolveActor(of entry: inout AuditEntry) {
     if server != nil {
       server?.complete(&entry, at: now)
     } else if !settings.api.hasACLs {
@@ -134,26 +136,26 @@ extension AgentMachine {
     let hasFailed = audit.queue.failure != nil
     audit.queue.written(count, failure: failure, at: now.instant)
     if failure != nil {
-      reportAuditFailure(isNews: !hasFailed)
+      reportAuditFailure(hasChanged: !hasFailed)
     } else if hasFailed {
       effects.log.log(.info, "agent", "the audit log is written again", ["lost": "\(audit.queue.lostCount)"])
       checkExpiries()
     }
   }
 
-  private mutating func reportAuditFailure(isNews: Bool) {
+  private mutating func reportAuditFailure(hasChanged: Bool) {
     let failure = audit.queue.failure ?? ""
     effects.log.logSparingly(.error, "agent", "cannot write the audit log", ["error": failure], at: now.instant)
     // The failure is announced to other agents like an expiring credential, so that `nomad status` shows it.
-    if isNews { checkExpiries() }
+    if hasChanged { checkExpiries() }
   }
 
   /// Queues the entries of all requests that are still under way, for an agent that stops.
   public mutating func flushAudit(at now: Moment) {
     self.now = now
     audit.requests.expire(at: nil)
-    let rest = audit.unnamed + audit.requests.takeFinished() + (server?.takeAuditEntries(isStopping: true) ?? [])
-    audit.unnamed = []
+    let rest = audit.awaitingActor + audit.requests.takeFinished() + (server?.takeAuditEntries(isStopping: true) ?? [])
+    audit.awaitingActor = []
     for entry in rest { enqueue(entry) }
     audit.queue.flush(at: now)
   }

@@ -83,7 +83,7 @@ extension AgentMachine {
 
   /// Exempts large bodies with a valid token from the buffer limit for unauthenticated callers. A client cannot check
   /// tokens locally, so on a client all callers share that limit.
-  mutating func vouchForKnownSenders() {
+  mutating func exemptAuthenticatedUploads() {
     for (connection, head) in http.takeLargeHeads() {
       let caller = server?.caller(presenting: Sender(head).token, from: head.remote.host, at: now)
       if let caller, caller.identity != .anonymous { http.vouch(for: connection) }
@@ -94,7 +94,7 @@ extension AgentMachine {
     429, "too many requests wait for their tokens to be checked; try again")
 
   mutating func identified(_ token: String, error: String?) {
-    auditIdentified(token)
+    resumeAuditEntries(token)
     for (id, request, sender) in unidentified.take(token) where http.isOpen(id.connection) {
       if let error { refuse(id, request, sender, error) } else { identify(sender, of: request, id) }
     }

@@ -10,17 +10,17 @@ extension AgentMachine {
   /// False if there were no events.
   mutating func drainClient() -> Bool {
     client?.synchronise(now)
-    guard let raised = client?.takeEvents(), !raised.isEmpty else { return false }
-    for event in raised { carryOut(event) }
+    guard let pendingEvents = client?.takeEvents(), !pendingEvents.isEmpty else { return false }
+    for event in pendingEvents { carryOut(event) }
     return true
   }
 
   private mutating func carryOut(_ event: ClientEvent) {
     switch event {
-    case .registered: if server == nil, !isReady { say(clientStatus) }
+    case .registered: if server == nil, !isReady { reportStatus(clientStatus) }
     case .serversChanged:
       storeClient()
-      if server == nil, isReady { say(clientStatus) }
+      if server == nil, isReady { reportStatus(clientStatus) }
     case .resolve(let names): events += names.map { .resolve(.clientServer($0)) }
     case .newIdentityNeeded: events.append(.newIdentityNeeded)
     case .identityChanged: storeClient()
@@ -42,7 +42,7 @@ extension AgentMachine {
       follow(.client(handle), level: level, json: json, plain: plain)
     case .monitorEnded(let handle): unfollow(.client(handle))
     case .identified(let token, let error): identified(token, error: error)
-    case .audited(let entry): recordServed(entry)
+    case .audited(let entry): attributeAndEnqueue(entry)
     case .files(let directive): events.append(.files(directive))
     case .volume(let directive): events.append(.volume(directive))
     case .task(let directive): events.append(.task(directive))

@@ -21,7 +21,7 @@ extension AgentMachine {
   }
 
   /// Notifies the service manager. The first message signals readiness.
-  mutating func say(_ text: String) {
+  mutating func reportStatus(_ text: String) {
     isReady = true
     events.append(.status(text))
   }
@@ -70,12 +70,12 @@ extension AgentMachine {
       // To a service manager a stop that it asked for must not look like a failure.
       return end(status: !isRepeated && (leaves || settings.isManaged) ? 0 : 1)
     }
-    if let obstacle = readServer({ $0.region.leaveObstacle }) ?? nil {
+    if let blockingReason = readServer({ $0.region.leaveObstacle }) ?? nil {
       // The signal must still stop the process. Skip the leave, which unlike a stop is permanent.
-      effects.log.log(.error, "agent", "stopping without leaving", ["reason": obstacle])
+      effects.log.log(.error, "agent", "stopping without leaving", ["reason": blockingReason])
       events.append(.stopping("stopping without leaving"))
       client?.stop(at: now.instant, effects: &effects)
-      return end(status: 1, words: "stopped without leaving: \(obstacle)")
+      return end(status: 1, words: "stopped without leaving: \(blockingReason)")
     }
     leave(at: now)
   }

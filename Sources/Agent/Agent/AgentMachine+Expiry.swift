@@ -42,9 +42,9 @@ extension AgentMachine {
     membership.expiries.checksAt = isWatching ? now.instant + ExpiryWatch.checkInterval : nil
     let found = expiries
     let text = Expiry.text(of: found)
-    let isNews = found != membership.expiries.announced
+    let hasChanged = found != membership.expiries.announced
     membership.expiries.announced = found
-    if isNews {
+    if hasChanged {
       server?.withRegion(at: now, effects: &effects) { region, effects in
         region.announce(expiries: text, effects: &effects)
       }
@@ -60,10 +60,10 @@ extension AgentMachine {
       client?.setAttributes(attributes, of: .certificates, at: now.instant)
     }
 
-    guard isNews || membership.expiries.logsAt <= now.instant else { return }
+    guard hasChanged || membership.expiries.logsAt <= now.instant else { return }
     membership.expiries.logsAt = now.instant + ExpiryWatch.logInterval
     // Every CA rotation is briefly unfinished, so that state is only logged if it persists.
-    for expiry in found where !(isNews && expiry.kind == .unfinishedRotation) {
+    for expiry in found where !(hasChanged && expiry.kind == .unfinishedRotation) {
       let wall = now.wall
       effects.log.log(
         expiry.hasEnded(at: wall) ? .error : .warn, "agent", expiry.summary(at: wall), ["remedy": expiry.remedy])

@@ -12,7 +12,7 @@ public struct ClusterMembership: Sendable {
   var renewal: CertificateRenewal?
   var original: DuplicateNodeWatch?
   /// Calls that ask the leader to record the use of a token, with the connections that wait for them.
-  var recordings: [LocalCallID: ConnectionID] = [:]
+  var pendingTokenUses: [LocalCallID: ConnectionID] = [:]
   var expiries = ExpiryWatch()
 
   /// `acceptor` is set on a server that holds the CA key, and `renewal` on an agent whose certificate that CA issued.
@@ -88,8 +88,8 @@ extension AgentMachine {
   /// False if there was nothing to do.
   mutating func drainJoining() -> Bool {
     if let update = membership.renewal?.takeUpdate() { events.append(.storeCertificate(update)) }
-    guard let raised = membership.acceptor?.takeEvents(), !raised.isEmpty else { return false }
-    for event in raised {
+    guard let pendingEvents = membership.acceptor?.takeEvents(), !pendingEvents.isEmpty else { return false }
+    for event in pendingEvents {
       switch event {
       case .store(let id, let uses): events.append(.storeTokenUses(uses, for: id))
       case .adopt(let authority, let keptKeys):
@@ -102,7 +102,7 @@ extension AgentMachine {
         membership.acceptor?.handleReport(id, report, effects: &effects)
       case .record(let id, let use):
         let call = makeCallID()
-        membership.recordings[call] = id
+        membership.pendingTokenUses[call] = id
         server?.recordTokenUse(call, use, at: now, effects: &effects)
       }
     }
@@ -110,7 +110,7 @@ extension AgentMachine {
   }
 
   /// The leader's answer about the use of a token.
-  mutating func useRecorded(for id: ConnectionID, _ result: Result<[UInt8], RPCErrorMessage>) {
+  mutating func handleTokenUseReply(for id: ConnectionID, _ result: Result<[UInt8], RPCErrorMessage>) {
     switch result {
     case .failure(let error):
       recorded(id, RPCErrorCode(parsing: error.text) == .joinTokenUsedUp ? .usedUp : .failed(error.text))

@@ -7,7 +7,7 @@ import Server
 import Wire
 
 /// The state of the JSON and gzip encoders of a long list. It goes to another thread with each piece, and comes back.
-public struct ListText: Sendable {
+public struct ListEncoder: Sendable {
   fileprivate var body: ListBody
   fileprivate var gzip: GzipWriter?
 
@@ -26,7 +26,7 @@ public struct ListText: Sendable {
 /// The progress of a chunked list. While one chunk is converted, the server produces the next.
 struct ListTransfer {
   /// Nil before the list's header has arrived, and while a worker thread owns the encoder state.
-  fileprivate var text: ListText?
+  fileprivate var text: ListEncoder?
   /// Elements that wait for their conversion.
   fileprivate var waiting: [UInt8] = []
   fileprivate(set) var isConverting = false
@@ -61,7 +61,7 @@ extension AgentMachine {
       let body = ListBody(count: head.count, head.meta, for: context)
     else { return end(id, .init(text: "the head of a list cannot be decoded")) }
     let isCompressed = exchanges.encoding(of: id) == .gzip
-    exchanges.updateStream(of: id) { $0.list.text = ListText(body: body, gzip: isCompressed ? GzipWriter() : nil) }
+    exchanges.updateStream(of: id) { $0.list.text = ListEncoder(body: body, gzip: isCompressed ? GzipWriter() : nil) }
     if let (request, since) = exchanges.takeLogEntry(of: id) {
       api.log(request, HTTPResponse(status: 200), took: now.instant - since, into: &effects.log)
     }
@@ -77,15 +77,15 @@ extension AgentMachine {
       exchanges.updateStream(of: id) { $0.list = next }
       events.append(.work(.list(text, list.waiting, id)))
     }
-    pace(id)
+    applyBackPressure(id)
   }
 
   /// The outcome of `LongWork.list`.
-  mutating func listed(_ text: ListText, _ piece: [UInt8]?, _ id: HTTPRequestID) {
+  mutating func listed(_ text: ListEncoder, _ piece: [UInt8]?, _ id: HTTPRequestID) {
     exchanges.updateStream(of: id) { $0.list.isConverting = false }
     guard let list = exchanges.stream(of: id)?.list else { return }
     guard let piece else { return end(id, .init(text: "a list cannot be converted")) }
-    fedConnections.insert(id.connection)
+    writtenConnections.insert(id.connection)
     http.stream(id, piece, at: now.instant, effects: &effects)
     guard !text.body.isComplete else {
       closeStream(of: id)

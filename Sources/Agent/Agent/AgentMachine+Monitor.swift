@@ -5,7 +5,7 @@ import Logging
 import Server
 
 /// A subscriber to this agent's log.
-struct LogFollower {
+struct LogSubscriber {
   enum Target: Hashable {
     case server(MonitorID)
     case client(FileReaderID)
@@ -23,18 +23,18 @@ extension AgentMachine {
   /// Maximum lines per subscriber per turn; the rest are dropped so that `trace` cannot overload a busy agent.
   static let followedLinesPerTurn = 256
 
-  mutating func follow(_ target: LogFollower.Target, level: LogLevel, json: Bool, plain: Bool) {
+  mutating func follow(_ target: LogSubscriber.Target, level: LogLevel, json: Bool, plain: Bool) {
     let form = APIMonitor(level: level, isJSON: json, isPlain: plain)
-    give(form.heartbeat, to: target)
-    followers.append(
-      LogFollower(
+    sendToSubscriber(form.heartbeat, to: target)
+    logSubscribers.append(
+      LogSubscriber(
         target: target, form: form, formatter: LogFormatter(json ? .json : .text),
         dueAt: now.instant + Self.monitorPeriod))
     updateLogLevel()
   }
 
-  mutating func unfollow(_ target: LogFollower.Target) {
-    followers.removeAll { $0.target == target }
+  mutating func unfollow(_ target: LogSubscriber.Target) {
+    logSubscribers.removeAll { $0.target == target }
     updateLogLevel()
   }
 
@@ -46,18 +46,18 @@ extension AgentMachine {
 
   /// State machines log at the most verbose level requested; the printer applies its own filter.
   mutating func updateLogLevel() {
-    effects.log.minimum = followers.reduce(settings.logLevel) { min($0, $1.form.level) }
+    effects.log.minimum = logSubscribers.reduce(settings.logLevel) { min($0, $1.form.level) }
   }
 
   /// Sends this turn's lines to subscribers, and keepalives to idle ones. True if there is anything to send.
-  public mutating func feedFollowers(at now: Moment) -> Bool {
+  public mutating func feedLogMonitors(at now: Moment) -> Bool {
     self.now = now
-    guard let due = followersDue, due <= now.instant || !effects.log.lines.isEmpty else { return false }
+    guard let due = monitorKeepaliveAt, due <= now.instant || !effects.log.lines.isEmpty else { return false }
     let lines = effects.log.lines
     let wall = now.wall
     let now = now.instant
     var hasFed = false
-    var all = followers
+    var all = logSubscribers
     // Encode each format only once: hundreds of subscribers share a few formats.
     var frames: [APIMonitor: (bytes: [UInt8], count: Int)] = [:]
     for position in all.indices {
@@ -69,23 +69,23 @@ extension AgentMachine {
         frames[form] = (form.frame(of: text), wanted.count)
       }
       if let (frame, count) = frames[form], count > 0 {
-        give(frame, to: all[position].target)
+        sendToSubscriber(frame, to: all[position].target)
       } else if all[position].dueAt <= now {
-        give(all[position].form.heartbeat, to: all[position].target)
+        sendToSubscriber(all[position].form.heartbeat, to: all[position].target)
       } else {
         continue
       }
       all[position].dueAt = now + Self.monitorPeriod
       hasFed = true
     }
-    followers = all
+    logSubscribers = all
     // Readers over HTTP get their lines by way of the server or the client.
     while drainServer() || drainClient() {}
     return hasFed
   }
 
   /// Sends `payload` to a subscriber, or drops it if the subscriber is too slow.
-  private mutating func give(_ payload: [UInt8], to target: LogFollower.Target) {
+  private mutating func sendToSubscriber(_ payload: [UInt8], to target: LogSubscriber.Target) {
     switch target {
     case .server(let id): _ = server?.monitored(id, payload, at: now, effects: &effects)
     case .client(let id): _ = client?.sendFile(id, payload, at: now.instant, effects: &effects)

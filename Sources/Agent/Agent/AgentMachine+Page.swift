@@ -77,7 +77,7 @@ extension AgentMachine {
     case .pause(let ticket, let isPaused):
       if case .stream(let source)? = dashboardLinks.links[ticket] { pause(source, isPaused) }
     case .send(let id, let message):
-      fedConnections.insert(id.connection)
+      writtenConnections.insert(id.connection)
       http.stream(id, message, at: now.instant, effects: &effects)
     case .respond(let id, let json): respond(id, .plain, .text(json, contentType: "application/json"))
     case .refuse(let id, let failure): respond(id, .plain, .failure(failure))

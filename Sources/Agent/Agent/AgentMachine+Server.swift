@@ -18,8 +18,8 @@ extension AgentMachine {
 
   /// False if there were no events.
   mutating func drainServer() -> Bool {
-    guard let raised = server?.takeEvents(), !raised.isEmpty else { return false }
-    for event in raised { carryOut(event) }
+    guard let pendingEvents = server?.takeEvents(), !pendingEvents.isEmpty else { return false }
+    for event in pendingEvents { carryOut(event) }
     return true
   }
 
@@ -27,8 +27,8 @@ extension AgentMachine {
     switch event {
     case .region(let event): carryOut(event)
     case .answered(let id, let result):
-      guard let joiner = membership.recordings.removeValue(forKey: id) else { return finish(id, result) }
-      useRecorded(for: joiner, result)
+      guard let joiner = membership.pendingTokenUses.removeValue(forKey: id) else { return finish(id, result) }
+      handleTokenUseReply(for: joiner, result)
     case .joiner(let id, let from, let peer): acceptJoiner(id, from: from, peer)
     case .streamBytes(let id, let bytes): received(.server(id), bytes)
     case .streamEnded(let id, let text): ended(.server(id), text)
@@ -57,7 +57,7 @@ extension AgentMachine {
     case .keyringChanged(let keys): events.append(.storeKeyring(keys))
     case .configurationCommitted(let configuration): events.append(.configurationCommitted(configuration))
     case .status(let text):
-      say(text)
+      reportStatus(text)
       dashboard.handleServersChanged(at: now)
     case .left(let clean): end(status: clean ? 0 : 1)
     case .fatal(let text): fail(text)
@@ -152,7 +152,7 @@ extension AgentMachine {
             + (silent == 0 ? "" : " (\(silent) did not answer)")))
     }
     var keys: [String: Int] = [:]
-    for tally in result.keys { keys[showingKeys ? tally.key : digest(of: tally.key)] = tally.members }
+    for keyCount in result.keys { keys[showingKeys ? keyCount.key : digest(of: keyCount.key)] = keyCount.members }
     return .keyring(KeyringAnswer(keys: keys, messages: [:], nodes: result.members))
   }
 

@@ -83,14 +83,14 @@ extension AgentMachine {
       if stream.bytes.isEmpty { stream.bytes = bytes } else { stream.bytes += bytes }
     }
     switch exchanges.stream(of: id)?.form {
-    case .body, .webSocket, .list: passOnPieces(id)
-    case .snapshot, .acknowledgement: passOnArchive(id)
+    case .body, .webSocket, .list: forwardChunks(id)
+    case .snapshot, .acknowledgement: forwardSnapshot(id)
     case nil: break
     }
   }
 
   /// A `SnapshotReply` comes first, followed by the archive if a snapshot is being saved.
-  private mutating func passOnArchive(_ id: HTTPRequestID) {
+  private mutating func forwardSnapshot(_ id: HTTPRequestID) {
     guard let stream = exchanges.stream(of: id) else { return }
     var reader = MessagePackReader(stream.bytes.bytes)
     if !stream.hasBegun {
@@ -114,7 +114,7 @@ extension AgentMachine {
       stream.bytes = []
       stream.digests?.running.add(piece.bytes)
     }
-    fedConnections.insert(id.connection)
+    writtenConnections.insert(id.connection)
     http.stream(id, piece, at: now.instant, effects: &effects)
   }
 
@@ -146,7 +146,7 @@ extension AgentMachine {
     if let id = exchanges.request(fedBy: source) { end(id, text.map { .init(text: $0) }) }
   }
 
-  private mutating func passOnPieces(_ id: HTTPRequestID) {
+  private mutating func forwardChunks(_ id: HTTPRequestID) {
     guard let stream = exchanges.stream(of: id) else { return }
     var offset = 0
     while offset < stream.bytes.count {
@@ -165,7 +165,7 @@ extension AgentMachine {
       if case .body(let headers, _) = stream.form, !stream.hasBegun, exchanges.stream(of: id)?.hasBegun == false {
         beginStreaming(id, headers)
       }
-      fedConnections.insert(id.connection)
+      writtenConnections.insert(id.connection)
       http.stream(id, piece.payload, at: now.instant, effects: &effects)
     }
     if offset > 0 { exchanges.updateStream(of: id) { $0.bytes = Array(stream.bytes[offset...]) } }
@@ -282,13 +282,13 @@ extension AgentMachine {
   private static let pieceMax = 512 << 20
 
   /// Whether the shell must report backlogs.
-  public var hasFollowers: Bool { !followers.isEmpty || exchanges.hasStreams || dashboard.hasViewers }
+  public var needsBacklogReports: Bool { !logSubscribers.isEmpty || exchanges.hasStreams || dashboard.hasViewers }
 
   /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `recordBacklog`
   /// for each of them. Idle streams cost nothing.
-  public mutating func takeFedConnections() -> [ConnectionID] {
-    defer { fedConnections = [] }
-    return fedConnections.union(backlogs.keys).sorted()
+  public mutating func takeWrittenConnections() -> [ConnectionID] {
+    defer { writtenConnections = [] }
+    return writtenConnections.union(backlogs.keys).sorted()
   }
 
   /// Records the connection's unsent bytes. With too many, its streams pause until `handleDrained`.
@@ -308,14 +308,14 @@ extension AgentMachine {
   private mutating func pauseStreams(of connection: ConnectionID, _ isCongested: Bool) {
     for id in http.openRequests(of: connection) {
       exchanges.updateStream(of: id) { $0.isCongested = isCongested }
-      pace(id)
+      applyBackPressure(id)
     }
     dashboard.handleBacklog(of: connection, isFull: isCongested, at: now)
     _ = drainDashboard()
   }
 
   /// Pauses the source of a stream while its reader, or the conversion of its list, is behind.
-  mutating func pace(_ id: HTTPRequestID) {
+  mutating func applyBackPressure(_ id: HTTPRequestID) {
     guard let stream = exchanges.stream(of: id), case let isPaused = stream.isCongested || stream.list.isBehind,
       isPaused != stream.isPaused
     else { return }

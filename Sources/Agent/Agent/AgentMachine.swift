@@ -44,13 +44,13 @@ public struct AgentMachine: ~Copyable {
   /// The calls that were made through `call(_:_:at:)`.
   var ownCalls: Set<LocalCallID> = []
   var forwards: [ForwardID: LocalCallID] = [:]
-  var followers: [LogFollower] = [] {
-    didSet { followersDue = followers.map(\.dueAt).min() }
+  var logSubscribers: [LogSubscriber] = [] {
+    didSet { monitorKeepaliveAt = logSubscribers.map(\.dueAt).min() }
   }
   /// When the next monitor keepalive is due.
-  private(set) var followersDue: Instant?
+  private(set) var monitorKeepaliveAt: Instant?
   /// Connections that streams have written to in this turn.
-  var fedConnections: Set<ConnectionID> = []
+  var writtenConnections: Set<ConnectionID> = []
   /// Unsent bytes of connections that carry a stream.
   var backlogs: [ConnectionID: Int] = [:]
   /// The size of the replies that are being turned into JSON off the loop.
@@ -150,7 +150,7 @@ public struct AgentMachine: ~Copyable {
       report(failure, with: peer, isHTTP: http.isOpen(id))
     }
     backlogs[id] = nil
-    fedConnections.remove(id)
+    writtenConnections.remove(id)
     if http.isOpen(id) {
       http.handleDisconnected(id, end, at: now.instant, effects: &effects)
     } else if client?.owns(id) ?? false {
@@ -182,7 +182,7 @@ public struct AgentMachine: ~Copyable {
     guard requests.isEmpty else { return now.instant }
     let serverDeadline: Instant? = readServer { $0.deadline } ?? nil
     return earliest(of: [
-      serverDeadline, client?.deadline, dashboard.deadline, membership.deadline, http.deadline, followersDue,
+      serverDeadline, client?.deadline, dashboard.deadline, membership.deadline, http.deadline, monitorKeepaliveAt,
       scrapes.deadline, settings.audit.isEnabled ? audit.deadline : nil,
     ])
   }

@@ -13,7 +13,7 @@ import Wire
 public indirect enum LongWork: Sendable {
   case server(ServerWork)
   /// Turns a piece of a list into JSON.
-  case list(ListText, [UInt8], HTTPRequestID)
+  case list(ListEncoder, [UInt8], HTTPRequestID)
   /// Routes a request with a large body.
   case route(HTTPRequest, HTTPRequestID, Sender, APIMachine)
   /// Turns a large reply into JSON.
@@ -33,7 +33,7 @@ public indirect enum LongWork: Sendable {
   public indirect enum Outcome: Sendable {
     case server(ServerWork.Outcome)
     case routed(HTTPRequest, HTTPRequestID, Sender, APIOutcome)
-    case listed(ListText, [UInt8]?, HTTPRequestID)
+    case listed(ListEncoder, [UInt8]?, HTTPRequestID)
     case rendered(HTTPRequestID, HTTPResponse, replyBytes: Int)
     case events(EventWork.Outcome)
     case answered(LocalCallID, APIAnswer)

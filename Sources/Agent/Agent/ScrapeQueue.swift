@@ -19,12 +19,12 @@ struct ScrapeQueue {
   private var scrapes: [(call: LocalCallID, format: Format)] = []
 
   /// The time at which the leaky bucket that rate-limits measurements will be empty.
-  private var paidAt = Instant.start
+  private var bucketEmptyAt = Instant.start
 
   /// A measurement is charged this multiple of its duration, which limits a request flood to a tenth of one thread.
   private static let costFactor = 10
   /// The burst allowance of the bucket, so that several scrapers in a row do not delay each other.
-  private static let credit = Interval.seconds(30)
+  private static let burstAllowance = Interval.seconds(30)
   /// Stays below Prometheus's default scrape timeout of ten seconds.
   private static let pauseMax = Interval.seconds(5)
   /// Abandoned requests are pruned at multiples of this queue length. The connection limit does not bound the queue,
@@ -52,7 +52,8 @@ struct ScrapeQueue {
 
   mutating func endMeasurement(at now: Instant) {
     guard case .measuring(let since) = state else { return }
-    paidAt = min(max(paidAt, since) + (now - since) * Self.costFactor, now + Self.credit + Self.pauseMax)
-    state = .resting(until: now + max(.zero, paidAt - now - Self.credit))
+    bucketEmptyAt = min(
+      max(bucketEmptyAt, since) + (now - since) * Self.costFactor, now + Self.burstAllowance + Self.pauseMax)
+    state = .resting(until: now + max(.zero, bucketEmptyAt - now - Self.burstAllowance))
   }
 }

@@ -36,7 +36,8 @@ struct AddressResolution {
         // A client does not use gossip; the value is only shown.
         advertised.append(HostAndPort(advertised[1].host, port: ports[index]))
       } else {
-        advertised.append(HostAndPort(implied(service, bind: &binds[index][0], &settings), port: ports[index]))
+        advertised.append(
+          HostAndPort(defaultAdvertiseAddress(service, bind: &binds[index][0], &settings), port: ports[index]))
       }
     }
     return (
@@ -136,7 +137,9 @@ struct AddressResolution {
 
   /// The address to advertise for a service without an `advertise` setting. A wildcard `bind` may be adjusted to match
   /// that address.
-  private mutating func implied(_ service: String, bind: inout HostText, _ settings: inout Settings) -> HostText {
+  private mutating func defaultAdvertiseAddress(_ service: String, bind: inout HostText, _ settings: inout Settings)
+    -> HostText
+  {
     guard case .address(let bound) = bind else { return bind }
     guard bound.isUnspecified else {
       if bound.isLoopback, !developmentMode {

@@ -17,7 +17,7 @@ struct AddressTemplate {
   }
 
   /// The value passed from one step of a pipeline to the next.
-  private enum Flow {
+  private enum PipelineValue {
     case addresses([InterfaceAddress])
     case text(String)
   }
@@ -53,7 +53,7 @@ struct AddressTemplate {
       switch piece {
       case .literal(let text): result += text
       case .pipeline(let stages):
-        var flow: Flow?
+        var flow: PipelineValue?
         for stage in stages { flow = try Self.run(stage, on: flow, interfaces) }
         switch flow {
         case .text(let text)?: result += text
@@ -95,8 +95,8 @@ struct AddressTemplate {
   }
 
   private static func run(
-    _ stage: [Word], on flow: Flow?, _ interfaces: [InterfaceAddress]
-  ) throws(EndpointError) -> Flow {
+    _ stage: [Word], on flow: PipelineValue?, _ interfaces: [InterfaceAddress]
+  ) throws(EndpointError) -> PipelineValue {
     let name = stage[0].text
     let arguments = stage.dropFirst().map(\.text)
     if stage[0].isQuoted { return .text(name) }

@@ -116,13 +116,15 @@ extension AgentConfiguration {
     agent.http.connections = max(agent.http.connections, 4 * agent.streams.total)
     agent.http.bodies.snapshotBytes = agent.streams.snapshotBytes
     // Allow two maximum-size bodies, because a client buffers every body as if it were unauthenticated.
-    if acl.isEnabled { agent.http.strangerBytes = 2 * max(16 << 20, min(agent.http.bodies.ordinaryBytes, 1 << 40)) }
+    if acl.isEnabled {
+      agent.http.unauthenticatedBytes = 2 * max(16 << 20, min(agent.http.bodies.ordinaryBytes, 1 << 40))
+    }
     if acl.authoritativeRegion.isEmpty { acl.authoritativeRegion = region }
     server.acl = acl
     server.introduction = introduction
     client.acl = acl
     agent.api.hasACLs = acl.isEnabled
-    client.isBesideServer = isServer
+    client.isAlsoServer = isServer
   }
 
   private mutating func completeServer(_ settings: inout Settings) throws(ConfigurationError) {

@@ -80,7 +80,8 @@ extension JoinSettings {
   }
 
   private init(
-    _ settings: Settings, start: [GivenValue.Element], retry: [GivenValue.Element], paths: [String], defaultPort: UInt16
+    _ settings: Settings, start: [ConfiguredValue.Element], retry: [ConfiguredValue.Element], paths: [String],
+    defaultPort: UInt16
   ) throws(ConfigurationError) {
     self.start = try Self.entries(start, "start_join", defaultPort)
     self.retry = try Self.entries(retry, "retry_join", defaultPort)
@@ -97,7 +98,7 @@ extension JoinSettings {
   }
 
   private static func entries(
-    _ elements: [GivenValue.Element], _ key: String, _ defaultPort: UInt16
+    _ elements: [ConfiguredValue.Element], _ key: String, _ defaultPort: UInt16
   ) throws(ConfigurationError) -> [JoinEntry] {
     if elements.count > entriesMax, let last = elements.last {
       throw ConfigurationError(

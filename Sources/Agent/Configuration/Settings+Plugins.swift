@@ -17,7 +17,8 @@ extension Settings {
       let path = given.hasPrefix("podman.") ? "nomad-driver-" + given : given
       if DriverOption.unusedKeyFiles.contains(path), let file = value.scalarText { unusedKeyFiles.append(file) }
       guard let option = try known(path, at: value.place) else { continue }
-      if case .list = value.kind, case .list(let list) = try GivenValue(value, kind: .replacedList, path: path).content
+      if case .list = value.kind,
+        case .list(let list) = try ConfiguredValue(value, kind: .replacedList, path: path).content
       {
         value = ConfigurationValue(.text(list.map(\.text).joined(separator: ",")), at: value.place)
       }
@@ -174,7 +175,7 @@ extension String {
 extension ConfigurationValue {
   /// Nil unless the value reads as true or false.
   var flag: Bool? {
-    guard case .boolean(let flag)? = try? GivenValue(self, kind: .choice, path: "").content else { return nil }
+    guard case .boolean(let flag)? = try? ConfiguredValue(self, kind: .choice, path: "").content else { return nil }
     return flag
   }
 

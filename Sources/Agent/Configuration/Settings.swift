@@ -3,7 +3,7 @@ import Base
 /// The merged settings of all files and options by path, such as `server.bootstrap_expect`. Read with typed getters;
 /// nothing depends on the order of the dictionary.
 struct Settings: Sendable {
-  private var byPath: [String: GivenValue] = [:]
+  private var byPath: [String: ConfiguredValue] = [:]
   /// The names of the labelled blocks at each path.
   private(set) var labels: [String: Set<String>] = [:]
   /// Where each block was opened, for those that mean something even when empty.
@@ -25,7 +25,7 @@ struct Settings: Sendable {
   {
     guard let kind = Self.kind(of: path) else { preconditionFailure("no setting is called \(path)") }
     do {
-      apply(try GivenValue(ConfigurationValue(value, at: place), kind: kind, path: path), to: path)
+      apply(try ConfiguredValue(ConfigurationValue(value, at: place), kind: kind, path: path), to: path)
     } catch {
       throw Self.reworded(error, for: place, path: path)
     }
@@ -38,7 +38,7 @@ struct Settings: Sendable {
 
   mutating func remove(_ path: String) { byPath[path] = nil }
 
-  subscript(path: String) -> GivenValue? { byPath[path] }
+  subscript(path: String) -> ConfiguredValue? { byPath[path] }
 
   func refused(_ message: String, _ path: String) -> ConfigurationError {
     ConfigurationError(message, at: place(path))
@@ -62,7 +62,7 @@ struct Settings: Sendable {
     if case .duration(let interval)? = byPath[path]?.content { interval } else { nil }
   }
 
-  func list(_ path: String) -> [GivenValue.Element] {
+  func list(_ path: String) -> [ConfiguredValue.Element] {
     if case .list(let elements)? = byPath[path]?.content { elements } else { [] }
   }
 
@@ -77,11 +77,12 @@ struct Settings: Sendable {
       seen[key.name] = item.place
       switch key.use {
       case .silent: continue
-      case .refused(let reason, .stricterPagePolicy) where !Setting.Demand.stricterPagePolicy.isMade(by: item):
+      case .refused(let reason, .stricterPagePolicy)
+      where !Setting.EnablingValues.stricterPagePolicy.isRequested(by: item):
         warn("ignored: \(inner) (\(item.place)): nomadd \(reason)")
         continue
       case .refused(let reason, let demand):
-        guard demand.isMade(by: item) else { continue }
+        guard demand.isRequested(by: item) else { continue }
         throw ConfigurationError(
           "\(inner) asks for a protection that this agent cannot give: nomadd \(reason); remove it to start without",
           at: item.place)
@@ -113,7 +114,7 @@ struct Settings: Sendable {
         blocks[inner] = item.place
         try merge(block, schema: schema, path: inner)
       } else {
-        apply(try GivenValue(item.value, kind: key.kind, path: inner), to: inner)
+        apply(try ConfiguredValue(item.value, kind: key.kind, path: inner), to: inner)
       }
     }
   }
@@ -140,7 +141,7 @@ struct Settings: Sendable {
     "client.artifact.set_environment_variables",
   ]
 
-  private mutating func apply(_ setting: GivenValue, to path: String) {
+  private mutating func apply(_ setting: ConfiguredValue, to path: String) {
     guard let earlier = byPath[path], !Self.isSetUpDefault(earlier, at: path), !Self.grants.contains(path) else {
       byPath[path] = setting
       return
@@ -157,7 +158,7 @@ struct Settings: Sendable {
 
   /// Whether the value is a permissive default that `nomadd init` or `nomadd join` wrote. Every other file overrides
   /// such a value, regardless of the merge order.
-  private static func isSetUpDefault(_ setting: GivenValue, at path: String) -> Bool {
+  private static func isSetUpDefault(_ setting: ConfiguredValue, at path: String) -> Bool {
     guard case .file(let file, _, _) = setting.place, file.split(separator: "/").last == "secure.hcl" else {
       return false
     }

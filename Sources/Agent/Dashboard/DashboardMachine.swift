@@ -9,13 +9,13 @@ import Wire
 /// Calling order: pass what happened to the `handle...` methods, then carry out `takeDirectives()`. Call
 /// `handleTimeout` at `deadline`.
 public struct DashboardMachine {
-  private var port: DashboardPort
+  private var port: DashboardOutbox
   private var sessions: [SessionNumber: any DashboardSession] = [:]
   private var feeds: [OverviewFeed.Key: OverviewFeed] = [:]
   private var viewers: [ConnectionID: [HTTPRequestID: SessionNumber]] = [:]
   private let greeting: Greeting
   /// Stream updates that are deferred to a later turn, oldest first. Their streams are paused.
-  private var unread: ArraySlice<(ticket: DashboardTicket, news: StreamUpdate)> = []
+  private var unread: ArraySlice<(ticket: DashboardTicket, update: StreamUpdate)> = []
   private var bytesLeft = bytesPerTurn
 
   /// The log bytes processed per turn. The limit is needed because each byte may be a line, and viewers control the
@@ -29,7 +29,7 @@ public struct DashboardMachine {
   /// Starts without viewers; `settings` describe the agent that serves them.
   public init(_ settings: APISettings) {
     greeting = Greeting(settings)
-    port = DashboardPort(settings)
+    port = DashboardOutbox(settings)
   }
 
   /// When to call `handleTimeout`.
@@ -122,16 +122,16 @@ public struct DashboardMachine {
     receive(.end(error), on: ticket, at: now)
   }
 
-  private mutating func receive(_ news: StreamUpdate, on ticket: DashboardTicket, at now: Moment) {
-    if unread.isEmpty, bytesLeft > 0 { return deliver(news, on: ticket, at: now) }
+  private mutating func receive(_ update: StreamUpdate, on ticket: DashboardTicket, at now: Moment) {
+    if unread.isEmpty, bytesLeft > 0 { return deliver(update, on: ticket, at: now) }
     port.now = now
-    unread.append((ticket, news))
+    unread.append((ticket, update))
     port.hold(ticket)
   }
 
-  private mutating func deliver(_ news: StreamUpdate, on ticket: DashboardTicket, at now: Moment) {
-    if case .bytes(let bytes) = news, sessions[ticket.owner.number] != nil { bytesLeft -= bytes.count }
-    change(ticket.owner.number, at: now) { session, port in session.received(ticket, news, &port) }
+  private mutating func deliver(_ update: StreamUpdate, on ticket: DashboardTicket, at now: Moment) {
+    if case .bytes(let bytes) = update, sessions[ticket.owner.number] != nil { bytesLeft -= bytes.count }
+    change(ticket.owner.number, at: now) { session, port in session.received(ticket, update, &port) }
   }
 
   /// The outcome of `.work`.
@@ -149,8 +149,8 @@ public struct DashboardMachine {
   /// Runs due timers and deferred stream updates. Call it at most once per turn, because it renews the turn's budget.
   public mutating func handleTimeout(at now: Moment) {
     bytesLeft = Self.bytesPerTurn
-    while bytesLeft > 0, let (ticket, news) = unread.popFirst() {
-      deliver(news, on: ticket, at: now)
+    while bytesLeft > 0, let (ticket, update) = unread.popFirst() {
+      deliver(update, on: ticket, at: now)
       port.release(ticket, staysPaused: sessions[ticket.owner.number]?.isPaused ?? true)
       if unread.isEmpty { unread = [] }
     }
@@ -160,7 +160,7 @@ public struct DashboardMachine {
   }
 
   private mutating func change(
-    _ number: SessionNumber, at now: Moment, _ body: (any DashboardSession, inout DashboardPort) -> Void
+    _ number: SessionNumber, at now: Moment, _ body: (any DashboardSession, inout DashboardOutbox) -> Void
   ) {
     guard let session = sessions[number] else { return }
     port.now = now

@@ -28,7 +28,7 @@ struct LastLines {
   private static let linesMax = 5
   private static let lineLengthMax = 300
   private static let tail: Int64 = 4096
-  private static let patience = Interval.seconds(5)
+  private static let timeout = Interval.seconds(5)
   /// The minimum interval between two fetches for one diagnostic, however fast its task crashes.
   private static let rest = Interval.seconds(1)
   /// A task whose checks fail keeps running, and may say why only later. Its lines are read again after this long.
@@ -41,7 +41,7 @@ struct LastLines {
 
   var isWaiting: Bool { fetches.values.contains { $0.stream != nil } }
 
-  mutating func advance(_ overview: Overview, _ port: inout DashboardPort) {
+  mutating func advance(_ overview: Overview, _ port: inout DashboardOutbox) {
     let wanted =
       overview.diagnostics.lazy.filter { !$0.run.isEmpty && overview.grants.mayReadLogs(in: $0.namespace) }
       .prefix(Self.diagnosticsMax).map { (key: $0.key, diagnostic: $0) } as [(key: String, diagnostic: Diagnostic)]
@@ -72,20 +72,20 @@ struct LastLines {
     }
   }
 
-  private func open(_ fetch: inout Fetch, _ port: inout DashboardPort) {
+  private func open(_ fetch: inout Fetch, _ port: inout DashboardOutbox) {
     fetch.stream = LogStream(fetch.request, options, for: owner, &port)
     fetch.lines = []
-    fetch.until = port.now.instant + Self.patience
+    fetch.until = port.now.instant + Self.timeout
     _ = port.isDue(fetch.until)
   }
 
   /// True if there are new lines.
-  mutating func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort) -> Bool {
+  mutating func received(_ ticket: DashboardTicket, _ update: StreamUpdate, _ port: inout DashboardOutbox) -> Bool {
     guard let key = fetches.first(where: { $0.value.stream?.ticket == ticket })?.key, var fetch = fetches[key] else {
       return false
     }
     defer { fetches[key] = fetch }
-    let lines = (fetch.stream?.take(news) ?? []).suffix(100).map { Self.plain($0.text) }
+    let lines = (fetch.stream?.take(update) ?? []).suffix(100).map { Self.plain($0.text) }
     for line in lines where line.contains(where: { $0 != " " }) {
       // Drop duplicates, because a restarting task prints the same lines each time.
       fetch.lines = (fetch.lines.filter { $0 != line } + [line]).suffix(Self.linesMax)
@@ -106,7 +106,7 @@ struct LastLines {
     return false
   }
 
-  mutating func stop(_ port: inout DashboardPort) {
+  mutating func stop(_ port: inout DashboardOutbox) {
     for key in fetches.keys.sorted() {
       port.cancel(fetches[key]?.stream?.ticket)
       fetches[key]?.stream = nil

@@ -100,8 +100,8 @@ final class LogSession: DashboardSession {
   private var announced: SourcesMessage?, unannounced: SourcesMessage?
   private var query: DashboardTicket?
   /// When to query the allocations next; nil while a query or its decoding is in progress.
-  private var askAt: Instant?
-  private var rest = Interval.zero
+  private var nextQueryAt: Instant?
+  private var queryInterval = Interval.zero
   private var problem = ""
   private(set) var isPaused = false
   private var sentAt: Instant
@@ -109,7 +109,7 @@ final class LogSession: DashboardSession {
 
   static let tasksMax = 32
   private static let retry = Interval.seconds(2)
-  private static let linePatience = Interval.milliseconds(500)
+  private static let partialLineTimeout = Interval.milliseconds(500)
 
   init(
     _ owner: SessionOwner, _ viewer: HTTPRequestID, _ request: APIWatch.Logs, _ options: QueryOptions, at now: Instant
@@ -118,17 +118,17 @@ final class LogSession: DashboardSession {
     self.viewer = viewer
     self.request = request
     self.options = options
-    askAt = now
+    nextQueryAt = now
     sentAt = now
   }
 
-  func advance(_ port: inout DashboardPort) {
+  func advance(_ port: inout DashboardOutbox) {
     guard !isOver else { return }
-    if let askAt, port.isDue(askAt) {
-      self.askAt = nil
+    if let nextQueryAt, port.isDue(nextQueryAt) {
+      self.nextQueryAt = nil
       var blocking = options
       // This timeout bounds how long a revoked token keeps receiving logs if the job does not change.
-      blocking.maxQueryTime = max(.seconds(5), rest * 4)
+      blocking.maxQueryTime = max(.seconds(5), queryInterval * 4)
       query = port.call(.jobAllocations, JobRequest(id: request.job).packed(with: blocking), for: owner)
     }
     if let message = unannounced, !isPaused {
@@ -146,14 +146,14 @@ final class LogSession: DashboardSession {
       port.directives.append(.send(viewer, Array(#"{"Type":"end"}"#.utf8)))
       hasSentEnd = true
     }
-    if port.isDue(sentAt + DashboardPort.keepAlive) {
-      if !isPaused { port.directives.append(.send(viewer, DashboardPort.alive)) }
+    if port.isDue(sentAt + DashboardOutbox.keepAlive) {
+      if !isPaused { port.directives.append(.send(viewer, DashboardOutbox.alive)) }
       sentAt = port.now.instant
-      _ = port.isDue(sentAt + DashboardPort.keepAlive)
+      _ = port.isDue(sentAt + DashboardOutbox.keepAlive)
     }
   }
 
-  private func open(_ source: inout Source, _ port: inout DashboardPort) {
+  private func open(_ source: inout Source, _ port: inout DashboardOutbox) {
     let wanted = TailRequest(
       allocation: source.task.allocation, task: source.task.task, stream: source.streamName,
       tail: request.tail, follows: request.follows && !source.task.hasEnded, wantsTimes: true)
@@ -165,7 +165,7 @@ final class LogSession: DashboardSession {
     source.stream?.position = position
   }
 
-  func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort) {
+  func remove(_ viewer: HTTPRequestID, _ port: inout DashboardOutbox) {
     port.cancel(query)
     for source in sources { port.cancel(source.stream?.ticket) }
     query = nil
@@ -173,27 +173,27 @@ final class LogSession: DashboardSession {
     isOver = true
   }
 
-  func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardPort) {
+  func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardOutbox) {
     guard isPaused != self.isPaused else { return }
     self.isPaused = isPaused
     for ticket in sources.compactMap(\.stream?.ticket) { port.pause(ticket, isPaused) }
   }
 
-  private func end(_ failure: APIFailure, _ port: inout DashboardPort) {
+  private func end(_ failure: APIFailure, _ port: inout DashboardOutbox) {
     remove(viewer, &port)
     port.dismiss(viewer, .failure(failure))
   }
 
   // MARK: Task list
 
-  func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort) {
+  func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardOutbox) {
     guard ticket == query else { return }
     query = nil
     switch result {
     case .failure(let failure): fail(failure, &port)
     case .success(let reply):
       // The larger the allocation list, the less often it is queried.
-      rest = .milliseconds(100) + .microseconds(Int64(reply.count))
+      queryInterval = .milliseconds(100) + .microseconds(Int64(reply.count))
       let current = Set(sources.map(\.task.id))
       port.work(for: owner) { [request] in
         .tasks(Result { () throws(WireError) in try LoggedTask.list(reply, request, current: current) })
@@ -201,29 +201,29 @@ final class LogSession: DashboardSession {
     }
   }
 
-  private func fail(_ failure: APIFailure, _ port: inout DashboardPort) {
+  private func fail(_ failure: APIFailure, _ port: inout DashboardOutbox) {
     if failure.isDenial { return end(failure.asDenial, &port) }
     guard request.follows else { return end(failure, &port) }
-    askAt = port.now.instant + Self.retry
+    nextQueryAt = port.now.instant + Self.retry
     options.minQueryIndex = 0
     if failure.text != problem { port.send(ProblemMessage(source: 0, text: failure.text), to: viewer) }
     problem = failure.text
   }
 
-  func finished(_ product: DashboardWork.Product, _ port: inout DashboardPort) {
+  func finished(_ product: DashboardWork.Product, _ port: inout DashboardOutbox) {
     guard case .tasks(let result) = product else { return }
     switch result {
     case .failure(let error): fail(APIFailure("cannot read the job's allocations: \(error)"), &port)
     case .success(let listing):
-      askAt = port.now.instant + rest
+      nextQueryAt = port.now.instant + queryInterval
       options.minQueryIndex = listing.index
       problem = ""
-      if !request.follows { askAt = nil }
+      if !request.follows { nextQueryAt = nil }
       follow(listing, &port)
     }
   }
 
-  private func follow(_ listing: LoggedTask.Listing, _ port: inout DashboardPort) {
+  private func follow(_ listing: LoggedTask.Listing, _ port: inout DashboardOutbox) {
     // Keep ended tasks while there is room, so that their final output is not lost.
     let tasks = (listing.wanted + listing.former).prefix(Self.tasksMax)
     for source in sources where !tasks.contains(where: { $0.id == source.task.id }) {
@@ -249,12 +249,12 @@ final class LogSession: DashboardSession {
 
   // MARK: Task output
 
-  func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort) {
+  func received(_ ticket: DashboardTicket, _ update: StreamUpdate, _ port: inout DashboardOutbox) {
     guard let position = sources.firstIndex(where: { $0.stream?.ticket == ticket }) else { return }
-    send(sources[position].stream?.take(news) ?? [], of: position, &port)
+    send(sources[position].stream?.take(update) ?? [], of: position, &port)
     let now = port.now.instant
     let awaitsLineEnd = request.follows && sources[position].stream?.hasPartialLine == true
-    sources[position].flushAt = awaitsLineEnd ? now + Self.linePatience : nil
+    sources[position].flushAt = awaitsLineEnd ? now + Self.partialLineTimeout : nil
     guard let ending = sources[position].stream?.ending else { return }
     port.cancel(ticket)
     sources[position].position = sources[position].stream?.position
@@ -268,7 +268,7 @@ final class LogSession: DashboardSession {
     port.send(ProblemMessage(source: sources[position].number, text: failure.text), to: viewer)
   }
 
-  private func send(_ lines: [LogStream.Line], of position: Int, _ port: inout DashboardPort) {
+  private func send(_ lines: [LogStream.Line], of position: Int, _ port: inout DashboardOutbox) {
     guard !lines.isEmpty else { return }
     sources[position].problem = ""
     sentAt = port.now.instant

@@ -55,7 +55,7 @@ struct LogStream {
   /// Clients send up to this much at once.
   private static let pieceBytes = 64 << 10
 
-  init(_ request: TailRequest, _ options: QueryOptions, for owner: SessionOwner, _ port: inout DashboardPort) {
+  init(_ request: TailRequest, _ options: QueryOptions, for owner: SessionOwner, _ port: inout DashboardOutbox) {
     ticket = port.open(request, options, for: owner)
     beginning = request.tail > 0 ? (Int(request.tail), []) : nil
   }
@@ -63,9 +63,9 @@ struct LogStream {
   var hasPartialLine: Bool { !partial.isEmpty || beginning?.text.isEmpty == false }
 
   /// Returns the newly completed lines. After a stream error, the caller must still cancel `ticket`.
-  mutating func take(_ news: StreamUpdate) -> [Line] {
+  mutating func take(_ update: StreamUpdate) -> [Line] {
     var lines: [Line] = []
-    switch news {
+    switch update {
     case .end(let error): ending = ending ?? error.map { .failure(APIFailure(rpcError: $0)) } ?? .success(())
     case .bytes(let bytes):
       unread += bytes

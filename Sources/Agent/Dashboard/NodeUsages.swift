@@ -8,7 +8,7 @@ import Workload
 struct NodeUsages {
   /// By node ID.
   private(set) var byNode: [String: Overview.Amounts] = [:]
-  private var asking: [DashboardTicket: String] = [:]
+  private var pendingQueries: [DashboardTicket: String] = [:]
   /// When each ready node was last asked.
   private var askedAt: [String: Instant] = [:]
   private var roundAt = Instant.start
@@ -24,10 +24,10 @@ struct NodeUsages {
     self.options = options
   }
 
-  var isWaiting: Bool { !asking.isEmpty }
+  var isWaiting: Bool { !pendingQueries.isEmpty }
 
   /// True if a figure was dropped, because its node is not ready any more.
-  mutating func advance(_ overview: Overview, _ port: inout DashboardPort) -> Bool {
+  mutating func advance(_ overview: Overview, _ port: inout DashboardOutbox) -> Bool {
     // In a small cluster a node that comes or goes need not wait for the next round.
     let isEarly = overview.totals.readyNodes != readyCount && overview.totals.nodes <= Self.nodesPerRound
     guard isEarly || port.isDue(roundAt) else { return false }
@@ -39,7 +39,7 @@ struct NodeUsages {
     askedAt = Dictionary(ready.map { ($0.id, $0.askedAt) }) { first, _ in first }
     for (id, _) in ready.sorted(by: { $0.askedAt < $1.askedAt }).prefix(Self.nodesPerRound) {
       askedAt[id] = port.now.instant
-      asking[port.call(.clientStatsStats, Request(node: id).packed(with: options), for: owner)] = id
+      pendingQueries[port.call(.clientStatsStats, Request(node: id).packed(with: options), for: owner)] = id
     }
     let known = byNode.count
     byNode = byNode.filter { askedAt[$0.key] != nil }
@@ -48,15 +48,15 @@ struct NodeUsages {
 
   /// False if `ticket` is not a pending usage query. A node that does not answer shows no usage.
   mutating func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>) -> Bool {
-    guard let id = asking.removeValue(forKey: ticket) else { return false }
+    guard let id = pendingQueries.removeValue(forKey: ticket) else { return false }
     let reply = (try? result.get()) ?? []
     byNode[id] = (try? Reply(decoding: reply.bytes))?.amounts
     return true
   }
 
-  mutating func stop(_ port: inout DashboardPort) {
-    for ticket in asking.keys.sorted(by: { $0.number < $1.number }) { port.cancel(ticket) }
-    asking = [:]
+  mutating func stop(_ port: inout DashboardOutbox) {
+    for ticket in pendingQueries.keys.sorted(by: { $0.number < $1.number }) { port.cancel(ticket) }
+    pendingQueries = [:]
   }
 
   /// The request of `ClientStats.Stats`.

@@ -80,7 +80,8 @@ struct NomadLists: Sendable {
       overview.grants.agent = ""
     }
     if hasACLs {
-      let token = try replies[.aclWhoAmI].map { reply throws(WireError) in try Holder(decoding: reply.bytes) }?.token
+      let token = try replies[.aclWhoAmI].map { reply throws(WireError) in try WhoAmIReply(decoding: reply.bytes) }?
+        .token
       overview.grants.name = token?.name ?? ""
       overview.grants.isManagement = token?.isManagement ?? false
       if token == nil || token?.accessorID == ACLToken.anonymous.accessorID { overview.grants.identity = "anonymous" }
@@ -91,7 +92,7 @@ struct NomadLists: Sendable {
   }
 
   /// The reply of `ACL.WhoAmI`.
-  private struct Holder: Record {
+  private struct WhoAmIReply: Record {
     var token: ACLToken?
 
     mutating func declare(_ field: inout Fields) { field.group(ReplyField.identity.name) { $0("ACLToken", &token) } }

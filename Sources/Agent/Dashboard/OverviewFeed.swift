@@ -49,8 +49,8 @@ final class OverviewFeed: DashboardSession {
   /// When to render and send the pending changes; nil if there are none.
   private var renderAt: Instant?
 
-  private static let dormancy = Interval.minutes(30)
-  private static let detailPatience = Interval.milliseconds(500)
+  private static let dormantLifetime = Interval.minutes(30)
+  private static let detailsTimeout = Interval.milliseconds(500)
 
   init(_ owner: SessionOwner, _ key: Key) {
     self.owner = owner
@@ -64,27 +64,27 @@ final class OverviewFeed: DashboardSession {
 
   // MARK: Viewers
 
-  func add(_ id: HTTPRequestID, _ context: APIContext, isLive: Bool, _ port: inout DashboardPort) {
+  func add(_ id: HTTPRequestID, _ context: APIContext, isLive: Bool, _ port: inout DashboardOutbox) {
     viewers.append(Viewer(id: id, isLive: isLive, isPretty: context.isPretty, sentAt: port.now.instant))
     // A response that arrived after the last viewer left is stale: the token may have expired since.
     if dormantSince != nil { stop(&port) }
     dormantSince = nil
   }
 
-  func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort) { viewers.removeAll { $0.id == viewer } }
+  func remove(_ viewer: HTTPRequestID, _ port: inout DashboardOutbox) { viewers.removeAll { $0.id == viewer } }
 
-  func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardPort) {
+  func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardOutbox) {
     if let position = viewers.firstIndex(where: { $0.id == viewer }) { viewers[position].isPaused = isPaused }
   }
 
-  private func end(_ failure: APIFailure, _ port: inout DashboardPort) {
+  private func end(_ failure: APIFailure, _ port: inout DashboardOutbox) {
     for viewer in viewers { port.dismiss(viewer.id, .failure(failure)) }
     viewers = []
     stop(&port)
     isOver = true
   }
 
-  private func stop(_ port: inout DashboardPort) {
+  private func stop(_ port: inout DashboardOutbox) {
     source.stop(&port)
     lines.stop(&port)
     usage.stop(&port)
@@ -93,19 +93,19 @@ final class OverviewFeed: DashboardSession {
 
   // MARK: Input
 
-  func askAgain(_ port: inout DashboardPort) { source.interrupt(&port) }
+  func askAgain(_ port: inout DashboardOutbox) { source.interrupt(&port) }
 
-  func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort) {
+  func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardOutbox) {
     // The answers of many nodes go out as one change.
     if usage.answered(ticket, result) { return changed(by: port.now.instant + .milliseconds(100)) }
     if let failure = source.answered(ticket, result, &port) { fail(failure, &port) }
   }
 
-  func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort) {
-    if lines.received(ticket, news, &port) { changed(by: port.now.instant) }
+  func received(_ ticket: DashboardTicket, _ update: StreamUpdate, _ port: inout DashboardOutbox) {
+    if lines.received(ticket, update, &port) { changed(by: port.now.instant) }
   }
 
-  func finished(_ product: DashboardWork.Product, _ port: inout DashboardPort) {
+  func finished(_ product: DashboardWork.Product, _ port: inout DashboardOutbox) {
     switch product {
     case .overview(let result):
       switch source.decoded(result, &port) {
@@ -119,7 +119,7 @@ final class OverviewFeed: DashboardSession {
     }
   }
 
-  private func take(_ new: Overview, _ port: inout DashboardPort) {
+  private func take(_ new: Overview, _ port: inout DashboardOutbox) {
     var overview = new
     if new.cluster.state == .ready {
       currentAt = port.now.wall.unixMilliseconds
@@ -135,7 +135,7 @@ final class OverviewFeed: DashboardSession {
     adopt(overview, &port)
   }
 
-  private func fail(_ failure: APIFailure, _ port: inout DashboardPort) {
+  private func fail(_ failure: APIFailure, _ port: inout DashboardOutbox) {
     if failure.isDenial { return end(failure.asDenial, &port) }
     if failure.code == .noPathToRegion { return end(failure, &port) }
     var overview = latest ?? Overview()
@@ -155,8 +155,8 @@ final class OverviewFeed: DashboardSession {
     adopt(overview, &port)
   }
 
-  private func adopt(_ overview: Overview, _ port: inout DashboardPort) {
-    if !isFresh { detailsDue = port.now.instant + Self.detailPatience }
+  private func adopt(_ overview: Overview, _ port: inout DashboardOutbox) {
+    if !isFresh { detailsDue = port.now.instant + Self.detailsTimeout }
     latest = overview
     isFresh = true
     changed(by: port.now.instant)
@@ -166,17 +166,17 @@ final class OverviewFeed: DashboardSession {
 
   // MARK: Output
 
-  func advance(_ port: inout DashboardPort) {
+  func advance(_ port: inout DashboardOutbox) {
     guard !isOver else { return }
     if !viewers.isEmpty { serve(&port) }
     guard viewers.isEmpty, !isOver else { return }
     if dormantSince == nil { stop(&port) }
     let since = dormantSince ?? port.now.instant
     dormantSince = since
-    isOver = latest == nil || port.isDue(since + Self.dormancy)
+    isOver = latest == nil || port.isDue(since + Self.dormantLifetime)
   }
 
-  private func serve(_ port: inout DashboardPort) {
+  private func serve(_ port: inout DashboardOutbox) {
     if let failure = source.advance(&port) { fail(failure, &port) }
     if let latest, isFresh {
       // Check the token's expiry locally too, because the servers may be unreachable.
@@ -191,18 +191,18 @@ final class OverviewFeed: DashboardSession {
       render(latest, &port)
     }
     for position in viewers.indices where viewers[position].isLive {
-      guard port.isDue(viewers[position].sentAt + DashboardPort.keepAlive) else { continue }
-      if !viewers[position].isPaused { port.directives.append(.send(viewers[position].id, DashboardPort.alive)) }
+      guard port.isDue(viewers[position].sentAt + DashboardOutbox.keepAlive) else { continue }
+      if !viewers[position].isPaused { port.directives.append(.send(viewers[position].id, DashboardOutbox.alive)) }
       viewers[position].sentAt = port.now.instant
-      _ = port.isDue(port.now.instant + DashboardPort.keepAlive)
+      _ = port.isDue(port.now.instant + DashboardOutbox.keepAlive)
     }
   }
 
-  private func hasDetails(_ port: inout DashboardPort) -> Bool {
+  private func hasDetails(_ port: inout DashboardOutbox) -> Bool {
     !(lines.isWaiting || usage.isWaiting) || port.isDue(detailsDue)
   }
 
-  private func render(_ latest: Overview, _ port: inout DashboardPort) {
+  private func render(_ latest: Overview, _ port: inout DashboardOutbox) {
     guard !isRendering else { return }
     let hasDetails = hasDetails(&port)
     let withWhole = viewers.contains { $0.isLive ? $0.needsWhole && !$0.isPaused : hasDetails }
@@ -229,7 +229,7 @@ final class OverviewFeed: DashboardSession {
     }
   }
 
-  private func publish(_ rendering: OverviewRendering, _ port: inout DashboardPort) {
+  private func publish(_ rendering: OverviewRendering, _ port: inout DashboardOutbox) {
     isRendering = false
     shown = rendering
     guard isFresh else { return }

@@ -33,7 +33,7 @@ struct OverviewSource {
   /// The minimum wait of the blocking query. Diagnostics and server health can change without a new index.
   private static let refresh = Interval.seconds(2)
   private static let retry = Interval.milliseconds(500)
-  private static let patience = Interval.seconds(6)
+  private static let timeout = Interval.seconds(6)
 
   init(_ owner: SessionOwner, _ options: QueryOptions) {
     self.owner = owner
@@ -41,7 +41,7 @@ struct OverviewSource {
   }
 
   /// Returns a failure if the servers have been silent for too long.
-  mutating func advance(_ port: inout DashboardPort) -> APIFailure? {
+  mutating func advance(_ port: inout DashboardOutbox) -> APIFailure? {
     switch phase {
     case .resting(let until):
       guard port.isDue(until) else { return nil }
@@ -56,7 +56,7 @@ struct OverviewSource {
     return advance(&port)
   }
 
-  private mutating func ask(_ port: inout DashboardPort) {
+  private mutating func ask(_ port: inout DashboardOutbox) {
     var calls: [DashboardTicket: RPCMethod] = [:]
     var wait = Interval.zero
     asksNomad = port.now.instant < foreignUntil
@@ -71,26 +71,26 @@ struct OverviewSource {
       calls[port.call(.nomaddOverview, blocking.packed, for: owner)] = .nomaddOverview
     }
     // The local server can be busy but never partitioned away, so it gets a long timeout.
-    let patience =
-      port.settings.isServer && options.region == port.settings.region ? .minutes(5) : Self.patience + rest * 10
-    phase = .asking(calls, until: port.now.instant + wait + patience)
+    let timeout =
+      port.settings.isServer && options.region == port.settings.region ? .minutes(5) : Self.timeout + rest * 10
+    phase = .asking(calls, until: port.now.instant + wait + timeout)
   }
 
   /// Requests the next overview without blocking on a change, but still after the pause `rest`.
-  mutating func interrupt(_ port: inout DashboardPort) {
+  mutating func interrupt(_ port: inout DashboardOutbox) {
     if case .asking = phase, index == 0 { return }
     stop(&port)
   }
 
   /// Cancels the pending calls. A later `advance` starts over.
-  mutating func stop(_ port: inout DashboardPort) {
+  mutating func stop(_ port: inout DashboardOutbox) {
     index = 0
     guard case .asking(let calls, _) = phase else { return }
     for ticket in calls.keys.sorted(by: { $0.number < $1.number }) { port.cancel(ticket) }
     phase = .resting(until: answeredAt + rest)
   }
 
-  private mutating func fail(_ failure: APIFailure, _ port: inout DashboardPort) -> APIFailure {
+  private mutating func fail(_ failure: APIFailure, _ port: inout DashboardOutbox) -> APIFailure {
     stop(&port)
     phase = .resting(until: port.now.instant + Self.retry)
     _ = port.isDue(port.now.instant + Self.retry)
@@ -99,7 +99,7 @@ struct OverviewSource {
 
   /// Handles an RPC result. Returns the failure to show to viewers, if any.
   mutating func answered(
-    _ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort
+    _ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardOutbox
   ) -> APIFailure? {
     guard case .asking(var calls, let until) = phase, let method = calls.removeValue(forKey: ticket) else { return nil }
     phase = .asking(calls, until: until)
@@ -128,13 +128,13 @@ struct OverviewSource {
     return nil
   }
 
-  private mutating func turnToLists(_ port: inout DashboardPort) {
+  private mutating func turnToLists(_ port: inout DashboardOutbox) {
     foreignUntil = port.now.instant + .minutes(1)
     phase = .resting(until: port.now.instant)
   }
 
   /// Returns the overview or the failure to show; nil if there is nothing to show yet.
-  mutating func decoded(_ result: Result<Overview, WireError>, _ port: inout DashboardPort) -> Result<
+  mutating func decoded(_ result: Result<Overview, WireError>, _ port: inout DashboardOutbox) -> Result<
     Overview, APIFailure
   >? {
     switch result {

@@ -33,7 +33,7 @@ public struct ClientConfiguration: Sendable {
   /// Whether the client checks ACL tokens, and how long it caches them.
   public var acl = ACLSettings()
   /// Whether the agent is a server too. Tokens are then cached for a second at most, while servers respond.
-  public var isBesideServer = false
+  public var isAlsoServer = false
   /// Whether the client emits `.audited` for the writes that servers forward with a caller's own token.
   public var isAudited = false
   /// Contains a directory for each allocation; tasks find it in their environment.
@@ -93,7 +93,7 @@ public enum ClientTiming {
   /// The longest delay after failed allocation queries.
   public static let pollRetryMax = Interval.seconds(60)
   /// How long fetching allocations may fail between answered heartbeats before the node stops being ready.
-  public static let fetchPatience = Interval.seconds(10)
+  public static let fetchGracePeriod = Interval.seconds(10)
   /// How long a server may hold the query.
   public static let pollWait = Interval.seconds(300)
 }

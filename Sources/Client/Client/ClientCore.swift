@@ -29,7 +29,7 @@ struct ClientCore: Sendable {
   var volumePlugins: [NodeAttribute] = []
   var isStopped = false
   /// Audit entries for the writes that servers have forwarded and that are not answered yet.
-  var audits = AuditLedger<ServedRequestKey>()
+  var audits = PendingAuditEntries<ServedRequestKey>()
   var events: [ClientEvent] = []
   /// The monotonic and wall-clock time of the input that is being handled.
   var clock: Moment
@@ -108,16 +108,16 @@ struct ClientCore: Sendable {
   mutating func answer(_ request: RequestID, _ answer: ForwardAnswer, _ effects: inout Effects) {
     switch answer {
     case .reply(let bytes):
-      changeAudits { $0.end(.call(request)) { $0.settle(.done) } }
+      changeAudits { $0.end(.call(request)) { $0.setOutcome(.done) } }
       rpc.respond(to: request, at: now, effects: &effects) { $0 += bytes }
     case .error(let text):
-      changeAudits { $0.end(.call(request)) { $0.settle(error: text) } }
+      changeAudits { $0.end(.call(request)) { $0.setOutcome(error: text) } }
       rpc.fail(request, error: text, at: now, effects: &effects)
     }
   }
 
   /// `Client.CheckCertificate`. The certificate is the agent's, so the client only passes the request on.
-  mutating func takeCertificateCheck(_ request: RequestID, from session: SessionID, _ effects: inout Effects) {
+  mutating func handleCertificateCheck(_ request: RequestID, from session: SessionID, _ effects: inout Effects) {
     answer(request, .fields { _ in }, &effects)
     if let server = rpc.peer(of: session) { emit(.certificateCheckRequested(server)) }
   }
@@ -162,7 +162,9 @@ struct ClientCore: Sendable {
   }
 
   /// Whether a server of the client's cluster has been at this address.
-  func isKnown(_ address: SocketAddress) -> Bool { servers.detour == address || persisted.servers.contains(address) }
+  func isKnown(_ address: SocketAddress) -> Bool {
+    servers.unlistedServer == address || persisted.servers.contains(address)
+  }
 
   /// The configured servers as `region/entry`, used to detect that the operator has changed them.
   var configuredEntries: [String] {
@@ -210,9 +212,9 @@ struct ClientCore: Sendable {
   var hasTasks: Bool { allocations.machines.values.contains { !$0.hasEnded } }
 
   /// Advances the allocations whose checks or registrations need a step, and returns them.
-  mutating func settleChecks(_ effects: inout Effects) -> [AllocationID] {
+  mutating func advanceChecks(_ effects: inout Effects) -> [AllocationID] {
     var outputs: [AllocationTable.Output] = []
-    let ids = allocations.settleChecks(at: clock, &effects, into: &outputs)
+    let ids = allocations.advanceChecks(at: clock, &effects, into: &outputs)
     emit(outputs)
     return ids
   }

@@ -57,11 +57,11 @@ public struct ClientMachine: Sendable {
     guard !core.isStopped else { return core.rpc.deadline }
     return earliest(of: [
       core.rpc.deadline, heartbeats.deadline, poll.query.nextAt, pull.nextAt, reports.nextAt, drain?.deadline,
-      core.allocations.checks.deadline, catalog.deadline, served.checkAt, settlingDeadline,
+      core.allocations.checks.deadline, catalog.deadline, served.checkAt, advanceDeadline,
     ])
   }
 
-  private var settlingDeadline: Instant? {
+  private var advanceDeadline: Instant? {
     // A call can fail immediately, and its event must not wait for the next packet.
     if core.rpc.hasEvents { return core.now }
     let allocations = core.allocations.deadline
@@ -80,7 +80,7 @@ public struct ClientMachine: Sendable {
   public mutating func handleConnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
     if heartbeats.probes.owns(id) { return heartbeats.probes.handleConnected(id, effects: &effects) }
     core.rpc.handleConnected(id, at: now, effects: &effects)
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
   }
 
   /// The handshake with a server has succeeded; `handleConnected` follows.
@@ -95,7 +95,7 @@ public struct ClientMachine: Sendable {
       return heartbeats.logFindings(&core, &effects)
     }
     core.rpc.handleReceived(id, bytes, at: now, effects: &effects)
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
   }
 
   /// One of the client's connections has ended, or could not be opened.
@@ -107,7 +107,7 @@ public struct ClientMachine: Sendable {
       return heartbeats.logFindings(&core, &effects)
     }
     core.rpc.handleDisconnected(id, end, at: now, effects: &effects)
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
   }
 
   /// The result of resolving a name; an empty list means that it failed.
@@ -116,14 +116,14 @@ public struct ClientMachine: Sendable {
   ) {
     core.advance(to: now)
     heartbeats.recordResolved(name, addresses, &core, &effects)
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
   }
 
   /// Call it when `deadline` has passed, at most once per event loop turn: it renews the `WorkMeter` budget.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     core.allocations.workLeft = WorkMeter.turnLimit
     core.rpc.handleTimeout(at: now, effects: &effects)
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
     guard !core.isStopped else { return }
     if let due = drain?.deadline, now >= due {
       follow(drain?.advance(isReporting: reports.call != nil, &core, &effects), &effects)
@@ -131,11 +131,11 @@ public struct ClientMachine: Sendable {
     heartbeats.handleTimeout(&core, &effects)
     if poll.query.isDue(at: now) { poll.start(&core, &effects) }
     if let due = pull.nextAt, now >= due { pull.start(&core, &effects) }
-    if let due = settlingDeadline, now >= due { settle(&effects) }
-    publishSteps(of: core.settleChecks(&effects), &effects)
+    if let due = advanceDeadline, now >= due { advanceAllocations(&effects) }
+    publishChanges(of: core.advanceChecks(&effects), &effects)
     if let due = served.checkAt, now >= due { served.checkAll(&access, &core, &effects) }
     if let due = reports.nextAt, now >= due { reports.send(&core, &effects) }
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
   }
 
   /// Restores what `.storeAllocation` wrote in the agent's previous run. Call it once, right after `init`.
@@ -147,15 +147,15 @@ public struct ClientMachine: Sendable {
   ) {
     core.clock = now
     core.emit(core.allocations.restore(records, traces: traces, at: now, &effects))
-    settle(&effects)
+    advanceAllocations(&effects)
   }
 
   /// Handles the outcome of a `.task` directive, or a report about a running task.
   public mutating func handleTask(_ id: TaskID, _ report: TaskReport, at now: Instant, effects: inout Effects) {
     guard enter(at: now) else { return }
     core.allocations.handle(report, of: id, at: core.clock, &effects)
-    let isDeferred = core.allocations.deferSettling(after: report, of: id.allocation, at: now)
-    if !isDeferred { settle(only: id.allocation, &effects) }
+    let isDeferred = core.allocations.deferAdvancing(after: report, of: id.allocation, at: now)
+    if !isDeferred { advanceAllocations(only: id.allocation, &effects) }
   }
 
   // MARK: Commands
@@ -235,7 +235,7 @@ public struct ClientMachine: Sendable {
   /// Registers the node as `node` describes it, after the host's name or addresses have changed.
   public mutating func setHost(_ node: NodeDescription, at now: Instant, effects: inout Effects) {
     guard enter(at: now), heartbeats.describe(node, &core, &effects) else { return }
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
     core.servers.forgetFailures()
     heartbeats.startOver(&core, &effects)
   }
@@ -248,36 +248,36 @@ public struct ClientMachine: Sendable {
     heartbeats.probes.forgetAll()
     guard enter(at: now), servesHTTPS != configuration.node.isTLSEnabled else { return }
     core.configuration.node.isTLSEnabled = servesHTTPS
-    heartbeats.revise(core)
+    heartbeats.markNodeChanged(core)
   }
 
   /// Handles a new driver fingerprint. Re-registers the node if anything changed.
   public mutating func setDrivers(_ list: [NodeDriver], at now: Instant, effects: inout Effects) {
     guard enter(at: now), list != heartbeats.drivers else { return }
     heartbeats.drivers = list
-    heartbeats.learn(list.flatMap(\.attributes), &core)
+    heartbeats.applyAttributes(list.flatMap(\.attributes), &core)
   }
 
   /// Handles a new fingerprint of Consul or Vault. Re-registers the node if anything changed.
   public mutating func setAttributes(_ attributes: [NodeAttribute], of neighbour: AttributeSource, at now: Instant) {
     guard enter(at: now), attributes != heartbeats.fingerprints[neighbour] else { return }
     heartbeats.fingerprints[neighbour] = attributes
-    if neighbour == .consul { core.allocations.settlesAt = now }
-    heartbeats.learn(attributes, &core)
+    if neighbour == .consul { core.allocations.advancesAt = now }
+    heartbeats.applyAttributes(attributes, &core)
   }
 
   /// Handles a new fingerprint of the plugins for volumes. Re-registers the node if anything changed.
   public mutating func setVolumePlugins(_ attributes: [NodeAttribute], at now: Instant) {
     guard enter(at: now), attributes != core.volumePlugins else { return }
     core.volumePlugins = attributes
-    heartbeats.learn(attributes, &core)
+    heartbeats.applyAttributes(attributes, &core)
   }
 
   /// Handles the outcome of a `.volume` directive for the volume with this ID.
   public mutating func handleVolume(_ id: String, _ outcome: VolumeOutcome, at now: Instant, effects: inout Effects) {
     guard enter(at: now) else { return }
     volumes.finish(id, outcome, &core, &effects)
-    settle(&effects)
+    advanceAllocations(&effects)
   }
 
   // MARK: Requests
@@ -285,7 +285,7 @@ public struct ClientMachine: Sendable {
   /// Resolves `token` from the cache. On a miss, returns nil, and `.identified` follows.
   public mutating func caller(presenting token: String, at now: Instant, effects: inout Effects) -> Caller? {
     core.advance(to: now)
-    defer { takeRPCEvents(at: now, effects: &effects) }
+    defer { dispatchRPCEvents(at: now, effects: &effects) }
     return access.tokens.caller(token, &core, &effects)
   }
 
@@ -302,7 +302,7 @@ public struct ClientMachine: Sendable {
   public mutating func answer(_ request: RequestID, _ answer: ForwardAnswer, at now: Instant, effects: inout Effects) {
     core.advance(to: now)
     core.answer(request, answer, &effects)
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
   }
 
   /// The answer to `.ask`: the encoded reply, or a failure.
@@ -351,7 +351,7 @@ public struct ClientMachine: Sendable {
     core.advance(to: now)
     streams.send(id, bytes, &core, &effects)
     served.receive(bytes.bytes, from: FileReaderID(.own(id)), &access, &core, &effects)
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
   }
 
   /// How many bytes of `sendStream` are waiting for their receiver.
@@ -369,7 +369,7 @@ public struct ClientMachine: Sendable {
     core.advance(to: now)
     streams.pause(id, isPaused, &core, &effects)
     served.pause(FileReaderID(.own(id)), isPaused, &core)
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
   }
 
   /// Sends a chunk of a file, of a program's output or of the agent's log. After a result of false, wait for `.resume`
@@ -377,7 +377,7 @@ public struct ClientMachine: Sendable {
   public mutating func sendFile(_ id: FileReaderID, _ payload: [UInt8], at now: Instant, effects: inout Effects) -> Bool
   {
     core.advance(to: now)
-    defer { takeRPCEvents(at: now, effects: &effects) }
+    defer { dispatchRPCEvents(at: now, effects: &effects) }
     return served.send(payload, to: id, &core, &effects)
   }
 
@@ -385,7 +385,7 @@ public struct ClientMachine: Sendable {
   public mutating func endFile(_ id: FileReaderID, _ failure: FileFailure?, at now: Instant, effects: inout Effects) {
     core.advance(to: now)
     served.end(id, failure, &core, &effects)
-    takeRPCEvents(at: now, effects: &effects)
+    dispatchRPCEvents(at: now, effects: &effects)
   }
 
   // MARK: Between the parts
@@ -397,18 +397,18 @@ public struct ClientMachine: Sendable {
   }
 
   /// Advances every allocation, or `only` one, and updates the volumes, queries and reports that depend on them.
-  private mutating func settle(only: AllocationID? = nil, _ effects: inout Effects) {
+  private mutating func advanceAllocations(only: AllocationID? = nil, _ effects: inout Effects) {
     if configuration.has(.skipsRestartPauses) { core.allocations.skipRestartPauses(at: core.now) }
-    core.emit(core.allocations.settle(only: only, at: core.clock, &effects))
+    core.emit(core.allocations.advanceAllocations(only: only, at: core.clock, &effects))
     volumes.advance(&core, &effects)
-    if volumes.isChanged { heartbeats.revise(core) }
+    if volumes.isChanged { heartbeats.markNodeChanged(core) }
     volumes.isChanged = false
     peerQueries.update(&core, &effects)
-    publishSteps(of: only.map { [$0] }, &effects)
+    publishChanges(of: only.map { [$0] }, &effects)
   }
 
   /// Updates the service catalogs, watches, restart requests and reports for these allocations, or for all if nil.
-  private mutating func publishSteps(of ids: [AllocationID]?, _ effects: inout Effects) {
+  private mutating func publishChanges(of ids: [AllocationID]?, _ effects: inout Effects) {
     catalog.update(ids, &core, &effects)
     let registering = { [catalog] in catalog.registeringAllocations }
     watches.update(registering: registering(), &core, &effects)
@@ -418,23 +418,23 @@ public struct ClientMachine: Sendable {
   }
 
   /// Passes RPC and heartbeat events to the parts until none are left.
-  private mutating func takeRPCEvents(at now: Instant, effects: inout Effects) {
+  private mutating func dispatchRPCEvents(at now: Instant, effects: inout Effects) {
     core.advance(to: now)
-    takeNews(&effects)
+    dispatchPendingEvents(&effects)
     while core.rpc.hasEvents {
       var taken = RPCEventBatch()
       swap(&taken, &batch)
       core.rpc.takeEvents(into: &taken)
       for event in taken.events {
         handle(event, taken, at: now, effects: &effects)
-        takeNews(&effects)
+        dispatchPendingEvents(&effects)
       }
       taken.removeAll()
       swap(&taken, &batch)
     }
   }
 
-  private mutating func takeNews(_ effects: inout Effects) {
+  private mutating func dispatchPendingEvents(_ effects: inout Effects) {
     while !access.tokens.outcomes.isEmpty {
       let (token, error) = access.tokens.outcomes.removeFirst()
       for call in access.release(token) {
@@ -443,8 +443,8 @@ public struct ClientMachine: Sendable {
       served.identified(token, error: error, &access, &core, &effects)
       core.emit(.identified(token: token, error: error))
     }
-    while !heartbeats.news.isEmpty {
-      switch heartbeats.news.removeFirst() {
+    while !heartbeats.pendingEvents.isEmpty {
+      switch heartbeats.pendingEvents.removeFirst() {
       case .registered:
         // Servers may have marked this node's allocations as lost in the meantime.
         core.allocations.reportAll()
@@ -460,15 +460,15 @@ public struct ClientMachine: Sendable {
         // Requests that were waiting for a server, or are pending at the previous one, go to this server.
         if !poll.asksLeader { pull.resume(&core, &effects) }
         reports.resume(core)
-        settle(&effects)
+        advanceAllocations(&effects)
       case .failed:
-        poll.failure.excuse()
-        pull.failure.excuse()
+        poll.failure.forgetUnlessLasting()
+        pull.failure.forgetUnlessLasting()
       case .refused:
         poll.stop(&core, &effects)
         pull.cancel(&core, &effects)
         reports.stop(&core, &effects)
-        settle(&effects)
+        advanceAllocations(&effects)
       }
     }
     let cannotFetch = (poll.failure.isLasting || pull.failure.isLasting) && !core.configuration.has(.forgetsDetours)
@@ -485,7 +485,7 @@ public struct ClientMachine: Sendable {
     case .poll: follow(poll.finish(answer, from: server, &core, &effects), &effects)
     case .pull:
       pull.finish(answer, &core, &effects)
-      settle(&effects)
+      advanceAllocations(&effects)
     case .reports: reports.finish(answer, from: server, &core, &effects)
     case .drain: follow(drain?.finish(answer, core, &effects), &effects)
     case .peerQuery(let id):
@@ -517,7 +517,7 @@ public struct ClientMachine: Sendable {
         catalog.registerAgain(core)
       }
       pull.follow(&core, &effects)
-      settle(&effects)
+      advanceAllocations(&effects)
     }
   }
 
@@ -533,12 +533,12 @@ public struct ClientMachine: Sendable {
     switch event {
     case .response(let call, let outcome): finish(call, outcome, batch, &effects)
     case .request(let request, let session, .clientServersChanged, let body):
-      heartbeats.takePush(request, session, batch.bytes(body), &core, &effects)
+      heartbeats.handlePushedServers(request, session, batch.bytes(body), &core, &effects)
     case .request(let request, let session, .clientCheckCertificate, _):
-      core.takeCertificateCheck(request, from: session, &effects)
+      core.handleCertificateCheck(request, from: session, &effects)
     case .request(let request, _, let method, let body) where HostVolumes.methods.contains(method) && !core.isStopped:
       let refusal = volumes.serve(method, batch.bytes(body), as: request, &core)
-      if let refusal { core.answer(request, .error(refusal), &effects) } else { settle(&effects) }
+      if let refusal { core.answer(request, .error(refusal), &effects) } else { advanceAllocations(&effects) }
     case .request(let request, let session, let method, let body) where core.serves(method):
       core.beginAudit(.call(request), method, batch.bytes(body), from: session)
       do throws(WireError) {
@@ -576,7 +576,7 @@ public struct ClientMachine: Sendable {
     var directives: [TaskDirective] = []
     let answer = call.serve(&heartbeats, &restarts, &core, into: &directives)
     // Store the allocation's record before the directives restart or signal its tasks.
-    if call.method == .allocationsRestart || call.method == .allocationsSignal { settle(&effects) }
+    if call.method == .allocationsRestart || call.method == .allocationsSignal { advanceAllocations(&effects) }
     core.emit(directives.map { .task($0) })
     if let answer { core.answer(call.id, answer, &effects) }
   }

@@ -4,7 +4,7 @@ import JobFile
 extension TaskFailure {
   /// The error for a value that the operator has not allowed for `key`. The message ends with the setting that would
   /// allow it, as `DriverKeys` declares it.
-  static func withoutConsent(_ text: String, key: String, driver: String = "docker") -> TaskFailure {
+  static func notAllowedByOperator(_ text: String, key: String, driver: String = "docker") -> TaskFailure {
     guard let consent = DriverKeys.all[driver]?.guarded[key] else {
       preconditionFailure("\(key) of the driver \(driver) is not declared to need consent")
     }

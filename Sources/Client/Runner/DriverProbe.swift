@@ -66,7 +66,7 @@ final class DriverProbe {
     request = engine.ask("GET", "/_ping", within: .seconds(10)) { [weak self] ping in
       guard let self else { return }
       request = nil
-      guard case .success(let response) = ping else { return found(ping) }
+      guard case .success(let response) = ping else { return reportFingerprint(ping) }
       let podman = response.headers.first(named: DockerEngine.podmanHeader)
       if podman != nil, podman == podmanVersion, docker?.isHealthy == true { return }
       podmanVersion = podman
@@ -79,13 +79,13 @@ final class DriverProbe {
       guard let self else { return }
       request = nil
       // The other responses only change when the engine restarts.
-      guard version.failure == nil, docker?.isHealthy != true else { return found(version) }
+      guard version.failure == nil, docker?.isHealthy != true else { return reportFingerprint(version) }
       request = engine.ask("GET", "/info", within: limit) { [self] info in
-        if let answer = info.json { self.store.note(answer) }
+        if let answer = info.json { self.store.updateCache(answer) }
         self.request = engine.ask("GET", "/networks/bridge", within: .seconds(10)) { [self] bridge in
           self.request = nil
           self.describe(info.json ?? JSONValue.null, bridge: bridge.json ?? JSONValue.null)
-          self.found(version)
+          self.reportFingerprint(version)
         }
       }
     }
@@ -116,7 +116,7 @@ final class DriverProbe {
     }
   }
 
-  private func found(_ result: Result<HTTPResponse, EngineFailure>) {
+  private func reportFingerprint(_ result: Result<HTTPResponse, HTTPRequestFailure>) {
     let before = docker
     switch result {
     case .success(let response):
@@ -138,7 +138,7 @@ final class DriverProbe {
       // Existing tasks may still be running; only new placements go elsewhere.
       docker?.isHealthy = false
       if docker?.isDetected == true { recheckSoon() }
-      docker?.description = "Failed to connect to docker daemon" + (settings.obstacle.map { ": " + $0 } ?? "")
+      docker?.description = "Failed to connect to docker daemon" + (settings.unavailableReason.map { ": " + $0 } ?? "")
     }
     docker?.updatedAt = before?.updatedAt ?? .zero
     guard docker != before else { return }

@@ -7,7 +7,7 @@ import Reactor
 /// The HTTP API of Consul or Vault: at an address, a name or a socket, with or without TLS. Each request has a
 /// connection of its own.
 final class HTTPEndpoint {
-  typealias Completion = (Result<HTTPResponse, EngineFailure>) -> Void
+  typealias Completion = (Result<HTTPResponse, HTTPRequestFailure>) -> Void
 
   let address: EndpointAddress
   /// Sent with every request.
@@ -104,7 +104,7 @@ final class HTTPEndpoint {
     guard !isClosed else { return }
     guard let socket = sockets.first else {
       let name = (proxies.proxy(for: peer)?.address ?? peer).host
-      return completion(.failure(EngineFailure(status: 0, text: "the name \(name) has no address")))
+      return completion(.failure(HTTPRequestFailure(status: 0, text: "the name \(name) has no address")))
     }
     let end = loop.now + limit
     send(bytes, to: peer, at: "\(socket)", within: limit) { [self] result in

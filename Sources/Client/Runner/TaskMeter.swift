@@ -31,7 +31,7 @@ public final class TaskMeter {
     let tasks = ids.map { (name: $0.task, where: runner.processes(of: $0)) }
     loop.submitWork {
       zip(TaskUsage.measure(tasks), ids).map { usage, id in
-        (usage, usage.container ?? GroupUsage.figures(of: usage.processes, mark: id.allocation.description))
+        (usage, usage.container ?? CgroupUsage.figures(of: usage.processes, mark: id.allocation.description))
       }
     } completion: { [weak self] usages in
       self?.finish(ids, usages)

@@ -73,7 +73,7 @@ protocol DriverTask: AnyObject {
   /// Kills the task immediately, without a report.
   func kill()
   /// The agent is shutting down; the task continues.
-  func leave()
+  func detach()
   /// How to find the task's processes; nil if the task is not running.
   var processes: TaskProcesses? { get }
   /// How to run a program in the task.
@@ -97,8 +97,8 @@ public final class TaskRunner {
   /// Allocations that had no readable record when the agent started. Their tasks are searched for in the task records,
   /// the engine and the host's processes.
   public var unclaimed: Set<AllocationID> {
-    get { images.garbageCollector.spared }
-    set { images.garbageCollector.spared = newValue }
+    get { images.garbageCollector.sparedAllocations }
+    set { images.garbageCollector.sparedAllocations = newValue }
   }
   private let removal: AllocationRemoval
   /// The allocations that are being removed, each with the directives that wait for the removal. A restored backup can
@@ -271,7 +271,7 @@ public final class TaskRunner {
     checks = [:]
     for task in tasks.values {
       if killingTasks { task.kill() }
-      task.leave()
+      task.detach()
     }
     tasks = [:]
     for name in killingTasks ? FileTree.names(in: settings.allocations) : [] {
@@ -328,7 +328,7 @@ public final class TaskRunner {
     case "docker" where !settings.docker.socket.isEmpty, "podman":
       let container = DockerTask(
         specification, settings, images: images, standby: standby, ports: ports, on: loop, report: finish)
-      container.engineIsAway = { [weak self] in self?.probe?.recheckSoon() }
+      container.onEngineUnreachable = { [weak self] in self?.probe?.recheckSoon() }
       task = container
     default:
       return finish(.failed(TaskFailure(.driver, "driver \"\(specification.driver)\" not found")))

@@ -50,7 +50,7 @@ struct TaskUsage: Sendable {
     return tasks.map { task in
       var usage = TaskUsage(task: task.name, processes: select(task.where, from: all, groups: &groups), time: time)
       guard case .inGroup(let name, _)? = task.where else { return usage }
-      let figures = GroupUsage.figures(of: usage.processes, mark: name)
+      let figures = CgroupUsage.figures(of: usage.processes, mark: name)
       if !figures.isEmpty { usage.container = figures }
       return usage
     }

@@ -11,7 +11,7 @@ final class TemplateRenderer {
   private let loop: Loop
   private let report: (TaskID, HookOutcome) -> Void
   /// One non-empty queue per job, in round-robin order.
-  private var lanes: [(owner: JobKey, items: [Item])] = []
+  private var jobQueues: [(owner: JobKey, items: [Item])] = []
   private var running: Set<JobKey> = []
 
   /// Half of the pool, which also plans, reads files and looks up names.
@@ -24,41 +24,41 @@ final class TemplateRenderer {
   }
 
   func render(_ work: TemplateWork, for task: TaskID) {
-    if let lane = lanes.firstIndex(where: { $0.owner == work.owner }) {
-      lanes[lane].items.append((task, work))
+    if let jobQueue = jobQueues.firstIndex(where: { $0.owner == work.owner }) {
+      jobQueues[jobQueue].items.append((task, work))
     } else {
-      lanes.append((work.owner, [(task, work)]))
+      jobQueues.append((work.owner, [(task, work)]))
     }
     startNext()
   }
 
   func cancel(_ task: TaskID) {
-    for lane in lanes.indices { lanes[lane].items.removeAll { $0.task == task } }
-    lanes.removeAll { $0.items.isEmpty }
+    for jobQueue in jobQueues.indices { jobQueues[jobQueue].items.removeAll { $0.task == task } }
+    jobQueues.removeAll { $0.items.isEmpty }
   }
 
-  func close() { lanes = [] }
+  func close() { jobQueues = [] }
 
   private func startNext() {
-    while running.count < Self.threadsMax, let index = lanes.firstIndex(where: { !running.contains($0.owner) }) {
-      var lane = lanes.remove(at: index)
+    while running.count < Self.threadsMax, let index = jobQueues.firstIndex(where: { !running.contains($0.owner) }) {
+      var jobQueue = jobQueues.remove(at: index)
       // Quick renderings are batched, because the client scans all its allocations after each turn.
-      let items = Array(lane.items.prefix(Self.batchCountMax))
-      lane.items.removeFirst(items.count)
-      if !lane.items.isEmpty { lanes.append(lane) }
-      running.insert(lane.owner)
+      let items = Array(jobQueue.items.prefix(Self.batchCountMax))
+      jobQueue.items.removeFirst(items.count)
+      if !jobQueue.items.isEmpty { jobQueues.append(jobQueue) }
+      running.insert(jobQueue.owner)
       loop.submitWork { () -> [TemplateWork.Outcome] in
         var budget = TurnBudget(.milliseconds(20), clock: Loop.monotonicNow)
         var outcomes: [TemplateWork.Outcome] = []
         for item in items where budget.admits() || outcomes.isEmpty { outcomes.append(item.work.carryOut()) }
         return outcomes
-      } completion: { [weak self, owner = lane.owner] outcomes in
+      } completion: { [weak self, owner = jobQueue.owner] outcomes in
         guard let self else { return }
         running.remove(owner)
         // Jobs that came meanwhile go first.
-        let rest = items.dropFirst(outcomes.count) + lanes.filter { $0.owner == owner }.flatMap(\.items)
-        lanes.removeAll { $0.owner == owner }
-        if !rest.isEmpty { lanes.append((owner, Array(rest))) }
+        let rest = items.dropFirst(outcomes.count) + jobQueues.filter { $0.owner == owner }.flatMap(\.items)
+        jobQueues.removeAll { $0.owner == owner }
+        if !rest.isEmpty { jobQueues.append((owner, Array(rest))) }
         for (item, outcome) in zip(items, outcomes) { report(item.task, .rendered(outcome)) }
         startNext()
       }

@@ -19,10 +19,10 @@ extension TemplateFunction {
     "file": strings(1) { given, run throws(TemplateError) in
       if given[0].isEmpty { return .string("") }
       guard let place = try run.task().place(given[0]) else { throw TemplateError("the path is outside of sandbox") }
-      return try run.askHost(TemplateQuery(.file, place))
+      return try run.queryHost(TemplateQuery(.file, place))
     },
     "sockaddr": strings(1, to: .max) { given, run throws(TemplateError) in
-      try run.askHost(TemplateQuery(.addresses, given.joined(separator: " ")))
+      try run.queryHost(TemplateQuery(.addresses, given.joined(separator: " ")))
     },
     "byPort": Self(1) { given, _ throws(TemplateError) in
       var groups: [String: [TemplateValue]] = [:]
@@ -130,7 +130,7 @@ extension TemplateRun {
     return try ask(query, waits: waits)
   }
 
-  fileprivate mutating func askHost(_ query: TemplateQuery) throws(TemplateError) -> TemplateValue {
+  fileprivate mutating func queryHost(_ query: TemplateQuery) throws(TemplateError) -> TemplateValue {
     guard query.name.utf8.count <= TemplateQuery.byteCountMax else { throw TemplateError("the argument is too long") }
     let answer = try ask(query, waits: false)
     if let error = answer["Error"]?.string { throw TemplateError(error) }

@@ -6,7 +6,7 @@ import JSON
 extension TemplateFunction {
   static let vault: Table = [
     "secret": strings(1, to: .max) { given, run throws(TemplateError) in
-      let answer = try run.askVault(given.count == 1 ? .vaultRead : .vaultWrite, given)
+      let answer = try run.queryVault(given.count == 1 ? .vaultRead : .vaultWrite, given)
       guard !answer.isNull else { return .null }
       var fields = members(of: answer, ["RequestID": "request_id", "LeaseID": "lease_id", "Warnings": "warnings"])
       fields["Data"] = TemplateValue(fromVault: answer["data"] ?? .null)
@@ -22,11 +22,11 @@ extension TemplateFunction {
     },
     "secrets": strings(1) { given, run throws(TemplateError) in
       if given[0].isEmpty { return .list([]) }
-      let keys = try run.askVault(.vaultList, given)["data"]?["keys"]?.array ?? []
+      let keys = try run.queryVault(.vaultList, given)["data"]?["keys"]?.array ?? []
       return .strings(keys.compactMap(\.string).sorted())
     },
     "pkiCert": strings(1, to: .max) { given, run throws(TemplateError) in
-      guard let data = try run.askVault(.vaultCertificate, given)["data"] else { return .null }
+      guard let data = try run.queryVault(.vaultCertificate, given)["data"] else { return .null }
       let pem = { (text: JSONValue?) in TemplateValue.string(text?.string.map { $0.trimmed() + "\n" } ?? "") }
       var fields = ["Cert": pem(data["certificate"]), "Key": pem(data["private_key"]), "CA": pem(data["issuing_ca"])]
       fields["CAChain"] = .list((data["ca_chain"]?.array ?? []).map(pem))
@@ -66,7 +66,8 @@ extension TemplateRun {
   private static let vaultBytesMax = 64 << 10
 
   /// `given` is a path, and the pairs `key=value` to write there.
-  fileprivate mutating func askVault(_ kind: TemplateQuery.Kind, _ given: [String]) throws(TemplateError) -> JSONValue {
+  fileprivate mutating func queryVault(_ kind: TemplateQuery.Kind, _ given: [String]) throws(TemplateError) -> JSONValue
+  {
     var query = TemplateQuery(kind, given[0].trimmed().trimmed { $0 == "/" })
     guard !query.name.isEmpty, query.name.utf8.count <= TemplateQuery.byteCountMax,
       given.reduce(0, { $0 + $1.utf8.count }) <= Self.vaultBytesMax

@@ -7,17 +7,19 @@ struct TemplateFunction: Sendable {
   /// The allowed number of arguments, checked before `body` is called.
   let counts: ClosedRange<Int>
   /// Whether calls are unmetered, because the work does not grow with the arguments and no new values are created.
-  let isFree: Bool
+  let isUnmetered: Bool
   /// Short-circuits: returns the first argument with this truth value without evaluating the rest.
-  let stopsAt: Bool?
+  let shortCircuitsOn: Bool?
   let body: Body
   /// The work for each byte of its arguments: 1 if they are only copied or compared.
   var byteCost = 1
 
-  init(_ count: Int, to most: Int? = nil, isFree: Bool = false, stopsAt: Bool? = nil, _ body: @escaping Body) {
+  init(
+    _ count: Int, to most: Int? = nil, isUnmetered: Bool = false, shortCircuitsOn: Bool? = nil, _ body: @escaping Body
+  ) {
     counts = count...(most ?? count)
-    self.isFree = isFree
-    self.stopsAt = stopsAt
+    self.isUnmetered = isUnmetered
+    self.shortCircuitsOn = shortCircuitsOn
     self.body = body
   }
 
@@ -97,9 +99,9 @@ struct TemplateFunction: Sendable {
   }()
 
   private static let builtIn: Table = [
-    "and": Self(1, to: .max, isFree: true, stopsAt: false) { given, _ in given[given.count - 1] },
-    "or": Self(1, to: .max, isFree: true, stopsAt: true) { given, _ in given[given.count - 1] },
-    "not": Self(1, isFree: true) { given, _ in .bool(!given[0].isTrue) },
+    "and": Self(1, to: .max, isUnmetered: true, shortCircuitsOn: false) { given, _ in given[given.count - 1] },
+    "or": Self(1, to: .max, isUnmetered: true, shortCircuitsOn: true) { given, _ in given[given.count - 1] },
+    "not": Self(1, isUnmetered: true) { given, _ in .bool(!given[0].isTrue) },
     "eq": Self(2, to: .max) { given, _ throws(TemplateError) in
       for other in given.dropFirst() where try isEqual(given[0], other) { return .bool(true) }
       return .bool(false)
@@ -109,8 +111,8 @@ struct TemplateFunction: Sendable {
     "gt": Self(2) { given, _ throws(TemplateError) in .bool(try isLess(given[1], given[0])) },
     "le": Self(2) { given, _ throws(TemplateError) in .bool(try !isLess(given[1], given[0])) },
     "ge": Self(2) { given, _ throws(TemplateError) in .bool(try !isLess(given[0], given[1])) },
-    "len": Self(1, isFree: true) { given, _ throws(TemplateError) in .integer(Int64(try length(given[0]))) },
-    "index": Self(1, to: .max, isFree: true) { given, run throws(TemplateError) in
+    "len": Self(1, isUnmetered: true) { given, _ throws(TemplateError) in .integer(Int64(try length(given[0]))) },
+    "index": Self(1, to: .max, isUnmetered: true) { given, run throws(TemplateError) in
       var value = given[0]
       for key in given.dropFirst() {
         if case .string(let text) = key { try run.charge(text.utf8.count) }

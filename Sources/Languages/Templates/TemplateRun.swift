@@ -265,16 +265,16 @@ struct TemplateRun {
     var arguments: [TemplateValue] = []
     for operand in operands {
       let argument = try value(of: operand, dot)
-      if function.stopsAt == argument.isTrue { return argument }
-      if !function.isFree { try charge(for: argument, byteCost: function.byteCost) }
-      if !function.isFree, argument.hasBinary, !TemplateFunction.takingBinary.contains(name) {
+      if function.shortCircuitsOn == argument.isTrue { return argument }
+      if !function.isUnmetered { try charge(for: argument, byteCost: function.byteCost) }
+      if !function.isUnmetered, argument.hasBinary, !TemplateFunction.takingBinary.contains(name) {
         throw TemplateError("error calling \(name): \(Self.binaryRefusal)")
       }
       arguments.append(argument)
     }
     do throws(TemplateError) {
       let result = try function.body(arguments, &self)
-      if !function.isFree { try charge(for: result) }
+      if !function.isUnmetered { try charge(for: result) }
       if TemplateFunction.mutators.contains(name) { try store(result, in: operands[0]) }
       return result
     } catch {

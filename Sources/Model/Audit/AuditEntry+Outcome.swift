@@ -7,8 +7,8 @@ import Wire
 /// text.
 extension AuditEntry {
   /// Sets the outcome from the successful reply of an RPC. A check-and-set that changed nothing has such a reply too.
-  public mutating func settle(reply: RawSpan) {
-    guard let method else { return settle(.done) }
+  public mutating func setOutcome(reply: RawSpan) {
+    guard let method else { return setOutcome(.done) }
     let isApplied =
       switch method {
       case .variablesApply: reply.values(at: "Result") == ["ok"]
@@ -16,9 +16,9 @@ extension AuditEntry {
       case .operatorSchedulerSetConfiguration: !isCheckAndSet || reply.values(at: "Updated") == [true]
       default: true
       }
-    guard isApplied else { return settle(.failed, because: "it conflicts with what is stored") }
+    guard isApplied else { return setOutcome(.failed, because: "it conflicts with what is stored") }
     for (label, path) in method.auditedResults { name(label, values: reply.values(at: path)) }
-    settle(.done)
+    setOutcome(.done)
   }
 
   private var isCheckAndSet: Bool { object["cas"] == true }
@@ -28,35 +28,35 @@ extension AuditEntry {
   public static let interruptionPrefix = "session interrupted: "
 
   /// Sets the outcome from the error of an RPC.
-  public mutating func settle(error text: String) {
+  public mutating func setOutcome(error text: String) {
     let bare = Self.withoutPrefixes(text)
     if method == .allocationsExec, bare.hasPrefix(Self.interruptionPrefix) {
-      return settle(.unknown, because: "the session was allowed, and was interrupted before any output")
+      return setOutcome(.unknown, because: "the session was allowed, and was interrupted before any output")
     }
-    if Denial.isDenial(text) { return settle(.refused, because: printable(bare)) }
-    if CodedError(parsing: text)?.status == 403 { return settle(.refused) }
+    if Denial.isDenial(text) { return setOutcome(.refused, because: printable(bare)) }
+    if CodedError(parsing: text)?.status == 403 { return setOutcome(.refused) }
     // A server puts the method's name before the error of its call to the node of a volume.
     let cause = Self.withoutPrefixes(String(bare.trimmingPrefix("\(action) error: ")))
-    guard Self.lostAnswers.contains(where: { cause.hasPrefix($0) }) else { return settle(.failed) }
-    settle(.unknown, because: "the connection or the leadership ended before the answer")
+    guard Self.unknownOutcomePrefixes.contains(where: { cause.hasPrefix($0) }) else { return setOutcome(.failed) }
+    setOutcome(.unknown, because: "the connection or the leadership ended before the answer")
   }
 
   /// Sets the outcome from an HTTP response, when no RPC has determined it.
-  public mutating func settle(status: Int, body: [UInt8]) {
+  public mutating func setOutcome(status: Int, body: [UInt8]) {
     self.status = status
-    guard status >= 300 else { return settle(.done) }
-    settle(error: String(decoding: body.prefix(1024), as: UTF8.self))
+    guard status >= 300 else { return setOutcome(.done) }
+    setOutcome(error: String(decoding: body.prefix(1024), as: UTF8.self))
     if outcome == .failed, status == 401 || status == 403 { outcome = .refused }
   }
 
   /// Sets the outcome. `reason` must not quote the request.
-  public mutating func settle(_ outcome: Outcome, because reason: String = "") {
+  public mutating func setOutcome(_ outcome: Outcome, because reason: String = "") {
     self.outcome = outcome
     self.reason = reason
   }
 
   /// Sets the outcome from the first bytes that a stream has sent back. False if more are needed.
-  mutating func settle(streamHead head: [UInt8]) -> Bool {
+  mutating func setOutcome(streamHead head: [UInt8]) -> Bool {
     var reader = MessagePackReader(head.bytes)
     do throws(WireError) {
       let error: String?
@@ -66,12 +66,12 @@ extension AuditEntry {
       } else {
         error = try StreamPiece(&reader).error?.text
       }
-      if let error { settle(error: error) } else { settle(.done) }
+      if let error { setOutcome(error: error) } else { setOutcome(.done) }
     } catch {
       guard error == .truncated else { return true }
       guard head.count >= Self.streamHeadBytesMax else { return false }
       // No error is this long, so the bytes are output.
-      settle(method == .allocationsExec ? .done : .unknown)
+      setOutcome(method == .allocationsExec ? .done : .unknown)
     }
     return true
   }
@@ -80,7 +80,7 @@ extension AuditEntry {
   static let streamHeadBytesMax = 256 << 10
 
   /// The prefixes of errors after which a write may still have been carried out.
-  private static let lostAnswers = [
+  private static let unknownOutcomePrefixes = [
     "EOF", "i/o timeout", "leadership lost", "No cluster leader: leadership lost", "the connection to the next agent",
     "failed to restore from snapshot: leadership lost before", "leadership transfer timeout", "exit code unknown",
     "the transfer has stalled", "the connection to the server was lost",

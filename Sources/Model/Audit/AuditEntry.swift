@@ -94,7 +94,7 @@ public struct AuditEntry: Hashable, Sendable {
   /// Selects the memory and disk quota that the line counts against.
   public var priority: AuditPriority {
     if outcome == .done { return .change }
-    guard actor.isIdentified else { return .strangerAttempt }
+    guard actor.isIdentified else { return .unauthenticatedAttempt }
     // A request that may have run counts as a change, or a caller could hide an `exec` by disconnecting early.
     return outcome == .open || outcome == .unknown ? .change : .attempt
   }
@@ -177,5 +177,5 @@ public enum AuditPriority: Int, CaseIterable, Hashable, Sendable {
   /// Any other request of a caller with a valid token.
   case attempt
   /// Any other request of an unauthenticated caller.
-  case strangerAttempt
+  case unauthenticatedAttempt
 }

@@ -31,7 +31,7 @@ public struct AuditQueue: Sendable {
   private var bytes = [Int](repeating: 0, count: AuditPriority.allCases.count)
   /// Lines that were dropped since that was last recorded, by priority.
   private var dropped = [Int](repeating: 0, count: AuditPriority.allCases.count)
-  private var strangers = AddressTally()
+  private var unauthenticatedLines = AddressTally()
   private var windowEnd = Instant.start
   /// When to write although no line is new: at the start, and after a failure.
   private var retryAt: Instant? = .start
@@ -44,8 +44,8 @@ public struct AuditQueue: Sendable {
   static let bytesMax = [16 << 20, 2 << 20, 1 << 20]
   static let window = Interval.minutes(1)
   /// The rate limits for unauthenticated callers, per `window`: from one address, and in total.
-  static let strangerLinesPerAddress = 300
-  static let strangerLinesMax = 3000
+  static let unauthenticatedLinesPerAddress = 300
+  static let unauthenticatedLinesMax = 3000
   static let writeTimeMax = Interval.seconds(30)
   static let retryPause = Interval.seconds(2)
 
@@ -56,7 +56,7 @@ public struct AuditQueue: Sendable {
   /// Whether a batch is being written.
   public var isWriting: Bool { writingCount != nil }
 
-  /// When `takeBatch` or `noticeStall` must be called even if no line is added.
+  /// When `takeBatch` or `detectStall` must be called even if no line is added.
   public var deadline: Instant? {
     guard writingCount == nil else { return stallsAt }
     return retryAt ?? (dropped.contains { $0 > 0 } ? windowEnd : nil)
@@ -66,16 +66,18 @@ public struct AuditQueue: Sendable {
   public mutating func add(_ entry: AuditEntry, at now: Moment) {
     if now.instant >= windowEnd { beginWindow(at: now) }
     let priority = entry.priority
-    if priority == .strangerAttempt {
-      guard strangers.total < Self.strangerLinesMax, strangers[entry.address] < Self.strangerLinesPerAddress else {
+    if priority == .unauthenticatedAttempt {
+      guard unauthenticatedLines.total < Self.unauthenticatedLinesMax,
+        unauthenticatedLines[entry.address] < Self.unauthenticatedLinesPerAddress
+      else {
         dropped[priority.rawValue] += 1
         return
       }
-      strangers.add(1, to: entry.address)
+      unauthenticatedLines.add(1, to: entry.address)
     }
     if append(entry.line, priority) { return }
     dropped[priority.rawValue] += 1
-    if priority != .strangerAttempt { lostCount += 1 }
+    if priority != .unauthenticatedAttempt { lostCount += 1 }
   }
 
   /// The lines to write now, after which `written` must be called; nil if there are none, or the disk is not ready.
@@ -100,7 +102,7 @@ public struct AuditQueue: Sendable {
   }
 
   /// Returns true, once, when a batch has taken so long that this is a `failure`.
-  public mutating func noticeStall(at now: Instant) -> Bool {
+  public mutating func detectStall(at now: Instant) -> Bool {
     guard let due = stallsAt, due <= now else { return false }
     stallsAt = nil
     failure = "the disk has not answered for \(GoDuration.text(Self.writeTimeMax))"
@@ -122,7 +124,7 @@ public struct AuditQueue: Sendable {
 
   private mutating func beginWindow(at now: Moment) {
     windowEnd = now.instant + Self.window
-    strangers = AddressTally()
+    unauthenticatedLines = AddressTally()
     for priority in AuditPriority.allCases where dropped[priority.rawValue] > 0 {
       let label = ["changes", "attempts", "attempts_of_strangers"][priority.rawValue]
       var counts = JSONObject()

@@ -4,33 +4,33 @@ import Workload
 
 /// The diagnostics on the deployments of one job.
 struct DeploymentDiagnostics {
-  let tally: JobTally
+  let observed: JobObservations
   let now: ScanClock
 
   /// How much longer than `min_healthy_time` an instance may take to become healthy before it is reported.
-  private static let patience = Interval.seconds(30)
+  private static let gracePeriod = Interval.seconds(30)
 
-  private var isRestart: Bool { tally.job.details?.job.isRestart == true }
+  private var isRestart: Bool { observed.job.details?.job.isRestart == true }
 
   /// A failed deployment. With other `causes` it is reported only if there is a version to revert to.
   func failure(besides causes: [Diagnostic]) -> Diagnostic? {
-    if let failed = tally.rolledBack, let target = failed.rollbackVersion, tally.deployment?.status != .failed {
+    if let failed = observed.rolledBack, let target = failed.rollbackVersion, observed.deployment?.status != .failed {
       let summary = "Version \(failed.jobVersion) failed, and the job went back to version \(target)."
-      var diagnostic = explained(failed, .warning, summary)
+      var diagnostic = failureDiagnostic(failed, .warning, summary)
       diagnostic.remedy = "Correct what changed, and run the job again."
       diagnostic.actions.append(diagnostic.diff(failed.jobVersion))
       return diagnostic
     }
-    guard let failed = tally.deployment, failed.status == .failed, !tally.hasRecovered else { return nil }
+    guard let failed = observed.deployment, failed.status == .failed, !observed.hasRecovered else { return nil }
     if isRestart {
-      var diagnostic = explained(failed, .error, "The rolling restart has stopped.")
+      var diagnostic = failureDiagnostic(failed, .error, "The rolling restart has stopped.")
       let again = diagnostic.command("job restart -rolling", diagnostic.jobID)
       diagnostic.remedy = "The instances that it has not reached keep running. Remove the cause, and run: \(again)"
       return diagnostic
     }
-    let stable = tally.job.details?.stableVersion
+    let stable = observed.job.details?.stableVersion
     guard stable != nil || causes.isEmpty else { return nil }
-    var diagnostic = explained(failed, .error, "The deployment of version \(failed.jobVersion) failed.")
+    var diagnostic = failureDiagnostic(failed, .error, "The deployment of version \(failed.jobVersion) failed.")
     guard let stable else {
       diagnostic.remedy = "Correct the job, and run it again."
       diagnostic.actions.append(diagnostic.edit)
@@ -47,13 +47,14 @@ struct DeploymentDiagnostics {
     return diagnostic
   }
 
-  private func explained(_ failed: Deployment, _ severity: Diagnostic.Severity, _ summary: String) -> Diagnostic {
-    var diagnostic = about(failed, .deploymentFailed, severity, summary)
+  private func failureDiagnostic(_ failed: Deployment, _ severity: Diagnostic.Severity, _ summary: String) -> Diagnostic
+  {
+    var diagnostic = makeDiagnostic(failed, .deploymentFailed, severity, summary)
     if failed.wasFailedByHand {
       diagnostic.cause = "Somebody marked it as failed."
       diagnostic.severity = .warning
-    } else if let culprit = tally.culprit {
-      blame(culprit, in: &diagnostic)
+    } else if let blockingAllocation = observed.blockingAllocation {
+      setCause(blockingAllocation, in: &diagnostic)
     } else if failed.statusDescription.hasPrefix("Failed due to progress deadline") {
       diagnostic.cause = "No further instance became healthy within its progress_deadline."
     } else {
@@ -63,7 +64,7 @@ struct DeploymentDiagnostics {
   }
 
   /// Says why the allocation is not healthy.
-  private func blame(_ allocation: Allocation, in diagnostic: inout Diagnostic) {
+  private func setCause(_ allocation: Allocation, in diagnostic: inout Diagnostic) {
     if let taskProblem = TaskProblem.all(in: allocation, at: now).first {
       diagnostic.cause = sentences(taskProblem.summary, taskProblem.detail)
       return taskProblem.attach(to: &diagnostic)
@@ -90,34 +91,37 @@ struct DeploymentDiagnostics {
   /// A deployment that waits for an operator, or for an instance that does not become healthy. The second is left out
   /// if another diagnostic explains it.
   func wait(isExplained: Bool) -> Diagnostic? {
-    guard let deployment = tally.deployment, !deployment.status.isFinal else { return nil }
+    guard let deployment = observed.deployment, !deployment.status.isFinal else { return nil }
     let version = deployment.jobVersion
     let groups = deployment.groups.values
     let healthy = groups.reduce(0) { $0 &+ $1.healthy }
     let total = groups.reduce(0) { $0 &+ $1.desiredTotal }
     let progress = total > 1 ? "\(healthy) of \(total) instances \(healthy == 1 ? "is" : "are") healthy." : ""
     if deployment.status == .paused {
-      var diagnostic = about(deployment, .deploymentPaused, .notice, "The deployment of version \(version) is paused.")
+      var diagnostic = makeDiagnostic(
+        deployment, .deploymentPaused, .notice, "The deployment of version \(version) is paused.")
       diagnostic.cause = progress
       diagnostic.remedy = "Resume it to go on, or fail it to give it up."
       diagnostic.actions = [diagnostic.change(.resume, "Resume"), diagnostic.change(.fail, "Fail")]
       return diagnostic
     }
-    if !tally.hasFailingCanary, let diagnostic = canary(deployment) { return diagnostic }
-    guard !isExplained, let culprit = tally.culprit, isOverdue(culprit) else { return nil }
+    if !observed.hasFailingCanary, let diagnostic = canary(deployment) { return diagnostic }
+    guard !isExplained, let blockingAllocation = observed.blockingAllocation, isOverdue(blockingAllocation) else {
+      return nil
+    }
     // A client sets deployment health only once, so the deployment will fail. That matters only if the job then
     // reverts.
-    let isLate = tally.hasRecovered && culprit.health?.isHealthy == false
-    let reverts = groups.contains(where: \.autoRevert) && tally.job.details?.stableVersion != nil
+    let isLate = observed.hasRecovered && blockingAllocation.health?.isHealthy == false
+    let reverts = groups.contains(where: \.autoRevert) && observed.job.details?.stableVersion != nil
     if isLate, !reverts { return nil }
     let subject = isRestart ? "The rolling restart" : "The deployment of version \(version)"
-    var diagnostic = about(deployment, .deploymentStuck, .warning, "\(subject) is stuck.")
-    blame(culprit, in: &diagnostic)
+    var diagnostic = makeDiagnostic(deployment, .deploymentStuck, .warning, "\(subject) is stuck.")
+    setCause(blockingAllocation, in: &diagnostic)
     if isLate { diagnostic.cause = "Its instances work now, but not all did in time, so auto_revert will undo it." }
     diagnostic.cause = sentences(diagnostic.cause, progress)
-    diagnostic.since = culprit.createTime.unixMilliseconds
+    diagnostic.since = blockingAllocation.createTime.unixMilliseconds
     diagnostic.remedy = "Look at that instance. Correct the job and run it again, or fail the deployment."
-    diagnostic.expect(
+    diagnostic.setNextEvent(
       "Fails", at: groups.map(\.requireProgressBy).filter { !$0.isZero }.map(\.wall).filter { $0 > now.wall }.min())
     if version > 0 { diagnostic.actions.append(diagnostic.diff(version)) }
     diagnostic.actions.append(diagnostic.change(.fail, "Fail"))
@@ -127,7 +131,7 @@ struct DeploymentDiagnostics {
   private func isOverdue(_ allocation: Allocation) -> Bool {
     if allocation.isTerminal { return false }
     let needed = allocation.group?.update?.minHealthyTime ?? .zero
-    return allocation.health?.isHealthy == false || now - allocation.createTime > needed + Self.patience
+    return allocation.health?.isHealthy == false || now - allocation.createTime > needed + Self.gracePeriod
   }
 
   private func canary(_ deployment: Deployment) -> Diagnostic? {
@@ -141,7 +145,7 @@ struct DeploymentDiagnostics {
       count == 1
       ? "The canary of version \(version) is healthy, and waits for promotion."
       : "The \(count) canaries of version \(version) are healthy, and wait for promotion."
-    var diagnostic = about(deployment, .canary, .notice, summary)
+    var diagnostic = makeDiagnostic(deployment, .canary, .notice, summary)
     diagnostic.cause = "Until then the earlier version keeps running."
     diagnostic.remedy = "Promote to update all instances, or fail the deployment to keep them as they are."
     diagnostic.actions = [
@@ -150,10 +154,10 @@ struct DeploymentDiagnostics {
     return diagnostic
   }
 
-  private func about(
+  private func makeDiagnostic(
     _ deployment: Deployment, _ kind: Diagnostic.Kind, _ severity: Diagnostic.Severity, _ summary: String
   ) -> Diagnostic {
-    var diagnostic = tally.diagnostic(kind, severity, summary)
+    var diagnostic = observed.diagnostic(kind, severity, summary)
     diagnostic.deploymentID = "\(deployment.id)"
     diagnostic.since = deployment.modifyTime.unixMilliseconds
     return diagnostic

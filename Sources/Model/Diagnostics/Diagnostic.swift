@@ -163,7 +163,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
   }
 
   /// Sets `next` and `nextAt`, unless there is no time.
-  mutating func expect(_ event: String, at time: WallTime?) {
+  mutating func setNextEvent(_ event: String, at time: WallTime?) {
     guard let time, time.unixMilliseconds > 0 else { return }
     next = event
     nextAt = time.unixMilliseconds
@@ -179,12 +179,12 @@ public struct Diagnostic: Record, Hashable, Sendable {
 
 extension [Diagnostic] {
   /// Diagnostics with the same text are merged once there are this many.
-  private static let alikeMin = 3
+  private static let mergeThreshold = 3
 
   /// Merges diagnostics with the same text, keeping the order. Tasks that have run are not merged, because only their
   /// logs tell why each has ended.
-  var mergingAlike: [Diagnostic] {
-    func likeness(_ diagnostic: Diagnostic) -> [String]? {
+  var mergingDuplicates: [Diagnostic] {
+    func mergeKey(_ diagnostic: Diagnostic) -> [String]? {
       guard [.unplaced, .stalled, .crashing].contains(diagnostic.kind), diagnostic.run.isEmpty else { return nil }
       return [
         diagnostic.kind.rawValue, diagnostic.severity.rawValue, diagnostic.summary, diagnostic.cause, diagnostic.remedy,
@@ -192,10 +192,10 @@ extension [Diagnostic] {
     }
     var positions: [[String]: [Int]] = [:]
     for (position, diagnostic) in enumerated() {
-      if let words = likeness(diagnostic) { positions[words, default: []].append(position) }
+      if let words = mergeKey(diagnostic) { positions[words, default: []].append(position) }
     }
     return enumerated().compactMap { position, diagnostic in
-      guard let same = likeness(diagnostic).flatMap({ positions[$0] }), same.count >= Self.alikeMin else {
+      guard let same = mergeKey(diagnostic).flatMap({ positions[$0] }), same.count >= Self.mergeThreshold else {
         return diagnostic
       }
       guard position == same[0] else { return nil }

@@ -11,8 +11,8 @@ import Workload
 public struct DiagnosticScan {
   private let rights: Rights
   private let now: WallTime
-  private var jobs: [JobKey: JobTally] = [:]
-  private var nodes: [NodeTally] = []
+  private var jobs: [JobKey: JobObservations] = [:]
+  private var nodes: [NodeObservations] = []
   private var nodePositions: [RecordID<NodeProfile>: Int] = [:]
   /// The nodes whose clients report failing checks, regardless of the caller's rights.
   private var reportingNodes: Set<RecordID<NodeProfile>> = []
@@ -27,12 +27,12 @@ public struct DiagnosticScan {
 
   /// Ignored without `node:read`.
   public mutating func add(_ node: NodeOutline) {
-    guard let id = RecordID<NodeProfile>(node.node.spelledID) else { return }
+    guard let id = RecordID<NodeProfile>(node.node.idAsRegistered) else { return }
     if node.node.attribute(ServersChanged.attribute.name) != nil { reportingNodes.insert(id) }
     guard rights.allows(.read, on: .node) else { return }
     effort += Self.rowEffort
     nodePositions[id] = nodes.count
-    nodes.append(NodeTally(node))
+    nodes.append(NodeObservations(node))
     // A node that is down has a diagnostic of its own, and its last report may be stale.
     guard node.node.status != Node.down, let text = node.node.attribute(Expiry.attribute) else { return }
     add(expiries: text, of: node.node.name)
@@ -48,7 +48,9 @@ public struct DiagnosticScan {
   /// `list-jobs` shows the job's row, and `read-job` also its diagnostics, services and activity.
   public mutating func add(_ job: JobOutline) {
     effort += Self.rowEffort
-    if rights.allows(anyOf: [.listJobs, .readJob], in: job.key.namespace) { jobs[job.key] = JobTally(job, at: now) }
+    if rights.allows(anyOf: [.listJobs, .readJob], in: job.key.namespace) {
+      jobs[job.key] = JobObservations(job, at: now)
+    }
   }
 
   /// A row is also sorted, sent and compared, which costs about as much as looking at this many allocations.
@@ -71,19 +73,19 @@ public struct DiagnosticScan {
     effort += 1
     let position = allocation.nodeID.flatMap { nodePositions[$0] }
     if let position { nodes[position].add(allocation) }
-    guard let tally = jobs[allocation.jobKey] else { return }
+    guard let observed = jobs[allocation.jobKey] else { return }
     let isReadable = { [rights] in rights.allows(.readJob, in: allocation.jobKey.namespace) }
-    if let position, !nodes[position].unhealthyDrivers.isEmpty, !tally.job.isStopped, isReadable() {
+    if let position, !nodes[position].unhealthyDrivers.isEmpty, !observed.job.isStopped, isReadable() {
       nodes[position].recordDrivers(
-        of: allocation, job: tally.job.parentID.isEmpty ? tally.job.key.id : tally.job.parentID)
+        of: allocation, job: observed.job.parentID.isEmpty ? observed.job.key.id : observed.job.parentID)
     }
     // Nomad's clients say nothing more about an allocation that once was unhealthy.
     let isHealthUnknown =
       allocation.health?.isHealthy == false && allocation.nodeID.map(reportingNodes.contains) != true
-    tally.add(allocation, isHealthUnknown: isHealthUnknown)
-    if let position, nodes[position].row.isSilent, !allocation.isTerminal { tally.isOnSilentNode = true }
+    observed.add(allocation, isHealthUnknown: isHealthUnknown)
+    if let position, nodes[position].row.isSilent, !allocation.isTerminal { observed.isOnSilentNode = true }
     if !allocation.failingChecks.isEmpty, !allocation.isTerminal, isReadable() {
-      tally.addFailingServices(of: allocation)
+      observed.addFailingServices(of: allocation)
     }
     if !allocation.isTerminal { totals.allocations += 1 }
   }
@@ -117,12 +119,12 @@ public struct DiagnosticScan {
     let (all, top) = linkChildren()
     let directory = NodeDirectory(nodes, positions: nodePositions)
     let nodes = nodesByName
-    func isReadable(_ tally: JobTally) -> Bool { rights.allows(.readJob, in: tally.job.key.namespace) }
+    func isReadable(_ observed: JobObservations) -> Bool { rights.allows(.readJob, in: observed.job.key.namespace) }
 
-    var diagnostics = jobDiagnostics(on: top.filter(isReadable), directory).mergingAlike
+    var diagnostics = jobDiagnostics(on: top.filter(isReadable), directory).mergingDuplicates
     // Without a leader no node can join, and an empty state may only be one that has not been read yet.
     if withNodes, rights.allows(.read, on: .node), cluster.state == .ready || !nodes.isEmpty {
-      diagnostics = NodeTally.diagnostics(on: nodes) + diagnostics
+      diagnostics = NodeObservations.diagnostics(on: nodes) + diagnostics
     }
     diagnostics += Expiry.diagnostics(on: expiries, at: now)
     diagnostics.sort { ($0.severity.rank, $0.subject) < ($1.severity.rank, $1.subject) }
@@ -153,41 +155,45 @@ public struct DiagnosticScan {
     let directory = NodeDirectory(nodes, positions: nodePositions)
     var diagnostics = [cluster.diagnostic, Overview.diagnostic(on: backups)].compactMap { $0 }
     diagnostics += Expiry.diagnostics(on: expiries, at: now)
-    diagnostics += NodeTally.diagnostics(on: nodesByName, merging: false)
+    diagnostics += NodeObservations.diagnostics(on: nodesByName, merging: false)
     diagnostics += jobDiagnostics(on: top, directory)
     return HealthReport(diagnostics, jobs: top)
   }
 
   /// An alternative to `finish` that returns the part of `healthReport` for each job, which is empty for a run that has
-  /// a parent. Without a write, its kinds and severities stay the same for `steadyFor` of the job and of its runs; nil
+  /// a parent. Without a write, its kinds and severities stay the same for `unchangedFor` of the job and of its runs; nil
   /// means for ever.
   ///
   /// Kinds and severities depend only on the nodes of allocations that are unhealthy or whose job has a volume, and on
   /// no service or claim. `HealthLedger` relies on that.
-  public func healthOfJobs() -> [(job: JobKey, report: HealthReport, steadyFor: Interval?)] {
+  public func healthOfJobs() -> [(job: JobKey, report: HealthReport, unchangedFor: Interval?)] {
     let (all, top) = linkChildren()
     let directory = NodeDirectory(nodes, positions: nodePositions)
     var reports: [JobKey: HealthReport] = [:]
-    for tally in top { reports[tally.job.key] = HealthReport(jobDiagnostics(on: [tally], directory), jobs: [tally]) }
-    return all.map { ($0.job.key, reports[$0.job.key] ?? HealthReport([], jobs: []), $0.now.steadyFor) }
+    for observed in top {
+      reports[observed.job.key] = HealthReport(jobDiagnostics(on: [observed], directory), jobs: [observed])
+    }
+    return all.map { ($0.job.key, reports[$0.job.key] ?? HealthReport([], jobs: []), $0.now.unchangedFor) }
   }
 
   /// A run that has ended, and whose parent was purged, needs nobody's attention.
-  private func jobDiagnostics(on top: [JobTally], _ directory: NodeDirectory) -> [Diagnostic] {
-    top.filter { $0.job.parentID.isEmpty || $0.job.isParent || !$0.job.type.ends || $0.isLive || $0.awaitsPlacement }
-      .flatMap { JobDiagnostics(tally: $0, nodes: directory).all }
+  private func jobDiagnostics(on top: [JobObservations], _ directory: NodeDirectory) -> [Diagnostic] {
+    top.filter {
+      $0.job.parentID.isEmpty || $0.job.isParent || !$0.job.type.runsToCompletion || $0.isLive || $0.awaitsPlacement
+    }
+    .flatMap { JobDiagnostics(observed: $0, nodes: directory).all }
   }
 
-  private var nodesByName: [NodeTally] { nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) } }
+  private var nodesByName: [NodeObservations] { nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) } }
 
   /// Links each child job to its parent. Returns all jobs sorted by key, and the top-level jobs among them.
-  private func linkChildren() -> (all: [JobTally], top: [JobTally]) {
+  private func linkChildren() -> (all: [JobObservations], top: [JobObservations]) {
     let all = jobs.values.sorted { $0.job.key < $1.job.key }
-    let top = all.filter { tally in
-      guard let parent = jobs[JobKey(namespace: tally.job.key.namespace, id: tally.job.parentID)],
-        parent.job.isParent, !tally.job.isParent
+    let top = all.filter { observed in
+      guard let parent = jobs[JobKey(namespace: observed.job.key.namespace, id: observed.job.parentID)],
+        parent.job.isParent, !observed.job.isParent
       else { return true }
-      parent.children.append(tally)
+      parent.children.append(observed)
       return false
     }
     return (all, top)

@@ -20,7 +20,7 @@ public struct HealthReport: Sendable {
   /// By namespace and ID, without stopped jobs.
   public let runs: [Runs]
 
-  init(_ diagnostics: [Diagnostic], jobs: [JobTally]) {
+  init(_ diagnostics: [Diagnostic], jobs: [JobObservations]) {
     self.diagnostics = (0...2).flatMap { rank in diagnostics.filter { $0.severity.rank == rank } }
     runs = jobs.filter { $0.job.isParent && !$0.job.isStopped }.map { parent in
       let success = parent.runs.first { $0.hasSucceeded }?.endedAt
@@ -29,7 +29,7 @@ public struct HealthReport: Sendable {
   }
 }
 
-extension JobTally {
+extension JobObservations {
   /// When a finished run ended. A node reports its ended allocations again whenever it registers, so the time of their
   /// last change is only an upper bound.
   var endedAt: WallTime? {

@@ -5,41 +5,41 @@ import Workload
 /// The diagnostics on one job. A problem gets one diagnostic, at its cause: a deployment that is held up by a crash has
 /// none.
 struct JobDiagnostics {
-  let tally: JobTally
+  let observed: JobObservations
   let nodes: NodeDirectory
 
-  private var now: ScanClock { tally.now }
-  private var job: JobOutline { tally.job }
+  private var now: ScanClock { observed.now }
+  private var job: JobOutline { observed.job }
 
   var all: [Diagnostic] {
     guard !job.isStopped else { return [] }
     if job.isParent { return [failedRuns, waitingRun ?? overdueRun].compactMap { $0 } }
-    var causes = unplaced + tally.groups.flatMap(taskProblems) + tally.groups.compactMap(unserved)
-    causes += tally.groups.compactMap(outOfReach)
-    let deployments = DeploymentDiagnostics(tally: tally, now: now)
+    var causes = unplaced + observed.groups.flatMap(taskProblems) + observed.groups.compactMap(notServing)
+    causes += observed.groups.compactMap(disconnectedInstances)
+    let deployments = DeploymentDiagnostics(observed: observed, now: now)
     if let failure = deployments.failure(besides: causes) {
-      if !failure.allocationID.isEmpty, !tally.hasRelapse {
+      if !failure.allocationID.isEmpty, !observed.hasFailedAfterHealthy {
         causes.removeAll {
           [.crashing, .serviceUnhealthy, .checksFailing].contains($0.kind) && $0.deploymentID == failure.deploymentID
         }
       }
       causes.append(failure)
     }
-    if causes.isEmpty, let nowhere { causes = [nowhere] }
-    let warnings = tally.groups.flatMap { [memoryKill(in: $0), changedVolume(of: $0), templateGap(in: $0)] }
+    if causes.isEmpty, let systemJobWithoutInstances { causes = [systemJobWithoutInstances] }
+    let warnings = observed.groups.flatMap { [memoryKill(in: $0), changedVolume(of: $0), incompleteTemplate(in: $0)] }
     return causes + (warnings + [deployments.wait(isExplained: !causes.isEmpty)]).compactMap { $0 }
   }
 
   // MARK: Placement
 
   private var unplaced: [Diagnostic] {
-    guard let (evaluation, groups) = tally.unplaced else { return [] }
+    guard let (evaluation, groups) = observed.unplaced else { return [] }
     return groups.map { name, metric in
-      let group = tally.groups.first { $0.name == name }
+      let group = observed.groups.first { $0.name == name }
       let missing = metric.unplacedCount(of: job.type)
       let wanted = max(missing, group?.count ?? (group?.live ?? 0) + missing)
       let summary = summary(missing, of: wanted, in: name, areAdded: group?.live ?? 0 >= wanted)
-      var diagnostic = tally.diagnostic(.unplaced, group?.running ?? 0 > 0 ? .warning : .error, summary)
+      var diagnostic = observed.diagnostic(.unplaced, group?.running ?? 0 > 0 ? .warning : .error, summary)
       diagnostic.group = name
       diagnostic.since = evaluation.createTime.unixMilliseconds
       // The scheduler's reason begins with counts that `summary` already gives, so only the rest is used.
@@ -47,15 +47,15 @@ struct JobDiagnostics {
       diagnostic.remedy = remedy(forOversized: name, metric) ?? Self.remedy(for: metric)
       diagnostic.actions = [diagnostic.edit]
       if let node = nodes.unavailable(namedIn: metric.reason) { _ = suggestReactivation(node, in: &diagnostic) }
-      blameVolume(in: &diagnostic)
+      setVolumeCause(in: &diagnostic)
       return diagnostic
     }
   }
 
   /// The scheduler records no failure for a system job that has lost its last node, or whose instance was stopped.
-  private var nowhere: Diagnostic? {
-    guard let since = tally.nowhereSince else { return nil }
-    var diagnostic = tally.diagnostic(.unplaced, .error, "It runs on no node.")
+  private var systemJobWithoutInstances: Diagnostic? {
+    guard let since = observed.withoutInstancesSince else { return nil }
+    var diagnostic = observed.diagnostic(.unplaced, .error, "It runs on no node.")
     diagnostic.since = since.unixMilliseconds
     diagnostic.cause = "No node that takes work suits it, or its instances were stopped by hand."
     diagnostic.remedy = "Retry places it, or says what the nodes lack."
@@ -66,7 +66,7 @@ struct JobDiagnostics {
 
   /// `areAdded`: the group has all its instances, and these are canaries or replacements.
   private func summary(_ missing: Int, of wanted: Int, in group: String, areAdded: Bool) -> String {
-    let whose = tally.groups.count > 1 ? " of group \(group)" : ""
+    let whose = observed.groups.count > 1 ? " of group \(group)" : ""
     if job.type.runsEverywhere {
       let subject = whose.isEmpty ? "It" : "Group \(group)"
       return subject
@@ -116,18 +116,19 @@ struct JobDiagnostics {
 
   // MARK: Tasks
 
-  private func taskProblems(of group: JobTally.Group) -> [Diagnostic] {
+  private func taskProblems(of group: JobObservations.Group) -> [Diagnostic] {
     var found = group.taskProblems
-    if let gap = group.gap {
-      for taskProblem in TaskProblem.all(in: gap.newest, at: now) {
+    if let unreplacedFailures = group.unreplacedFailures {
+      for taskProblem in TaskProblem.all(in: unreplacedFailures.newest, at: now) {
         let live = found[taskProblem.task].flatMap { $0.newest.isWaiting ? nil : $0 }
-        found[taskProblem.task] = (live?.newest ?? taskProblem, (live?.count ?? 0) + gap.count)
+        found[taskProblem.task] = (live?.newest ?? taskProblem, (live?.count ?? 0) + unreplacedFailures.count)
       }
-    } else if found.isEmpty, let culprit = tally.culprit, culprit.groupName == group.name, isDeploying(culprit),
-      culprit.clientStatus == .failed, culprit.nextAllocation == nil
+    } else if found.isEmpty, let blockingAllocation = observed.blockingAllocation,
+      blockingAllocation.groupName == group.name, isDeploying(blockingAllocation),
+      blockingAllocation.clientStatus == .failed, blockingAllocation.nextAllocation == nil
     {
-      // A failed canary does not show up in `gap`, because the group still has its full count.
-      for taskProblem in TaskProblem.all(in: culprit, at: now) { found[taskProblem.task] = (taskProblem, 1) }
+      // A failed canary does not show up in `unreplacedFailures`, because the group still has its full count.
+      for taskProblem in TaskProblem.all(in: blockingAllocation, at: now) { found[taskProblem.task] = (taskProblem, 1) }
     } else if found.isEmpty, group.starting > 0, let replaced = group.replaced,
       now - replaced.modifyTime < TaskProblem.probation
     {
@@ -138,24 +139,24 @@ struct JobDiagnostics {
   }
 
   private func isDeploying(_ allocation: Allocation) -> Bool {
-    tally.deployment.map { !$0.status.isFinal && $0.id == allocation.deploymentID } ?? false
+    observed.deployment.map { !$0.status.isFinal && $0.id == allocation.deploymentID } ?? false
   }
 
-  private func diagnostic(on taskProblem: TaskProblem, count: Int, in group: JobTally.Group) -> Diagnostic {
+  private func diagnostic(on taskProblem: TaskProblem, count: Int, in group: JobObservations.Group) -> Diagnostic {
     var isMild = taskProblem.isWaiting || group.running > 0
     if case .probation = taskProblem.phase, taskProblem.restarts == 1 { isMild = true }
-    var diagnostic = tally.diagnostic(
+    var diagnostic = observed.diagnostic(
       taskProblem.isWaiting ? .stalled : .crashing, isMild ? .warning : .error, taskProblem.summary)
     taskProblem.attach(to: &diagnostic)
     diagnostic.deploymentID = taskProblem.allocation.deploymentID?.description ?? ""
     diagnostic.since = taskProblem.since.unixMilliseconds
     diagnostic.remedy = taskProblem.remedy
-    let all = max(count, group.count ?? group.live + (group.gap?.count ?? 0))
+    let all = max(count, group.count ?? group.live + (group.unreplacedFailures?.count ?? 0))
     var spread = count == all ? "All \(all) instances are affected." : "This affects \(count) of \(all) instances."
     if all == 1 { spread = "" }
     let stable = isDeploying(taskProblem.allocation) ? job.details?.stableVersion : nil
     if stable != nil {
-      let version = tally.version
+      let version = observed.version
       let isCanary = taskProblem.allocation.health?.isCanary == true
       spread =
         isCanary ? "It is a canary of version \(version)." : sentences("This began with version \(version).", spread)
@@ -164,16 +165,16 @@ struct JobDiagnostics {
     if let driver = unhealthyDriver(behind: taskProblem) {
       // The task's attempts say nothing here, and a system job is placed again when the driver returns.
       diagnostic.cause = sentences("The driver \(driver) is not healthy on that node.", spread)
-      diagnostic.remedy = NodeTally.remedy(forDriver: driver)
+      diagnostic.remedy = NodeObservations.remedy(forDriver: driver)
     }
     switch taskProblem.phase {
     case .restarting(let time):
-      diagnostic.expect("Next try", at: time)
+      diagnostic.setNextEvent("Next try", at: time)
       // Only this form of a restart reaches a task that is not running.
       let restart = diagnostic.command("alloc restart -all-tasks", diagnostic.allocationID.shortID)
       diagnostic.actions.append(Diagnostic.Action(.restart, "Retry", restart))
-    case .failed where taskProblem.allocation.nextAllocation == nil && !taskProblem.allocation.wasCutShort:
-      diagnostic.expect("Next try", at: tally.nextAttempt)
+    case .failed where taskProblem.allocation.nextAllocation == nil && !taskProblem.allocation.wasStoppedByDeadline:
+      diagnostic.setNextEvent("Next try", at: observed.nextAttempt)
       if job.type == .system, taskProblem.ranAt != nil {
         diagnostic.remedy += #" With restart { mode = "delay" }, a system job keeps trying."#
       }
@@ -182,7 +183,7 @@ struct JobDiagnostics {
     case .failed, .probation, .waiting: break
     }
     diagnostic.actions +=
-      stable.map { [diagnostic.diff(tally.version), diagnostic.revert(to: $0)] } ?? [diagnostic.edit]
+      stable.map { [diagnostic.diff(observed.version), diagnostic.revert(to: $0)] } ?? [diagnostic.edit]
     return diagnostic
   }
 
@@ -195,9 +196,9 @@ struct JobDiagnostics {
   }
 
   /// A task that runs again is no longer crashing, but its limit is still too low.
-  private func memoryKill(in group: JobTally.Group) -> Diagnostic? {
+  private func memoryKill(in group: JobObservations.Group) -> Diagnostic? {
     guard let kill = group.memoryKill, group.taskProblems[kill.task] == nil else { return nil }
-    var diagnostic = tally.diagnostic(.outOfMemory, .warning, kill.summary)
+    var diagnostic = observed.diagnostic(.outOfMemory, .warning, kill.summary)
     kill.attach(to: &diagnostic)
     diagnostic.since = kill.lastAt.unixMilliseconds
     diagnostic.cause = sentences(kill.detail, "It is running again.")
@@ -206,10 +207,10 @@ struct JobDiagnostics {
     return diagnostic
   }
 
-  private func outOfReach(in group: JobTally.Group) -> Diagnostic? {
-    guard group.outOfReach > 0, let allocation = group.unknown?.example else { return nil }
-    let summary = "The state of \(counted(group.outOfReach, "instance")) is unknown."
-    var diagnostic = tally.diagnostic(.instancesUnknown, group.running > 0 ? .warning : .error, summary)
+  private func disconnectedInstances(in group: JobObservations.Group) -> Diagnostic? {
+    guard group.disconnectedInstances > 0, let allocation = group.unknown?.example else { return nil }
+    let summary = "The state of \(counted(group.disconnectedInstances, "instance")) is unknown."
+    var diagnostic = observed.diagnostic(.instancesUnknown, group.running > 0 ? .warning : .error, summary)
     diagnostic.setAllocation(allocation)
     diagnostic.since = allocation.modifyTime.unixMilliseconds
     diagnostic.cause = "The node \(allocation.nodeName) is disconnected, and the group's disconnect block waits for it."
@@ -218,9 +219,9 @@ struct JobDiagnostics {
     return diagnostic
   }
 
-  private func templateGap(in group: JobTally.Group) -> Diagnostic? {
+  private func incompleteTemplate(in group: JobObservations.Group) -> Diagnostic? {
     guard let allocation = group.incomplete, let problem = allocation.templateProblem else { return nil }
-    var diagnostic = tally.diagnostic(.templateIncomplete, .warning, problem.asSentence)
+    var diagnostic = observed.diagnostic(.templateIncomplete, .warning, problem.asSentence)
     diagnostic.setAllocation(allocation)
     diagnostic.cause = "The task runs without that value, or with an old one."
     diagnostic.remedy =
@@ -241,7 +242,7 @@ struct JobDiagnostics {
     case .probation: return sentences(past, "It is running again, for now.")
     case .failed where taskProblem.allocation.nextAllocation != nil:
       return sentences(past, "Its replacement is starting.")
-    case .failed where tally.nextAttempt == nil && tally.unplaced == nil:
+    case .failed where observed.nextAttempt == nil && observed.unplaced == nil:
       return sentences(past, "It will not be tried again by itself.")
     case .failed, .restarting, .waiting: return past
     }
@@ -249,11 +250,11 @@ struct JobDiagnostics {
 
   // MARK: Services
 
-  private func unserved(in group: JobTally.Group) -> Diagnostic? {
-    guard let (allocation, count) = group.unserved, let taskProblem = allocation.serviceProblem else {
+  private func notServing(in group: JobObservations.Group) -> Diagnostic? {
+    guard let (allocation, count) = group.notServing, let taskProblem = allocation.serviceProblem else {
       return outage(of: group)
     }
-    let whose = tally.groups.count > 1 ? " of group \(group.name)" : ""
+    let whose = observed.groups.count > 1 ? " of group \(group.name)" : ""
     let subject = group.live == 1 ? "The instance" : "\(count) of \(group.live) instances"
     if let task = allocation.pausedTask { return paused(task, of: allocation, in: group) }
     if let check = allocation.checkProblem {
@@ -261,7 +262,7 @@ struct JobDiagnostics {
       return failingChecks(summary, check, of: allocation, in: group)
     }
     let summary = "\(subject)\(whose) \(count == 1 ? "is" : "are") not healthy in Consul."
-    var diagnostic = tally.diagnostic(.serviceUnhealthy, group.running > 0 ? .warning : .error, summary)
+    var diagnostic = observed.diagnostic(.serviceUnhealthy, group.running > 0 ? .warning : .error, summary)
     diagnostic.setAllocation(allocation)
     diagnostic.deploymentID = allocation.deploymentID?.description ?? ""
     diagnostic.since = allocation.modifyTime.unixMilliseconds
@@ -273,9 +274,9 @@ struct JobDiagnostics {
     return diagnostic
   }
 
-  private func paused(_ task: String, of allocation: Allocation, in group: JobTally.Group) -> Diagnostic {
+  private func paused(_ task: String, of allocation: Allocation, in group: JobObservations.Group) -> Diagnostic {
     let summary = "The container of task \(task.asClause) is paused on \(allocation.nodeName)."
-    var diagnostic = tally.diagnostic(.containerPaused, group.running > 0 ? .warning : .error, summary)
+    var diagnostic = observed.diagnostic(.containerPaused, group.running > 0 ? .warning : .error, summary)
     diagnostic.setAllocation(allocation)
     diagnostic.since = allocation.modifyTime.unixMilliseconds
     diagnostic.cause = "Somebody has paused it through its engine, so it does no work and answers no request."
@@ -286,14 +287,15 @@ struct JobDiagnostics {
   }
 
   /// Starting instances get a grace period, unless the group has served before and now has no serving instance.
-  private func outage(of group: JobTally.Group) -> Diagnostic? {
+  private func outage(of group: JobObservations.Group) -> Diagnostic? {
     let isDown = group.running + group.crashing == 0
     // A deployment that is held up has a diagnostic of its own.
     let overdue = group.overdue.flatMap { isDeploying($0) ? nil : $0 }
-    guard let allocation = (isDown ? group.awaited : nil) ?? overdue, let check = allocation.failingChecks.first else {
+    guard let allocation = (isDown ? group.awaitingChecks : nil) ?? overdue, let check = allocation.failingChecks.first
+    else {
       return nil
     }
-    let whose = tally.groups.count > 1 ? " of group \(group.name)" : ""
+    let whose = observed.groups.count > 1 ? " of group \(group.name)" : ""
     let problem = "\(check.check.quoted) of the service \(check.service.quoted): \(check.problem)"
     let summary =
       isDown ? "No instance\(whose) passes its checks yet." : "An instance\(whose) does not pass its checks yet."
@@ -303,17 +305,19 @@ struct JobDiagnostics {
     return diagnostic
   }
 
-  private func failingChecks(_ summary: String, _ check: String, of allocation: Allocation, in group: JobTally.Group)
+  private func failingChecks(
+    _ summary: String, _ check: String, of allocation: Allocation, in group: JobObservations.Group
+  )
     -> Diagnostic
   {
-    var diagnostic = tally.diagnostic(.checksFailing, group.running > 0 ? .warning : .error, summary)
+    var diagnostic = observed.diagnostic(.checksFailing, group.running > 0 ? .warning : .error, summary)
     diagnostic.setAllocation(allocation)
     diagnostic.deploymentID = allocation.deploymentID?.description ?? ""
     diagnostic.since = (allocation.failingChecks.first?.since ?? allocation.modifyTime).unixMilliseconds
     let isCanary = allocation.health?.isCanary == true && isDeploying(allocation)
     diagnostic.cause = sentences(
       "On \(allocation.nodeName), the check \(check.asClause).",
-      isCanary ? "It is a canary of version \(tally.version)." : "")
+      isCanary ? "It is a canary of version \(observed.version)." : "")
     diagnostic.remedy = "Read the check's output and the logs, and correct the job or what it depends on."
     let id = diagnostic.allocationID.shortID
     let task = allocation.group.flatMap { Self.task(behind: allocation.failingChecks.first?.service, in: $0) } ?? ""
@@ -343,18 +347,19 @@ struct JobDiagnostics {
 
   /// With `prohibit_overlap`, a run that hangs blocks all later ones. Without it, runs that hang pile up.
   private var overdueRun: Diagnostic? {
-    guard let (run, count) = tally.overdueRun else { return nil }
-    let launches = count == 1 ? "1 launch" : "\(count)\(count == JobTally.launchesMax ? " or more" : "") launches"
+    guard let (run, count) = observed.overdueRun else { return nil }
+    let launches =
+      count == 1 ? "1 launch" : "\(count)\(count == JobObservations.launchesMax ? " or more" : "") launches"
     var diagnostic: Diagnostic
     if job.prohibitsOverlap {
       let summary = "A run is still going, so \(launches) \(count == 1 ? "was" : "were") skipped."
-      diagnostic = tally.diagnostic(.runsBlocked, count > 2 ? .error : .warning, summary)
+      diagnostic = observed.diagnostic(.runsBlocked, count > 2 ? .error : .warning, summary)
       diagnostic.cause = "The job has prohibit_overlap, and \(run.job.key.id) has not ended."
       diagnostic.remedy =
         "If the run hangs, stop it; the next launch then takes place. max_run_duration limits every run."
     } else {
-      let live = tally.runs.count(where: \.isLive)
-      diagnostic = tally.diagnostic(.runOverdue, .warning, "A run is still going, \(launches) later.")
+      let live = observed.runs.count(where: \.isLive)
+      diagnostic = observed.diagnostic(.runOverdue, .warning, "A run is still going, \(launches) later.")
       diagnostic.cause = sentences(
         "The run \(run.job.key.id) has not ended.", live > 1 ? "\(live) runs are going at once." : "")
       diagnostic.remedy = "If the run hangs, stop it. max_run_duration limits every run."
@@ -372,17 +377,18 @@ struct JobDiagnostics {
   }
 
   private var failedRuns: Diagnostic? {
-    let failed = tally.failedRuns
+    let failed = observed.failedRuns
     guard let newest = failed.first, let oldest = failed.last else { return nil }
     let isTrying = newest.groups.contains { $0.crashing > 0 } || newest.nextAttempt != nil
     let summary =
       failed.count > 1
       ? "The last \(failed.count) runs failed." : isTrying ? "The last run is failing." : "The last run failed."
-    var diagnostic = tally.diagnostic(.runsFailed, .error, summary)
+    var diagnostic = observed.diagnostic(.runsFailed, .error, summary)
     diagnostic.since = oldest.job.submitTime.unixMilliseconds
-    diagnostic.expect("Next run", at: job.details?.nextLaunch)
+    diagnostic.setNextEvent("Next run", at: job.details?.nextLaunch)
     let taskProblems = newest.groups.flatMap { group in
-      group.taskProblems.values.map(\.newest) + (group.gap.map { TaskProblem.all(in: $0.newest, at: now) } ?? [])
+      group.taskProblems.values.map(\.newest)
+        + (group.unreplacedFailures.map { TaskProblem.all(in: $0.newest, at: now) } ?? [])
     }
     if let taskProblem = taskProblems.first(where: { !$0.isWaiting }) {
       diagnostic.cause = sentences(taskProblem.summary, taskProblem.detail)
@@ -399,8 +405,8 @@ struct JobDiagnostics {
 
   /// Runs that fit nowhere or do not start, as one diagnostic on their parent.
   private var waitingRun: Diagnostic? {
-    let waiting = tally.runs.filter { $0.row.unplaced + $0.row.starting > 0 }.compactMap { run in
-      JobDiagnostics(tally: run, nodes: nodes).all.first { $0.kind == .unplaced || $0.kind == .stalled }
+    let waiting = observed.runs.filter { $0.row.unplaced + $0.row.starting > 0 }.compactMap { run in
+      JobDiagnostics(observed: run, nodes: nodes).all.first { $0.kind == .unplaced || $0.kind == .stalled }
     }
     guard var diagnostic = waiting.first else { return nil }
     diagnostic.subject = job.key.id
@@ -415,7 +421,7 @@ struct JobDiagnostics {
   }
 }
 
-extension JobTally {
+extension JobObservations {
   func diagnostic(_ kind: Diagnostic.Kind, _ severity: Diagnostic.Severity, _ summary: String) -> Diagnostic {
     var diagnostic = Diagnostic(kind, severity, job.key.id, summary)
     diagnostic.namespace = job.key.namespace

@@ -3,9 +3,9 @@ import Workload
 
 /// The nodes that the caller may see, for the diagnostics on jobs whose cause lies in a node.
 final class NodeDirectory {
-  typealias Holder = (node: NodeTally, volumeID: String)
+  typealias Holder = (node: NodeObservations, volumeID: String)
 
-  private let nodes: [NodeTally]
+  private let nodes: [NodeObservations]
   private let positions: [RecordID<NodeProfile>: Int]
 
   /// Decoded only if a job with a volume cannot be placed.
@@ -19,20 +19,21 @@ final class NodeDirectory {
   }
 
   /// `positions` maps node IDs to indexes into `nodes`.
-  init(_ nodes: [NodeTally], positions: [RecordID<NodeProfile>: Int]) {
+  init(_ nodes: [NodeObservations], positions: [RecordID<NodeProfile>: Int]) {
     self.nodes = nodes
     self.positions = positions
   }
 
-  subscript(id: RecordID<NodeProfile>?) -> NodeTally? { id.flatMap { positions[$0] }.map { nodes[$0] } }
+  subscript(id: RecordID<NodeProfile>?) -> NodeObservations? { id.flatMap { positions[$0] }.map { nodes[$0] } }
 
-  private lazy var withoutWork = Dictionary(nodes.filter { !$0.takesWork }.map { ($0.row.name, $0) }) { first, _ in
+  private lazy var unschedulableByName = Dictionary(nodes.filter { !$0.isSchedulable }.map { ($0.row.name, $0) }) {
+    first, _ in
     first
   }
 
   /// The node that the placement failure names as feasible, if it is still not schedulable.
-  func unavailable(namedIn reason: String) -> NodeTally? {
-    reason.after(" placed; the node ").flatMap { withoutWork[String($0.prefix { $0 != " " })] }
+  func unavailable(namedIn reason: String) -> NodeObservations? {
+    reason.after(" placed; the node ").flatMap { unschedulableByName[String($0.prefix { $0 != " " })] }
   }
 
   /// The nodes that offer a host volume of this name. The ID of a static volume is empty.

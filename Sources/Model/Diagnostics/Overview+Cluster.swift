@@ -134,7 +134,7 @@ extension Overview {
         return diagnostic
       case .ready where stalledVoters > 0: diagnostic = stalled
       case .ready where !copies.isEmpty && present > max(voters, expected): diagnostic = copied
-      case .ready where reachableVoters < voters || present < expected: diagnostic = shortHanded
+      case .ready where reachableVoters < voters || present < expected: diagnostic = missingServers
       case .ready where !stuckNonvoters.isEmpty: diagnostic = stuck
       case .ready where !duplicateNames.isEmpty: diagnostic = nameConflict
       case .ready where !fullDisks.isEmpty: return nearlyFull
@@ -262,7 +262,7 @@ extension Overview {
       return diagnostic
     }
 
-    private var shortHanded: Diagnostic {
+    private var missingServers: Diagnostic {
       let (have, all) = present < expected ? (present, expected) : (reachableVoters, voters)
       var diagnostic = Diagnostic(.serverDown, .warning, Self.subject, "Only \(have) of \(all) servers can be reached.")
       let spare = reachableVoters - needed

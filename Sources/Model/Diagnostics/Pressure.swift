@@ -60,16 +60,16 @@ public struct Pressure: Hashable, Sendable {
   }
 
   /// Records how much of each host volume is in use, in percent.
-  public mutating func note(volumes: [(name: String, percent: Double)]) {
+  public mutating func recordUsage(volumes: [(name: String, percent: Double)]) {
     let fullest = volumes.max { $0.percent < $1.percent }
-    note(.volume, percent: fullest?.percent ?? 0)
+    recordUsage(.volume, percent: fullest?.percent ?? 0)
     // Volumes that share a file system must not take turns in the attribute, because each change is a write.
     guard let level = levels[.volume] else { return }
     volumeName = volumes.first { $0.percent >= level.threshold - Level.margin }?.name ?? ""
   }
 
   /// Records how much of a resource is in use.
-  public mutating func note(_ resource: Resource, percent: Double) {
+  public mutating func recordUsage(_ resource: Resource, percent: Double) {
     let before = levels[resource]
     var level: Level?
     if percent >= Level.high.threshold - (before == nil ? 0 : Level.margin) { level = .high }
@@ -115,7 +115,7 @@ public struct Pressure: Hashable, Sendable {
     let pruning = "Delete unused images, as with 'docker image prune -a', or enlarge that file system."
     addFull(.engine, "Docker's disk", remedy: pruning) { "Its data root has used \($0) of its space or its inodes." }
     // These are often the same file system, so only the first of the most severe diagnostics is kept.
-    if let gravest = found.min(by: { $0.severity.rank < $1.severity.rank }) { found = [gravest] }
+    if let mostSevere = found.min(by: { $0.severity.rank < $1.severity.rank }) { found = [mostSevere] }
     if levels[.memory] != nil {
       var diagnostic = Diagnostic(.memoryFull, .warning, name, "The node's memory is nearly full.")
       diagnostic.cause = "90 % or more is in use. When it runs out, the kernel kills processes."

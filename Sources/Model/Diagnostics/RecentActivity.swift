@@ -10,7 +10,7 @@ struct RecentActivity {
   /// Finds the allocation that another one replaces.
   let allocation: (AllocationID) -> Allocation?
 
-  func entries(jobs: [JobTally], nodes: [NodeTally]) -> [Entry] {
+  func entries(jobs: [JobObservations], nodes: [NodeObservations]) -> [Entry] {
     let limit = Overview.activityMax
     // Only the most recently changed jobs and nodes are described.
     let all =
@@ -19,21 +19,21 @@ struct RecentActivity {
     return Array(all.filter { $0.at > 0 }.sorted { $0.at > $1.at }.prefix(limit))
   }
 
-  private func entries(of tally: JobTally) -> [Entry] {
-    let job = tally.job
+  private func entries(of observed: JobObservations) -> [Entry] {
+    let job = observed.job
     var found: [Entry] = []
     if job.parentID.isEmpty {
-      let version = tally.version > 0 ? "was updated to version \(tally.version)" : "was submitted"
+      let version = observed.version > 0 ? "was updated to version \(observed.version)" : "was submitted"
       found.append(Entry(job.key.id, job.isStopped ? "was stopped" : version, at: job.submitTime))
     }
-    for deployment in tally.deployments where deployment.status == .successful || deployment.status == .failed {
+    for deployment in observed.deployments where deployment.status == .successful || deployment.status == .failed {
       let hasFailed = deployment.status == .failed
       let text = "\(hasFailed ? "failed to deploy" : "finished deploying") version \(deployment.jobVersion)"
       found.append(Entry(job.key.id, text, at: deployment.modifyTime, hasFailed ? .error : nil))
     }
-    for one in tally.recent {
-      let group = tally.groups.count > 1 ? "." + one.groupName : ""
-      let isOneOfMany = tally.groups.first { $0.name == one.groupName }?.count ?? 1 > 1
+    for one in observed.recent {
+      let group = observed.groups.count > 1 ? "." + one.groupName : ""
+      let isOneOfMany = observed.groups.first { $0.name == one.groupName }?.count ?? 1 > 1
       let name = (job.parentID.isEmpty ? job.key.id : job.parentID) + group + (isOneOfMany ? "[\(one.index ?? 0)]" : "")
       for var entry in [outcome(of: one, name, job.type), arrival(of: one, name)].compactMap({ $0 }) {
         entry.allocationID = "\(one.id)"
@@ -76,7 +76,7 @@ struct RecentActivity {
         name, "\(taskProblem.predicate(isOngoing: false)) on \(one.nodeName)", at: taskProblem.lastAt, .error)
     }
     guard one.clientStatus == .complete, one.nextAllocation == nil else { return nil }
-    let hasFinished = type.ends && one.desiredStatus == .run
+    let hasFinished = type.runsToCompletion && one.desiredStatus == .run
     return Entry(name, "\(hasFinished ? "finished" : "stopped") on \(one.nodeName)", at: one.modifyTime)
   }
 
@@ -88,11 +88,11 @@ struct RecentActivity {
     NodeEvent.stoppedAnswering: "stopped answering", NodeEvent.answersAgain: "answers again",
   ]
 
-  private func entries(of tally: NodeTally) -> [Entry] {
-    ((try? tally.node.events.decoded()) ?? []).compactMap { event in
+  private func entries(of observed: NodeObservations) -> [Entry] {
+    ((try? observed.node.events.decoded()) ?? []).compactMap { event in
       guard let text = Self.nodeEvents[event.message], !event.time.isZero else { return nil }
-      var entry = Entry(tally.row.name, text, at: event.time.wall)
-      entry.nodeID = tally.row.id
+      var entry = Entry(observed.row.name, text, at: event.time.wall)
+      entry.nodeID = observed.row.id
       entry.severity = event.message == NodeEvent.heartbeatMissed ? .warning : nil
       return entry
     }

@@ -23,11 +23,11 @@ final class ScanClock {
   /// Code that lets the kind or the severity of a diagnostic depend on this must call `expectChange`.
   let wall: WallTime
   /// How long all comparisons so far keep their results; nil if they never change.
-  private(set) var steadyFor: Interval?
+  private(set) var unchangedFor: Interval?
 
   init(_ wall: WallTime) { self.wall = wall }
 
   static func - (clock: ScanClock, time: WallTime) -> Age { Age(clock: clock, length: clock.wall - time) }
 
-  func expectChange(in time: Interval) { steadyFor = min(steadyFor ?? time, time) }
+  func expectChange(in time: Interval) { unchangedFor = min(unchangedFor ?? time, time) }
 }

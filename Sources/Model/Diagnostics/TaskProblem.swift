@@ -51,7 +51,7 @@ final class TaskProblem {
   private static let checkedProbation = Interval.seconds(3)
   static let longestProbation = Interval.minutes(5)
   /// How long a start may take before it is reported. Image pulls are slow, but missing template data shows at once.
-  private static let patience = Interval.seconds(45), templatePatience = Interval.seconds(3)
+  private static let gracePeriod = Interval.seconds(45), templateGracePeriod = Interval.seconds(3)
 
   private static let startFailures: [String: Step] = [
     TaskEventType.driverFailure: .driver, TaskEventType.failedValidation: .validation,
@@ -62,7 +62,7 @@ final class TaskProblem {
   /// The problem of each task that has one. Tasks that were only stopped because another failed have none.
   static func all(in allocation: Allocation, at now: ScanClock) -> [TaskProblem] {
     let states = allocation.taskStates()
-    if allocation.wasCutShort {
+    if allocation.wasStoppedByDeadline {
       let problem = Problem.cutShort(isExpired: allocation.transition.isNotReplaced != true)
       let task = allocation.group?.tasks.first { !$0.has(\.lifecycle) }?.name ?? ""
       return [TaskProblem(allocation, task, problem, .failed, at: allocation.modifyTime)]
@@ -154,22 +154,22 @@ final class TaskProblem {
   private static func failures(in events: [TaskEvent], hasFailed: Bool) -> [Failure] {
     var found: [Failure] = []
     var startedAt: WallTime?
-    var isAsked = false
+    var wasStopRequested = false
     for (position, event) in events.enumerated() {
       let ran = startedAt.map { event.time - $0 } ?? .zero
       func add(_ problem: Problem, ran: Interval) { found.append((problem, event.time, ran, position)) }
       switch event.type {
       case TaskEventType.started:
         startedAt = event.time
-        isAsked = false
+        wasStopRequested = false
       case TaskEventType.restartSignaled:
-        isAsked = true
+        wasStopRequested = true
         if event.isRestartByCheck { add(.killed(event.message), ran: ran) }
       case TaskEventType.killing:
-        isAsked = true
+        wasStopRequested = true
         guard event.details["fails_task"] == "true" else { continue }
         add(startedAt == nil ? .cannotStart(event.message, .preparation) : .killed(event.message), ran: ran)
-      case TaskEventType.terminated where !isAsked:
+      case TaskEventType.terminated where !wasStopRequested:
         // The next event decides, not the exit code: a service fails even with 0, and a task may declare other codes a
         // success.
         let following = events.dropFirst(position + 1).first
@@ -198,7 +198,7 @@ final class TaskProblem {
     let restarts = states.values.filter { $0.state == .pending && !$0.startedAt.isZero }
     let since = restarts.compactMap { $0.decodedEvents().last?.time }.max() ?? allocation.createTime
     let waited = now - since
-    guard waited >= templatePatience else { return nil }
+    guard waited >= templateGracePeriod else { return nil }
     var latest: (task: String, event: TaskEvent)?
     for (name, state) in states where state.state == .pending {
       guard let event = state.decodedEvents().last else { continue }
@@ -208,7 +208,7 @@ final class TaskProblem {
       if event.time >= latest?.event.time ?? event.time { latest = (name, event) }
     }
     // The prestart task of batch work may be a large part of that work.
-    if allocation.clientStatus == .running, waited >= patience, allocation.job?.type.ends == false,
+    if allocation.clientStatus == .running, waited >= gracePeriod, allocation.job?.type.runsToCompletion == false,
       let main = allocation.unstartedMainTasks(states).first
     {
       let blocker = allocation.group?.tasks.first {
@@ -217,7 +217,9 @@ final class TaskProblem {
       let problem = blocker == nil ? Problem.waiting(states[main]?.decodedEvents().last?.message ?? "") : .blocking
       return TaskProblem(allocation, blocker?.name ?? main, problem, .waiting, at: since)
     }
-    guard allocation.clientStatus == .pending, waited >= patience, latest != nil || states.isEmpty else { return nil }
+    guard allocation.clientStatus == .pending, waited >= gracePeriod, latest != nil || states.isEmpty else {
+      return nil
+    }
     let problem = Problem.waiting(latest?.event.message ?? "")
     return TaskProblem(allocation, latest?.task ?? "", problem, .waiting, at: since)
   }

@@ -35,7 +35,7 @@ struct VolumeUse {
 extension JobDiagnostics {
   /// Dynamic volumes with the same name on two nodes hold different data. The diagnostic lasts until the group is back
   /// or the first volume is deleted, because garbage collection spares an allocation that has used it.
-  func changedVolume(of group: JobTally.Group) -> Diagnostic? {
+  func changedVolume(of group: JobObservations.Group) -> Diagnostic? {
     for (name, stays) in group.volumeUse?.stays ?? [:] where stays.count > 1 {
       let ordered = stays.sorted { ($0.value.firstIndex, $0.key) < ($1.value.firstIndex, $1.key) }
       guard let new = ordered.last(where: \.value.isLive), nodes[new.key]?.node.volumeIDs[name] != nil else { continue }
@@ -45,7 +45,8 @@ extension JobDiagnostics {
       guard let old, let oldID = nodes[old.key]?.node.volumeIDs[name] else { continue }
       let before = old.value.newest.nodeName
       let now = new.value.newest.nodeName
-      var diagnostic = tally.diagnostic(.volumeChanged, .warning, "Group \(group.name) got another volume than before.")
+      var diagnostic = observed.diagnostic(
+        .volumeChanged, .warning, "Group \(group.name) got another volume than before.")
       diagnostic.setAllocation(new.value.newest)
       diagnostic.since = new.value.newest.createTime.unixMilliseconds
       diagnostic.cause =
@@ -61,32 +62,34 @@ extension JobDiagnostics {
   }
 
   /// Replaces the scheduler's reason if a volume of the group is only on nodes that take no work.
-  func blameVolume(in diagnostic: inout Diagnostic) {
-    let group = tally.job.details?.job.groups.first { $0.name == diagnostic.group }
-    let live = Set(tally.groups.first { $0.name == diagnostic.group }?.volumeUse?.liveNames ?? [])
+  func setVolumeCause(in diagnostic: inout Diagnostic) {
+    let group = observed.job.details?.job.groups.first { $0.name == diagnostic.group }
+    let live = Set(observed.groups.first { $0.name == diagnostic.group }?.volumeUse?.liveNames ?? [])
     for request in group?.volumes.values ?? [] where request.type == "host" {
       let indexes = 0..<(request.isPerAllocation ? min(max(1, group?.count ?? 1), 16) : 1)
       for name in indexes.map(request.sourceName) where !request.isPerAllocation || !live.contains(name) {
-        let claimed = tally.claims.filter { request.isSticky && $0.group == diagnostic.group && $0.volumeName == name }
+        let claimed = observed.claims.filter {
+          request.isSticky && $0.group == diagnostic.group && $0.volumeName == name
+        }
         // A group with fewer claims than instances may still claim any volume of that name.
         let isTied = !claimed.isEmpty && claimed.count >= group?.count ?? 1
         let holders = nodes.holders(ofVolume: name).filter { holder in
           !isTied || claimed.contains { $0.volumeID == holder.volumeID }
         }
-        guard let first = holders.first?.node, !holders.contains(where: \.node.takesWork) else { continue }
-        return blame(first, forVolume: name, in: &diagnostic)
+        guard let first = holders.first?.node, !holders.contains(where: \.node.isSchedulable) else { continue }
+        return setCause(first, forVolume: name, in: &diagnostic)
       }
     }
   }
 
-  private func blame(_ node: NodeTally, forVolume volume: String, in diagnostic: inout Diagnostic) {
+  private func setCause(_ node: NodeObservations, forVolume volume: String, in diagnostic: inout Diagnostic) {
     let state = suggestReactivation(node, in: &diagnostic)
     diagnostic.cause = "Its volume \(volume) is on \(node.row.name), which \(state)."
     diagnostic.remedy += " A volume does not move with its job, and a new one of that name elsewhere would be empty."
   }
 
   /// Sets the remedy and the action that make the node take work again. Returns why it takes none.
-  func suggestReactivation(_ node: NodeTally, in diagnostic: inout Diagnostic) -> String {
+  func suggestReactivation(_ node: NodeObservations, in diagnostic: inout Diagnostic) -> String {
     let name = node.row.name
     let id = node.row.id.shortID
     diagnostic.nodeID = node.row.id

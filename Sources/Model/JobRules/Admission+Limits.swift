@@ -87,20 +87,20 @@ private struct ShapeLimits {
 
   mutating func check(_ object: JSONObject, _ schema: BlockSchema, at path: String) throws(JobShapeError) {
     for member in object.members {
-      guard let field = schema.field(member.name), !field.isPassedOn else { continue }
+      guard let field = schema.field(member.name), !field.isPassthrough else { continue }
       var inner: (schema: BlockSchema, values: [JSONValue])?
       switch field.kind {
       case .text where Self.names.contains(field.name):
         let bytes = member.value.string?.utf8.count ?? 0
         try Self.limit(bytes, "bytes", to: Self.nameBytesMax, in: "\(path).\(field.name)")
-      case .block(let schema), .part(let schema):
+      case .block(let schema), .defaultedBlock(let schema):
         inner = (schema, [member.value])
         guard Self.inherited.contains(field.name) else { break }
         try Self.limit(member.value.encodedByteCount, "bytes", to: Self.inheritedBytesMax, in: "\(path).\(field.name)")
       case .blocks(let schema):
         inner = (schema, member.value.array ?? [])
         blocks += inner?.values.count ?? 0
-      case .table(let schema):
+      case .labelledBlocks(let schema):
         inner = (schema, member.value.object?.members.map(\.value) ?? [])
         blocks += inner?.values.count ?? 0
       default: break

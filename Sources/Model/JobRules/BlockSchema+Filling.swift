@@ -27,7 +27,7 @@ extension BlockSchema {
       let given = object[field.name]
       if case .some = given { knownCount += 1 }
       let value = field.stored(given, isDraft: isDraft)
-      if traits.contains(.omitsEmpty) || field.isOwn, value.isZero { continue }
+      if traits.contains(.omitsEmpty) || field.isNomaddOnly, value.isZero { continue }
       members.append(.init(name: field.name, value: value))
     }
     return finished(members, object, knownCount: knownCount)
@@ -50,7 +50,7 @@ extension FieldDeclaration {
       return filled(given) { schema, block in schema.posted(block) }
     }
     guard isEarly else { return nil }
-    if case .part(let schema) = kind { return .object(schema.posted(JSONObject())) }
+    if case .defaultedBlock(let schema) = kind { return .object(schema.posted(JSONObject())) }
     return initial
   }
 
@@ -59,20 +59,20 @@ extension FieldDeclaration {
       return filled(given) { schema, block in schema.stored(block, isDraft: isDraft) }
     }
     if isDraft, stage == .leader { return kind.zero }
-    if case .part(let schema) = kind { return .object(schema.stored(JSONObject(), isDraft: isDraft)) }
+    if case .defaultedBlock(let schema) = kind { return .object(schema.stored(JSONObject(), isDraft: isDraft)) }
     return initial
   }
 
   private func filled(_ value: JSONValue, _ fill: (BlockSchema, JSONObject) -> JSONObject) -> JSONValue {
     if case .tree = kind { return value.withFloats }
-    return isPassedOn ? value : kind.mapBlocks(in: value, fill)
+    return isPassthrough ? value : kind.mapBlocks(in: value, fill)
   }
 
   private func isEmpty(_ value: JSONValue) -> Bool {
     switch kind {
     case .text, .integer, .duration: replacesEmpty && value.isZero
-    case .texts, .integers, .map, .lists, .blocks, .table: !isPassedOn && value.isZero
-    case .flag, .tree, .any, .block, .part: false
+    case .texts, .integers, .map, .lists, .blocks, .labelledBlocks: !isPassthrough && value.isZero
+    case .flag, .tree, .any, .block, .defaultedBlock: false
     }
   }
 }
@@ -81,11 +81,11 @@ extension FieldDeclaration.Kind {
   /// Transforms every block that a value of this kind holds directly.
   func mapBlocks(in value: JSONValue, _ change: (BlockSchema, JSONObject) -> JSONObject) -> JSONValue {
     switch (self, value) {
-    case (.block(let schema), .object(let object)), (.part(let schema), .object(let object)):
+    case (.block(let schema), .object(let object)), (.defaultedBlock(let schema), .object(let object)):
       .object(change(schema, object))
     case (.blocks(let schema), .array(let elements)):
       .array(elements.map { $0.object.map { .object(change(schema, $0)) } ?? $0 })
-    case (.table(let schema), .object(let object)):
+    case (.labelledBlocks(let schema), .object(let object)):
       .object(
         JSONObject(
           members: object.members.map { member in

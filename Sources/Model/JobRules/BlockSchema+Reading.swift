@@ -31,7 +31,7 @@ extension BlockSchema {
       if field.stage == .managed, case .unsigned = member.value { continue }
       let place = Place(schema: name, path: "\(path).\(field.name)")
       let checked = try field.kind.read(member.value, at: place)
-      let value = field.isPassedOn ? field.kind.respelled(member.value) : checked
+      let value = field.isPassthrough ? field.kind.withCanonicalNames(member.value) : checked
       if let known = places[index] {
         result.members[known].value = value
       } else {
@@ -85,14 +85,14 @@ extension FieldDeclaration.Kind {
       guard let elements = value.array else { throw place.refusal(of: value, wanted: "[]int") }
       if let wrong = elements.first(where: { $0.integer == nil }) { throw place.refusal(of: wrong, wanted: "int") }
       return value
-    case .block(let schema), .part(let schema): return .object(try Self.object(value, schema, at: place))
+    case .block(let schema), .defaultedBlock(let schema): return .object(try Self.object(value, schema, at: place))
     case .blocks(let schema):
       guard case .array(let elements) = value else { throw place.refusal(of: value, wanted: "[]*api.\(schema.name)") }
       var result: [JSONValue] = []
       result.reserveCapacity(elements.count)
       for element in elements { result.append(.object(try Self.object(element, schema, at: place))) }
       return .array(result)
-    case .table(let schema):
+    case .labelledBlocks(let schema):
       return .object(
         try Self.members(value, at: place) { value throws(JobShapeError) in
           .object(try Self.object(value, schema, at: place))
@@ -102,11 +102,12 @@ extension FieldDeclaration.Kind {
 
   /// The same value with the declared spelling of its names. Callers may write them in any case, but readers of the
   /// stored job match them exactly.
-  fileprivate func respelled(_ value: JSONValue) -> JSONValue {
+  fileprivate func withCanonicalNames(_ value: JSONValue) -> JSONValue {
     mapBlocks(in: value) { schema, block in
       JSONObject(
         members: block.members.map { member in
-          schema.field(member.name).map { .init(name: $0.name, value: $0.kind.respelled(member.value)) } ?? member
+          schema.field(member.name).map { .init(name: $0.name, value: $0.kind.withCanonicalNames(member.value)) }
+            ?? member
         })
     }
   }

@@ -107,8 +107,9 @@ extension BlockFields {
   }
 
   /// A block that is always stored, with its defaults if unset.
-  static func part<Inner>(_ name: String, _ fileName: String?, _: Inner.Type) -> JobField<JobBlock<Inner>> {
-    JobField(.init(name, fileName, .part(Inner.schema)), read: JobBlock.init(value:), write: { .object($0.tree) })
+  static func defaultedBlock<Inner>(_ name: String, _ fileName: String?, _: Inner.Type) -> JobField<JobBlock<Inner>> {
+    JobField(
+      .init(name, fileName, .defaultedBlock(Inner.schema)), read: JobBlock.init(value:), write: { .object($0.tree) })
   }
 
   static func blocks<Inner>(
@@ -120,9 +121,11 @@ extension BlockFields {
   }
 
   /// A map of blocks, by label.
-  static func table<Inner>(_ name: String, _ fileName: String, _: Inner.Type) -> JobField<NameMap<JobBlock<Inner>>> {
+  static func labelledBlocks<Inner>(_ name: String, _ fileName: String, _: Inner.Type) -> JobField<
+    NameMap<JobBlock<Inner>>
+  > {
     JobField(
-      .init(name, fileName, .table(Inner.schema)), read: { $0.named(JobBlock.init(value:)) },
+      .init(name, fileName, .labelledBlocks(Inner.schema)), read: { $0.named(JobBlock.init(value:)) },
       write: { JSONValue($0) { .object($0.tree) } })
   }
 }

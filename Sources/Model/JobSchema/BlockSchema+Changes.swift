@@ -17,7 +17,7 @@ extension BlockSchema {
   }
 
   /// Whether the block sets any field whose change could replace an allocation.
-  fileprivate func matters(_ block: JSONObject) -> Bool {
+  fileprivate func setsReplacingField(_ block: JSONObject) -> Bool {
     fields.contains { $0.effect != .inPlace && !block.field($0.name).isNull }
   }
 }
@@ -25,13 +25,13 @@ extension BlockSchema {
 extension FieldDeclaration {
   fileprivate func replaces(_ old: JSONValue, by new: JSONValue) -> Bool {
     switch kind {
-    case .block(let schema) where effect == .byField, .part(let schema) where effect == .byField:
+    case .block(let schema) where effect == .byField, .defaultedBlock(let schema) where effect == .byField:
       return schema.replaces(old.object ?? JSONObject(), by: new.object ?? JSONObject())
     case .blocks(let schema) where effect == .byField:
       // Blocks with a label may change their order.
       let label = schema.fields.first(where: \.isLabel)?.name
       func blocks(_ list: JSONValue) -> [JSONObject] {
-        let blocks = (list.array ?? []).compactMap(\.object).filter(schema.matters)
+        let blocks = (list.array ?? []).compactMap(\.object).filter(schema.setsReplacingField)
         guard let label else { return blocks }
         return blocks.sorted { $0.field(label).string ?? "" < $1.field(label).string ?? "" }
       }

@@ -22,16 +22,16 @@ public struct FieldDeclaration: Sendable {
     /// A block that is null unless set.
     case block(BlockSchema)
     /// A block that is always stored, with its defaults if unset.
-    case part(BlockSchema)
+    case defaultedBlock(BlockSchema)
     /// A list of blocks.
     case blocks(BlockSchema)
     /// A map of blocks, by label.
-    case table(BlockSchema)
+    case labelledBlocks(BlockSchema)
 
     /// The schema of the blocks that the value holds, if any.
     public var schema: BlockSchema? {
       switch self {
-      case .block(let schema), .part(let schema), .blocks(let schema), .table(let schema): schema
+      case .block(let schema), .defaultedBlock(let schema), .blocks(let schema), .labelledBlocks(let schema): schema
       case .text, .integer, .flag, .duration, .texts, .integers, .map, .lists, .tree, .any: nil
       }
     }
@@ -108,7 +108,7 @@ public struct FieldDeclaration: Sendable {
   /// The value that is posted if a job file does not set the field. It does not apply to JSON jobs.
   public internal(set) var preset: JSONValue?
   /// The field exists only in nomadd, so it is omitted from stored jobs that do not set it.
-  public internal(set) var isOwn = false
+  public internal(set) var isNomaddOnly = false
   /// When the field is filled in, or that only job files have it.
   public internal(set) var stage = Stage.always
   /// How the CLI posts the field if the job file does not set it.
@@ -124,7 +124,7 @@ public struct FieldDeclaration: Sendable {
   /// A job file must set the field.
   public internal(set) var isRequired = false
   /// Servers check the value's types and correct the case of its names, but fill in nothing.
-  public internal(set) var isPassedOn = false
+  public internal(set) var isPassthrough = false
 
   init(_ name: String, _ fileName: String?, _ kind: Kind) {
     self.name = name
@@ -151,7 +151,7 @@ extension FieldDeclaration.Kind {
     case .text: ""
     case .integer, .duration: 0
     case .flag: false
-    case .texts, .integers, .map, .lists, .tree, .any, .block, .part, .blocks, .table: .null
+    case .texts, .integers, .map, .lists, .tree, .any, .block, .defaultedBlock, .blocks, .labelledBlocks: .null
     }
   }
 }

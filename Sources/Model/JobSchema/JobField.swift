@@ -36,7 +36,7 @@ public final class JobField<Value>: DeclaredField {
   func or(_ value: Value) -> JobField { with { $0.initial = write(value) } }
 
   /// Sets the value that is stored when the field is unset, an empty string or 0.
-  func orIfEmpty(_ value: Value) -> JobField { or(value).with { $0.replacesEmpty = true } }
+  func defaultIfEmpty(_ value: Value) -> JobField { or(value).with { $0.replacesEmpty = true } }
 
   /// Null is stored when the field is unset.
   var orNull: JobField { with { $0.initial = .null } }
@@ -51,10 +51,10 @@ public final class JobField<Value>: DeclaredField {
   func stage(_ stage: FieldDeclaration.Stage) -> JobField { with { $0.stage = stage } }
 
   /// For blocks that only clients, Consul or Vault understand: servers fill in nothing.
-  var passedOn: JobField { with { $0.isPassedOn = true } }
+  var passthrough: JobField { with { $0.isPassthrough = true } }
 
   /// For a field that only nomadd has: a job that does not set it stays exactly as Nomad would post and store it.
-  var own: JobField { omitted.with { $0.isOwn = true } }
+  var nomaddOnly: JobField { omitted.with { $0.isNomaddOnly = true } }
 
   // MARK: Job files
 

@@ -31,17 +31,17 @@ final class AddressWatch {
       return nil
     }
     self.found = found
-    look(on: loop)
+    scheduleCheck(on: loop)
   }
 
   private static func isAssigned(_ address: IPAddress) -> Bool {
     HostFacts.current.interfaces.contains { $0.address == address }
   }
 
-  private func look(on loop: Loop) {
+  private func scheduleCheck(on loop: Loop) {
     timer = DelayedCall(on: loop, after: .seconds(2)) { [weak self] in
       guard let self else { return }
-      guard let address = successor() else { return look(on: loop) }
+      guard let address = successor() else { return scheduleCheck(on: loop) }
       found(address)
     }
   }

@@ -12,7 +12,7 @@ struct AgentCertificates {
   let authority: Certificate?
   /// A message that explains why other agents will reject the certificate. The agent starts anyway, because the clock
   /// may be corrected soon, and a client has tasks to manage.
-  let flaw: String?
+  let rejectionReason: String?
 
   /// Nil if the configuration asks for no TLS.
   init?(_ configuration: AgentConfiguration, at now: WallTime) throws(StartFailure) {
@@ -25,7 +25,7 @@ struct AgentCertificates {
     guard let credentials = TLSContext.Credentials(chain: chain, key: key) else {
       throw StartFailure(
         sentence: "tls.key_file \(tls.keyFile) is not the key of the first certificate in \(tls.certFile); "
-          + "name the two files that were made together" + Self.repair(of: tls.keyFile))
+          + "name the two files that were made together" + Self.repairAdvice(of: tls.keyFile))
     }
     let suites = tls.cipherSuites.split(separator: ",").map { String($0.filter { !$0.isWhitespace }) }
     do throws(CryptoError) {
@@ -39,7 +39,7 @@ struct AgentCertificates {
     // A file may hold a CA twice, with the old dates and the new, so take the copy that expires last.
     let root = authorities.filter { $0.subject == chain.last?.issuer }.max { $0.notAfter < $1.notAfter }
     authority = (chain.dropFirst() + [root].compactMap { $0 }).min { $0.notAfter < $1.notAfter }
-    flaw = Self.flaw(of: chain, authorities, configuration, at: now)
+    rejectionReason = Self.rejectionReason(of: chain, authorities, configuration, at: now)
   }
 
   private static func read<Value>(
@@ -47,7 +47,8 @@ struct AgentCertificates {
   ) throws(StartFailure) -> Value {
     func failure(_ reason: String) -> StartFailure {
       StartFailure(
-        sentence: "tls.\(setting) \(path): \(reason); name a readable PEM file with \(content)" + repair(of: path))
+        sentence: "tls.\(setting) \(path): \(reason); name a readable PEM file with \(content)" + repairAdvice(of: path)
+      )
     }
     let bytes: [UInt8]?
     do throws(DurableError) { bytes = try SmallFile(path).read() } catch { throw failure("\(error)") }
@@ -58,12 +59,12 @@ struct AgentCertificates {
   }
 
   /// Advice to append to the error about a damaged file; empty unless `nomadd init` or `nomadd join` wrote the file.
-  private static func repair(of path: String) -> String {
+  private static func repairAdvice(of path: String) -> String {
     SmallFile.exists(path.parentDirectory.parentDirectory + "/" + SetUpDirectory.optionsName)
       ? ", or let `nomadd join` with a new token write it again (`nomadd init` on the only server)" : ""
   }
 
-  private static func flaw(
+  private static func rejectionReason(
     of chain: [Certificate], _ authorities: [Certificate], _ configuration: AgentConfiguration, at now: WallTime
   ) -> String? {
     let tls = configuration.tls

@@ -14,7 +14,7 @@ public func runTaskFetcher() -> Int32 { runFetcher() }
 public func runTaskArchiver(arguments: ArraySlice<String>) -> Int32 { runArchiver(arguments: Array(arguments)) }
 
 /// Lets tasks of other users traverse `directory` to reach their own. Its other contents have restrictive modes.
-func letTasksPass(through directory: String) {
+func makeTraversableByTasks(through directory: String) {
   var status = stat()
   if getuid() == 0, unsafe stat(directory, &status) == 0 { unsafe chmod(directory, status.st_mode & 0o7777 | 0o011) }
 }

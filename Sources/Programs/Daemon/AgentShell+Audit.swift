@@ -6,7 +6,7 @@ import Reactor
 /// Passes audit log lines to the thread that writes them.
 extension AgentShell {
   /// How long a stopping agent waits for its last audit lines to be written.
-  private static let lastAuditLinesWithin = Interval.seconds(5)
+  private static let auditFlushTimeout = Interval.seconds(5)
 
   /// Starts writing the next batch, if the state machine has one.
   func startAuditWork() {
@@ -26,7 +26,7 @@ extension AgentShell {
     guard auditLog != nil else { return }
     agent.flushAudit(at: loop.moment)
     startAuditWork()
-    let end = Loop.monotonicNow() + Self.lastAuditLinesWithin
+    let end = Loop.monotonicNow() + Self.auditFlushTimeout
     var isSettled: Bool { !agent.auditProgress.isPending || agent.auditProgress.hasFailed }
     // Once the agent has stopped, the loop returns after every turn, so it has to be run repeatedly.
     while !isSettled, Loop.monotonicNow() < end {

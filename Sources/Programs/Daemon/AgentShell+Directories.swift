@@ -3,9 +3,9 @@ import Durable
 
 private struct DirectoryFindings: Sendable {
   /// The path of a file that is no longer in its place.
-  let goneFromServer: String?
-  let goneFromClient: String?
-  let isWantedBySetUp: Bool
+  let missingServerPath: String?
+  let missingClientPath: String?
+  let isSetUpLockHeld: Bool
   let serverFreeBytes: Int?
   let allocationsDisk: HostStatistics.Disk?
 }
@@ -24,19 +24,19 @@ extension AgentShell {
     let allocations = clientStorage.map(configuration.allocationsDirectory)
     loop.submitWork {
       DirectoryFindings(
-        goneFromServer: serverCheck?(), goneFromClient: clientCheck?(),
-        isWantedBySetUp: lock.map(SetUpLock.isHeld) ?? false,
+        missingServerPath: serverCheck?(), missingClientPath: clientCheck?(),
+        isSetUpLockHeld: lock.map(SetUpLock.isHeld) ?? false,
         serverFreeBytes: serverDirectory.flatMap { FileDirectory($0).freeBytes },
         allocationsDisk: allocations.flatMap { HostStatistics.disk(device: "", mountPoint: $0) })
     } completion: { [unowned self] found in
       directoriesCheckedNext = loop.now + Self.directoryCheckInterval
-      if found.isWantedBySetUp, exitStatus == nil { return makeWayForSetUp() }
-      if let path = found.goneFromServer, exitStatus == nil {
+      if found.isSetUpLockHeld, exitStatus == nil { return restartForSetUp() }
+      if let path = found.missingServerPath, exitStatus == nil {
         agent.fail(
           "the data directory is gone: \(path) was removed or replaced while in use; further writes would "
             + "be lost, so it is shutting down. Restore the directory, or start it as a new server")
       }
-      recordClientDirectory(found.goneFromClient)
+      recordClientDirectory(found.missingClientPath)
       if let free = found.serverFreeBytes, exitStatus == nil {
         agent.serverDiskMeasured(freeBytes: free, at: loop.moment)
       }

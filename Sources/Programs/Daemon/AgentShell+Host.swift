@@ -10,7 +10,7 @@ extension AgentShell {
     guard var node = agent.client?.configuration.node else { return }
     var present = HostFacts.current
     // Ignore link-local addresses, which come and go with the interfaces of containers.
-    present.interfaces.removeAll { !HostDescription.isLasting($0.address) }
+    present.interfaces.removeAll { !HostDescription.isNotLinkLocal($0.address) }
     guard present.hostName != describedHost?.hostName || present.interfaces != describedHost?.interfaces else { return }
     describedHost = present
     // Discard the warnings about the configuration; they were logged at startup.

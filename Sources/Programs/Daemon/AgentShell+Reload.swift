@@ -11,7 +11,7 @@ extension AgentShell {
 
   /// Reloads once for all signals and API requests received since the last reload.
   func reload() {
-    let failure = readAgain()
+    let failure = reloadConfiguration()
     findVolumePlugins()
     let callers = reloadCallers
     reloadCallers = []
@@ -20,7 +20,7 @@ extension AgentShell {
 
   /// Reopens the log file and applies the log level and the `tls` block; other changes are logged as needing a
   /// restart. An invalid configuration changes nothing, and the error is returned.
-  private func readAgain() -> String? {
+  private func reloadConfiguration() -> String? {
     reopenLog()
     reloadDue = nil
     defer { reloadAllowedNext = loop.now + Self.reloadInterval }

@@ -22,7 +22,7 @@ extension AgentShell {
     let certificates: AgentCertificates?
     do throws(StartFailure) {
       certificates = try AgentCertificates(wanted, at: loop.wall)
-      if let flaw = certificates?.flaw { throw StartFailure(sentence: flaw) }
+      if let rejectionReason = certificates?.rejectionReason { throw StartFailure(sentence: rejectionReason) }
     } catch {
       agent.effects.log.log(.error, "agent", "TLS stays as it was", ["error": error.sentence])
       return error.sentence
@@ -34,12 +34,16 @@ extension AgentShell {
     agent.setSecurity(rpc: configuration.server.rpc.tls, https: configuration.agent.https, at: loop.moment)
     agent.settings.description = configuration.agent.description
     if endsPlainRPC { network.endPlainStreams(acceptedOn: .rpc) }
-    if let certificates { announce(certificates) } else { agent.watchExpiry(of: nil, authority: nil, at: loop.moment) }
+    if let certificates {
+      logAndWatchExpiry(certificates)
+    } else {
+      agent.watchExpiry(of: nil, authority: nil, at: loop.moment)
+    }
     return nil
   }
 
   /// Logs the certificate in use, starts watching its expiry, and warns about weak TLS settings.
-  func announce(_ certificates: AgentCertificates) {
+  func logAndWatchExpiry(_ certificates: AgentCertificates) {
     let tls = configuration.tls
     let certificate = certificates.certificate
     agent.effects.log.log(
@@ -50,7 +54,7 @@ extension AgentShell {
         "key": certificate.publicKey.name,
       ])
     agent.watchExpiry(of: certificate, authority: certificates.authority, at: loop.moment)
-    if let flaw = certificates.flaw { agent.effects.log.log(.error, "agent", flaw) }
+    if let rejectionReason = certificates.rejectionReason { agent.effects.log.log(.error, "agent", rejectionReason) }
     if tls.rpc, !tls.verifiesServerHostname {
       agent.effects.log.log(
         .warn, "agent", "any certificate of the CA can play a server; set tls.verify_server_hostname = true")

@@ -26,7 +26,7 @@ extension AgentShell {
     settings.memory = agent.client.flatMap { storage.memoryDirectory($0.persisted) }
     settings.reservedCores = configuration.node.reservedCores
     configuration.apply(to: &settings)
-    if let directory = configuration.dataDirectory { letTasksPass(through: directory) }
+    if let directory = configuration.dataDirectory { makeTraversableByTasks(through: directory) }
     // Plain processes have the agent's privileges, so the operator must opt in, except in development mode.
     settings.runsProcesses =
       configuration.options["driver.raw_exec.enable"]?.isOptionOn ?? configuration.developmentMode

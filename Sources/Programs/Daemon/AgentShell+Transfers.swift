@@ -15,7 +15,7 @@ extension AgentShell {
   /// Received bytes are written in batches of this size. Reading pauses if another batch fills up during a write.
   private static let spillBytes = 8 << 20
 
-  func moveSpools() {
+  func performSnapshotTransfers() {
     guard !agent.effects.outbox.transfers.isEmpty || !transfers.sending.isEmpty else { return }
     for (id, transfer) in agent.effects.outbox.transfers {
       switch transfer {

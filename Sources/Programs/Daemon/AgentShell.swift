@@ -138,8 +138,8 @@ final class AgentShell: LoopDelegate {
   func recordFreeSpace(_ disk: HostStatistics.Disk?) {
     guard exitStatus == nil, let volumes = agent.client?.writableVolumes else { return }
     let before = host.pressure.text
-    host.note(disk)
-    if volumes.isEmpty { host.pressure.note(volumes: []) }
+    host.recordUsage(disk)
+    if volumes.isEmpty { host.pressure.recordUsage(volumes: []) }
     announcePressure(after: before, at: loop.moment)
     guard !host.isMeasuringVolumes else { return }
     host.isMeasuringVolumes = true
@@ -154,8 +154,8 @@ final class AgentShell: LoopDelegate {
       host.isMeasuringVolumes = false
       let before = host.pressure.text
       func percent(_ disk: HostStatistics.Disk) -> Double { max(disk.usedPercent, disk.inodesUsedPercent) }
-      host.pressure.note(volumes: measured.volumes.map { ($0.name, percent($0.disk)) })
-      host.pressure.note(.engine, percent: measured.engine.map(percent) ?? 0)
+      host.pressure.recordUsage(volumes: measured.volumes.map { ($0.name, percent($0.disk)) })
+      host.pressure.recordUsage(.engine, percent: measured.engine.map(percent) ?? 0)
       // A volume that jobs only read may be read-only on purpose.
       let readOnly = measured.volumes.filter(\.disk.isReadOnly).map(\.name)
       host.pressure.readOnlyVolume = readOnly.first { agent.client?.hasWriter(ofVolume: $0) == true }
@@ -200,11 +200,11 @@ final class AgentShell: LoopDelegate {
     }
     // Network first: a write takes longer to reach a peer's disk than ours.
     network.perform(&agent.effects.outbox)
-    moveSpools()
+    performSnapshotTransfers()
     startDiskWork()
     startAuditWork()
     agent.outputSent(at: Loop.monotonicNow())
-    feedFollowers()
+    feedLogMonitors()
     var deadline = earliest(earliest(agent.deadline, notifier?.deadline), nextSample)
     deadline = earliest(deadline, earliest(directoriesCheckedNext, reloadDue))
     loop.setDeadline(earliest(deadline, earliest(commitMarkSync.deadline, trimmer.deadline)))
@@ -235,10 +235,10 @@ final class AgentShell: LoopDelegate {
   var hasUnsentBytes: Bool { agent.httpConnections.contains { network.queuedBytes(of: $0) > 0 } }
 
   /// Sends pending output to streaming API responses. These are not Raft followers.
-  private func feedFollowers() {
-    guard agent.hasFollowers else { return }
-    for id in agent.takeFedConnections() { agent.recordBacklog(of: id, network.queuedBytes(of: id)) }
-    if agent.feedFollowers(at: loop.moment) { network.perform(&agent.effects.outbox) }
+  private func feedLogMonitors() {
+    guard agent.needsBacklogReports else { return }
+    for id in agent.takeWrittenConnections() { agent.recordBacklog(of: id, network.queuedBytes(of: id)) }
+    if agent.feedLogMonitors(at: loop.moment) { network.perform(&agent.effects.outbox) }
   }
 
   // MARK: Events of the state machine
@@ -264,7 +264,7 @@ final class AgentShell: LoopDelegate {
       committedConfiguration = configuration
       network.preferredHosts = Set(configuration.servers.compactMap { SocketAddress($0.address)?.host })
       keepPeersFileCurrent()
-      rememberFormation()
+      recordClusterFormed()
     case .work(let work):
       loop.submitWork {
         work.carryOut()

@@ -31,7 +31,7 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
     return status
   case .run(let configuration, let warnings):
     do throws(StartFailure) {
-      try ServerSecrets.refuseCopy(configuration)
+      try ServerSecrets.requireNotCloned(configuration)
       var start = AgentStart(
         configuration: configuration, warnings: warnings, arguments: arguments, announcement: announcement,
         reread: resolve)
@@ -67,11 +67,11 @@ struct AgentStart {
   let announcement: String?
   let reread: () -> CommandLineOutcome
   /// How long an exiting agent waits for responses that are still being sent.
-  static let lastAnswersWithin = Interval.milliseconds(500)
+  static let responseFlushTimeout = Interval.milliseconds(500)
   /// After this time a client is reported as ready even if it has not registered.
-  static let clientReadyWithin = Interval.seconds(5)
+  static let clientReadyTimeout = Interval.seconds(5)
   /// A pseudo exit status that makes the agent re-execute itself.
-  static let startAgain: Int32 = -1
+  static let reexecStatus: Int32 = -1
 
   mutating func run() throws(StartFailure) -> Int32 {
     let loop = try Self.preparing { () throws(LoopError) in try Loop() }
@@ -103,9 +103,9 @@ struct AgentStart {
     let directory = try DataDirectory(configuration)
     defer { withExtendedLifetime(directory) {} }
     let cleared = try StartFailure.reporting { () throws(DurableError) in
-      try DamagedFiles.clearPlaces(of: configuration)
+      try DamagedFiles.quarantineWrongFileTypes(of: configuration)
     }
-    try SetUpDirectory.checkProtections(of: configuration)
+    try SetUpDirectory.requireSecureSettings(of: configuration)
     try ServerSecrets.checkAuthority(of: configuration)
     let membership = try StoredMembership(configuration, resolved, at: loop.moment)
     configuration.server.initialManagementSecret = membership.managementSecret
@@ -151,9 +151,9 @@ struct AgentStart {
     if let clientStorage { try shell.runTasks(clientStorage) }
     try shell.publishServices(at: resolved.bindHTTP.first?.host ?? .loopback)
     shell.agent.membership = membership.machines
-    greet(resolved, &shell.agent.effects.log)
+    logStartupBanner(resolved, &shell.agent.effects.log)
     if let certificates {
-      shell.announce(certificates)
+      shell.logAndWatchExpiry(certificates)
     } else {
       shell.agent.watchExpiry(of: nil, authority: nil, at: loop.moment)
     }
@@ -167,7 +167,7 @@ struct AgentStart {
         "this agent has no TLS and no ACLs, so whoever reaches its ports can run jobs; `nomadd init` sets up both")
     }
     let watch = watchAddresses(shell)
-    let waiting = DelayedCall(on: loop, after: Self.clientReadyWithin) { [unowned shell] in shell.reportWaiting() }
+    let waiting = DelayedCall(on: loop, after: Self.clientReadyTimeout) { [unowned shell] in shell.reportWaiting() }
     // Work on other threads may still report to the shell while the loop winds down.
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
@@ -175,7 +175,7 @@ struct AgentStart {
     alerts?.close()
     watch?.cancel()
     waiting.cancel()
-    _ = loop.run(shell, within: Self.lastAnswersWithin) { network.closingCount == 0 && !shell.hasUnsentBytes }
+    _ = loop.run(shell, within: Self.responseFlushTimeout) { network.closingCount == 0 && !shell.hasUnsentBytes }
     shell.closeAuditLog()
     shell.names?.close()
     shell.files?.close()
@@ -183,7 +183,7 @@ struct AgentStart {
     shell.runner?.close(killingTasks: clientStorage?.keepsTasks == false)
     shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
     if let words = shell.exitMessage { printText("nomadd: \(words)", to: STDERR_FILENO) }
-    if shell.exitStatus == Self.startAgain { throw replaceProcess(arguments: [CommandLine.arguments[0]] + arguments) }
+    if shell.exitStatus == Self.reexecStatus { throw replaceProcess(arguments: [CommandLine.arguments[0]] + arguments) }
     return shell.exitStatus ?? 1
   }
 
@@ -192,7 +192,7 @@ struct AgentStart {
   private func watchAddresses(_ shell: AgentShell) -> AddressWatch? {
     AddressWatch(configuration, rereading: reread, on: shell.loop) { [unowned shell] address in
       shell.agent.effects.log.log(.info, "agent", "starting again with a new address", ["address": "\(address)"])
-      shell.exitStatus = shell.exitStatus ?? Self.startAgain
+      shell.exitStatus = shell.exitStatus ?? Self.reexecStatus
     }
   }
 
@@ -316,7 +316,7 @@ struct AgentStart {
     _ storage: ClientStorage, _ resolved: ResolvedAddresses, at now: Moment, _ effects: inout Effects
   ) throws(StartFailure) -> ClientMachine {
     let machine = HostSystem.machineID ?? ""
-    if let warning = storage.lostIdentity { effects.log.log(.warn, "client", warning) }
+    if let warning = storage.lostIdentityWarning { effects.log.log(.warn, "client", warning) }
     let persisted = try StartFailure.reporting { () throws(DurableError) in
       try storage.load(machineID: machine)
     }
@@ -382,7 +382,7 @@ struct AgentStart {
     return list
   }
 
-  private func greet(_ resolved: ResolvedAddresses, _ log: inout LogSink) {
+  private func logStartupBanner(_ resolved: ResolvedAddresses, _ log: inout LogSink) {
     let own = [configuration.serverDirectory, configuration.clientDirectory].compactMap { $0 }
     let parent = configuration.dataDirectory
     let places = (parent.map { [$0] } ?? []) + own.filter { path in parent.map { !path.hasPrefix($0 + "/") } ?? true }

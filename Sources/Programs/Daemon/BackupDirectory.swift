@@ -28,12 +28,12 @@ final class BackupDirectory: BackupStore {
 
   func path(of name: String) -> String { files.path + "/" + name }
 
-  func names() throws -> [String] { try explained { try files.names() } }
+  func names() throws -> [String] { try strippingRemedy { try files.names() } }
 
-  func read(_ name: String) throws -> Spool { try explained { try files.read(name) } }
+  func read(_ name: String) throws -> Spool { try strippingRemedy { try files.read(name) } }
 
   func write(_ name: String, about bytes: Int, content: ((RawSpan) throws -> Void) throws -> Void) throws {
-    try explained {
+    try strippingRemedy {
       try SmallFile.makeDirectory(files.path)
       if bytes > 0, let free = files.freeBytes, free < bytes + Self.reservedBytes {
         let needed = (bytes + Self.reservedBytes) >> 20
@@ -50,9 +50,9 @@ final class BackupDirectory: BackupStore {
     }
   }
 
-  func rename(_ name: String, to other: String) throws { try explained { try files.rename(name, to: other) } }
+  func rename(_ name: String, to other: String) throws { try strippingRemedy { try files.rename(name, to: other) } }
 
-  func remove(_ name: String) throws { try explained { try SmallFile(path(of: name)).remove() } }
+  func remove(_ name: String) throws { try strippingRemedy { try SmallFile(path(of: name)).remove() } }
 
   func authority() throws -> String? { try readAuthority() }
 
@@ -64,7 +64,7 @@ final class BackupDirectory: BackupStore {
   }
 
   /// Strips the remedy from a storage error. That advice, such as a restart, is for Raft's files and not for backups.
-  private func explained<Value>(_ body: () throws -> Value) throws -> Value {
+  private func strippingRemedy<Value>(_ body: () throws -> Value) throws -> Value {
     do { return try body() } catch let error as DurableError { throw SpoolError(error.cause) }
   }
 }

@@ -42,7 +42,7 @@ final class ClientStorage {
   }
 
   /// A warning if an earlier run has left files here but the identity file is missing. Read it before calling `load`.
-  var lostIdentity: String? {
+  var lostIdentityWarning: String? {
     guard let file, !SmallFile.exists(file.path),
       ["addresses", "allocations", "tasks"].contains(where: { SmallFile.exists(taskDirectory + "/" + $0) })
     else { return nil }

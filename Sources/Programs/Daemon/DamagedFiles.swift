@@ -27,7 +27,7 @@ struct DamagedFiles {
 
   /// Quarantines entries of the wrong file type: a directory, pipe or device where the agent expects a file, and a file
   /// where it expects a directory. The agent then treats them as missing. Returns a warning for each.
-  static func clearPlaces(of configuration: AgentConfiguration) throws(DurableError) -> [String] {
+  static func quarantineWrongFileTypes(of configuration: AgentConfiguration) throws(DurableError) -> [String] {
     var warnings: [String] = []
     if configuration.isServer, let path = configuration.serverDirectory {
       let files = [

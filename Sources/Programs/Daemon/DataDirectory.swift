@@ -12,8 +12,8 @@ final class DataDirectory {
   init(_ configuration: AgentConfiguration) throws(StartFailure) {
     let server = configuration.serverDirectory
     let client = configuration.clientDirectory
-    try Self.refuseNomad(in: server, theirs: "raft/raft.db", ours: "raft/data.mdb")
-    try Self.refuseNomad(in: client, theirs: "state.db", ours: "client-state")
+    try Self.rejectNomadDirectory(in: server, theirs: "raft/raft.db", ours: "raft/data.mdb")
+    try Self.rejectNomadDirectory(in: client, theirs: "state.db", ours: "client-state")
     let allocations =
       configuration.isClient
       ? configuration.allocationDirectory ?? configuration.dataDirectory.map { $0 + "/alloc" } : nil
@@ -26,7 +26,7 @@ final class DataDirectory {
     descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard descriptor >= 0 else { throw Self.failure("open", path) }
     // If the file system cannot lock directories, the server's and the client's own locks still apply.
-    if Self.isRefusedLock(descriptor) {
+    if Self.failsToLock(descriptor) {
       throw StartFailure(
         sentence: "another agent is already running on \(path); one agent can be both --server and --client, and a "
           + "second one needs its own --data-dir and ports")
@@ -48,7 +48,7 @@ final class DataDirectory {
   }
 
   /// Takes the lock, or returns true if another agent holds it. Retries, because `isInUse` also holds the lock briefly.
-  private static func isRefusedLock(_ descriptor: Int32) -> Bool {
+  private static func failsToLock(_ descriptor: Int32) -> Bool {
     for _ in 0..<20 {
       guard flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK else { return false }
       usleep(10_000)
@@ -68,7 +68,7 @@ final class DataDirectory {
 
   /// Rejects a directory of HashiCorp Nomad. A server would take over Nomad's server ID without its log, and a client
   /// would remove the directories of Nomad's tasks.
-  private static func refuseNomad(in directory: String?, theirs: String, ours: String) throws(StartFailure) {
+  private static func rejectNomadDirectory(in directory: String?, theirs: String, ours: String) throws(StartFailure) {
     guard let directory, SmallFile.exists(directory + "/" + theirs), !SmallFile.exists(directory + "/" + ours) else {
       return
     }

@@ -104,14 +104,14 @@ private final class Discovery: LoopDelegate {
     var lines: [String] = []
     for entry in found {
       lines.append(entry.entry.text)
-      lines += entry.addresses.map { "  \($0)  \(words($0))" }
+      lines += entry.addresses.map { "  \($0)  \(outcomeText($0))" }
       lines += entry.failures.map { "  \($0)" }
       if entry.addresses.isEmpty, entry.failures.isEmpty { lines.append("  no addresses found") }
     }
     return (lines + ["", "\(answers.count) of \(outcomes.count) addresses answer."]).joined(separator: "\n")
   }
 
-  private func words(_ address: SocketAddress) -> String {
+  private func outcomeText(_ address: SocketAddress) -> String {
     switch outcomes[address] {
     case .answered(let time): "answers after \((time.milliseconds * 100).rounded() / 100) ms"
     case .failed(.refused): "refuses the connection: nothing is listening"
@@ -122,7 +122,7 @@ private final class Discovery: LoopDelegate {
     }
   }
 
-  private func settle(_ id: ConnectionID, _ outcome: (Instant) -> Outcome) {
+  private func finishDial(_ id: ConnectionID, _ outcome: (Instant) -> Outcome) {
     guard let dial = dials.removeValue(forKey: id) else { return }
     outcomes[dial.address] = outcome(dial.at)
   }
@@ -130,11 +130,11 @@ private final class Discovery: LoopDelegate {
   // MARK: LoopDelegate
 
   func connected(_ id: ConnectionID) {
-    settle(id) { .answered(after: loop.now - $0) }
+    finishDial(id) { .answered(after: loop.now - $0) }
     outbox.abort(id)
   }
 
-  func disconnected(_ id: ConnectionID, _ end: StreamEnd) { settle(id) { _ in .failed(end) } }
+  func disconnected(_ id: ConnectionID, _ end: StreamEnd) { finishDial(id) { _ in .failed(end) } }
 
   func turnEnded() {
     network.perform(&outbox)

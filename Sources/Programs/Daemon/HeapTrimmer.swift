@@ -9,13 +9,13 @@ struct HeapTrimmer {
   /// The lowest memory usage seen since the last trim.
   private var restingBytes = 0
 
-  private static let rest = Interval.milliseconds(500)
+  private static let idleDelay = Interval.milliseconds(500)
   /// Returned pages cost a fault when they are needed again, so a small growth is left alone.
   private static let growthBytesMin = 2 << 20
   /// Larger heaps are not trimmed: no thread can allocate during a trim, whose duration grows with the heap.
   private static let heapBytesMax = 128 << 20
 
-  mutating func recordWork(at now: Instant) { deadline = now + Self.rest }
+  mutating func recordWork(at now: Instant) { deadline = now + Self.idleDelay }
 
   mutating func handleTimeout(at now: Instant) {
     guard let due = deadline, due <= now else { return }

@@ -110,7 +110,7 @@ enum HostDescription {
   static func network(device: String, among all: [InterfaceAddress]) -> NodeNetwork {
     var network = NodeNetwork(device: device)
     let addresses = all.filter { $0.name == device }.map(\.address)
-    let lasting = addresses.filter(isLasting)
+    let lasting = addresses.filter(isNotLinkLocal)
     network.addresses = lasting.isEmpty ? addresses : lasting
     let hardware = line(of: "/sys/class/net/\(device)/address")
     network.hardwareAddress = hardware == "00:00:00:00:00:00" ? "" : hardware
@@ -118,7 +118,7 @@ enum HostDescription {
     return network
   }
 
-  static func isLasting(_ address: IPAddress) -> Bool {
+  static func isNotLinkLocal(_ address: IPAddress) -> Bool {
     !["fe80:", "169.254."].contains(where: "\(address)".hasPrefix)
   }
 

@@ -50,7 +50,7 @@ extension HostFacts {
       let words = line.split(separator: " ").map(String.init)
       guard words.count == 3, let address = IPAddress(words[1]), let length = Int(words[2]),
         unsafe if_nametoindex(words[0]) != 0,
-        !interfaces.contains(where: { $0.name == words[0] && HostDescription.isLasting($0.address) })
+        !interfaces.contains(where: { $0.name == words[0] && HostDescription.isNotLinkLocal($0.address) })
       else { continue }
       facts.interfaces.append(
         InterfaceAddress(name: words[0], address: address, prefixLength: length, hasDefaultRoute: true))

@@ -19,7 +19,7 @@ struct HostStatistics {
     var total: UInt64 { user &+ system &+ idle }
   }
 
-  private struct Share: Record {
+  private struct CPUUsage: Record {
     var name = ""
     var user = 0.0
     var system = 0.0
@@ -58,7 +58,7 @@ struct HostStatistics {
   }
 
   private var ticks: [String: Ticks] = [:]
-  private var shares: [Share] = []
+  private var cpuUsages: [CPUUsage] = []
   private var takenAt: Instant?
   private(set) var history = UsageHistory()
   var pressure = Pressure()
@@ -67,36 +67,36 @@ struct HostStatistics {
 
   /// Adds a sample to `history` and `pressure`. `directory` is where the agent's data is stored, if anywhere.
   mutating func sample(directory: String?, at now: Moment) {
-    refreshShares(at: now.instant)
+    refreshCPUUsages(at: now.instant)
     let memory = Self.memory()
     func bytes(_ name: String) -> UInt64 { memory.first { $0.0 == name }?.1 ?? 0 }
     let disk = directory.flatMap { Self.disk(device: "", mountPoint: $0) }
     let used = Overview.Amounts(
       cpu: Int64(megahertz), memoryMB: Int64(bytes("Used") >> 20), diskMB: Int64((disk?.used ?? 0) >> 20))
     history.add(used, at: now)
-    note(disk)
+    recordUsage(disk)
     // Both are 0 if the kernel's file cannot be read, as when the agent is out of descriptors.
     guard bytes("Available") > 0, bytes("Total") > 0 else { return }
-    pressure.note(.memory, percent: 100 - Double(bytes("Available")) * 100 / Double(bytes("Total")))
+    pressure.recordUsage(.memory, percent: 100 - Double(bytes("Available")) * 100 / Double(bytes("Total")))
   }
 
   /// Records a measurement of the file system that holds the allocations.
-  mutating func note(_ disk: Disk?) {
-    pressure.note(.disk, percent: disk?.usedPercent ?? 0)
-    pressure.note(.inodes, percent: disk?.inodesUsedPercent ?? 0)
-    pressure.note(.writes, percent: disk?.isReadOnly == true ? 100 : 0)
+  mutating func recordUsage(_ disk: Disk?) {
+    pressure.recordUsage(.disk, percent: disk?.usedPercent ?? 0)
+    pressure.recordUsage(.inodes, percent: disk?.inodesUsedPercent ?? 0)
+    pressure.recordUsage(.writes, percent: disk?.isReadOnly == true ? 100 : 0)
   }
 
   /// The combined usage of all processors.
-  private var megahertz: Double { shares.reduce(0) { $0 + $1.megahertz } }
+  private var megahertz: Double { cpuUsages.reduce(0) { $0 + $1.megahertz } }
 
   /// Appends the reply of `ClientStats.Stats`. `directory` is where the agent's data is stored, if anywhere.
   mutating func pack(directory: String?, at now: Moment, into reply: inout [UInt8]) {
-    refreshShares(at: now.instant)
+    refreshCPUUsages(at: now.instant)
     EncodedFields { outer in
       outer.group(ReplyField.hostStats.name) { field in
         field.derived("AllocDirStats", directory.flatMap { Self.disk(device: "", mountPoint: $0) })
-        field.derived("CPU", shares, .neverNil)
+        field.derived("CPU", cpuUsages, .neverNil)
         field.derived("CPUTicksConsumed", megahertz)
         field.derived("DeviceStats", Untyped())
         field.derived("DiskStats", Self.disks(), .neverNil)
@@ -112,8 +112,8 @@ struct HostStatistics {
     func add(_ group: String, _ name: String, _ values: KeyValuePairs<String, Double>) {
       for (key, value) in values { metrics.gauge("nomad.client.host.\(group).\(key)", value, labels + [(group, name)]) }
     }
-    refreshShares(at: metrics.now)
-    for share in shares {
+    refreshCPUUsages(at: metrics.now)
+    for share in cpuUsages {
       let busy = share.user + share.system
       add("cpu", share.name, ["idle": share.idle, "system": share.system, "user": share.user])
       add("cpu", share.name, ["total": busy, "total_percent": busy])
@@ -134,15 +134,15 @@ struct HostStatistics {
 
   // MARK: Processors
 
-  private mutating func refreshShares(at now: Instant) {
+  private mutating func refreshCPUUsages(at now: Instant) {
     guard takenAt.map({ now - $0 >= Self.spacing }) ?? true else { return }
     takenAt = now
-    shares = takeShares()
+    cpuUsages = sampleCPUUsages()
   }
 
   /// The utilization of each processor since the previous call, or since boot.
-  private mutating func takeShares() -> [Share] {
-    var result: [Share] = []
+  private mutating func sampleCPUUsages() -> [CPUUsage] {
+    var result: [CPUUsage] = []
     for line in Self.read("/proc/stat").split(separator: "\n") {
       let fields = line.split(separator: " ")
       guard let name = fields.first, name.hasPrefix("cpu"), name.count > 3, fields.count > 4 else { continue }
@@ -151,7 +151,7 @@ struct HostStatistics {
       // user nice system idle iowait irq softirq steal
       let present = Ticks(user: sum([0, 1]), system: sum([2, 5, 6, 7]), idle: sum([3, 4]))
       let before = ticks.updateValue(present, forKey: String(name)) ?? Ticks()
-      var share = Share(name: String(name))
+      var share = CPUUsage(name: String(name))
       let all = present.total > before.total ? Double(present.total - before.total) : 0
       if all > 0 {
         share.user = present.user > before.user ? Double(present.user - before.user) * 100 / all : 0

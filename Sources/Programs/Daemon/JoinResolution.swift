@@ -32,12 +32,12 @@ final class JoinResolution {
 
   private func resolve(_ entry: JoinEntry, _ position: Int) {
     switch entry {
-    case .endpoint(.address(let address)): settle(position, [address])
+    case .endpoint(.address(let address)): finishEntry(position, [address])
     case .endpoint(.name(let name, let port)):
       loop.resolve(name) { [self] result in
         switch result {
-        case .success(let hosts): settle(position, recordName(hosts, port))
-        case .failure(let error): settle(position, [], failure: "\(name): \(error)")
+        case .success(let hosts): finishEntry(position, recordName(hosts, port))
+        case .failure(let error): finishEntry(position, [], failure: "\(name): \(error)")
         }
       }
     case .service(let query):
@@ -46,7 +46,7 @@ final class JoinResolution {
       } completion: { [self] result in
         switch result {
         case .success(let targets): resolveTargets(targets, position)
-        case .failure(let error): settle(position, [], failure: "SRV \(query): \(error.text)")
+        case .failure(let error): finishEntry(position, [], failure: "SRV \(query): \(error.text)")
         }
       }
     case .program(let arguments, let port):
@@ -54,18 +54,18 @@ final class JoinResolution {
         ProgramCall(arguments, within: .seconds(10))
       } completion: { [self] call in
         if call.isSuccess {
-          settleWords(String(decoding: call.output, as: UTF8.self), port, position, source: "exec")
+          resolveListedHosts(String(decoding: call.output, as: UTF8.self), port, position, source: "exec")
         } else {
           let reason = call.errors.split(whereSeparator: \.isNewline).last ?? "the program failed"
-          settle(position, [], failure: "\(entry.text): \(entry.redacting(String(reason)))")
+          finishEntry(position, [], failure: "\(entry.text): \(entry.redacting(String(reason)))")
         }
       }
     case .file(let path, let port):
       loop.submitWork {
         Self.content(of: path)
       } completion: { [self] text in
-        guard let text else { return settle(position, [], failure: "file=\(path): it cannot be read") }
-        settleWords(text, port, position, source: "file=\(path)")
+        guard let text else { return finishEntry(position, [], failure: "file=\(path): it cannot be read") }
+        resolveListedHosts(text, port, position, source: "file=\(path)")
       }
     }
   }
@@ -88,20 +88,20 @@ final class JoinResolution {
   }
 
   private func resolveTargets(_ targets: [ServiceLookup.Target], _ position: Int) {
-    guard !targets.isEmpty else { return settle(position, [], failure: "the SRV answer is empty") }
+    guard !targets.isEmpty else { return finishEntry(position, [], failure: "the SRV answer is empty") }
     var found: [SocketAddress] = []
     var open = targets.count
     for target in targets {
       loop.resolve(target.host) { [self] result in
         if case .success(let hosts) = result { found += recordName(hosts, target.port) }
         open -= 1
-        if open == 0 { settle(position, found, failure: found.isEmpty ? "no SRV target has an address" : nil) }
+        if open == 0 { finishEntry(position, found, failure: found.isEmpty ? "no SRV target has an address" : nil) }
       }
     }
   }
 
   /// Resolves the addresses and DNS names in a program's output or a file.
-  private func settleWords(_ text: String, _ port: UInt16, _ position: Int, source: String) {
+  private func resolveListedHosts(_ text: String, _ port: UInt16, _ position: Int, source: String) {
     var found: [SocketAddress] = []
     var names: [(host: String, port: UInt16)] = []
     for word in text.split(whereSeparator: \.isWhitespace).prefix(Self.wordsMax) {
@@ -116,7 +116,7 @@ final class JoinResolution {
     }
     var open = names.count
     let isEmpty = "\(source): no addresses found"
-    guard open > 0 else { return settle(position, found, failure: found.isEmpty ? isEmpty : nil) }
+    guard open > 0 else { return finishEntry(position, found, failure: found.isEmpty ? isEmpty : nil) }
     for name in names {
       loop.resolve(name.host) { [self] result in
         switch result {
@@ -124,7 +124,7 @@ final class JoinResolution {
         case .failure(let error): failures.append("\(source): \(entries[position].redacting(name.host)): \(error)")
         }
         open -= 1
-        if open == 0 { settle(position, found, failure: found.isEmpty ? isEmpty : nil) }
+        if open == 0 { finishEntry(position, found, failure: found.isEmpty ? isEmpty : nil) }
       }
     }
   }
@@ -132,7 +132,7 @@ final class JoinResolution {
   /// The maximum number of addresses and names taken from one program or file.
   static let wordsMax = 1024
 
-  private func settle(_ position: Int, _ found: [SocketAddress], failure: String? = nil) {
+  private func finishEntry(_ position: Int, _ found: [SocketAddress], failure: String? = nil) {
     addresses[position] = found
     if let failure { failures.append(failure) }
     pending -= 1

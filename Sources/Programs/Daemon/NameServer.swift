@@ -37,7 +37,7 @@ final class NameServer {
   /// The limit on pending queries, applied separately to service lookups and to forwarded queries.
   private static let waitingCountMax = 128
   private static let relayTimeout = Interval.seconds(4)
-  private static let serverPatience = Interval.milliseconds(500)
+  private static let serverTimeout = Interval.milliseconds(500)
   private static let repliesMax = 256, replyBytesMax = 64 << 10
 
   init(on loop: Loop, seed: UInt64, lookUp: @escaping (String, String) -> LocalCallID) {
@@ -87,7 +87,7 @@ final class NameServer {
       let key = [name, namespace]
       guard waiting.count < Self.waitingCountMax else { return answer(requester, from: lastReplies[key]) }
       let call = lookUp(name, namespace)
-      let timer = DelayedCall(on: loop, after: Self.serverPatience) { [weak self] in
+      let timer = DelayedCall(on: loop, after: Self.serverTimeout) { [weak self] in
         guard let self, let reply = lastReplies[key] else { return }
         waiting[call]?.requester = nil
         answer(requester, from: reply)

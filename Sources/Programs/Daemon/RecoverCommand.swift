@@ -129,7 +129,7 @@ struct RecoverPlan {
   private static func returnFilesToOwner(of directory: String) throws(StartFailure) {
     var status = stat()
     guard geteuid() == 0, unsafe stat(directory, &status) == 0, status.st_uid != 0 else { return }
-    try SetUpWriter(service: (status.st_uid, status.st_gid)).handOver(directory)
+    try SetUpWriter(service: (status.st_uid, status.st_gid)).chownToService(directory)
   }
 
   /// Opens the store and checks it for damage in the same way as server startup.

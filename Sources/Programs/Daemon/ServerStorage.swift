@@ -61,7 +61,7 @@ final class ServerStorage {
     let lock = lock
     let directory = directory
     let log = log
-    return { lock.isInPlace ? log.displacedFile : directory }
+    return { lock.isInPlace ? log.removedOrReplacedFile : directory }
   }
 
   /// The content of `node-id`, which is made at the first start; nil if it is missing or holds no UUID.
@@ -129,7 +129,7 @@ final class ServerStorage {
     if let index = log.lastUnreadableIndex {
       warnings.append("\(directory)/raft/data.mdb is damaged: entry \(index) is unreadable, but the snapshot covers it")
     }
-    do throws(DurableError) { restored.region.bootstrap = try promise() } catch {
+    do throws(DurableError) { restored.region.bootstrap = try readBootstrapRecord() } catch {
       guard case .damaged(let path, let what) = error else { throw error }
       guard raft.bounds != nil || raft.snapshot != nil else {
         throw .unusable(path: path, what: what, remedy: "remove it and node-id, which makes this a new server")
@@ -146,7 +146,7 @@ final class ServerStorage {
     return (restored, warnings)
   }
 
-  private func promise() throws(DurableError) -> BootstrapRecord {
+  private func readBootstrapRecord() throws(DurableError) -> BootstrapRecord {
     guard let bytes = try bootstrapFile.readChecked() else { return BootstrapRecord() }
     do throws(WireError) {
       var reader = MessagePackReader(bytes.bytes)

@@ -24,8 +24,10 @@ public func runValidate(arguments: some Sequence<String>) -> Int32 {
       return status
     case .run(let configuration, let warnings):
       if configuration.isClient { try configuration.checkDriverValues() }
-      let flaw = try AgentCertificates(configuration, at: Loop.wallNow())?.flaw
-      for warning in warnings + (flaw.map { [$0] } ?? []) { printText("Warning: " + warning, to: STDERR_FILENO) }
+      let rejectionReason = try AgentCertificates(configuration, at: Loop.wallNow())?.rejectionReason
+      for warning in warnings + (rejectionReason.map { [$0] } ?? []) {
+        printText("Warning: " + warning, to: STDERR_FILENO)
+      }
       printText("Configuration is valid!", to: STDOUT_FILENO)
       return 0
     }

@@ -51,12 +51,12 @@ enum OtherCommands {
   }
 
   private static func agentInfo(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying agent info: failed querying self endpoint") {
       let answer = try client.get("/v1/agent/self", as: AgentView.self)
-      if call.wantsData {
-        return call.printData(answer)
+      if call.wantsJSONOrTemplate {
+        return call.printJSONOrTemplate(answer)
       }
       for section in answer.stats.json.entries(of: JSONValue.self) {
         call.console.print(section.name)
@@ -105,7 +105,7 @@ enum OtherCommands {
   }
 
   private static func monitor(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     var query: [Parameter] = [("plain", "true")]
     guard let node = NodeLookup.fullID(call.flags.string(.nodeID), client, call) else { return 1 }

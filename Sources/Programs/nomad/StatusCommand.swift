@@ -21,7 +21,7 @@ enum StatusCommand {
     guard let client = call.client() else { return 1 }
     guard let id = call.arguments.last else {
       // Without a leader, skip the job list, whose request would only wait and fail.
-      if !call.wantsData, !DiagnosticReport.print(client, call) { return 1 }
+      if !call.wantsJSONOrTemplate, !DiagnosticReport.print(client, call) { return 1 }
       return JobStatusCommand.list(client, call)
     }
     do throws(ClientError) {

@@ -17,7 +17,7 @@ enum WebUI {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.misuse("This command takes no or one optional argument, [<identifier>]")
+      return call.failWithUsage("This command takes no or one optional argument, [<identifier>]")
     }
     guard let client = call.client() else { return 1 }
     var path = ""
@@ -73,7 +73,7 @@ enum WebUI {
     do throws(SystemError) { try writeFile(String(file), Array(page.utf8)) } catch {
       return call.fail("Could not write the file that signs in: \(error.text); \(remedy)")
     }
-    call.console.advise("A browser in a sandbox (Snap, Flatpak) may not read \(file). If so, \(remedy)")
+    call.console.printHint("A browser in a sandbox (Snap, Flatpak) may not read \(file). If so, \(remedy)")
     return open(String(file), call)
   }
 
@@ -95,7 +95,7 @@ enum WebUI {
 
 extension Invocation {
   /// Prints a link to the matching UI page, if the agent has the UI and CLI hints enabled.
-  func hint(_ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false) {
+  func printUILink(_ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false) {
     if ["0", "f", "false"].contains(environment("NOMAD_CLI_SHOW_HINTS")?.lowercased() ?? "") { return }
     guard !client.address.isSocket else { return }
     var agent = client

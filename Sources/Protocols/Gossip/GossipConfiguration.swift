@@ -35,7 +35,7 @@ public struct GossipConfiguration: Sendable {
   /// Whether a suspicion that we learn from a state exchange counts as confirmed by us, as in memberlist
   /// (docs/internals/protocol/gossip.md, "Timing"). We have not checked it ourselves, so a single accusation that
   /// spreads soon collects all the confirmations it needs.
-  public var hearsayConfirms = false
+  public var pushPullConfirmsSuspicion = false
   /// Time between state exchanges in a pool of up to `pushPullScaleThreshold` nodes.
   public var pushPullInterval: Interval = .seconds(60)
   /// Above this many nodes, each doubling of the pool adds one `pushPullInterval` between exchanges.
@@ -44,7 +44,7 @@ public struct GossipConfiguration: Sendable {
   /// exchanges.
   public var catchUpInterval: Interval? = .seconds(1)
   /// Number of new nodes since the last such exchange that justify another one.
-  public var catchUpStrangers = 16
+  public var catchUpNewNodes = 16
   /// Time between the starts of two probes, while our own health is good.
   public var probeInterval: Interval = .seconds(5)
   /// How long to wait for a direct ack before helpers are asked.
@@ -56,7 +56,7 @@ public struct GossipConfiguration: Sendable {
   /// Tells a node that we consider dead about it when it pings us, so that it comes back at once.
   public var tellsDead = true
   /// While we know no other member, joins the pool of any node that probes us by name.
-  public var asksProbers = true
+  public var rejoinsWhenProbed = true
   /// In a large pool, another member's report that a node is dead only starts a suspicion if we had none, so that one
   /// member with packet loss cannot remove a healthy node everywhere. Peers do the same with the lists they exchange.
   public var verifiesDeaths = true

@@ -180,7 +180,7 @@ extension GossipMachine {
 
   /// Sends our current state to a peer that still believes something we have refuted, because the refutation never
   /// reached it. The message is not broadcast.
-  mutating func correct(_ name: RawSpan, for peer: SocketAddress?, at now: Instant, effects: inout Effects) {
+  mutating func resendRefutation(_ name: RawSpan, for peer: SocketAddress?, at now: Instant, effects: inout Effects) {
     guard let peer, configuration.verifiesSuspicions, !hasLeft, now >= nextCorrection, name.equals(configuration.name),
       !verifiesAddresses || isKnown(peer)
     else { return }

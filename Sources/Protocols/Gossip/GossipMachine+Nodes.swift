@@ -32,11 +32,11 @@ extension GossipMachine {
 
   /// A member raises its incarnation by one at a time. A message with a large jump, or with the highest possible value,
   /// may be an attempt to make refutation impossible, so we ask the member itself.
-  static let leapMax: UInt32 = 1 << 20
+  static let incarnationJumpMax: UInt32 = 1 << 20
 
   private func isCredible(_ claimed: UInt32, about id: Int) -> Bool {
     let known = nodes[id].incarnation
-    return claimed <= known || (claimed != .max && claimed - known <= Self.leapMax)
+    return claimed <= known || (claimed != .max && claimed - known <= Self.incarnationJumpMax)
   }
 
   /// True if the accused node could still refute this accusation.
@@ -67,7 +67,7 @@ extension GossipMachine {
   }
 
   /// Starts answering all shunned addresses again; each node is then checked for admission again.
-  public mutating func pardonAll() { shunned.removeAll() }
+  public mutating func unblockAll() { shunned.removeAll() }
 
   /// Whether the host has a shunned address and no admitted node. The port is ignored, because an agent may connect
   /// from any port.
@@ -92,7 +92,7 @@ extension GossipMachine {
     let known = nodes.find(alive.node)
     // Most alive messages are repetitions. They end here, before the tags are examined.
     if let known, known != localID, nodes[known].address == address, alive.incarnation <= nodes[known].incarnation {
-      guard isFirstHand, isLastWord(alive, about: known) else { return }
+      guard isFirstHand, overridesAtLastIncarnation(alive, about: known) else { return }
     }
     if let refusal = above.refusal(of: alive) {
       if above.shuns(alive) { shun(address) }
@@ -113,7 +113,7 @@ extension GossipMachine {
         effects: &effects)
       nodes[id].compatibility = above.compatibility(of: alive.metadata)
       recordNeighbour(id, at: now, effects: &effects)
-      recordStranger(at: now, effects: &effects)
+      recordNewNode(at: now, effects: &effects)
       queueAlive(id)
       above.handleJoined(nodes[id], at: now, effects: &effects)
       return
@@ -145,8 +145,8 @@ extension GossipMachine {
       count(.unusable)
       return askForState(of: id, at: now, effects: &effects)
     }
-    let isLastWord = isFirstHand && isLastWord(alive, about: id)
-    if alive.incarnation <= record.incarnation && !reclaims && !isLastWord { return }
+    let overridesAtLastIncarnation = isFirstHand && overridesAtLastIncarnation(alive, about: id)
+    if alive.incarnation <= record.incarnation && !reclaims && !overridesAtLastIncarnation { return }
 
     endSuspicion(of: id)
     let wasGone = record.state.isGone
@@ -173,7 +173,7 @@ extension GossipMachine {
 
   /// True if the message changes the record of a member that has used up its incarnation numbers. Such a member's own
   /// message overrides what others have said with the same number.
-  private func isLastWord(_ alive: AliveMessage, about id: Int) -> Bool {
+  private func overridesAtLastIncarnation(_ alive: AliveMessage, about id: Int) -> Bool {
     alive.incarnation == .max && (nodes[id].state != .alive || !alive.metadata.equals(nodes[id].metadata))
   }
 
@@ -186,11 +186,11 @@ extension GossipMachine {
     guard message.from.byteCount <= GossipLimits.nameBytesMax else { return count(.unusable) }
     guard let id = nodes.find(message.node) else { return }
     guard message.incarnation >= nodes[id].incarnation else {
-      return correct(message.node, for: peer, at: now, effects: &effects)
+      return resendRefutation(message.node, for: peer, at: now, effects: &effects)
     }
     // Avoids the table's own subscript, whose coroutine would allocate a frame for every repeated message.
-    if let isNews = nodes.records[id].suspicion?.isNews(from: message.from) {
-      if isNews {
+    if let isNewClaim = nodes.records[id].suspicion?.isNewClaim(from: message.from) {
+      if isNewClaim {
         nodes[id].suspicion?.confirm(from: message.from)
         queueAccusation(.suspect, message, about: id)
       }
@@ -216,7 +216,7 @@ extension GossipMachine {
     guard message.from.byteCount <= GossipLimits.nameBytesMax else { return count(.unusable) }
     guard let id = nodes.find(message.node) else { return }
     guard message.incarnation >= nodes[id].incarnation else {
-      return correct(message.node, for: peer, at: now, effects: &effects)
+      return resendRefutation(message.node, for: peer, at: now, effects: &effects)
     }
     endSuspicion(of: id)
     guard !nodes[id].state.isGone else { return }

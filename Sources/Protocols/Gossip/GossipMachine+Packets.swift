@@ -9,7 +9,7 @@ extension GossipMachine {
     effects: inout Effects
   ) {
     count(\.packetsReceived)
-    hasAnsweredStranger = false
+    hasAnsweredNonMember = false
     guard bytes.byteCount > 0 else { return count(.empty) }
     guard shunned.isEmpty || !shunned.contains(peer) else { return count(.shunned) }
     var start = 0

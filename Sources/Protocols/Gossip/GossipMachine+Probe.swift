@@ -184,7 +184,7 @@ extension GossipMachine {
       return
     }
     count(\.probesFailed)
-    changeAwareness(by: blame(for: current))
+    changeAwareness(by: awarenessPenalty(for: current))
     guard !nodes[current.node].state.isGone else { return }
     effects.log.log(
       .info, Self.logModule, "memberlist: Suspect \(name.bytes.text()) has failed, no acks received")
@@ -196,7 +196,7 @@ extension GossipMachine {
 
   /// How much a failed probe worsens our own health score. If we were so late that no helper was even asked, each of
   /// them counts as a missing nack.
-  private func blame(for probe: Probe) -> Int {
+  private func awarenessPenalty(for probe: Probe) -> Int {
     if probe.phase == .direct { return max(1, min(configuration.indirectChecks, poolSize - 2)) }
     return probe.expectedNacks > 0 ? probe.expectedNacks - probe.receivedNacks : 1
   }
@@ -232,7 +232,7 @@ extension GossipMachine {
   private mutating func recordDatagrams(of id: Int, areBlocked: Bool, effects: inout Effects) {
     guard nodes[id].areDatagramsBlocked != areBlocked else { return }
     nodes[id].areDatagramsBlocked = areBlocked
-    count(\.datagramConclusions)
+    count(\.udpReachabilityChanges)
     let name = nodes[id].displayName
     if areBlocked {
       effects.log.log(
@@ -276,8 +276,8 @@ extension GossipMachine {
     } else if verifiesAddresses, !isMember(destination.host) {
       // The source address may be forged to attack a victim. Send one short answer per packet, never longer than the
       // request.
-      guard !hasAnsweredStranger else { return count(.limit) }
-      hasAnsweredStranger = true
+      guard !hasAnsweredNonMember else { return count(.limit) }
+      hasAnsweredNonMember = true
       return sendDirect(to: destination, effects: &effects) { out in
         AckMessage.encode(sequence: sequence, payload: nil, into: &out)
       }
@@ -290,7 +290,7 @@ extension GossipMachine {
   /// Joins the pool of a peer that probes us by name while we know no other member. This happens when we restart
   /// without our data before the others notice. They would not introduce themselves until the next state exchange.
   private mutating func rejoin(_ peer: SocketAddress, at now: Instant, effects: inout Effects) {
-    guard configuration.asksProbers, poolSize == 1, !hasLeft, !paused.contains(.exchanging), now >= nextRejoin,
+    guard configuration.rejoinsWhenProbed, poolSize == 1, !hasLeft, !paused.contains(.exchanging), now >= nextRejoin,
       !isShunned(peer.host)
     else { return }
     nextRejoin = now + configuration.probeInterval

@@ -21,16 +21,17 @@ extension GossipMachine {
 
   /// Schedules a state exchange when many new nodes appear at once. A gossip packet carries a dozen nodes, and each is
   /// repeated many times, so by gossip alone a large pool takes minutes to form. One exchange carries them all.
-  mutating func recordStranger(at now: Instant, effects: inout Effects) {
-    strangers += 1
-    guard let interval = configuration.catchUpInterval, strangers >= configuration.catchUpStrangers, nextCatchUp == nil
+  mutating func recordNewNode(at now: Instant, effects: inout Effects) {
+    newNodeCount += 1
+    guard let interval = configuration.catchUpInterval, newNodeCount >= configuration.catchUpNewNodes,
+      nextCatchUp == nil
     else { return }
     nextCatchUp = now + interval / 2 + effects.random.interval(.zero, interval)
   }
 
   mutating func catchUp(at now: Instant, effects: inout Effects) {
     nextCatchUp = nil
-    strangers = 0
+    newNodeCount = 0
     exchangeWithRandomNode(at: now, effects: &effects)
   }
 
@@ -130,7 +131,9 @@ extension GossipMachine {
       handleDead(message, at: now, above: &above, effects: &effects)
     case .dead, .suspect:
       // "Dead" from another member only makes us suspect the node; our own timer must confirm it.
-      if !configuration.hearsayConfirms, nodes.find(entry.name).map({ nodes.records[$0].suspicion != nil }) ?? false {
+      if !configuration.pushPullConfirmsSuspicion,
+        nodes.find(entry.name).map({ nodes.records[$0].suspicion != nil }) ?? false
+      {
         return
       }
       let message = AccusationMessage(incarnation: entry.incarnation, node: entry.name, from: own.bytes)

@@ -41,7 +41,7 @@ public struct GossipMachine {
   /// Whether this member has announced that it leaves the pool.
   public internal(set) var hasLeft = false
   /// Set before a leave: the gossip interval becomes `leaveGossipInterval`, so that the last messages go out soon.
-  public var isHurried = false
+  public var usesLeaveGossipInterval = false
   var leaveToken: BroadcastQueue.Token?
 
   var queue: BroadcastQueue
@@ -61,7 +61,7 @@ public struct GossipMachine {
   /// When to ask another node for its full state because the pool is growing fast.
   var nextCatchUp: Instant?
   /// New nodes since we last asked.
-  var strangers = 0
+  var newNodeCount = 0
   var urgentGossip: Instant?
   var lastUrgentGossip: Instant?
   var urgentCredit: Int
@@ -73,7 +73,7 @@ public struct GossipMachine {
   /// When a probe may again make us ask its sender for the pool.
   var nextRejoin: Instant
   /// Whether the current packet has already caused the one response that a non-member may get.
-  var hasAnsweredStranger = false
+  var hasAnsweredNonMember = false
   var streamLimiter: SourceLimiter
   var expansionLimiter: SourceLimiter
 
@@ -182,7 +182,7 @@ public struct GossipMachine {
   private mutating func gossipWhenDue(at now: Instant, above: inout some GossipLayer, effects: inout Effects) {
     if let due = urgentGossip, now >= due { gossipUrgently(at: now, above: &above, effects: &effects) }
     guard now >= nextGossip else { return }
-    let interval = isHurried || hasLeft ? configuration.leaveGossipInterval : configuration.gossipInterval
+    let interval = usesLeaveGossipInterval || hasLeft ? configuration.leaveGossipInterval : configuration.gossipInterval
     nextGossip += interval
     if nextGossip <= now { nextGossip = now + interval }
     let start = configuration.stopwatch.start()

@@ -59,7 +59,7 @@ public struct GossipStatistics: Hashable, Sendable {
   /// Suspicions started, by our own probes or by reports from others.
   public internal(set) var suspicions: UInt64 = 0
   /// How often UDP to a node was found to be blocked, or working again.
-  public internal(set) var datagramConclusions: UInt64 = 0
+  public internal(set) var udpReachabilityChanges: UInt64 = 0
   /// Time to the direct ack of the last probe that got one. `roundTripSum` adds up all of them.
   public internal(set) var lastRoundTrip = Interval.zero
   /// The total of the measured round trips; divide by `roundTrips` for the mean.

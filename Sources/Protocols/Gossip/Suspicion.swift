@@ -44,13 +44,13 @@ struct Suspicion: Sendable {
 
   /// True if the accusation is new and worth passing on; call `confirm` next. Most are not, so this check changes and
   /// allocates nothing.
-  func isNews(from accuser: RawSpan) -> Bool {
+  func isNewClaim(from accuser: RawSpan) -> Bool {
     guard confirmations < wanted else { return false }
     for known in accusers where accuser.equals(known) { return false }
     return true
   }
 
-  /// Precondition: `isNews(from: accuser)`.
+  /// Precondition: `isNewClaim(from: accuser)`.
   mutating func confirm(from accuser: RawSpan) {
     accusers.append(accuser.copy())
     confirmations += 1

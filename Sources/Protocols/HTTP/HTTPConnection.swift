@@ -32,8 +32,8 @@ struct HTTPConnection {
   private var sentBytes = 0
   /// This connection's share of `HTTPMachine.heldBytes`.
   var counted = 0
-  /// This connection's share of `HTTPMachine.strangerBytes`, the total for unauthenticated callers.
-  var countedAsStranger = 0
+  /// This connection's share of `HTTPMachine.unauthenticatedBytes`, the total for unauthenticated callers.
+  var countedUnauthenticatedBytes = 0
   var trust = Trust.unknown
 
   /// Whether the sender of the incoming request has been authenticated.
@@ -126,7 +126,7 @@ struct HTTPConnection {
   }
 
   /// Memory used by an unfinished request of an unauthenticated caller.
-  var strangerBytes: Int { trust == .vouched ? 0 : parser.message.heldBytes }
+  var unauthenticatedBytes: Int { trust == .vouched ? 0 : parser.message.heldBytes }
 
   /// Returns the head of the incoming request when its body has become large, at most once per request.
   mutating func offerHead() -> HTTPRequest? {
@@ -264,7 +264,7 @@ struct HTTPConnection {
         waitingOffset = 0
       }
     }
-    let isFull = handOnBody(events: &events)
+    let isFull = dispatchPartialBody(events: &events)
     if isPaused != isFull {
       isPaused = isFull
       if isFull { effects.outbox.pauseReading(id) } else { effects.outbox.resumeReading(id) }
@@ -275,7 +275,7 @@ struct HTTPConnection {
 
   /// Dispatches a large snapshot upload before its body is complete, or discards the rest of the body once the request
   /// is answered. Returns true if so much of the body is buffered that reading must pause.
-  private mutating func handOnBody(events: inout [HTTPEvent]) -> Bool {
+  private mutating func dispatchPartialBody(events: inout [HTTPEvent]) -> Bool {
     guard parser.message.isSnapshot, input == .open else { return false }
     if let partial {
       if exchanges.first?.sequence != partial { parser.message.body = [] }

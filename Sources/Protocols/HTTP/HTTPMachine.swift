@@ -24,7 +24,7 @@ public struct HTTPLimits: Hashable, Sendable {
   public var heldBytes = 512 << 20
   /// The part of `heldBytes` that unfinished requests of unauthenticated callers may use, enforced in the same way. If
   /// nil, there is no such limit, and `takeLargeHeads` returns nothing.
-  public var strangerBytes: Int?
+  public var unauthenticatedBytes: Int?
   /// Time for a complete request head after its first byte; for the first request, after the connection was accepted.
   public var headerTimeout = Interval.seconds(60)
   /// `limits.https_handshake_timeout`: time for the first byte on an HTTPS connection, and again for the handshake.
@@ -56,7 +56,7 @@ public struct HTTPMachine {
   private var networks = AddressTally()
   private var events: [HTTPEvent] = []
   private var heldBytes = 0
-  private var strangerBytes = 0
+  private var unauthenticatedBytes = 0
   private var largeHeads: [(connection: ConnectionID, head: HTTPRequest)] = []
   /// When to check all connections for overdue ones. This is done rarely, instead of using a timer for each request.
   private var sweepDue: Instant?
@@ -100,11 +100,11 @@ public struct HTTPMachine {
     return largeHeads
   }
 
-  /// The request that is arriving on this connection no longer counts against `HTTPLimits.strangerBytes`.
+  /// The request that is arriving on this connection no longer counts against `HTTPLimits.unauthenticatedBytes`.
   public mutating func vouch(for id: ConnectionID) {
     guard let connection = connections[id], connection.trust == .offered else { return }
-    strangerBytes -= connection.countedAsStranger
-    connections[id]?.countedAsStranger = 0
+    unauthenticatedBytes -= connection.countedUnauthenticatedBytes
+    connections[id]?.countedUnauthenticatedBytes = 0
     connections[id]?.trust = .vouched
   }
 
@@ -269,10 +269,10 @@ public struct HTTPMachine {
     let held = connection.heldBytes
     heldBytes += held - connection.counted
     connection.counted = held
-    if limits.strangerBytes != nil {
+    if limits.unauthenticatedBytes != nil {
       if let head = connection.offerHead() { largeHeads.append((connection.id, head)) }
-      strangerBytes += connection.strangerBytes - connection.countedAsStranger
-      connection.countedAsStranger = connection.strangerBytes
+      unauthenticatedBytes += connection.unauthenticatedBytes - connection.countedUnauthenticatedBytes
+      connection.countedUnauthenticatedBytes = connection.unauthenticatedBytes
     }
     connections[connection.id] = connection
     while let heaviest = connectionOverLimit {
@@ -286,17 +286,17 @@ public struct HTTPMachine {
   /// The connection that has to make room; nil while both limits on memory hold.
   private var connectionOverLimit: ConnectionID? {
     let isFull = heldBytes > limits.heldBytes
-    guard isFull || strangerBytes > limits.strangerBytes ?? .max else { return nil }
+    guard isFull || unauthenticatedBytes > limits.unauthenticatedBytes ?? .max else { return nil }
     return AddressTally.heaviest(
       of: connections.values.lazy.map {
-        (id: $0.id, host: $0.remote.host, amount: isFull ? $0.counted : $0.countedAsStranger)
+        (id: $0.id, host: $0.remote.host, amount: isFull ? $0.counted : $0.countedUnauthenticatedBytes)
       })
   }
 
   /// Precondition: the connection is no longer in the table.
   private mutating func forget(_ connection: HTTPConnection) {
     heldBytes -= connection.counted
-    strangerBytes -= connection.countedAsStranger
+    unauthenticatedBytes -= connection.countedUnauthenticatedBytes
     networks.add(-1, to: connection.remote.host)
     for sequence in connection.openRequests {
       events.append(.abandoned(HTTPRequestID(connection: connection.id, sequence: sequence)))

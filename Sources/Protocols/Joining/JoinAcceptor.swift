@@ -96,7 +96,7 @@ public struct JoinAcceptor: Sendable {
   /// from before the quorum.
   private var localUses: [TokenUse]
   var connections: [ConnectionID: Connection] = [:]
-  private var tally = AddressTally()
+  private var connectionsByAddress = AddressTally()
   var events: [Event] = []
 
   /// `founderUses` are the token uses stored by the cluster's first server, and nil on all other servers. `boundUses`
@@ -125,11 +125,13 @@ public struct JoinAcceptor: Sendable {
   public mutating func handleAccepted(
     _ id: ConnectionID, from: SocketAddress, sessionSecret: [UInt8], at now: Instant, effects: inout Effects
   ) {
-    guard tally.total < Self.connectionsMax, tally[from.host] < Self.connectionsPerAddressMax else {
+    guard connectionsByAddress.total < Self.connectionsMax,
+      connectionsByAddress[from.host] < Self.connectionsPerAddressMax
+    else {
       effects.log.logSparingly(.warn, "join", "too many machines are joining at once", ["from": "\(from)"], at: now)
       return effects.outbox.abort(id)
     }
-    tally.add(1, to: from.host)
+    connectionsByAddress.add(1, to: from.host)
     connections[id] = Connection(from: from, sessionSecret: sessionSecret, deadline: now + Self.requestTime)
   }
 
@@ -364,7 +366,7 @@ public struct JoinAcceptor: Sendable {
   }
 
   private mutating func forget(_ id: ConnectionID) {
-    if let connection = connections.removeValue(forKey: id) { tally.add(-1, to: connection.from.host) }
+    if let connection = connections.removeValue(forKey: id) { connectionsByAddress.add(-1, to: connection.from.host) }
   }
 
   private static func usedUp(_ terms: JoinToken.Terms) -> String {

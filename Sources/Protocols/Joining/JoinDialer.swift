@@ -58,11 +58,11 @@ public struct JoinDialer: Sendable {
   private let region: String?
   private var servers: [SocketAddress]
   private var position = 0
-  /// The errors of this round. `hasHope` is true if a retry could succeed.
+  /// The errors of this round. `isRetryable` is true if a retry could succeed.
   private var failures: [String] = []
-  private var hasHope = false
+  private var isRetryable = false
   private var state: State
-  private let givesUp: Instant
+  private let retryDeadline: Instant
   /// Whether a request has been sent to a server of the cluster, which may therefore have counted a use of the token.
   public private(set) var hasAsked = false
   /// Whether a server has rejected the request permanently, so that a retry with the same credential is pointless.
@@ -81,7 +81,7 @@ public struct JoinDialer: Sendable {
     self.name = name
     self.region = region
     self.servers = Array(servers.distinct.prefix(Self.serversMax))
-    givesUp = now + patience
+    retryDeadline = now + patience
     state = .pausing(until: now)
     dial(at: now, &effects)
   }
@@ -110,13 +110,13 @@ public struct JoinDialer: Sendable {
     guard case .dialing(id, _) = state else { return }
     let peer = session.identity
     guard let theirs = peer.region(as: .server) else {
-      return moveOn("it is \(peer), not a server", hasHope: false, at: now, &effects)
+      return tryNextServer("it is \(peer), not a server", isRetryable: false, at: now, &effects)
     }
     if let region, !peer.isNamed(.server, of: region) {
-      return moveOn(
+      return tryNextServer(
         "it serves the region \(theirs.quoted), but this machine is configured for \(region.quoted); "
           + "remove that setting",
-        hasHope: false, at: now, &effects)
+        isRetryable: false, at: now, &effects)
     }
     do throws(CryptoError) {
       effects.outbox.send(id, bytes: JoinFrame.wrapping(try request(in: session.sessionSecret)))
@@ -144,9 +144,9 @@ public struct JoinDialer: Sendable {
         return end(.failure(JoinFailure(reply.refusal)), &effects)
       }
       servers = Array((servers + reply.others.compactMap { SocketAddress($0) }).distinct.prefix(Self.serversMax))
-      moveOn(reply.refusal, hasHope: true, at: now, &effects)
+      tryNextServer(reply.refusal, isRetryable: true, at: now, &effects)
     } catch {
-      moveOn(error.description, hasHope: false, at: now, &effects)
+      tryNextServer(error.description, isRetryable: false, at: now, &effects)
     }
   }
 
@@ -166,17 +166,17 @@ public struct JoinDialer: Sendable {
           "its certificate is not trusted: \(reason); compare the clocks, and if the CA was replaced while this "
             + "machine was away, run `nomadd join` here with a new token"
         }
-      moveOn(sentence, hasHope: false, at: now, &effects)
+      tryNextServer(sentence, isRetryable: false, at: now, &effects)
     case .finished, .reset, .tls(.hungUp, _), .tls(.notTLS, _):
-      moveOn(
+      tryNextServer(
         "it hung up; only servers that `nomadd init` or `nomadd join` has set up admit machines, on their RPC port",
-        hasHope: true, at: now, &effects)
+        isRetryable: true, at: now, &effects)
     case .tls(.timedOut, _):
-      moveOn("it does not answer; check the address and firewalls", hasHope: true, at: now, &effects)
-    case .tls(let failure, _): moveOn("\(failure); check the address", hasHope: false, at: now, &effects)
-    case .refused: moveOn("nothing listens there; start that server", hasHope: true, at: now, &effects)
+      tryNextServer("it does not answer; check the address and firewalls", isRetryable: true, at: now, &effects)
+    case .tls(let failure, _): tryNextServer("\(failure); check the address", isRetryable: false, at: now, &effects)
+    case .refused: tryNextServer("nothing listens there; start that server", isRetryable: true, at: now, &effects)
     case .timedOut, .unreachable, .local:
-      moveOn("it cannot be reached; check the address and firewalls", hasHope: true, at: now, &effects)
+      tryNextServer("it cannot be reached; check the address and firewalls", isRetryable: true, at: now, &effects)
     }
   }
 
@@ -184,11 +184,11 @@ public struct JoinDialer: Sendable {
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     guard let deadline, deadline <= now else { return }
     guard case .pausing = state else {
-      return moveOn("it does not answer; check the address and firewalls", hasHope: true, at: now, &effects)
+      return tryNextServer("it does not answer; check the address and firewalls", isRetryable: true, at: now, &effects)
     }
     position = 0
     failures = []
-    hasHope = false
+    isRetryable = false
     dial(at: now, &effects)
   }
 
@@ -212,17 +212,17 @@ public struct JoinDialer: Sendable {
     if let server {
       let id = effects.outbox.connect(to: server, within: Self.dialTime, securing: .dialToJoin(pins: pins))
       state = .dialing(id, until: now + Self.dialTime)
-    } else if hasHope, now < givesUp {
+    } else if isRetryable, now < retryDeadline {
       state = .pausing(until: now + Self.pause)
     } else {
       state = .done(.failure(JoinFailure(failures.isEmpty ? "no server is known" : failures.joined(separator: "\n"))))
     }
   }
 
-  private mutating func moveOn(_ reason: String, hasHope: Bool, at now: Instant, _ effects: inout Effects) {
+  private mutating func tryNextServer(_ reason: String, isRetryable: Bool, at now: Instant, _ effects: inout Effects) {
     if let connection { effects.outbox.abort(connection) }
     if let server { failures.append("\(server): \(reason)") }
-    self.hasHope = self.hasHope || hasHope
+    self.isRetryable = self.isRetryable || isRetryable
     position += 1
     dial(at: now, &effects)
   }

@@ -26,7 +26,7 @@ public struct Detachments: Hashable, Sendable {
   public func contains(_ region: String) -> Bool { states[region]?.isDetached ?? false }
 
   /// Records a command. Returns false if it changes nothing.
-  mutating func note(_ region: String, isDetached: Bool, at time: UInt64) -> Bool {
+  mutating func recordCommand(_ region: String, isDetached: Bool, at time: UInt64) -> Bool {
     if let known = states[region] {
       guard time > known.time else { return false }
     } else if states.count >= Self.regionsMax {
@@ -53,7 +53,7 @@ public struct Detachments: Hashable, Sendable {
     for (prefix, isDetached) in [(Self.detached, true), (Self.attached, false)] where line.hasPrefix(prefix) {
       let words = line.dropFirst(prefix.count).split(separator: " ", maxSplits: 1)
       guard words.count == 2, let time = UInt64(words[0]) else { return }
-      _ = note(String(words[1]), isDetached: isDetached, at: time)
+      _ = recordCommand(String(words[1]), isDetached: isDetached, at: time)
     }
   }
 }

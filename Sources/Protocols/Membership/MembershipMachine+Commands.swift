@@ -11,9 +11,9 @@ extension MembershipMachine {
       PendingJoin(id: id, addresses: addresses, results: Array(repeating: nil, count: addresses.count)))
     for (position, address) in addresses.enumerated() {
       if serf.lifecycle != .alive {
-        serf.settle(id, position: position, .refused("this server is leaving"))
+        serf.recordJoinResult(id, position: position, .refused("this server is leaving"))
       } else if isOwn(address) {
-        serf.settle(id, position: position, .ownAddress)
+        serf.recordJoinResult(id, position: position, .ownAddress)
       } else {
         serf.requestExchange(with: address, .join(id, position: position))
       }
@@ -39,7 +39,7 @@ extension MembershipMachine {
     } else {
       departure = .spreadingIntent(notBefore: now, until: now)
     }
-    withGossip { gossip, _ in gossip.isHurried = true }
+    withGossip { gossip, _ in gossip.usesLeaveGossipInterval = true }
     afterCall(at: now, effects: &effects)
   }
 

@@ -9,7 +9,7 @@ extension MembershipMachine {
   /// those that are down through their next state exchange. Servers of the other region are forgotten and no longer
   /// answered. Returns false and sends nothing if the name is invalid.
   public mutating func detach(_ region: String, undo: Bool, at now: Instant, effects: inout Effects) -> Bool {
-    guard isNameable(region) else { return false }
+    guard isValidOtherRegion(region) else { return false }
     return sendUserEvent(
       name: eventName(undo: undo), payload: Array(region.utf8), mayCoalesce: false, at: now, effects: &effects)
   }
@@ -20,12 +20,12 @@ extension MembershipMachine {
   ) {
     guard let undo = [false, true].first(where: { event == eventName(undo: $0) }) else { return }
     let region = String(decoding: payload, as: UTF8.self)
-    guard isNameable(region) else { return }
-    let isNews = serf.detachments.note(region, isDetached: !undo, at: time)
+    guard isValidOtherRegion(region) else { return }
+    let isNews = serf.detachments.recordCommand(region, isDetached: !undo, at: time)
     if let line = serf.detachments.line(of: region) { serf.emitSnapshot(line) }
     guard isNews else { return }
     if undo {
-      withGossip { gossip, _ in gossip.pardonAll() }
+      withGossip { gossip, _ in gossip.unblockAll() }
       effects.log.log(.info, SerfLayer.logModule, "region may join the gossip pool again", ["region": region])
     } else {
       forget(region, effects: &effects)
@@ -34,7 +34,7 @@ extension MembershipMachine {
   }
 
   /// True for the name of another region that fits on one line.
-  private func isNameable(_ region: String) -> Bool {
+  private func isValidOtherRegion(_ region: String) -> Bool {
     !region.isEmpty && region.utf8.count <= 255 && !region.contains(where: \.isNewline)
       && region != configuration.tags["region"]
   }

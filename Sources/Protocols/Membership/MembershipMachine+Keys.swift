@@ -43,8 +43,8 @@ extension MembershipMachine {
       if response.result, operation.kind != .list {
         serf.events.append(.keyringChanged)
         if configuration.awaitsKeyringStorage {
-          guard unstored.count < Self.unstoredMax else { continue }
-          unstored.append(operation.answer)
+          guard answersAwaitingStorage.count < Self.unstoredMax else { continue }
+          answersAwaitingStorage.append(operation.answer)
           continue
         }
       }
@@ -70,8 +70,8 @@ extension MembershipMachine {
   /// impossible. Reports the result to everyone who asked for a change since the last call. Even a change that was not
   /// stored remains active until the process ends, because other members may already rely on it.
   public mutating func keyringStored(failure: String?, at now: Instant, effects: inout Effects) {
-    let waiting = unstored
-    unstored.removeAll()
+    let waiting = answersAwaitingStorage
+    answersAwaitingStorage.removeAll()
     for answer in waiting {
       let response =
         failure.map { SerfKeyResponse(result: false, message: "keyring was changed but could not be saved: \($0)") }

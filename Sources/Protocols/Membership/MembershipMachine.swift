@@ -19,7 +19,7 @@ public struct MembershipMachine {
   var departure = Departure.none
   var rejoin: Rejoin
   /// Key changes whose responses wait for `keyringStored`.
-  var unstored: [QueryAnswer] = []
+  var answersAwaitingStorage: [QueryAnswer] = []
 
   /// Steps of a graceful leave; each lasts until its deadline at most.
   enum Departure {
@@ -212,8 +212,8 @@ public struct MembershipMachine {
     }
     if !serf.returning.isEmpty { readmitPrunedMembers(at: now, effects: &effects) }
     if !serf.exchanges.isEmpty { startExchanges(at: now, effects: &effects) }
-    if serf.hasMoved {
-      serf.hasMoved = false
+    if serf.hasCoordinateChanged {
+      serf.hasCoordinateChanged = false
       gossip.ackPayload = serf.coordinates.own.payload
     }
     advanceDeparture(at: now, effects: &effects)

@@ -95,8 +95,8 @@ extension SerfLayer {
       // A message with a successful result is a remark, for instance that a list was truncated.
       if !answer.result { queries[index].result.errors[name] = answer.message }
       if answer.result, !answer.message.isEmpty { queries[index].result.remarks[name] = answer.message }
-      for key in answer.keys ?? [] { Self.tally(key, in: &queries[index].result.keys) }
-      if !answer.primaryKey.isEmpty { Self.tally(answer.primaryKey, in: &queries[index].result.primaryKeys) }
+      for key in answer.keys ?? [] { Self.countKey(key, in: &queries[index].result.keys) }
+      if !answer.primaryKey.isEmpty { Self.countKey(answer.primaryKey, in: &queries[index].result.primaryKeys) }
     } catch {
       queries[index].result.errors[name] = "malformed response"
     }
@@ -123,12 +123,12 @@ extension SerfLayer {
   }
 
   /// Maximum number of different keys counted; more than all members of a healthy pool have together.
-  static let talliesMax = 1024
+  static let countedKeysMax = 1024
 
-  private static func tally(_ key: String, in list: inout [KeyringResult.Tally]) {
+  private static func countKey(_ key: String, in list: inout [KeyringResult.Tally]) {
     if let known = list.firstIndex(where: { $0.key == key }) {
       list[known].members += 1
-    } else if list.count < Self.talliesMax {
+    } else if list.count < Self.countedKeysMax {
       list.append(KeyringResult.Tally(key: key, members: 1))
     }
   }

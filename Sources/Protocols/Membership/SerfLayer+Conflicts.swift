@@ -54,7 +54,7 @@ extension SerfLayer {
   }
 
   /// Asks all members under which address they know our name.
-  mutating func askWhoseName(claimedBy claimant: SocketAddress, at now: Instant, effects: inout Effects) {
+  mutating func queryNameOwner(claimedBy claimant: SocketAddress, at now: Instant, effects: inout Effects) {
     guard lifecycle == .alive, now >= nextConflictQuery else { return }
     nextConflictQuery = now + Self.conflictQueryInterval
     _ = startQuery(

@@ -50,7 +50,7 @@ extension SerfLayer {
     switch exchange.purpose {
     case .join(let id, let position):
       if case .joined = result { announceJoin(now: now) }
-      settle(id, position: position, result)
+      recordJoinResult(id, position: position, result)
     case .rejoin(let address):
       if case .joined = result {
         effects.log.log(.info, Self.logModule, "serf: Re-joined to previously known node: \(address)")
@@ -60,7 +60,7 @@ extension SerfLayer {
     }
   }
 
-  mutating func settle(_ id: JoinID, position: Int, _ result: JoinOutcome.Result) {
+  mutating func recordJoinResult(_ id: JoinID, position: Int, _ result: JoinOutcome.Result) {
     guard let index = joins.firstIndex(where: { $0.id == id }) else { return }
     joins[index].results[position] = result
     finishIfComplete(index)

@@ -15,7 +15,7 @@ extension SerfLayer {
       return false
     }
     eventClock.witness(time)
-    guard time >= eventMinimum || isLasting(name) else { return false }
+    guard time >= eventMinimum || isPersistentEvent(name) else { return false }
     let now = eventClock.time
     guard now <= eventRing.capacity || time >= now - eventRing.capacity else { return false }
     guard eventRing.insert(name, payload, at: time) else { return false }
@@ -24,7 +24,7 @@ extension SerfLayer {
   }
 
   /// True for nomadd's own events. They apply until the next one, so members that join later must receive them too.
-  private func isLasting(_ name: RawSpan) -> Bool {
+  private func isPersistentEvent(_ name: RawSpan) -> Bool {
     let prefix = Array("nomadd:".utf8)
     return name.byteCount > prefix.count && name.extracting(first: prefix.count).equals(prefix)
   }

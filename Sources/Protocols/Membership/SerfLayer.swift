@@ -39,7 +39,7 @@ struct SerfLayer {
   var nextNumber: UInt64 = 1
   var coordinates = CoordinateTracker()
   /// True if our coordinate has changed since the machine last checked.
-  var hasMoved = false
+  var hasCoordinateChanged = false
 
   enum Lifecycle: Hashable {
     /// Next: `leaving`.
@@ -239,7 +239,7 @@ extension SerfLayer: GossipLayer {
     guard let id = members.find(node.name.bytes) else { return }
     events.append(.nameConflict(members[id].member, claimedBy: address))
     recordClaim(of: address, at: now)
-    if node.name == localName { askWhoseName(claimedBy: address, at: now, effects: &effects) }
+    if node.name == localName { queryNameOwner(claimedBy: address, at: now, effects: &effects) }
   }
 
   mutating func handleProbed(
@@ -255,7 +255,7 @@ extension SerfLayer: GossipLayer {
     if members[id].roundTrips.count > CoordinateTracker.latencySamples { members[id].roundTrips.removeFirst() }
     coordinates.observe(
       other, roundTrip: CoordinateTracker.filtered(members[id].roundTrips), random: &effects.random)
-    hasMoved = true
+    hasCoordinateChanged = true
   }
 
   var hasBroadcasts: Bool { !intentQueue.isEmpty || !queryQueue.isEmpty || !eventQueue.isEmpty }

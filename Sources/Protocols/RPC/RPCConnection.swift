@@ -49,7 +49,7 @@ struct RPCConnection: Sendable {
   /// The earliest deadline of its streams, or an earlier time.
   var streamDeadline: Instant?
   /// Number of streams opened by the peer that still lack their mode byte.
-  var modeless = 0
+  var streamsWithoutMode = 0
   /// When the timer heap will check this connection.
   var armedAt: Instant?
 

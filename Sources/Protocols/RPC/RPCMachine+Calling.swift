@@ -181,7 +181,7 @@ extension RPCMachine {
   }
 
   /// The answer has been handed out: the stream is kept for the next call or ended.
-  mutating func settleCall(_ stream: Int, at now: Instant, effects: inout Effects) {
+  mutating func reuseOrEndCallStream(_ stream: Int, at now: Instant, effects: inout Effects) {
     let slot = Int(streams[stream].connection)
     connections[slot].lastUsed = now
     streams[stream].phase = .finishing

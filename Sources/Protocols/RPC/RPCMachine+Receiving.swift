@@ -78,8 +78,8 @@ extension RPCMachine {
       let stream = streams.insert(RPCStream(phase, connection: slot, id: id))
       connections[slot].session.setTag(stream, of: id)
       guard phase == .mode else { return }
-      connections[slot].modeless += 1
-      if connections[slot].modeless > Self.modelessStreamsMax {
+      connections[slot].streamsWithoutMode += 1
+      if connections[slot].streamsWithoutMode > Self.modelessStreamsMax {
         resetStream(stream, failure: .ended, effects: &effects)
       }
     case .data(let tag, let range):
@@ -119,7 +119,7 @@ extension RPCMachine {
   private mutating func handleMode(_ stream: Int, _ bytes: RawSpan, at now: Instant, effects: inout Effects) {
     let slot = Int(streams[stream].connection)
     consume(stream, 1, effects: &effects)
-    connections[slot].modeless -= 1
+    connections[slot].streamsWithoutMode -= 1
     streams[stream].phase = .request
     switch FirstByte(rawValue: bytes.byte(at: 0)) {
     case .plain: break
@@ -153,7 +153,7 @@ extension RPCMachine {
     case .complete(let count):
       consume(stream, count, effects: &effects)
       let name = streams.name(stream)
-      settle(stream, at: now, effects: &effects)
+      continueAfterMessage(stream, at: now, effects: &effects)
       if count < bytes.byteCount, streams.find(name) != nil {
         deliver(stream, bytes.extracting(count..<bytes.byteCount), at: now, effects: &effects)
       }
@@ -190,7 +190,7 @@ extension RPCMachine {
       drop(count, from: stream)
       consume(stream, takeHeld(stream, count), effects: &effects)
       resumeReading(stream, effects: &effects)
-      settle(stream, at: now, effects: &effects)
+      continueAfterMessage(stream, at: now, effects: &effects)
     case .malformed(let position, let hasHeader):
       refuse(stream, position: position, hasHeader: hasHeader, at: now, effects: &effects)
     }
@@ -248,10 +248,10 @@ extension RPCMachine {
   }
 
   /// Does what must follow a complete message, once no borrowed bytes are in use any more.
-  private mutating func settle(_ stream: Int, at now: Instant, effects: inout Effects) {
+  private mutating func continueAfterMessage(_ stream: Int, at now: Instant, effects: inout Effects) {
     switch streams[stream].phase {
-    case .calling: settleCall(stream, at: now, effects: &effects)
-    case .streamOpening: settleStreamAnswer(stream, at: now, effects: &effects)
+    case .calling: reuseOrEndCallStream(stream, at: now, effects: &effects)
+    case .streamOpening: continueAfterStreamAnswer(stream, at: now, effects: &effects)
     default: break
     }
   }

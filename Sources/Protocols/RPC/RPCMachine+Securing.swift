@@ -40,7 +40,7 @@ extension RPCMachine {
   /// Changes the TLS settings for future handshakes, and recomputes the certificate role of every session.
   public mutating func setSecurity(_ security: RPCSecurity?) {
     configuration.tls = security
-    for slot in 0..<connections.capacity where connections.isUsed(slot) { judge(slot) }
+    for slot in 0..<connections.capacity where connections.isUsed(slot) { cacheCertificateRole(slot) }
   }
 
   /// Tells which addresses belong to servers of other regions, because their certificates have other names.
@@ -61,14 +61,14 @@ extension RPCMachine {
       return forget(slot)
     }
     connections[slot].certificate = peer
-    judge(slot)
+    cacheCertificateRole(slot)
     guard connections[slot].stage == .securing else { return }
     connections[slot].stage = .accepted
     awaitFirstByte(slot, at: now)
   }
 
   /// Computes the connection's certificate role and caches it, because every request needs it.
-  mutating func judge(_ slot: Int) {
+  mutating func cacheCertificateRole(_ slot: Int) {
     connections[slot].certificateRole = certificateRole(of: connections[slot].certificate?.identity)
   }
 

@@ -210,7 +210,7 @@ extension RPCMachine {
   }
 
   /// The answer has been handed out: bytes follow, or the stream ends.
-  mutating func settleStreamAnswer(_ stream: Int, at now: Instant, effects: inout Effects) {
+  mutating func continueAfterStreamAnswer(_ stream: Int, at now: Instant, effects: inout Effects) {
     if streams[stream].finishesAfterAnswer {
       streams[stream].phase = .finishing
       return finishStreamOrClose(stream, at: now, effects: &effects)

@@ -86,7 +86,7 @@ extension RPCMachine {
     case .streamOpening, .streamPending, .streaming:
       pending.events.append(.streamEnded(StreamHandle(slot: name)))
     case .mode:
-      connections[slot].modeless -= 1
+      connections[slot].streamsWithoutMode -= 1
     case .request, .answering, .finishing, .streamHeader: break
     }
     streams[stream].phase = .finishing

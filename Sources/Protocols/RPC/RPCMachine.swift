@@ -83,7 +83,7 @@ public struct RPCMachine: Sendable {
       id: id, peer: peer, isDialer: false, stage: .accepted, streams: configuration.streamsPerSession, at: now)
     let slot = connections.insert(connection)
     slots[id] = slot
-    judge(slot)
+    cacheCertificateRole(slot)
     awaitFirstByte(slot, at: now)
   }
 
@@ -135,7 +135,7 @@ public struct RPCMachine: Sendable {
         id: id, peer: address, isDialer: true, stage: .dialing, streams: configuration.streamsPerSession, at: now))
     slots[id] = slot
     pool[address] = slot
-    judge(slot)
+    cacheCertificateRole(slot)
     return slot
   }
 

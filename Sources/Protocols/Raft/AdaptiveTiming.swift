@@ -23,7 +23,7 @@ struct AdaptiveTiming: Sendable {
   /// Election rounds of this server, oldest first. Answers may arrive when the next one has already started.
   private var rounds: [Round] = []
   /// The timeouts that were last logged.
-  private var told: [Interval]
+  private var lastLogged: [Interval]
 
   private struct Round {
     let term: Term
@@ -39,7 +39,7 @@ struct AdaptiveTiming: Sendable {
     heartbeatTimeout = timings.heartbeatTimeout
     electionTimeout = timings.electionTimeout
     quorumTimeout = timings.leaderLeaseTimeout
-    told = [heartbeatTimeout, electionTimeout]
+    lastLogged = [heartbeatTimeout, electionTimeout]
   }
 
   // MARK: Observations
@@ -48,7 +48,7 @@ struct AdaptiveTiming: Sendable {
   mutating func heardFromLeader(_ term: Term, at now: Instant) {
     defer { contact = (term, now) }
     guard configured.isAdaptive, let contact, contact.term == term else { return }
-    gaps.note(min(now - contact.at, heartbeatTimeout * 2), at: now)
+    gaps.addSample(min(now - contact.at, heartbeatTimeout * 2), at: now)
     heartbeatTimeout = Self.timeout(configured.heartbeatTimeout, gaps.level * 3 / 2)
   }
 
@@ -65,7 +65,7 @@ struct AdaptiveTiming: Sendable {
       let round = rounds.first(where: { $0.term == term && $0.isPreVote == isPreVote })
     else { return }
     let length = now - round.startedAt
-    answers.note(min(length, electionTimeout * 2), at: now)
+    answers.addSample(min(length, electionTimeout * 2), at: now)
     electionTimeout = Self.timeout(configured.electionTimeout, answers.level * 3 / 2)
     // Pre-votes do not involve the disk.
     if isPreVote { recordRoundTrip(length, at: now) }
@@ -74,7 +74,7 @@ struct AdaptiveTiming: Sendable {
   /// A peer answered a heartbeat.
   mutating func recordRoundTrip(_ roundTrip: Interval, at now: Instant) {
     guard configured.isAdaptive else { return }
-    roundTrips.note(min(roundTrip, quorumTimeout * 4), at: now)
+    roundTrips.addSample(min(roundTrip, quorumTimeout * 4), at: now)
     quorumTimeout = Self.timeout(configured.leaderLeaseTimeout, roundTrips.level * 2)
   }
 
@@ -85,12 +85,12 @@ struct AdaptiveTiming: Sendable {
   // MARK: Logging
 
   /// The fields for the log if the timeouts have changed noticeably since the last call, otherwise nil.
-  mutating func takeNews() -> KeyValuePairs<String, String>? {
+  mutating func takeChangesToLog() -> KeyValuePairs<String, String>? {
     let current = [heartbeatTimeout, electionTimeout]
-    guard zip(current, told).contains(where: { $0 * 2 > $1 * 3 || $1 * 2 > $0 * 3 }) else { return nil }
-    defer { told = current }
+    guard zip(current, lastLogged).contains(where: { $0 * 2 > $1 * 3 || $1 * 2 > $0 * 3 }) else { return nil }
+    defer { lastLogged = current }
     func text(_ interval: Interval) -> String { "\(interval.nanoseconds / 1_000_000)ms" }
-    func change(_ index: Int) -> String { "\(text(told[index])) -> \(text(current[index]))" }
+    func change(_ index: Int) -> String { "\(text(lastLogged[index])) -> \(text(current[index]))" }
     return [
       "heartbeat_timeout": change(0), "election_timeout": change(1),
       "slow_contact": text(gaps.level), "slow_vote": text(answers.level),
@@ -111,7 +111,7 @@ struct RecentSlowest: Sendable {
   /// Zero until there are two values.
   var level: Interval { max(second, previous) }
 
-  mutating func note(_ interval: Interval, at now: Instant) {
+  mutating func addSample(_ interval: Interval, at now: Instant) {
     if now >= end {
       previous = now < end + Self.window ? second : .zero
       first = .zero

@@ -31,7 +31,7 @@ struct RaftLog {
         throw .damaged(.unreadableEntry(bounds.upperBound))
       }
       // A crash in the middle of a rollback leaves a gap too, and that log is discarded.
-      let isRolledBack = term < state.snapshot?.voteFloor ?? 0
+      let isRolledBack = term < state.snapshot?.minLastTermForVote ?? 0
       guard bounds.lowerBound <= snapshotIndex.next || isRolledBack else { throw .damaged(.gapAfterSnapshot) }
       firstIndex = bounds.lowerBound
       lastIndex = bounds.upperBound

@@ -41,7 +41,7 @@ extension RaftMachine {
     if requestTerm > term || role != .follower { becomeFollower(term: requestTerm, at: now, effects: &effects) }
     let address = address(of: header, or: legacyAddress)
     var id = header.identity?.id ?? ""
-    if id.isEmpty { id = history.latest.server(address: address)?.id ?? "" }
+    if id.isEmpty { id = configurationHistory.latest.server(address: address)?.id ?? "" }
     setLeader(RaftLeader(id: id, address: address))
     return true
   }
@@ -59,7 +59,7 @@ extension RaftMachine {
       let response = AppendEntriesResponse(header: header, term: term, lastIndex: lastIndex, success: true)
       return outputs.append(.reply(RaftReply(.appendEntries(response)), token))
     }
-    namedCommit = max(namedCommit ?? 0, request.commitIndex)
+    highestLeaderCommit = max(highestLeaderCommit ?? 0, request.commitIndex)
     probeIdleDisk(at: now)
     // During a rollback, entries acknowledged now would be dropped with the log a moment later.
     guard incoming?.isRollback != true else { return answerAppend(false, lastIndex, token) }
@@ -68,18 +68,18 @@ extension RaftMachine {
       if rollbackTerm != term {
         effects.log.log(.error, "nomad.raft", reason + "; it takes their state, and loses what it has written alone")
       }
-      return dispute(commitIndex, reason, token, effects: &effects)
+      return rejectContradiction(commitIndex, reason, token, effects: &effects)
     }
     if let index = contradiction(of: request) {
       let reason = "entry \(index) from the leader differs from the committed entry on this server"
-      return dispute(index, reason, token, effects: &effects)
+      return rejectContradiction(index, reason, token, effects: &effects)
     }
     if isUnproven(request) {
       // The leader that sent the snapshot has it, so this is no conflict: that leader's older requests may still arrive
       // on a connection that it has abandoned.
       guard request.term > snapshotSenderTerm else { return answerAppend(false, lastIndex, token) }
       let reason = "the leader's log does not contain this server's snapshot \(log.snapshotIndex)"
-      return dispute(log.snapshotIndex, reason, token, effects: &effects)
+      return rejectContradiction(log.snapshotIndex, reason, token, effects: &effects)
     }
     if let retryAfter = mismatch(request.previousIndex, request.previousTerm) {
       return answerAppend(false, retryAfter, noRetryBackoff: true, token)
@@ -102,16 +102,16 @@ extension RaftMachine {
 
   private mutating func heardFromLeader(at now: Instant, effects: inout Effects) {
     lastContact = now
-    earlyUntil = nil
+    shortElectionsUntil = nil
     withoutLeader = []
-    assentFrom = nil
-    pace.heardFromLeader(term, at: now)
-    tellPace(&effects)
+    presumesPreVotesFrom = nil
+    adaptiveTiming.heardFromLeader(term, at: now)
+    logTimeoutChanges(&effects)
     restartElectionTimer(at: now, effects: &effects)
   }
 
-  mutating func tellPace(_ effects: inout Effects) {
-    guard let news = pace.takeNews() else { return }
+  mutating func logTimeoutChanges(_ effects: inout Effects) {
+    guard let news = adaptiveTiming.takeChangesToLog() else { return }
     effects.log.log(.info, "nomad.raft", "adjusted Raft timeouts to observed latency", news)
   }
 
@@ -151,9 +151,9 @@ extension RaftMachine {
     var change = LogWrite(append: added)
     if start <= log.lastIndex {
       change.truncateFrom = start
-      if !history.items.allSatisfy({ $0.index < start }) { events.append(.configurationChanged) }
+      if !configurationHistory.items.allSatisfy({ $0.index < start }) { events.append(.configurationChanged) }
       log.truncate(from: start)
-      history.truncate(from: start)
+      configurationHistory.truncate(from: start)
       // Issue the truncation first, so that pending writes of the old entries do not mark the new ones as durable.
       write(LogWrite(truncateFrom: start), through: log.lastIndex)
       change.truncateFrom = nil
@@ -161,7 +161,7 @@ extension RaftMachine {
     log.append(added)
     write(change, through: log.lastIndex)
     for item in configurations {
-      history.append(item.configuration, at: item.index)
+      configurationHistory.append(item.configuration, at: item.index)
       events.append(.configurationChanged)
     }
     return verified

@@ -22,7 +22,7 @@ extension RaftMachine {
     hardState = HardState(term: 1)
     log.append([entry])
     write(LogWrite(hardState: hardState, append: [entry]), through: 1)
-    history.append(first, at: 1)
+    configurationHistory.append(first, at: 1)
     events.append(.configurationChanged)
   }
 
@@ -33,16 +33,16 @@ extension RaftMachine {
     _ change: RaftConfigurationChange, at now: Instant, effects: inout Effects
   ) throws(RaftError) -> LogIndex {
     try checkLeading(isOwn: true)
-    guard history.latestIndex <= commitIndex || flaw == .twoConfigurationChanges,
+    guard configurationHistory.latestIndex <= commitIndex || flaw == .twoConfigurationChanges,
       commitIndex >= leadership.firstIndex
     else { throw .configurationChangeInProgress }
-    let next = try history.latest.applying(change)
+    let next = try configurationHistory.latest.applying(change)
     if let defect = next.defect { throw .invalidConfiguration(defect) }
     let index = log.lastIndex.next
     effects.log.log(
       .info, "nomad.raft", "updating configuration",
       ["servers": next.servers.map { "\($0.suffrage):\($0.id):\($0.address)" }.joined(separator: ",")])
-    history.append(next, at: index)
+    configurationHistory.append(next, at: index)
     events.append(.configurationChanged)
     synchronizePeers(at: now)
     appendAsLeader([(.configuration, next.encoded)], at: now, effects: &effects)
@@ -54,14 +54,14 @@ extension RaftMachine {
   private mutating func synchronizePeers(at now: Instant) {
     for position in leadership.peers.indices {
       let id = leadership.peers[position].server.id
-      if let server = history.latest.server(id: id) {
+      if let server = configurationHistory.latest.server(id: id) {
         leadership.peers[position].server = server
         leadership.peers[position].departsAt = nil
       } else if leadership.peers[position].departsAt == nil {
         leadership.peers[position].departsAt = now + timings.heartbeatTimeout * 2
       }
     }
-    for server in history.latest.servers where !configuration.isSelf(server) {
+    for server in configurationHistory.latest.servers where !configuration.isSelf(server) {
       guard leadership.position(of: server.id) == nil else { continue }
       leadership.peers.append(PeerProgress(server, nextIndex: log.lastIndex.next, at: now))
     }
@@ -79,7 +79,8 @@ extension RaftMachine {
 
   private func isReleased(_ peer: PeerProgress, at now: Instant) -> Bool {
     guard let end = peer.departsAt else { return false }
-    return now >= end || (history.latestIndex <= commitIndex && peer.confirmedCommit >= history.latestIndex)
+    return now >= end
+      || (configurationHistory.latestIndex <= commitIndex && peer.confirmedCommit >= configurationHistory.latestIndex)
   }
 
   // MARK: Transfer
@@ -91,14 +92,14 @@ extension RaftMachine {
     for peer in leadership.peers where peer.server.isVoter && peer.departsAt == nil {
       if let id {
         if peer.server.id == id { best = peer }
-      } else if now - peer.lastContact < pace.quorumTimeout,
+      } else if now - peer.lastContact < adaptiveTiming.quorumTimeout,
         peer.matchIndex > best?.matchIndex ?? 0
       {
         best = peer
       }
     }
     guard let best else { throw .noTransferTarget }
-    leadership.transfer = Replication.Transfer(target: best.server.id, deadline: now + pace.electionTimeout)
+    leadership.transfer = Replication.Transfer(target: best.server.id, deadline: now + adaptiveTiming.electionTimeout)
     effects.log.log(.info, "nomad.raft", "starting leadership transfer", ["id": best.server.id])
     continueTransfer(at: now)
   }

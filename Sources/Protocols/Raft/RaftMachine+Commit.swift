@@ -8,7 +8,7 @@ extension RaftNode {
   public mutating func propose(
     _ data: [UInt8], at now: Instant, effects: inout Effects
   ) throws(RaftError) -> LogIndex {
-    defer { settle(at: now, effects: &effects) }
+    defer { processPendingMessages(at: now, effects: &effects) }
     return try machine.propose(.command, data, at: now, effects: &effects)
   }
 
@@ -29,7 +29,7 @@ extension RaftNode {
     guard hasUnsentProposals else { return }
     hasUnsentProposals = false
     if machine.role == .leader { machine.replicateToAll(at: now, effects: &effects) }
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// Disk directives. Take all of them and carry them out strictly in order.
@@ -47,7 +47,7 @@ extension RaftNode {
     _ ticket: StorageTicket, _ result: StorageResult, at now: Instant, effects: inout Effects
   ) {
     machine.storageCompleted(ticket, result, at: now, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 }
 
@@ -101,13 +101,13 @@ extension RaftMachine {
       earlier.merge(change)
       storage.append(.write(ticket, earlier))
       operations[operations.count - 1].meaning = .write(through: index)
-      if hasHardState { hardTicket = ticket }
+      if hasHardState { hardStateTicket = ticket }
       return
     }
     let ticket = makeTicket(.write(through: index))
     storage.append(.write(ticket, change))
     lastWriteTicket = ticket
-    if hasHardState { hardTicket = ticket }
+    if hasHardState { hardStateTicket = ticket }
   }
 
   /// Drops everything the disk may hold after a snapshot replaced the log. That includes what a failed compaction left
@@ -142,7 +142,7 @@ extension RaftMachine {
     let operation = operations.removeFirst()
     diskProgress.completed(at: now)
     if lastWriteTicket == ticket { lastWriteTicket = nil }
-    if hardTicket == ticket { hardTicket = nil }
+    if hardStateTicket == ticket { hardStateTicket = nil }
     guard !isHalted else { return }
     switch (operation.meaning, result) {
     case (.write(let index), .done):
@@ -185,7 +185,7 @@ extension RaftMachine {
       leadership.peers[position].noticeAt = leadership.peers[position].noticeAt ?? now + timings.commitNotice
     }
     replicateToAll(at: now, effects: &effects)
-    if history.latestIndex <= commitIndex, !isVoter {
+    if configurationHistory.latestIndex <= commitIndex, !isVoter {
       effects.log.log(.info, "nomad.raft", "no longer a voter, stepping down")
       becomeFollower(term: term, at: now, effects: &effects)
     }
@@ -194,7 +194,7 @@ extension RaftMachine {
   /// The highest value that a majority of voters has reached.
   func quorumValue<V: Comparable>(own: V, none: V, _ value: (PeerProgress) -> V) -> V {
     var values: [V] = []
-    for server in history.latest.servers where server.isVoter {
+    for server in configurationHistory.latest.servers where server.isVoter {
       if configuration.isSelf(server) {
         values.append(own)
       } else {
@@ -210,7 +210,8 @@ extension RaftMachine {
   mutating func advanceCommit(to index: LogIndex, effects: inout Effects) {
     guard index > commitIndex else { return }
     precondition(index <= log.lastIndex)
-    let configurationCommitted = commitIndex < history.latestIndex && history.latestIndex <= index
+    let configurationCommitted =
+      commitIndex < configurationHistory.latestIndex && configurationHistory.latestIndex <= index
     commitIndex = index
     if configurationCommitted { events.append(.configurationChanged) }
     deliver(effects: &effects)

@@ -38,11 +38,11 @@ extension RaftMachine {
   /// Whether this server may start an election. A voter may, even if an uncommitted entry would remove it, because
   /// committing that entry may need this server.
   var mayCampaign: Bool {
-    guard log.lastTerm >= voteFloor, !isOutgrown else { return false }
+    guard log.lastTerm >= minLastTermForVote, !isOutgrown else { return false }
     if isVoter { return true }
-    guard history.latestIndex > commitIndex else { return false }
-    let committed = history.item(at: commitIndex).index
-    return history.items.contains { item in
+    guard configurationHistory.latestIndex > commitIndex else { return false }
+    let committed = configurationHistory.item(at: commitIndex).index
+    return configurationHistory.items.contains { item in
       item.index >= committed && item.configuration.servers.contains { $0.isVoter && configuration.isSelf($0) }
     }
   }
@@ -52,10 +52,10 @@ extension RaftMachine {
   /// unopposed.
   mutating func campaign(at now: Instant, effects: inout Effects) {
     guard role == .follower, leader == nil, mayCampaign, !isHalted else { return }
-    let rank = history.latest.servers.reduce(0) { $0 + ($1.isVoter && $1.id < configuration.id ? 1 : 0) }
-    earlyUntil = now + timings.heartbeatTimeout * 2
-    electionDeadline = now + timings.campaignStagger * (standsLast ? 16 : min(rank, 8))
-    if rank == 0, !standsLast { electionTimeout(at: now, effects: &effects) }
+    let rank = configurationHistory.latest.servers.reduce(0) { $0 + ($1.isVoter && $1.id < configuration.id ? 1 : 0) }
+    shortElectionsUntil = now + timings.heartbeatTimeout * 2
+    electionDeadline = now + timings.campaignStagger * (campaignsLast ? 16 : min(rank, 8))
+    if rank == 0, !campaignsLast { electionTimeout(at: now, effects: &effects) }
   }
 
   /// The leader closed a connection, which also happens when its process dies. Checks whether it is still listening.
@@ -71,9 +71,9 @@ extension RaftMachine {
     guard role == .follower, leader?.address == address, mayCampaign, !isHalted else { return }
     effects.log.log(.warn, "nomad.raft", "leader refuses connections, starting election early", ["leader": address])
     setLeader(nil)
-    earlyUntil = now + timings.heartbeatTimeout
-    assentFrom = electionDeadline
-    let wait = standsLast ? timings.heartbeatTimeout : .zero
+    shortElectionsUntil = now + timings.heartbeatTimeout
+    presumesPreVotesFrom = electionDeadline
+    let wait = campaignsLast ? timings.heartbeatTimeout : .zero
     electionDeadline = now + wait + effects.random.interval(.zero, timings.campaignStagger)
   }
 
@@ -93,7 +93,8 @@ extension RaftMachine {
       activity.heartbeatTimeouts.add(at: now)
       effects.log.log(
         // A sole voter expects no heartbeats, so its timeout is not worth a warning.
-        history.latest.voterCount > 1 ? .warn : .debug, "nomad.raft", "heartbeat timeout reached, starting election",
+        configurationHistory.latest.voterCount > 1 ? .warn : .debug, "nomad.raft",
+        "heartbeat timeout reached, starting election",
         ["last-leader-addr": leader?.address ?? "", "last-leader-id": leader?.id ?? ""])
     } else {
       effects.log.log(.warn, "nomad.raft", "Election timeout reached, restarting election")
@@ -113,13 +114,13 @@ extension RaftMachine {
   }
 
   private mutating func setRoundDeadline(at now: Instant, effects: inout Effects) {
-    var length = pace.electionTimeout
-    if let early = earlyUntil, now < early { length = timings.campaignStagger }
+    var length = adaptiveTiming.electionTimeout
+    if let early = shortElectionsUntil, now < early { length = timings.campaignStagger }
     electionDeadline = now + effects.random.interval(length, length + (timings.timeoutSpread ?? length))
   }
 
   private func makeBallot(term: Term, isPreVote: Bool) -> VoteTally {
-    let votes = history.latest.servers.filter(\.isVoter).map { server in
+    let votes = configurationHistory.latest.servers.filter(\.isVoter).map { server in
       VoteTally.Vote(server: server, answer: configuration.isSelf(server) ? .granted : .failed(retryAt: .start))
     }
     return VoteTally(term: term, isPreVote: isPreVote, votes: votes)
@@ -133,7 +134,7 @@ extension RaftMachine {
     role = .preCandidate
     setRoundDeadline(at: now, effects: &effects)
     ballot = makeBallot(term: term.next, isPreVote: true)
-    pace.startedRound(ballot.term, isPreVote: true, at: now)
+    adaptiveTiming.startedRound(ballot.term, isPreVote: true, at: now)
     // Do not repeat a request that is still unanswered.
     for vote in asked.votes where asked.term == ballot.term && vote.answer == .waiting {
       ballot.record(.waiting, from: vote.server.id)
@@ -146,7 +147,7 @@ extension RaftMachine {
   mutating func handlePreVoteReply(
     _ reply: RaftReply, from id: String, asked: Term, at now: Instant, effects: inout Effects
   ) {
-    pace.answered(asked, isPreVote: true, at: now)
+    adaptiveTiming.answered(asked, isPreVote: true, at: now)
     guard role == .preCandidate, ballot.term == asked else { return }
     guard case .requestPreVote(let response)? = reply.response, reply.error.isEmpty else {
       // A peer that does not know pre-votes might still vote for us: the real election decides.
@@ -173,15 +174,15 @@ extension RaftMachine {
     persist(HardState(term: term.next, vote: configuration.address))
     ballot = makeBallot(term: term, isPreVote: false)
     ballot.isTransfer = transfer
-    pace.startedRound(term, isPreVote: false, at: now)
+    adaptiveTiming.startedRound(term, isPreVote: false, at: now)
     setRoundDeadline(at: now, effects: &effects)
     effects.log.log(.info, "nomad.raft", "entering candidate state", ["term": "\(term)"])
-    guard let ticket = hardTicket else { preconditionFailure("the hard state was just issued") }
+    guard let ticket = hardStateTicket else { preconditionFailure("the hard state was just issued") }
     deferred.append(DeferredAction(ticket: ticket, action: .requestVotes(term)))
   }
 
   mutating func requestVotes(term asked: Term, at now: Instant, effects: inout Effects) {
-    pace.answered(asked, isPreVote: false, at: now)
+    adaptiveTiming.answered(asked, isPreVote: false, at: now)
     guard role == .candidate, term == asked else { return }
     retryBallot(at: now, effects: &effects)
     countVotes(at: now, effects: &effects)
@@ -190,8 +191,8 @@ extension RaftMachine {
   mutating func handleVoteReply(
     _ reply: RaftReply, from id: String, asked: Term, at now: Instant, effects: inout Effects
   ) {
-    pace.answered(asked, isPreVote: false, at: now)
-    tellPace(&effects)
+    adaptiveTiming.answered(asked, isPreVote: false, at: now)
+    logTimeoutChanges(&effects)
     guard role == .candidate, term == asked else { return }
     guard case .requestVote(let response)? = reply.response, reply.error.isEmpty else {
       return ballot.record(.failed(retryAt: now + timings.retryDelayMax), from: id)
@@ -225,7 +226,7 @@ extension RaftMachine {
   /// expired, because until then such a server still follows the old leader. It would not vote for us in a real
   /// election either, which would only raise our term far above the term of its own next election.
   private func presumedAnswer(of address: String, at now: Instant) -> VoteTally.Answer {
-    guard let from = assentFrom, now < from, !withoutLeader.contains(address) else { return .granted }
+    guard let from = presumesPreVotesFrom, now < from, !withoutLeader.contains(address) else { return .granted }
     return .failed(retryAt: from)
   }
 
@@ -236,7 +237,7 @@ extension RaftMachine {
     // If we have a leader, this is the winner's own vote request, which its first entries have overtaken.
     guard leader == nil, withoutPreVote.contains(address), mayCampaign else { return }
     withoutLeader.insert(address)
-    guard !standsLast else { return }
+    guard !campaignsLast else { return }
     electionDeadline = min(electionDeadline, now + effects.random.interval(.zero, timings.campaignStagger))
   }
 
@@ -244,7 +245,7 @@ extension RaftMachine {
 
   var ballotRetryDeadline: Instant? {
     // Votes are not requested before our own vote is durable.
-    guard role == .preCandidate || (role == .candidate && hardTicket == nil) else { return nil }
+    guard role == .preCandidate || (role == .candidate && hardStateTicket == nil) else { return nil }
     var result: Instant?
     for vote in ballot.votes {
       if case .failed(let retryAt) = vote.answer { result = earliest(result, retryAt) }
@@ -254,7 +255,7 @@ extension RaftMachine {
 
   /// Asks all voters that are due.
   mutating func retryBallot(at now: Instant, effects: inout Effects) {
-    guard role == .preCandidate || (role == .candidate && hardTicket == nil) else { return }
+    guard role == .preCandidate || (role == .candidate && hardStateTicket == nil) else { return }
     for position in ballot.votes.indices {
       guard case .failed(let retryAt) = ballot.votes[position].answer, retryAt <= now else { continue }
       let server = ballot.votes[position].server

@@ -6,13 +6,13 @@ import MessagePack
 extension RaftMachine {
   mutating func becomeLeader(at now: Instant, effects: inout Effects) {
     role = .leader
-    if history.latest.voterCount == 1 { soleLeaderTerm = term }
+    if configurationHistory.latest.voterCount == 1 { soleLeaderTerm = term }
     ballot = VoteTally()
-    earlyUntil = nil
+    shortElectionsUntil = nil
     withoutLeader = []
-    assentFrom = nil
+    presumesPreVotesFrom = nil
     leadership = Replication()
-    for server in history.latest.servers where !configuration.isSelf(server) {
+    for server in configurationHistory.latest.servers where !configuration.isSelf(server) {
       leadership.peers.append(PeerProgress(server, nextIndex: log.lastIndex.next, at: now))
     }
     effects.log.log(.info, "nomad.raft", "entering leader state", ["leader": configuration.address])
@@ -27,7 +27,7 @@ extension RaftMachine {
 
   /// When leadership ends because no majority has answered for the length of the lease.
   private var leaseEnd: Instant {
-    quorumValue(own: .distantFuture, none: .start) { $0.lastContact } + pace.quorumTimeout
+    quorumValue(own: .distantFuture, none: .start) { $0.lastContact } + adaptiveTiming.quorumTimeout
   }
 
   var leaderDeadline: Instant {
@@ -53,7 +53,7 @@ extension RaftMachine {
       effects.log.log(.warn, "nomad.raft", "failed to contact quorum of nodes, stepping down")
       return becomeFollower(term: term, at: now, effects: &effects)
     }
-    if let reason = reasonToGiveWay(at: now) { return giveWay(reason, at: now, effects: &effects) }
+    if let reason = reasonToStepDown(at: now) { return stepDownAndDelayElection(reason, at: now, effects: &effects) }
     if let transfer = leadership.transfer, now >= transfer.deadline {
       leadership.transfer = nil
       events.append(.transferFailed)
@@ -95,7 +95,7 @@ extension RaftMachine {
     let wasAway = now - leadership.peers[position].lastContact >= timings.stallTimeout
     // Any answer counts as contact; success says nothing about the log.
     leadership.peers[position].lastContact = now
-    pace.recordRoundTrip(now - leadership.peers[position].heartbeatSentAt, at: now)
+    adaptiveTiming.recordRoundTrip(now - leadership.peers[position].heartbeatSentAt, at: now)
     if response.success {
       leadership.peers[position].followedAt =
         flaw == .leaseFromArrival ? now : leadership.peers[position].heartbeatSentAt

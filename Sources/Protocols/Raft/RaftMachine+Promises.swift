@@ -26,7 +26,7 @@ extension RaftMachine {
   mutating func reply(_ reply: RaftReply, to token: ReplyToken, whenDurable index: LogIndex = 0) {
     if flaw == .answerBeforeSync, index > 0 {
       outputs.append(.reply(reply, token))
-    } else if let ticket = lastWriteTicket, hardTicket != nil || log.durableIndex < index {
+    } else if let ticket = lastWriteTicket, hardStateTicket != nil || log.durableIndex < index {
       deferred.append(DeferredAction(ticket: ticket, action: .reply(reply, token)))
     } else {
       outputs.append(.reply(reply, token))

@@ -51,23 +51,23 @@ extension RaftMachine {
     var request = AppendEntriesRequest(
       header: header, term: term, leader: configuration.address, previousIndex: previous, previousTerm: previousTerm,
       entries: entries, commitIndex: announcedCommit)
-    let told = min(commitIndex, previous + entries.count)
+    let lastLogged = min(commitIndex, previous + entries.count)
     leadership.peers[position].inFlight += 1
     leadership.peers[position].waitingSince = leadership.peers[position].waitingSince ?? now
-    leadership.peers[position].sentCommit = told
-    if told == commitIndex { leadership.peers[position].noticeAt = nil }
+    leadership.peers[position].sentCommit = lastLogged
+    if lastLogged == commitIndex { leadership.peers[position].noticeAt = nil }
     if leadership.peers[position].state == .pipeline {
       leadership.peers[position].nextIndex = previous + (entries.count + 1)
     }
     // Idle peers that know the commit index need only rare refreshes, to detect dead connections.
-    let knowsCommit = told == commitIndex && leadership.peers[position].confirmedCommit >= commitIndex
+    let knowsCommit = lastLogged == commitIndex && leadership.peers[position].confirmedCommit >= commitIndex
     let refreshInterval = knowsCommit ? timings.heartbeatTimeout : timings.commitTimeout
     // A link that drops large packets has to show as a stall before a write or a restart depends on it, also while
     // small writes pass. A request that is stuck outlasts the padding interval, so its retry is padded too.
     request.isPadded = leadership.peers[position].takePadding(at: now, every: timings.heartbeatTimeout)
     leadership.peers[position].refreshAt = now + effects.random.interval(refreshInterval, refreshInterval * 2)
     let exchange = RaftExchange.append(
-      term, epoch: leadership.peers[position].epoch, previous: previous, count: entries.count, commit: told)
+      term, epoch: leadership.peers[position].epoch, previous: previous, count: entries.count, commit: lastLogged)
     outputs.append(.request(.appendEntries(request), to: leadership.peers[position].server, .replication, exchange))
   }
 

@@ -38,10 +38,12 @@ extension RaftMachine {
   private func isFromReplacement(_ reply: RaftReply, of id: String) -> Bool {
     guard let sender = reply.response?.header.identity, sender.id != id else { return false }
     // A relay to another server must not earn a vote with that server's replies.
-    if let asked = history.latest.server(id: id), !asked.isVoter, asked.address != sender.address { return true }
-    guard history.latest.voterCount > 2 else { return false }
+    if let asked = configurationHistory.latest.server(id: id), !asked.isVoter, asked.address != sender.address {
+      return true
+    }
+    guard configurationHistory.latest.voterCount > 2 else { return false }
     // Raft protocol 2 names servers by their addresses.
-    return sender.id != sender.address && history.latest.server(id: id)?.address != id
+    return sender.id != sender.address && configurationHistory.latest.server(id: id)?.address != id
   }
 
   /// No reply will come. `closed` means that the peer ended an open connection; otherwise it was never reached.
@@ -65,7 +67,8 @@ extension RaftMachine {
 
   /// Remembers which servers send their ID, as newer versions do; limited by the size of the configuration.
   mutating func recordIdentity(_ header: RaftHeader?) {
-    guard let id = header?.identity?.id, !peersWithIdentity.contains(id), history.latest.server(id: id) != nil,
+    guard let id = header?.identity?.id, !peersWithIdentity.contains(id),
+      configurationHistory.latest.server(id: id) != nil,
       peersWithIdentity.count < RaftWire.serversMax
     else { return }
     peersWithIdentity.insert(id)

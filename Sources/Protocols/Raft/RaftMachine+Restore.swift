@@ -7,7 +7,7 @@ extension RaftMachine {
     let index = log.snapshotIndex
     guard index > 0, !log.isEmpty else { return }
     let covers = log.lastIndex >= index && (log.firstIndex > index || log.storedTerm(at: index) == log.snapshotTerm)
-    guard !covers || log.lastTerm < voteFloor else { return }
+    guard !covers || log.lastTerm < minLastTermForVote else { return }
     discardStoredLog(through: index)
     log.reset(toSnapshot: index, term: log.snapshotTerm)
   }
@@ -41,7 +41,7 @@ extension RaftMachine {
       guard let last = entries.last else { throw .damaged(.unreadableEntry(index)) }
       for entry in entries where entry.kind.isConfiguration {
         do throws(WireError) {
-          history.append(try RaftConfiguration(of: entry), at: entry.index)
+          configurationHistory.append(try RaftConfiguration(of: entry), at: entry.index)
         } catch {
           throw .damaged(.unreadableConfiguration(entry.index))
         }

@@ -16,7 +16,7 @@ extension RaftMachine {
   /// True if this server has elected itself as the only voter, and its log still says that it is. No other leader can
   /// exist then, unless the cluster has grown in a part of the log that this disk has lost. The server has used a term
   /// for the second time in that case, so equal indexes and terms no longer mean equal entries.
-  var hasLedAlone: Bool { soleLeaderTerm == log.lastTerm && history.latest.voterCount == 1 && isVoter }
+  var hasLedAlone: Bool { soleLeaderTerm == log.lastTerm && configurationHistory.latest.voterCount == 1 && isVoter }
 
   mutating func yieldToGrownCluster(at now: Instant, effects: inout Effects) {
     guard hasLedAlone, !isOutgrown, !isHalted else { return }
@@ -56,7 +56,7 @@ extension RaftMachine {
   /// Rejects a request that contradicts our state at `index`, and asks for a snapshot if that may be rolled back. Halts
   /// if the leader insists and sends none. A single message may come from anywhere or be a late duplicate, and only a
   /// server in our own configuration can make us halt.
-  mutating func dispute(_ index: LogIndex, _ reason: String, _ token: ReplyToken, effects: inout Effects) {
+  mutating func rejectContradiction(_ index: LogIndex, _ reason: String, _ token: ReplyToken, effects: inout Effects) {
     if logConflicts.leader != leader || logConflicts.term != term {
       logConflicts = LogConflicts(leader: leader, term: term)
     }
@@ -68,7 +68,9 @@ extension RaftMachine {
     } else if logConflicts.count == 1 {
       effects.log.log(.error, "nomad.raft", "rejecting entries", ["from": leader?.address ?? "", "reason": reason])
     }
-    if logConflicts.count >= LogConflicts.limit, let leader, history.latest.server(address: leader.address) != nil {
+    if logConflicts.count >= LogConflicts.limit, let leader,
+      configurationHistory.latest.server(address: leader.address) != nil
+    {
       isContradicted = true
       halt(reason, effects: &effects)
     }

@@ -45,7 +45,7 @@ extension RaftMachine {
     guard !isHalted, index <= deliveredIndex, index >= log.snapshotIndex, index > 0,
       let snapshotTerm = log.term(at: index)
     else { return }
-    let metadata = snapshotMetadata(index, snapshotTerm, history.item(at: index))
+    let metadata = snapshotMetadata(index, snapshotTerm, configurationHistory.item(at: index))
     if role == .leader { sendSnapshot(metadata, state, at: now) }
     // A leader's snapshot that is being saved must remain the newest one on disk.
     guard index > log.snapshotIndex, !isSavingSnapshot, incoming == nil else { return }
@@ -58,7 +58,7 @@ extension RaftMachine {
   func snapshotMetadata(_ index: LogIndex, _ term: Term, _ item: ConfigurationHistory.Item) -> SnapshotMetadata {
     var metadata = SnapshotMetadata(
       index: index, term: term, configuration: item.configuration, configurationIndex: item.index, cluster: cluster)
-    metadata.voteFloor = voteFloor
+    metadata.minLastTermForVote = minLastTermForVote
     return metadata
   }
 
@@ -116,7 +116,7 @@ extension RaftMachine {
     guard metadata.index > log.snapshotIndex else { return }
     snapshotAskedAt = nil
     log.setSnapshot(index: metadata.index, term: metadata.term)
-    history.compact(through: metadata.index)
+    configurationHistory.compact(through: metadata.index)
     compactLog()
   }
 
@@ -181,7 +181,7 @@ extension RaftMachine {
     cluster = cluster ?? request.header.cluster
     let item = ConfigurationHistory.Item(index: request.configurationIndex, configuration: request.configuration)
     var metadata = snapshotMetadata(request.lastIndex, request.lastTerm, item)
-    if isRollback { metadata.voteFloor = term }
+    if isRollback { metadata.minLastTermForVote = term }
     snapshotSenderTerm = request.term
     incoming = IncomingSnapshot(metadata: metadata, state: request.state, token: token, isRollback: isRollback)
     events.append(.snapshotReceived(metadata, request.state))
@@ -221,20 +221,20 @@ extension RaftMachine {
   private mutating func adopt(_ snapshot: IncomingSnapshot) {
     let metadata = snapshot.metadata
     if !snapshot.isRollback, !log.isEmpty, log.storedTerm(at: metadata.index) == metadata.term {
-      let later = history.items.filter { $0.index > metadata.index }
+      let later = configurationHistory.items.filter { $0.index > metadata.index }
       log.setSnapshot(index: metadata.index, term: metadata.term)
-      history = ConfigurationHistory(metadata.configuration, at: metadata.configurationIndex)
-      for item in later { history.append(item.configuration, at: item.index) }
+      configurationHistory = ConfigurationHistory(metadata.configuration, at: metadata.configurationIndex)
+      for item in later { configurationHistory.append(item.configuration, at: item.index) }
     } else if flaw == .snapshotKeepsConflictingLog, !snapshot.isRollback, log.lastIndex > metadata.index {
       log.setSnapshot(index: metadata.index, term: metadata.term)
     } else {
       discardStoredLog(through: metadata.index)
       log.reset(toSnapshot: metadata.index, term: metadata.term)
-      history = ConfigurationHistory(metadata.configuration, at: metadata.configurationIndex)
+      configurationHistory = ConfigurationHistory(metadata.configuration, at: metadata.configurationIndex)
     }
     commitIndex = metadata.index
     deliveredIndex = metadata.index
-    voteFloor = metadata.voteFloor
+    minLastTermForVote = metadata.minLastTermForVote
     rollbackTerm = nil
     isOutgrown = false
     resumedCommit = nil
@@ -249,7 +249,7 @@ extension RaftMachine {
   /// again.
   private mutating func replaceState(_ snapshot: IncomingSnapshot, effects: inout Effects) {
     log.setSnapshot(index: snapshot.metadata.index, term: snapshot.metadata.term)
-    history.compact(through: snapshot.metadata.index)
+    configurationHistory.compact(through: snapshot.metadata.index)
     deliveredIndex = snapshot.metadata.index
     logSize = LogSize(snapshotBytes: snapshot.state.count)
     snapshotAskedAt = nil

@@ -40,7 +40,7 @@ extension RaftNode {
   /// every few seconds. Followers do the same when they hear from their leader.
   public mutating func probeIdleDisk(at now: Instant, effects: inout Effects) {
     machine.probeIdleDisk(at: now)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 }
 
@@ -72,13 +72,13 @@ extension RaftMachine {
   }
 
   /// The reason to step down because replication or the local disk has stalled; nil if this server should keep leading.
-  func reasonToGiveWay(at now: Instant) -> String? {
+  func reasonToStepDown(at now: Instant) -> String? {
     let limit = timings.stallTimeout * 2
     let working = leadership.peers.count { peer in
       // A peer that is receiving a snapshot does not count as stalled, because the transfer has its own timeout.
       peer.server.isVoter && peer.departsAt == nil && (peer.stall(at: now) < limit || peer.isReceivingSnapshot)
     }
-    let quorum = history.latest.quorum
+    let quorum = configurationHistory.latest.quorum
     if working + (isVoter ? 1 : 0) < quorum { return "no majority stores this leader's entries, stepping down" }
     guard diskStall(at: now) >= limit, working >= quorum else { return nil }
     let snapshotBytes = operations.contains(where: \.meaning.isSnapshot) ? logSize.snapshotBytes : 0
@@ -87,13 +87,13 @@ extension RaftMachine {
   }
 
   /// Steps down, and lets the others go first in the election that follows.
-  mutating func giveWay(_ reason: String, at now: Instant, effects: inout Effects) {
+  mutating func stepDownAndDelayElection(_ reason: String, at now: Instant, effects: inout Effects) {
     effects.log.log(.error, "nomad.raft", reason)
-    yieldsUntil = now + .minutes(1)
+    delaysElectionsUntil = now + .minutes(1)
     becomeFollower(term: term, at: now, effects: &effects)
     // All other voters may delay their elections too, such as a witness and a server that stepped down a moment ago. So
     // this election timeout ends at least one round after the longest of theirs.
-    let wait = pace.heartbeatTimeout * (2 * Self.lastFactor + 2)
-    electionDeadline = now + effects.random.interval(wait, wait + pace.heartbeatTimeout)
+    let wait = adaptiveTiming.heartbeatTimeout * (2 * Self.electionDelayFactor + 2)
+    electionDeadline = now + effects.random.interval(wait, wait + adaptiveTiming.heartbeatTimeout)
   }
 }

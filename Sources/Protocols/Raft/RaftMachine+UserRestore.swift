@@ -18,11 +18,11 @@ extension RaftMachine {
   ) throws(RaftError) -> LogIndex {
     try checkLeading()
     guard deliveredIndex == commitIndex, incoming == nil, restoreTicket == nil else { throw .busy }
-    guard history.latestIndex <= commitIndex, commitIndex >= leadership.firstIndex else {
+    guard configurationHistory.latestIndex <= commitIndex, commitIndex >= leadership.firstIndex else {
       throw .configurationChangeInProgress
     }
     let index = max(log.lastIndex, floor).next
-    let metadata = snapshotMetadata(index, term, history.item(at: index))
+    let metadata = snapshotMetadata(index, term, configurationHistory.item(at: index))
     effects.log.log(
       .warn, "nomad.raft", "replacing the state with a restored snapshot",
       ["index": "\(index)", "term": "\(term)", "last-index": "\(log.lastIndex)"])
@@ -35,7 +35,7 @@ extension RaftMachine {
     hasFailedCompaction = false
     write(LogWrite(truncateFrom: 1), through: index)
     log.reset(toSnapshot: index, term: term)
-    history = ConfigurationHistory(metadata.configuration, at: metadata.configurationIndex)
+    configurationHistory = ConfigurationHistory(metadata.configuration, at: metadata.configurationIndex)
     commitIndex = index
     deliveredIndex = index
     snapshotAskedAt = nil

@@ -20,9 +20,9 @@ extension RaftMachine {
       return refuseVote(token)
     }
     // Just after our restart, a leader's lease may still rest on a heartbeat that we answered before it.
-    if let end = promisedUntil {
+    if let end = refusesVotesUntil {
       guard now >= end || request.leadershipTransfer else { return refuseVote(token) }
-      promisedUntil = nil
+      refusesVotesUntil = nil
     }
     let isOursNewer = (log.lastTerm, log.lastIndex) >= (request.lastTerm, request.lastIndex)
     if request.term < term {
@@ -54,7 +54,8 @@ extension RaftMachine {
       of: request.header, address: candidate, request.lastIndex, request.lastTerm)
     let hasOtherLeader = followedLeader(at: now).map { $0.address != candidate } ?? false
     let granted =
-      candidateSuffrage == .voter && !hasOtherLeader && request.term >= term && promisedUntil.map { now >= $0 } ?? true
+      candidateSuffrage == .voter && !hasOtherLeader && request.term >= term
+      && refusesVotesUntil.map { now >= $0 } ?? true
       && isUpToDate(request.lastIndex, request.lastTerm)
     let response = RequestPreVoteResponse(header: header, term: max(request.term, term), granted: granted)
     outputs.append(.reply(RaftReply(.requestPreVote(response)), token))
@@ -67,7 +68,7 @@ extension RaftMachine {
     _ request: TimeoutNowRequest, _ token: ReplyToken, at now: Instant, effects: inout Effects
   ) {
     outputs.append(.reply(RaftReply(.timeoutNow(TimeoutNowResponse())), token))
-    guard role != .leader, isVoter, log.lastTerm >= voteFloor else { return }
+    guard role != .leader, isVoter, log.lastTerm >= minLastTermForVote else { return }
     if let sender = request.header.identity?.id, !sender.isEmpty, let leader, !leader.id.isEmpty, leader.id != sender {
       return effects.log.log(.warn, "nomad.raft", "ignoring a leadership transfer by a former leader", ["from": sender])
     }
@@ -81,7 +82,7 @@ extension RaftMachine {
   /// others for that long, so it rejects them only for the `heartbeatTimeout` that it has promised.
   private func followedLeader(at now: Instant) -> RaftLeader? {
     guard role == .follower, isElectionDelayed, let lastContact else { return leader }
-    return now - lastContact < pace.heartbeatTimeout ? leader : nil
+    return now - lastContact < adaptiveTiming.heartbeatTimeout ? leader : nil
   }
 
   private enum CandidateSuffrage { case voter, nonvoter, unknown }
@@ -95,16 +96,18 @@ extension RaftMachine {
   private func candidateSuffrage(
     of header: RaftHeader, address: String, _ lastIndex: LogIndex, _ lastTerm: Term
   ) -> CandidateSuffrage {
-    guard let id = header.identity?.id, !id.isEmpty, !history.latest.isEmpty else { return .voter }
+    guard let id = header.identity?.id, !id.isEmpty, !configurationHistory.latest.isEmpty else { return .voter }
     if (lastTerm, lastIndex) > (log.lastTerm, log.lastIndex) { return .voter }
-    let server = history.latest.servers.first { $0.id == id || ($0.address == address && $0.id == $0.address) }
+    let server = configurationHistory.latest.servers.first {
+      $0.id == id || ($0.address == address && $0.id == $0.address)
+    }
     guard let server else { return .unknown }
     return server.isVoter ? .voter : .nonvoter
   }
 
-  /// Raft's election restriction. `voteFloor` is 0 except after a rollback, and `flaw` is a bug that only tests inject.
+  /// Raft's election restriction. `minLastTermForVote` is 0 except after a rollback, and `flaw` is a bug that only tests inject.
   private func isUpToDate(_ lastIndex: LogIndex, _ lastTerm: Term) -> Bool {
-    (lastTerm, lastIndex) >= (log.lastTerm, log.lastIndex) && lastTerm >= voteFloor || flaw == .voteIgnoresLog
+    (lastTerm, lastIndex) >= (log.lastTerm, log.lastIndex) && lastTerm >= minLastTermForVote || flaw == .voteIgnoresLog
   }
 
   func address(of header: RaftHeader, or legacy: String) -> String {

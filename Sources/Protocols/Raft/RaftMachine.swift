@@ -10,19 +10,19 @@ import Metrics
 struct RaftMachine {
   let configuration: RaftNodeConfiguration
   var log: RaftLog
-  var history: ConfigurationHistory
+  var configurationHistory: ConfigurationHistory
   /// See `RaftNode.cluster`. Once known it never changes.
   var cluster: String?
-  /// The term and vote as last sent to the disk; durable once `hardTicket` is nil.
+  /// The term and vote as last sent to the disk; durable once `hardStateTicket` is nil.
   var hardState: HardState
   var role = RaftRole.follower
   var activity = RaftActivity()
   /// Stands for election only after all other servers had ample time to.
-  var standsLast: Bool
+  var campaignsLast: Bool
   var leader: RaftLeader?
   var commitIndex: LogIndex
   /// Highest commit index that a leader has announced since the start.
-  var namedCommit: LogIndex?
+  var highestLeaderCommit: LogIndex?
   /// Last entry passed to the owner.
   var deliveredIndex: LogIndex
   /// The commit index that the commit mark gave at the start; nil if there was no usable mark.
@@ -36,18 +36,18 @@ struct RaftMachine {
   /// When a leader last reached us successfully.
   var lastContact: Instant?
   /// The timeouts currently in effect on this server.
-  var pace: AdaptiveTiming
+  var adaptiveTiming: AdaptiveTiming
   /// Votes of the current round, while role is candidate or pre-candidate.
   var ballot = VoteTally()
   /// Replication state, while role is leader.
   var leadership = Replication()
   /// Election rounds are short until this time, because the cluster was just bootstrapped.
-  var earlyUntil: Instant?
+  var shortElectionsUntil: Instant?
   /// Addresses of servers that closed the connection on a pre-vote, as older versions do.
   var withoutPreVote: Set<String> = []
   /// When our own timer would have expired if we had not found the leader gone. Until then, servers without pre-votes
   /// count as rejecting.
-  var assentFrom: Instant?
+  var presumesPreVotesFrom: Instant?
   /// The servers in `withoutPreVote` that stood for election since we last heard from a leader, so they have no leader.
   var withoutLeader: Set<String> = []
   /// IDs of servers that send their ID in headers, as newer versions do.
@@ -62,7 +62,7 @@ struct RaftMachine {
   var operations: [StorageOperation] = []
   var deferred: [DeferredAction] = []
   var lastWriteTicket: StorageTicket?
-  var hardTicket: StorageTicket?
+  var hardStateTicket: StorageTicket?
   /// A snapshot from the leader that is being written.
   var incoming: IncomingSnapshot?
   /// The delivered index at which the owner was last asked for a snapshot.
@@ -72,7 +72,7 @@ struct RaftMachine {
   /// The IDs of the stalled servers in the leader's last heartbeat.
   var stalledAccordingToLeader: [String] = []
   /// This server gave up leadership because it could not write or replicate, and delays its elections until this time.
-  var yieldsUntil = Instant.start
+  var delaysElectionsUntil = Instant.start
   var isSavingSnapshot = false
   /// The disk holds entries from before the start of `log`.
   var hasFailedCompaction = false
@@ -91,32 +91,32 @@ struct RaftMachine {
   var soleLeaderTerm: Term?
   /// See `RaftNode.isOutgrown`.
   var isOutgrown = false
-  /// See `SnapshotMetadata.voteFloor`.
-  var voteFloor: Term
+  /// See `SnapshotMetadata.minLastTermForVote`.
+  var minLastTermForVote: Term
   /// The owner's replicated state is wrong.
   var isUnfit = false
   /// The last snapshot of our own could not be written.
   var hasFailedSnapshot = false
   /// Votes are refused until this time after a restart, because a leader's lease may still rest on a heartbeat that we
   /// answered before it.
-  var promisedUntil: Instant?
+  var refusesVotesUntil: Instant?
 
   init(
     configuration: RaftNodeConfiguration, restoring state: RaftRestoredState, reader: any LogReader, at now: Instant,
     effects: inout Effects
   ) throws(RaftError) {
     self.configuration = configuration
-    standsLast = configuration.standsLast
+    campaignsLast = configuration.campaignsLast
     log = try RaftLog(restoring: state, reader: reader, limits: configuration.limits)
     hardState = state.hardState
     commitIndex = state.snapshot?.index ?? 0
     deliveredIndex = commitIndex
-    history = ConfigurationHistory(
+    configurationHistory = ConfigurationHistory(
       state.snapshot?.configuration ?? RaftConfiguration(), at: state.snapshot?.configurationIndex ?? 0)
     electionDeadline = now
-    pace = AdaptiveTiming(configuration.timings)
+    adaptiveTiming = AdaptiveTiming(configuration.timings)
     diskProgress = DiskProgress(at: now)
-    voteFloor = state.snapshot?.voteFloor ?? 0
+    minLastTermForVote = state.snapshot?.minLastTermForVote ?? 0
     discardLogBehindSnapshot()
     try restoreHistory()
     resume(from: state.commitMark)
@@ -125,14 +125,14 @@ struct RaftMachine {
     if log.lastTerm > hardState.term { hardState = HardState(term: log.lastTerm) }
     restartElectionTimer(at: now, effects: &effects)
     // A sole voter has no leader to wait for.
-    if isVoter, history.latest.voterCount == 1, !standsLast { electionDeadline = now }
-    if !isPristine { promisedUntil = now + timings.leaderLeaseTimeout }
+    if isVoter, configurationHistory.latest.voterCount == 1, !campaignsLast { electionDeadline = now }
+    if !isPristine { refusesVotesUntil = now + timings.leaderLeaseTimeout }
   }
 
   /// Elections raise the term by one, so no honest peer is this far ahead. A term close to the maximum would spread and
   /// then prevent all elections forever.
-  static let termLead: UInt64 = 1 << 32
-  func isPlausible(_ other: Term) -> Bool { other <= term || other.value - term.value <= Self.termLead }
+  static let termJumpMax: UInt64 = 1 << 32
+  func isPlausible(_ other: Term) -> Bool { other <= term || other.value - term.value <= Self.termJumpMax }
 
   /// A bug that a test has injected; always nil in a release.
   var flaw: PlantedFlaw? { configuration.deviations.flaw }
@@ -147,12 +147,12 @@ struct RaftMachine {
   /// No term, no log, no snapshot: bootstrapping is allowed.
   var isPristine: Bool { hardState.term == 0 && log.lastIndex == 0 && log.snapshotIndex == 0 }
 
-  var ownServer: RaftServer? { history.latest.servers.first { configuration.isSelf($0) } }
+  var ownServer: RaftServer? { configurationHistory.latest.servers.first { configuration.isSelf($0) } }
   var isVoter: Bool { ownServer?.isVoter ?? false }
 
   /// A server without a configuration cannot stand for election, but it must still forget a leader that went silent:
   /// while it knows a leader, no other server gets its vote.
-  private var hasElectionTimer: Bool { !history.latest.isEmpty || leader != nil }
+  private var hasElectionTimer: Bool { !configurationHistory.latest.isEmpty || leader != nil }
 
   var deadline: Instant? {
     if isHalted { return nil }
@@ -212,13 +212,13 @@ struct RaftMachine {
     events.append(.leaderChanged(new))
   }
 
-  /// The factor by which a delayed election timeout (see `standsLast`) is longer, so that the other servers get two
+  /// The factor by which a delayed election timeout (see `campaignsLast`) is longer, so that the other servers get two
   /// rounds first.
-  static let lastFactor = 4
+  static let electionDelayFactor = 4
 
   mutating func restartElectionTimer(at now: Instant, effects: inout Effects) {
-    isElectionDelayed = standsLast || now < yieldsUntil
-    let shortest = pace.heartbeatTimeout * (isElectionDelayed ? Self.lastFactor : 1)
+    isElectionDelayed = campaignsLast || now < delaysElectionsUntil
+    let shortest = adaptiveTiming.heartbeatTimeout * (isElectionDelayed ? Self.electionDelayFactor : 1)
     electionDeadline = now + effects.random.interval(shortest, shortest + (timings.timeoutSpread ?? shortest))
   }
 

@@ -13,7 +13,7 @@ extension RaftNode {
     guard let members else { return true }
     if SocketAddress(machine.configuration.address)?.host == host { return true }
     var hosts = members.map(\.host)
-    for item in machine.history.items {
+    for item in machine.configurationHistory.items {
       hosts += item.configuration.servers.compactMap { SocketAddress($0.address)?.host }
     }
     // A host may connect from any of its loopback addresses.
@@ -21,10 +21,10 @@ extension RaftNode {
   }
 
   /// Why this request is rejected without being examined further.
-  func fault(of request: RaftRequest, _ token: ReplyToken) -> String? {
+  func rejectionReason(of request: RaftRequest, _ token: ReplyToken) -> String? {
     let claimed = machine.address(of: request.header, or: request.legacyAddress)
-    if let fault = clusterFault(of: request, from: claimed), machine.flaw != .clustersMix {
-      return "\(claimed.prefix(64)) \(fault)"
+    if let rejectionReason = foreignClusterReason(of: request, from: claimed), machine.flaw != .clustersMix {
+      return "\(claimed.prefix(64)) \(rejectionReason)"
     }
     guard let members else { return nil }
     // Most requests follow others on the same connection.
@@ -38,7 +38,7 @@ extension RaftNode {
 
   /// Why the sender seems to belong to another cluster, or nil. Terms and indexes cannot show this, because all young
   /// clusters have the same ones.
-  private func clusterFault(of request: RaftRequest, from claimed: String) -> String? {
+  private func foreignClusterReason(of request: RaftRequest, from claimed: String) -> String? {
     let other = request.header.cluster
     if let other, let own = machine.cluster {
       return other == own ? nil : "belongs to cluster \(other.prefix(64)), and this server to \(own)"
@@ -46,7 +46,7 @@ extension RaftNode {
     // The sender or this server has no cluster ID, so only our leader and the servers of our own configurations are
     // accepted without further checks.
     guard members != nil, !claimed.isEmpty, claimed != machine.leader?.address, !isConfigured(claimed),
-      machine.history.latest.server(id: request.header.identity?.id ?? "") == nil
+      machine.configurationHistory.latest.server(id: request.header.identity?.id ?? "") == nil
     else { return nil }
     if let other, machine.log.lastIndex > 0, other != stateCluster {
       return "belongs to cluster \(other.prefix(64)), and this server to an older one"
@@ -55,17 +55,17 @@ extension RaftNode {
   }
 
   private func isConfigured(_ address: String) -> Bool {
-    machine.history.items.contains { $0.configuration.server(address: address) != nil }
+    machine.configurationHistory.items.contains { $0.configuration.server(address: address) != nil }
   }
 
   /// Closes a connection. Logs at most one line a minute, however many there are.
-  mutating func refuse(_ id: ConnectionID, _ fault: String, at now: Instant, effects: inout Effects) {
+  mutating func refuse(_ id: ConnectionID, _ rejectionReason: String, at now: Instant, effects: inout Effects) {
     refusals += 1
     if now >= refusalsQuietUntil {
       effects.log.log(
         .warn, "nomad.raft", "rejecting a request",
         [
-          "from": transport.accepted[id]?.peer.description ?? "", "reason": fault, "times": "\(refusals)",
+          "from": transport.accepted[id]?.peer.description ?? "", "reason": rejectionReason, "times": "\(refusals)",
         ])
       refusals = 0
       refusalsQuietUntil = now + .minutes(1)

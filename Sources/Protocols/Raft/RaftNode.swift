@@ -55,7 +55,7 @@ public struct RaftNode {
   /// A dial to a peer has succeeded.
   public mutating func handleConnected(_ id: ConnectionID, at now: Instant, effects: inout Effects) {
     transport.handleConnected(id, at: now, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// Takes a chunk of any size from a Raft connection, and processes the requests or replies that it completes.
@@ -63,7 +63,7 @@ public struct RaftNode {
     _ id: ConnectionID, _ bytes: RawSpan, at now: Instant, effects: inout Effects
   ) {
     transport.handleReceived(id, bytes, at: now, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// A Raft connection has ended or a dial has failed; the requests that waited on it fail.
@@ -71,15 +71,15 @@ public struct RaftNode {
     _ id: ConnectionID, _ end: StreamEnd, at now: Instant, effects: inout Effects
   ) {
     transport.handleDisconnected(id, end, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// Runs the timers that are due: first those of the connections, then Raft's own.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     transport.handleTimeout(at: now, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
     machine.handleTimeout(at: now, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// When to call `handleTimeout` next; nil if no timer runs.
@@ -94,20 +94,20 @@ public struct RaftNode {
   ) throws(RaftError) {
     try machine.bootstrap(servers, cluster: cluster)
     machine.restartElectionTimer(at: now, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// Stands for election now instead of after the election timeout, with an ordinary pre-vote. Call it on all servers
   /// of a cluster that was just bootstrapped; they take turns by ID. Has no effect while a leader is known.
   public mutating func campaign(at now: Instant, effects: inout Effects) {
     machine.campaign(at: now, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// Appends a no-op entry. When the entry with the returned index is applied, everything proposed before it is applied
   /// too, and leadership was valid.
   public mutating func barrier(at now: Instant, effects: inout Effects) throws(RaftError) -> LogIndex {
-    defer { settle(at: now, effects: &effects) }
+    defer { processPendingMessages(at: now, effects: &effects) }
     return try machine.propose(.barrier, [], at: now, effects: &effects)
   }
 
@@ -116,7 +116,7 @@ public struct RaftNode {
   public mutating func changeConfiguration(
     _ change: RaftConfigurationChange, at now: Instant, effects: inout Effects
   ) throws(RaftError) -> LogIndex {
-    defer { settle(at: now, effects: &effects) }
+    defer { processPendingMessages(at: now, effects: &effects) }
     return try machine.changeConfiguration(change, at: now, effects: &effects)
   }
 
@@ -124,14 +124,14 @@ public struct RaftNode {
   /// this server has led as the only voter.
   public mutating func yieldToGrownCluster(at now: Instant, effects: inout Effects) {
     machine.yieldToGrownCluster(at: now, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// After `yieldToGrownCluster`, this server does not campaign until a leader has replaced its state.
   public var isOutgrown: Bool { machine.isOutgrown }
 
   /// The index of `committedConfiguration`.
-  public var committedConfigurationIndex: LogIndex { machine.history.item(at: machine.commitIndex).index }
+  public var committedConfigurationIndex: LogIndex { machine.configurationHistory.item(at: machine.commitIndex).index }
 
   /// Replaces the whole state on behalf of an operator, at an index above the log and above `floor`; the configuration
   /// stays. Call it only right after one of our own entries was applied (`barrier`). Emits `.restoreSnapshot`. A
@@ -139,7 +139,7 @@ public struct RaftNode {
   public mutating func restore(
     _ state: Spool, above floor: LogIndex, at now: Instant, effects: inout Effects
   ) throws(RaftError) -> LogIndex {
-    defer { settle(at: now, effects: &effects) }
+    defer { processPendingMessages(at: now, effects: &effects) }
     return try machine.restore(state, above: floor, at: now, effects: &effects)
   }
 
@@ -148,7 +148,7 @@ public struct RaftNode {
   public mutating func transferLeadership(
     to id: String? = nil, at now: Instant, effects: inout Effects
   ) throws(RaftError) {
-    defer { settle(at: now, effects: &effects) }
+    defer { processPendingMessages(at: now, effects: &effects) }
     try machine.transferLeadership(to: id, at: now, effects: &effects)
   }
 
@@ -158,14 +158,14 @@ public struct RaftNode {
     _ state: Spool, at index: LogIndex, now: Instant, effects: inout Effects
   ) {
     machine.provideSnapshot(state, at: index, now: now, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// Answers `.snapshotReceived`: nil if the owner can read the snapshot, otherwise what is wrong with it. It is
   /// written to disk only after this.
   public mutating func snapshotChecked(defect: String?, at now: Instant, effects: inout Effects) {
     machine.snapshotChecked(defect: defect, effects: &effects)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// True if the replicated state of this server is wrong. Until it is replaced, this server stands for election last,
@@ -179,7 +179,7 @@ public struct RaftNode {
   /// On a leader, sends a snapshot to a server that has asked for one.
   public mutating func sendState(to id: String, at now: Instant, effects: inout Effects) {
     machine.sendState(to: id, at: now)
-    settle(at: now, effects: &effects)
+    processPendingMessages(at: now, effects: &effects)
   }
 
   /// True if the log since the last snapshot is four times what triggers one, by count or by size.
@@ -227,9 +227,9 @@ public struct RaftNode {
   }
 
   /// Whether this server stands for election only after all others had ample time to. Takes effect with the next timer.
-  public var standsLast: Bool {
-    get { machine.standsLast }
-    set { machine.standsLast = newValue }
+  public var campaignsLast: Bool {
+    get { machine.campaignsLast }
+    set { machine.campaignsLast = newValue }
   }
 
   // MARK: Getters
@@ -238,7 +238,7 @@ public struct RaftNode {
   package func storedTerm(at index: LogIndex) -> Term? { machine.log.term(at: index) }
   /// The configurations in the log and the one before them, oldest first.
   package var configurations: [(index: LogIndex, configuration: RaftConfiguration)] {
-    machine.history.items.map { ($0.index, $0.configuration) }
+    machine.configurationHistory.items.map { ($0.index, $0.configuration) }
   }
   package var hardState: HardState { machine.hardState }
   package var isHalted: Bool { machine.isHalted }
@@ -268,7 +268,7 @@ public struct RaftNode {
   /// must include an entry of the current term: until then a leader may itself know of no commit (Raft thesis, 6.4).
   /// A snapshot counts once the leader has reported it as committed, because a restored one may still be abandoned.
   public var hasCaughtUp: Bool {
-    guard let named = machine.namedCommit, named <= machine.deliveredIndex else { return false }
+    guard let named = machine.highestLeaderCommit, named <= machine.deliveredIndex else { return false }
     guard !machine.hasUnconfirmedSnapshot || named == machine.commitIndex else { return false }
     return machine.log.term(at: machine.deliveredIndex) == machine.term
   }
@@ -287,7 +287,7 @@ public struct RaftNode {
   /// The metadata for a snapshot of the state at `index`. Nil before the first entry, and where the log is unknown.
   public func metadata(at index: LogIndex) -> SnapshotMetadata? {
     guard index > 0, index <= machine.deliveredIndex, let term = machine.log.term(at: index) else { return nil }
-    let item = machine.history.item(at: index)
+    let item = machine.configurationHistory.item(at: index)
     return SnapshotMetadata(
       index: index, term: term, configuration: item.configuration, configurationIndex: item.index)
   }
@@ -295,11 +295,13 @@ public struct RaftNode {
   /// false.
   public var isContradicted: Bool { machine.isContradicted }
   /// The configuration in effect, which may not be committed yet.
-  public var configuration: RaftConfiguration { machine.history.latest }
+  public var configuration: RaftConfiguration { machine.configurationHistory.latest }
   /// The index of the log entry that set `configuration`.
-  public var configurationIndex: LogIndex { machine.history.latestIndex }
+  public var configurationIndex: LogIndex { machine.configurationHistory.latestIndex }
   /// The configuration in force at `commitIndex`; a later one may be in the log already.
-  public var committedConfiguration: RaftConfiguration { machine.history.item(at: machine.commitIndex).configuration }
+  public var committedConfiguration: RaftConfiguration {
+    machine.configurationHistory.item(at: machine.commitIndex).configuration
+  }
   /// True if this server has no term, no log and no snapshot.
   public var isPristine: Bool { machine.isPristine }
   /// True if this server is a voter in the current configuration.
@@ -308,9 +310,9 @@ public struct RaftNode {
   public var uncommittedCount: Int { machine.log.lastIndex - machine.commitIndex }
 
   /// The timeouts currently in effect, which may be longer than the configured ones.
-  public var heartbeatTimeout: Interval { machine.pace.heartbeatTimeout }
+  public var heartbeatTimeout: Interval { machine.adaptiveTiming.heartbeatTimeout }
   /// The current election timeout, which grows if peers or the disk are slow; see `AdaptiveTiming`.
-  public var electionTimeout: Interval { machine.pace.electionTimeout }
+  public var electionTimeout: Interval { machine.adaptiveTiming.electionTimeout }
 
   /// Time since we last heard from the leader; zero on the leader itself, `nil` if there never was one.
   public func lastContact(at now: Instant) -> Interval? {
@@ -331,15 +333,15 @@ public struct RaftNode {
   // MARK: Internals
 
   /// Passes incoming messages to the machine and its output to the connections, until nothing is left.
-  mutating func settle(at now: Instant, effects: inout Effects) {
+  mutating func processPendingMessages(at now: Instant, effects: inout Effects) {
     while !transport.arrivals.isEmpty || !machine.outputs.isEmpty {
-      transport.electionTimeout = machine.pace.electionTimeout
+      transport.electionTimeout = machine.adaptiveTiming.electionTimeout
       let outputs = machine.outputs
       machine.outputs.removeAll(keepingCapacity: true)
       for output in outputs { carryOut(output, at: now, effects: &effects) }
       let arrivals = transport.arrivals
       transport.arrivals.removeAll(keepingCapacity: true)
-      for arrival in arrivals { hand(arrival, at: now, effects: &effects) }
+      for arrival in arrivals { handleArrival(arrival, at: now, effects: &effects) }
     }
     if !machine.operations.isEmpty { machine.diskProgress.hasWork(at: now) }
   }
@@ -355,13 +357,15 @@ public struct RaftNode {
     }
   }
 
-  private mutating func hand(_ arrival: RaftTransport.Arrival, at now: Instant, effects: inout Effects) {
+  private mutating func handleArrival(_ arrival: RaftTransport.Arrival, at now: Instant, effects: inout Effects) {
     switch arrival {
     case .request(let request, let token):
       if machine.configuration.deviations.isOldGeneration, case .requestPreVote = request {
         return transport.closeAccepted(token.connection, effects: &effects)
       }
-      if let fault = fault(of: request, token) { return refuse(token.connection, fault, at: now, effects: &effects) }
+      if let rejectionReason = rejectionReason(of: request, token) {
+        return refuse(token.connection, rejectionReason, at: now, effects: &effects)
+      }
       transport.accepted[token.connection]?.sender = machine.address(of: request.header, or: request.legacyAddress)
       machine.recordIdentity(request.header)
       machine.handleRequest(request, token, at: now, effects: &effects)

@@ -13,22 +13,22 @@ public struct RaftNodeConfiguration: Hashable, Sendable {
   public var timings: RaftTimings
   /// Bounds on what Raft keeps and sends.
   public var limits: RaftLimits
-  /// Stands for election only after all others had ample time to. Can be changed later with `RaftNode.standsLast`.
-  public var standsLast: Bool
+  /// Stands for election only after all others had ample time to. Can be changed later with `RaftNode.campaignsLast`.
+  public var campaignsLast: Bool
   /// Deviations for simulations; a server never sets this.
   package var deviations = Deviations()
 
   /// `multiplier` is the setting `raft_multiplier`, which scales the timings.
   public init(
     id: String, address: String, protocolVersion: Int64 = 3, multiplier: Int = 1, limits: RaftLimits = RaftLimits(),
-    standsLast: Bool = false
+    campaignsLast: Bool = false
   ) {
     self.id = id
     self.address = address
     self.protocolVersion = protocolVersion
     self.timings = RaftTimings(multiplier: multiplier)
     self.limits = limits
-    self.standsLast = standsLast
+    self.campaignsLast = campaignsLast
   }
 
   var header: RaftHeader {
@@ -56,7 +56,7 @@ public struct RaftTimings: Hashable, Sendable {
   public var timeoutSpread: Interval?
   /// How long to wait for a voter's answer before its connection counts as broken. Nil means `electionTimeout`, and
   /// three times that if the voter must write to disk first.
-  public var votePatience: Interval?
+  public var voteReplyTimeout: Interval?
   /// A leader steps down if no majority has answered for this long.
   public var leaderLeaseTimeout = Interval.milliseconds(500)
   /// How long a new commit index waits for entries to travel with before it is sent alone. Under load it is never sent

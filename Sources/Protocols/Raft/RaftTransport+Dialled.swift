@@ -52,7 +52,7 @@ extension RaftTransport {
         .error, "nomad.raft", "failed to make requestVote RPC", ["error": "no IP address", "address": server.address])
       return arrivals.append(.failure(exchange, with: server.id, closed: false))
     }
-    let within = patience(for: request)
+    let within = replyTimeout(for: request)
     if channels[position].isOpen {
       transmit(position, request, exchange, within, at: now, effects: &effects)
     } else {
@@ -62,14 +62,14 @@ extension RaftTransport {
   }
 
   /// Maximum time to wait for the reply.
-  private func patience(for request: RaftRequest) -> Interval {
+  private func replyTimeout(for request: RaftRequest) -> Interval {
     switch request {
     case .appendEntries(let append):
       append.isHeartbeat ? timings.heartbeatTimeout : timings.ioTimeout
     case .installSnapshot(let snapshot):
       timings.ioTimeout * max(1, snapshot.state.count / 262_144)
-    case .requestPreVote, .timeoutNow: timings.votePatience ?? electionTimeout
-    case .requestVote: timings.votePatience ?? electionTimeout * 3
+    case .requestPreVote, .timeoutNow: timings.voteReplyTimeout ?? electionTimeout
+    case .requestVote: timings.voteReplyTimeout ?? electionTimeout * 3
     }
   }
 

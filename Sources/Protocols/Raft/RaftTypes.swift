@@ -56,7 +56,7 @@ public struct SnapshotMetadata: Hashable, Sendable {
   public var cluster: String?
   /// After a rollback, the term of the leader that caused it; otherwise 0. This server has dropped entries that it had
   /// acknowledged, so it votes only for logs that reach this term, which have every committed one of them.
-  public var voteFloor: Term = 0
+  public var minLastTermForVote: Term = 0
 
   public init(
     index: LogIndex, term: Term, configuration: RaftConfiguration, configurationIndex: LogIndex, cluster: String? = nil

@@ -19,7 +19,7 @@ extension SnapshotMetadata {
       out.pack("Cluster" as StaticString)
       out.pack(cluster)
     }
-    out.pack("VoteFloor", voteFloor)
+    out.pack("VoteFloor", minLastTermForVote)
     out.pack("Padding" as StaticString)
     // A MessagePack string of 32 bytes or more has a three-byte header.
     out.pack(raw: [UInt8](repeating: 0, count: max(32, size - out.count - 3)))
@@ -37,7 +37,7 @@ extension SnapshotMetadata {
       case "ConfigurationIndex": configurationIndex = LogIndex(try reader.readUInt64())
       case "Configuration": configuration = try RaftConfiguration(decoding: try reader.readRaw())
       case "Cluster": cluster = try reader.readString()
-      case "VoteFloor": voteFloor = try reader.readTerm()
+      case "VoteFloor": minLastTermForVote = try reader.readTerm()
       default: try reader.skip()
       }
     }

@@ -201,9 +201,9 @@ extension RegionMachine {
   /// Emits `.status` if the text has changed. Making the text costs more than serving a heartbeat, so it is made only
   /// when one of its inputs has changed.
   public mutating func reportStatus() {
-    let conclusions = membership.gossip.statistics.datagramConclusions
-    guard status.isStale || conclusions != status.datagramConclusions else { return }
-    status.datagramConclusions = conclusions
+    let conclusions = membership.gossip.statistics.udpReachabilityChanges
+    guard status.isStale || conclusions != status.udpReachabilityChanges else { return }
+    status.udpReachabilityChanges = conclusions
     status.isStale = false
     let text = statusText
     guard text != status.text else { return }
@@ -218,6 +218,6 @@ struct Status: Sendable {
   /// Something that the text depends on has changed.
   var isStale = true
   var bootstrap: BootstrapMachine.BootstrapStatus?
-  /// The value of `GossipStatistics.datagramConclusions` when the text was made.
-  var datagramConclusions: UInt64 = 0
+  /// The value of `GossipStatistics.udpReachabilityChanges` when the text was made.
+  var udpReachabilityChanges: UInt64 = 0
 }

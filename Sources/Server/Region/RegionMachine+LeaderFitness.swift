@@ -46,21 +46,21 @@ extension RegionMachine {
     }
     let best = peers.map { fitness($0.id) }.max()
     let candidates = peers.filter { fitness($0.id) == best }
-    let preferred = candidates.filter { !$0.isStalled && !(raft.standsLast && $0.address == leaderBeforeLast) }
+    let preferred = candidates.filter { !$0.isStalled && !(raft.campaignsLast && $0.address == leaderBeforeLast) }
     return (preferred.isEmpty ? candidates : preferred).max { $0.matchIndex < $1.matchIndex }
   }
 
   /// Decides again whether others should lead rather than this server. The last leader does not count: an election
   /// means that it is missing.
   public mutating func updateLeaderFitness() {
-    raft.standsLast =
+    raft.campaignsLast =
       configuration.isWitness
       || raft.configuration.servers.contains { server in
         server.isVoter && server.id != configuration.raftID && server.address != lastLeader
           && fitness(server.id) > ownFitness && isAlive(server)
       }
     guard raft.role == .leader, let duties else { return }
-    let isLowPriority = raft.standsLast || facts.holdsForeignData && ownFitness != .original
+    let isLowPriority = raft.campaignsLast || facts.holdsForeignData && ownFitness != .original
     if isLowPriority, duties.stepAsideAt == nil { self.duties?.stepAsideAt = now.instant }
   }
 

@@ -99,7 +99,7 @@ public struct RegionMachine {
     var settings = RaftNodeConfiguration(
       id: configuration.raftID, address: "\(configuration.raftAddress)",
       protocolVersion: Int64(configuration.raftProtocol), multiplier: configuration.raftMultiplier,
-      limits: configuration.raftLimits, standsLast: configuration.isWitness)
+      limits: configuration.raftLimits, campaignsLast: configuration.isWitness)
     if mixesClusters { settings.deviations.flaw = .clustersMix }
     raft = try RaftNode(
       configuration: settings, restoring: restored.raft, reader: reader, at: now.instant, effects: &effects)

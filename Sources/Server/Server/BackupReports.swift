@@ -33,7 +33,9 @@ struct BackupReports {
   /// Keyed by the server's gossip name.
   private var reports: [String: (report: BackupReport, at: Instant)] = [:]
 
-  mutating func note(_ report: BackupReport, of server: String, at now: Instant) { reports[server] = (report, now) }
+  mutating func storeReport(_ report: BackupReport, of server: String, at now: Instant) {
+    reports[server] = (report, now)
+  }
 
   mutating func keep(only servers: Set<String>) { reports = reports.filter { servers.contains($0.key) } }
 

@@ -22,7 +22,7 @@ struct ServerCore: ~Copyable {
   /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.
   var calls: [CallID: CallPurpose] = [:]
   /// Requests that waited for a service, and are to be served again.
-  var resumed: ArraySlice<RequestTable.Kept> = []
+  var resumed: ArraySlice<RequestTable.RetainedRequest> = []
   var longLists = LongLists()
   /// For the sessions of clients: the variable that would ban their key.
   var bans: [SessionID: ScopedName] = [:]
@@ -31,13 +31,13 @@ struct ServerCore: ~Copyable {
   /// The leader's own entries, held during a leadership transfer. They are proposed if the transfer fails.
   private var postponed: [[UInt8]] = []
   /// The server's deadline, cached while only gossip without changes arrives. Computing it costs more than a ping.
-  var quietUntil: Instant?
+  var cachedDeadline: Instant?
   /// Since when this server has known no leader; nil while it knows one.
   private(set) var leaderlessSince: Instant?
   /// Saves parsing the leader's address for every forwarded request.
   var parsedLeader: (text: String, address: SocketAddress?)?
   /// The writes that have arrived at the RPC port, until they are answered.
-  var audits = AuditLedger<AuditKey>()
+  var audits = PendingAuditEntries<AuditKey>()
   var keyringRequests = KeyringRequests()
   var backupReports = BackupReports()
   var clients = ClientSessions()
@@ -68,7 +68,7 @@ struct ServerCore: ~Copyable {
   mutating func advance(to now: Moment) {
     self.now = now
     region.now = now
-    quietUntil = nil
+    cachedDeadline = nil
     leaderlessSince = region.raft.role == .leader || region.raft.leader != nil ? nil : leaderlessSince ?? now.instant
   }
 
@@ -94,7 +94,7 @@ struct ServerCore: ~Copyable {
     case .remote(let id, _) where audits.contains(.request(id)):
       var bytes: [UInt8] = []
       body(&bytes)
-      audits.end(.request(id)) { $0.settle(reply: bytes.bytes) }
+      audits.end(.request(id)) { $0.setOutcome(reply: bytes.bytes) }
       rpc.respond(to: id, at: now.instant, effects: &effects) { $0 += bytes }
     case .remote(let id, _): rpc.respond(to: id, at: now.instant, effects: &effects, body: body)
     case .local(let id):
@@ -112,7 +112,7 @@ struct ServerCore: ~Copyable {
     activity.calls.answered(caller, at: now.instant)
     switch caller {
     case .remote(let id, _):
-      audits.end(.request(id)) { $0.settle(error: text) }
+      audits.end(.request(id)) { $0.setOutcome(error: text) }
       rpc.fail(id, error: text, at: now.instant, effects: &effects)
     case .local(let id): events.append(.answered(id, .failure(RPCErrorMessage(text))))
     }
@@ -122,7 +122,7 @@ struct ServerCore: ~Copyable {
   mutating func reject(_ caller: CallerID, _ name: String, _ effects: inout Effects) {
     switch caller {
     case .remote(let id, _):
-      audits.end(.request(id)) { $0.settle(.failed) }
+      audits.end(.request(id)) { $0.setOutcome(.failed) }
       rpc.reject(id, at: now.instant, effects: &effects)
     case .local: fail(caller, "rpc: can't find method \(name)", &effects)
     }
@@ -188,7 +188,7 @@ struct ServerCore: ~Copyable {
   }
 
   /// The options of the entries that this server makes.
-  var ownWrite: WriteRequest { WriteRequest(region: configuration.region.name) }
+  var leaderWriteOptions: WriteRequest { WriteRequest(region: configuration.region.name) }
 
   /// Writes a workload log entry. `caller` is nil if the leader initiated it; no reply is sent then.
   mutating func write(
@@ -206,7 +206,7 @@ struct ServerCore: ~Copyable {
   /// The number of versions to keep is stored in the entry, so that servers with different settings do not diverge.
   func workEntry(_ type: MessageType, _ message: some WorkMessage) -> [UInt8] {
     var data = [type.rawValue]
-    message.pack(ownWrite, into: &data)
+    message.pack(leaderWriteOptions, into: &data)
     guard let count = configuration.retention.versions, type.addsJobVersion,
       var fields = try? EncodedFields(decoding: data.bytes(1..<data.count))
     else { return data }

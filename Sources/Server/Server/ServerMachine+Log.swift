@@ -74,7 +74,7 @@ extension ServerMachine {
     }
     guard let last = entries.last else { return }
     core.pending.release(through: last.index)
-    tellServices(.applied(through: last.index), &effects)
+    notifyServices(.applied(through: last.index), &effects)
     // Requests are held until a majority has a restored state. The commit of the no-op entry after the restore proves
     // that.
     if entries.contains(where: { $0.kind == .noop }) { retryHeld(&effects) }
@@ -154,12 +154,12 @@ extension ServerMachine {
       core.proposeOwn(StateMessage.clusterMetadata(metadata), &effects)
       effects.log.log(.info, "nomad.core", "established cluster id", ["cluster_id": metadata.clusterID])
     }
-    tellServices(.takeOver, &effects)
+    notifyServices(.didBecomeLeader, &effects)
   }
 
   private mutating func leadershipLost(_ effects: inout Effects) {
     core.leadershipLost()
-    tellServices(.leadershipLost, &effects)
+    notifyServices(.leadershipLost, &effects)
     // Wake the blocking queries, so that the consistent ones are forwarded to the new leader.
     core.replica.watches.wakeAll()
     core.events.append(.leadership(false))

@@ -58,17 +58,17 @@ extension ServerMachine {
     if let token = request.delegationToken {
       let tasks = streams.tasks
       let isInUse = { tasks.values.contains { $0.delegation == token } }
-      return try core.explainDelegation(token, to: request, isInUse: isInUse, &effects)
+      return try core.resolveDelegationToken(token, to: request, isInUse: isInUse, &effects)
     }
     if request.options.region != own { return core.forward(request, toRegion: request.options.region, &effects) }
-    if try ACLAuthority.redirects(request, &core, &effects) { return }
+    if try ACLAuthority.redirectIfNeeded(request, &core, &effects) { return }
     switch row {
     case .everyServer(let handler), .agent(let handler):
       let authorized = try core.authorize(request)
       try handler(&self, authorized, &effects)
     case .anyReplica(let read): try self.read(read, &request, &effects)
     case .leader(let needsRootKey, let handler):
-      guard leads(request, &effects) else { return }
+      guard isLeaderElseForward(request, &effects) else { return }
       let authorized = try core.authorize(request)
       if needsRootKey, core.replica.state.lacksRootKey { return try keyring.hold(authorized, &core, &effects) }
       try checkWrite(request)
@@ -80,7 +80,7 @@ extension ServerMachine {
       let authorized = try core.authorize(request)
       let node = try core.replica.state.node(ofAllocation: request.body.text(at: .allocationID))
       try callClient(method, of: "\(node)", authorized, &effects)
-    case .nomad, .stream, .nobody: try refuseUnlessLed(&request, &effects)
+    case .nomad, .stream, .nobody: try forwardOrRejectUnsupported(&request, &effects)
     }
   }
 
@@ -90,12 +90,12 @@ extension ServerMachine {
         "the request has \(request.body.byteCount) bytes, the limit is \(Self.readBytesMax)")
     }
     if row.traits.contains(.needsRootKey), core.replica.state.lacksRootKey {
-      guard leads(request, &effects) else { return }
+      guard isLeaderElseForward(request, &effects) else { return }
       let authorized = try core.authorize(request)
       return try keyring.hold(authorized, &core, &effects)
     }
     if request.options.allowStale, core.mayAnswerStale(row, request) {
-      if row.traits.contains(.explainsOutage), core.lacksState { request.options.authToken = "" }
+      if row.traits.contains(.ignoresTokenWithoutState), core.lacksState { request.options.authToken = "" }
       let isFollower = if case .leader = core.route { true } else { false }
       do {
         let reading = try core.prepare(row, request)
@@ -118,7 +118,7 @@ extension ServerMachine {
   ///
   /// A user's write that finds nothing to do, such as stopping an unknown job, is acknowledged without the log. That is
   /// a read, and a leader that may have been deposed must not answer it.
-  private mutating func leads(_ request: borrowing Request, _ effects: inout Effects) -> Bool {
+  private mutating func isLeaderElseForward(_ request: borrowing Request, _ effects: inout Effects) -> Bool {
     switch core.route {
     case .here where request.method.audience == .anyone || core.isConfirmedLeader(since: request.until): return true
     case .leader(let address): core.forward(request, to: address, &effects)
@@ -128,7 +128,7 @@ extension ServerMachine {
   }
 
   private func checkWrite(_ request: borrowing Request) throws(RequestError) {
-    if request.method.changesWork, core.leavesSchedulingToNomad { throw .unsupported }
+    if request.method.isNamespacedUserWrite, core.leavesSchedulingToNomad { throw .unsupported }
     if !MessagePackReader(request.body).isShallow, !core.hasFlaw(.nestingUnchecked) {
       throw .invalid("the request is nested more than \(MessagePack.writtenDepthMax) levels deep; flatten it")
     }
@@ -143,12 +143,12 @@ extension ServerMachine {
   }
 
   /// Handles a method that nomadd does not serve. A follower forwards it, because the leader may be a Nomad server.
-  private mutating func refuseUnlessLed(_ request: inout Request, _ effects: inout Effects) throws {
+  private mutating func forwardOrRejectUnsupported(_ request: inout Request, _ effects: inout Effects) throws {
     // A request for one particular agent is forwarded once at most: the leader may believe that we can reach the agent.
     if request.options.forwarded, RPCService(ofMethod: request.name).addressesOneAgent {
       return core.reject(request.caller, request.name, &effects)
     }
-    guard leads(request, &effects) else { return }
+    guard isLeaderElseForward(request, &effects) else { return }
     _ = try core.authorize(request)
     guard case .local = request.caller else { return core.reject(request.caller, request.name, &effects) }
     throw RequestError.coded(
@@ -163,7 +163,7 @@ extension ServerMachine {
     if !node.isEmpty { return try callClient(.agentHost, of: node, request, &effects) }
     let own = core.configuration.region.gossipName
     if name == "leader" {
-      guard leads(request.received, &effects) else { return }
+      guard isLeaderElseForward(request.received, &effects) else { return }
     } else if !name.isEmpty {
       guard let server = core.server(named: name) else { throw RequestError.refused("unknown Nomad server \(name)") }
       if server.gossipName != own { return core.forward(request.received, to: server.address, &effects) }
@@ -233,7 +233,7 @@ extension ServerMachine {
     switch outcome {
     case .reply(let range):
       core.clients.recordAnswer(to: relay, error: nil)
-      if acl.holds(batch.bytes(range), to: relay, core) { return }
+      if acl.holdUntilReplicated(batch.bytes(range), to: relay, core) { return }
       core.respond(relay.caller, &effects) { $0.append(contentsOf: batch.bytes(range)) }
     case .remoteError(let range):
       let text = batch.bytes(range).text()
@@ -246,11 +246,11 @@ extension ServerMachine {
 
   // MARK: Waiting
 
-  mutating func serve(_ kept: RequestTable.Kept, _ effects: inout Effects) {
+  mutating func serve(_ kept: RequestTable.RetainedRequest, _ effects: inout Effects) {
     serve(Request(kept.caller, kept.method, kept.name, kept.body.bytes, until: kept.until), &effects)
   }
 
-  mutating func queue(_ kept: RequestTable.Kept, _ stage: Backlog.Stage, _ effects: inout Effects) {
+  mutating func queue(_ kept: RequestTable.RetainedRequest, _ stage: Backlog.Stage, _ effects: inout Effects) {
     if backlog.append(kept, stage) {
       if case .local(let id) = kept.caller { backlog.localCalls.insert(id) }
       return
@@ -258,7 +258,7 @@ extension ServerMachine {
     let text = "too many requests from this address; try again"
     guard case .remote(let id, _) = kept.caller else { return core.fail(kept.caller, text, &effects) }
     core.activity.calls.forget(.remote(id))
-    core.audits.end(.request(id)) { $0.settle(.failed) }
+    core.audits.end(.request(id)) { $0.setOutcome(.failed) }
     // Otherwise the next request of the stream would follow at once.
     core.rpc.failAndFinish(id, error: text, at: core.now.instant, effects: &effects)
   }
@@ -281,7 +281,7 @@ extension ServerMachine {
       var kept = core.pending.next() ?? core.resumed.popFirst()
     else { return false }
     if core.resumed.isEmpty { core.resumed = [] }
-    kept.until = core.now.instant + ServerCore.leaderHold
+    kept.until = core.now.instant + ServerCore.rpcHoldTimeout
     serve(kept, &effects)
     return true
   }
@@ -326,7 +326,7 @@ extension ServerMachine {
 extension RPCMethod {
   /// Whether the method is a user's write in a namespace. Deregistering a service does not count, because clients must
   /// always be able to do that.
-  fileprivate var changesWork: Bool {
+  fileprivate var isNamespacedUserWrite: Bool {
     switch permission {
     case .namespace, .variables: audience != .anyone
     default: false

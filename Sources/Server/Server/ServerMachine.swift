@@ -52,11 +52,11 @@ public struct ServerMachine: ~Copyable {
     // Only a new founding server accepts the initial token. Any other server's state may lag behind the token's
     // deletion.
     if restored.region.raft == RaftRestoredState(), configuration.region.bootstrapExpect > 0,
-      !configuration.region.hasFormed, ACLAuthority.isHere(core)
+      !configuration.region.hasFormed, ACLAuthority.isLocalRegion(core)
     {
       core.authenticator.initialSecret = configuration.initialManagementSecret
     }
-    core.replica.awaitsLeaderUntil = now.instant + ServerCore.leaderHold
+    core.replica.awaitsLeaderUntil = now.instant + ServerCore.rpcHoldTimeout
     repeat { settle(&effects) } while core.region.raft.deliverCommitted(effects: &effects)
   }
 
@@ -66,11 +66,11 @@ public struct ServerMachine: ~Copyable {
   public mutating func handleDatagram(
     _ bytes: RawSpan, from: SocketAddress, at now: Moment, effects: inout Effects
   ) {
-    let known = core.quietUntil
+    let known = core.cachedDeadline
     core.advance(to: now)
     // Most gossip packets change nothing, and then no other component needs to run.
     if core.region.handleDatagram(bytes, from: from, effects: &effects) { return settle(&effects) }
-    core.quietUntil = known ?? deadline
+    core.cachedDeadline = known ?? deadline
   }
 
   /// A peer has connected to the gossip or the RPC port.
@@ -139,7 +139,7 @@ public struct ServerMachine: ~Copyable {
 
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
-    if let known = core.quietUntil { return earliest(known, core.region.membership.deadline) }
+    if let known = core.cachedDeadline { return earliest(known, core.region.membership.deadline) }
     let own = earliest(earliest(core.region.deadline, core.rpc.deadline), core.requests.deadline)
     let isIdle = backlog.isEmpty && !core.pending.hasReleased && core.resumed.isEmpty
     return earliest(earliest(own, deadlineOfServices), isIdle ? core.audits.deadline : core.now.instant)
@@ -152,7 +152,7 @@ public struct ServerMachine: ~Copyable {
     if core.isDue(core.rpc.deadline) { core.rpc.handleTimeout(at: now.instant, effects: &effects) }
     if core.isDue(core.requests.deadline) { expireRequests(&effects) }
     core.audits.expire(at: now.instant)
-    tellServices(.timeout, &effects)
+    notifyServices(.timeout, &effects)
     settle(&effects)
   }
 
@@ -201,7 +201,7 @@ public struct ServerMachine: ~Copyable {
       let worked =
         core.region.settle(&effects) || drainRegion(&effects) || drainRaft(&effects) || installRestore(&effects)
         || serveDeferred(&effects) || drainRPC(&effects) || jobs.drafts.resumeNext(&core)
-        || keyring.takeOrders(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
+        || keyring.startQueuedWork(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked || volumes.advance(&planning, &core, &effects) { continue }
       // All entries of this turn have been proposed, so they are replicated as one batch.
       if core.region.raft.hasUnsentProposals {

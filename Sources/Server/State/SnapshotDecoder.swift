@@ -92,7 +92,7 @@ public struct SnapshotDecoder: Sendable {
     switch record.type {
     case SnapshotRecord.node:
       let node = try Self.read(Node.self, record.encoded)
-      do throws(NodeIDError) { _ = try NodeID(node.spelledID) } catch { throw .invalidNode(error.text) }
+      do throws(NodeIDError) { _ = try NodeID(node.idAsRegistered) } catch { throw .invalidNode(error.text) }
       state.indexSecret(of: node)
       state.nodes.store(node)
     case SnapshotRecord.index:

@@ -13,7 +13,7 @@ extension StateStore {
     guard var node = try RequestError.decoding(request.node.decoded) else { throw .missing(.node) }
     try node.checkRegistration()
     try Self.check(request.event)
-    let id = try Self.nodeID(node.spelledID)
+    let id = try Self.nodeID(node.idAsRegistered)
     let stored = nodes[id]
     if let stored, !stored.secretID.isEmpty, stored.secretID != node.secretID {
       let former = try? body.field(NodeSecret.formerField, or: [String]())
@@ -38,7 +38,7 @@ extension StateStore {
   mutating func registerNode(_ body: RawSpan, _ change: inout Change) throws(ApplyError) {
     let message = try NodeRegistration(entry: body)
     guard var node = try ApplyError.decoding(message.node.decoded) else { throw .undecodable(.typeMismatch) }
-    if let stored = nodes[try Self.id(node.spelledID)] {
+    if let stored = nodes[try Self.id(node.idAsRegistered)] {
       node.keepStoredFields(of: stored)
       if stored.status == Node.down, node.status != Node.down {
         node.append(node.event(NodeEvent.reregistered), at: change.index)
@@ -112,7 +112,7 @@ public struct Registrant: Hashable, Sendable {
 
 extension Node {
   fileprivate func checkRegistration() throws(RequestError) {
-    if spelledID.isEmpty { throw .missing(.registrationID) }
+    if idAsRegistered.isEmpty { throw .missing(.registrationID) }
     if datacenter.isEmpty { throw .missing(.datacenter) }
     if name.isEmpty { throw .missing(.name) }
     if try RequestError.decoding(attributes.decoded)?.isEmpty != false { throw .missing(.attributes) }

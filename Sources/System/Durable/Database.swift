@@ -4,12 +4,12 @@ import Synchronization
 
 /// A thin, checked layer over one LMDB environment with one unnamed database.
 ///
-/// LMDB allows the map to be resized only while the process has no open transaction. Readers hold `gate` while they
+/// LMDB allows the map to be resized only while the process has no open transaction. Readers hold `resizeLock` while they
 /// read; the writer holds it only to resize.
 @safe final class Database: Sendable {
   private let opened: Environment
   private let handle: MDB_dbi
-  private let gate = Mutex(())
+  private let resizeLock = Mutex(())
   private let path: String
 
   /// `path` must be a directory.
@@ -106,12 +106,12 @@ import Synchronization
 
   /// Must be called by the writer, between transactions.
   func resize(to bytes: Int) throws(DurableError) {
-    let code = gate.withLock { _ in unsafe mdb_env_set_mapsize(environment, bytes) }
+    let code = resizeLock.withLock { _ in unsafe mdb_env_set_mapsize(environment, bytes) }
     try Self.check(code, "grow", path)
   }
 
   func read<R>(_ body: (borrowing ReadTransaction) throws(DurableError) -> R) throws(DurableError) -> R {
-    let result = gate.withLock { _ -> Result<R, DurableError> in
+    let result = resizeLock.withLock { _ -> Result<R, DurableError> in
       do throws(DurableError) {
         let transaction = try unsafe ReadTransaction(environment: environment, handle: handle, path: path)
         return .success(try body(transaction))

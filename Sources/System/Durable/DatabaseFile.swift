@@ -78,13 +78,13 @@ final class DatabaseFile {
     isClaimed = Array(repeating: false, count: Int(meta.lastPage) + 1)
     for tree in meta.trees {
       let count = tree.root == .max ? 0 : try walk(tree.root, of: tree, level: 1, from: nil, below: nil, visit)
-      if count != tree.records { note("it has \(count) of \(tree.records) records") }
+      if count != tree.records { recordDefect("it has \(count) of \(tree.records) records") }
     }
   }
 
   deinit { if descriptor >= 0 { close(descriptor) } }
 
-  private func note(_ text: String) { defect = defect ?? text }
+  private func recordDefect(_ text: String) { defect = defect ?? text }
 
   // MARK: The meta pages
 
@@ -93,12 +93,12 @@ final class DatabaseFile {
     pageBytes = first?.pageBytes ?? pageBytes
     let second = try meta(1)
     guard let first, let second, second.pageBytes == pageBytes else {
-      note("one of its first two pages is unreadable")
+      recordDefect("one of its first two pages is unreadable")
       return first ?? second.flatMap { $0.pageBytes == pageBytes ? $0 : nil }
     }
     let isNew = first.transaction == 0 && second.transaction == 0
     let distance = max(first.transaction, second.transaction) - min(first.transaction, second.transaction)
-    if !isNew, distance != 1 || first.transaction % 2 != 0 { note("its first two pages contradict each other") }
+    if !isNew, distance != 1 || first.transaction % 2 != 0 { recordDefect("its first two pages contradict each other") }
     return first.transaction >= second.transaction ? first : second
   }
 
@@ -135,9 +135,9 @@ final class DatabaseFile {
     guard let page = try read(number, isLeaf ? .leaf : .branch) else { return 0 }
     guard let nodes = Self.nodes(of: page, isLeaf: isLeaf, in: tree),
       // The first key of a branch is never compared.
-      Self.ascend(nodes.dropFirst(isLeaf ? 0 : 1).map(\.key), from: lowest, below: limit)
+      Self.areAscending(nodes.dropFirst(isLeaf ? 0 : 1).map(\.key), from: lowest, below: limit)
     else {
-      note("page \(number) is unreadable")
+      recordDefect("page \(number) is unreadable")
       return 0
     }
     var count: UInt64 = 0
@@ -154,7 +154,7 @@ final class DatabaseFile {
     return count
   }
 
-  private static func ascend(_ keys: [[UInt8]], from lowest: [UInt8]?, below limit: [UInt8]?) -> Bool {
+  private static func areAscending(_ keys: [[UInt8]], from lowest: [UInt8]?, below limit: [UInt8]?) -> Bool {
     if let lowest, keys.first?.lexicographicallyPrecedes(lowest) == true { return false }
     let all = keys + (limit.map { [$0] } ?? [])
     return zip(all, all.dropFirst()).allSatisfy { $0.lexicographicallyPrecedes($1) }
@@ -201,7 +201,7 @@ final class DatabaseFile {
     guard Self.pageHeaderBytes + node.value.count <= count * pageBytes, start + node.value.count <= fileBytes,
       (1..<count).allSatisfy({ claim(first + UInt64($0)) })
     else {
-      note("the record that begins on page \(first) is incomplete")
+      recordDefect("the record that begins on page \(first) is incomplete")
       return nil
     }
     return try Files.read(node.value.count, at: start, of: descriptor, path)
@@ -211,7 +211,7 @@ final class DatabaseFile {
   private func claim(freePages list: [UInt8]) {
     guard list.count >= 8, list.native64(0) < list.count / 8,
       (0..<Int(list.native64(0))).allSatisfy({ claim(list.native64(8 + 8 * $0)) })
-    else { return note("a list of free pages is wrong") }
+    else { return recordDefect("a list of free pages is wrong") }
   }
 
   /// Marks a page as referenced. False if there is no such page, or if it was referenced before.
@@ -223,12 +223,12 @@ final class DatabaseFile {
 
   private func read(_ number: UInt64, _ kind: PageKind) throws(DurableError) -> [UInt8]? {
     guard claim(number) else {
-      note("it refers to the wrong page \(number)")
+      recordDefect("it refers to the wrong page \(number)")
       return nil
     }
     let page = try Files.read(pageBytes, at: Int(number) * pageBytes, of: descriptor, path, isExact: false)
     guard page.count == pageBytes, page.native64(0) == number, page.native16(10) == kind.rawValue else {
-      note(page.count == pageBytes ? "page \(number) is unreadable" : "it has been cut short")
+      recordDefect(page.count == pageBytes ? "page \(number) is unreadable" : "it has been cut short")
       return nil
     }
     return page

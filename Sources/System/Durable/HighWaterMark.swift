@@ -106,7 +106,7 @@ public final class HighWaterMark: Sendable {
   }
 
   /// The log has been written this far.
-  func note(_ position: LogPosition) {
+  func recordPosition(_ position: LogPosition) {
     advance { content in
       content.log.sequence = position.sequence
       content.log.transaction = position.transaction

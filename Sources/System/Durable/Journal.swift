@@ -129,12 +129,12 @@ struct Journal: Sendable {
       lastSequence = record.sequence
       end = offset
     }
-    try refuseRecords(from: offset, in: file)
+    try requireNoLaterRecords(from: offset, in: file)
   }
 
   /// After the end there should be only leftovers of earlier passes. The work is bounded, because entries may contain
   /// bytes that look like records.
-  private func refuseRecords(from start: Int, in file: RawSpan) throws(DurableError) {
+  private func requireNoLaterRecords(from start: Int, in file: RawSpan) throws(DurableError) {
     var offset = start
     var budget = 16 * file.byteCount
     while offset < file.byteCount, budget > 0 {

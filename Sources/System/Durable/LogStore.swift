@@ -38,7 +38,7 @@ public final class LogStore: Sendable {
     var isPoisoned = false
     /// True if the signature is in the database. It is written with the first batch, so that opening writes nothing.
     /// Only then may there be a journal.
-    var isSigned = false
+    var hasFormatSignature = false
     var journal: Journal?
     /// The last journal batch that is in the database, if the database records it.
     var sequence: UInt64?
@@ -68,7 +68,7 @@ public final class LogStore: Sendable {
     lock = try DirectoryLock(directory)
     lastUnreadableIndex = try Self.checkDatabase(in: directory, reaching: known)
     database = try Database(path: directory, mapBytes: limits.initialMapBytes)
-    let isSigned = try Self.checkSignature(database, directory)
+    let hasFormatSignature = try Self.checkSignature(database, directory)
     let size = database.mapBytes
     let sequence = try database.lastSequence(directory)
     var batches = RecentBatches()
@@ -98,7 +98,7 @@ public final class LogStore: Sendable {
     writer.withLock { state in
       state.mapBytes = size
       state.transaction = transaction
-      state.isSigned = isSigned
+      state.hasFormatSignature = hasFormatSignature
       state.journal = journal
       state.sequence = sequence
       state.lastIndex = batches.entries.last?.index ?? stored?.upperBound
@@ -109,7 +109,7 @@ public final class LogStore: Sendable {
 
   /// A file of the store that was removed or replaced while it was open; nil if there is none. Writes to it would
   /// still succeed, but nobody would find them again. This blocks while the disk hangs.
-  public var displacedFile: String? {
+  public var removedOrReplacedFile: String? {
     inodes.withLock { $0 }.sorted { $0.key < $1.key }.first { Files.inode(of: $0.key) != $0.value }?.key
   }
 
@@ -171,7 +171,7 @@ public final class LogStore: Sendable {
   public func keep(_ mark: HighWaterMark) {
     writer.withLock { state in
       state.mark = mark
-      mark.note(state.position)
+      mark.recordPosition(state.position)
     }
   }
 
@@ -186,7 +186,7 @@ public final class LogStore: Sendable {
     let failure = writer.withLock { state -> DurableError? in
       do throws(DurableError) {
         try perform(operations, &state)
-        state.mark?.note(state.position)
+        state.mark?.recordPosition(state.position)
         return nil
       } catch {
         return error
@@ -232,7 +232,7 @@ public final class LogStore: Sendable {
   /// Returns false if the batch must go into the database, because the journal is full or there is no signature yet.
   private func openJournal(for batch: JournalBatch, _ state: inout WriterState) throws(DurableError) -> Bool {
     let bytes = batch.byteCount
-    guard state.isSigned, bytes <= limits.journalBytes / 2 else { return false }
+    guard state.hasFormatSignature, bytes <= limits.journalBytes / 2 else { return false }
     // Everything in the journal must later fit into the database, including the extra pages.
     guard database.usedBytes + 2 * limits.journalBytes < limits.mapBytesMax else { return false }
     if state.journal == nil {
@@ -250,9 +250,11 @@ public final class LogStore: Sendable {
     let recent = self.recent.withLock { $0 }
     let sequence = state.journal?.lastSequence ?? state.sequence
     while true {
-      switch database.transact({ apply(recent, operations, $0, isSigned: state.isSigned, sequence: sequence) }) {
+      switch database.transact({
+        apply(recent, operations, $0, hasFormatSignature: state.hasFormatSignature, sequence: sequence)
+      }) {
       case .done:
-        state.isSigned = true
+        state.hasFormatSignature = true
         state.transaction = database.transaction
         state.sequence = sequence
         state.journal?.rewind()
@@ -277,11 +279,11 @@ public final class LogStore: Sendable {
 
   /// Runs inside a write transaction and returns LMDB's code.
   private func apply(
-    _ recent: RecentBatches, _ operations: [StoreOperation], _ transaction: WriteTransaction, isSigned: Bool,
+    _ recent: RecentBatches, _ operations: [StoreOperation], _ transaction: WriteTransaction, hasFormatSignature: Bool,
     sequence: UInt64?
   ) -> Int32 {
     var code: Int32 = 0
-    if !isSigned { code = transaction.put(record: RecordFormat.signature, at: RecordFormat.versionKey) }
+    if !hasFormatSignature { code = transaction.put(record: RecordFormat.signature, at: RecordFormat.versionKey) }
     if let sequence, code == 0 {
       var bytes: [UInt8] = []
       bytes.append(bigEndian: sequence)

@@ -13,14 +13,14 @@ public struct SalvagedLog: Sendable {
       // Skip records that do not match their checksum.
       guard let payload = try? RecordFormat.payload(key, record).copy() else { return }
       if key == RecordFormat.sequenceKey, payload.count == 8 { sequence = payload.bytes.uint64(at: 0) }
-      if key == RecordFormat.hardStateKey { note(try? RecordFormat.decodeHardState(payload.bytes)) }
+      if key == RecordFormat.hardStateKey { raiseTerm(try? RecordFormat.decodeHardState(payload.bytes)) }
       guard let found = RecordFormat.index(ofKey: key.bytes), found > index else { return }
       entries[found] = try? RecordFormat.decodeEntry(found, payload.bytes)
     }
     let stored = Set(entries.keys)
     for record in try Journal.intactRecords(in: directory) {
       let batch = try JournalBatch(decoding: record.payload.bytes, path: directory)
-      note(batch.hardState)
+      raiseTerm(batch.hardState)
       // A batch already committed to the database may have been overwritten there, so it is used only to fill gaps.
       for entry in batch.entries where entry.index > index {
         if record.sequence > sequence || !stored.contains(entry.index) { entries[entry.index] = entry }
@@ -29,7 +29,7 @@ public struct SalvagedLog: Sendable {
     for entry in entries.values { term = max(term, entry.term) }
   }
 
-  private mutating func note(_ state: StoredHardState?) { term = max(term, state?.term ?? 0) }
+  private mutating func raiseTerm(_ state: StoredHardState?) { term = max(term, state?.term ?? 0) }
 
   /// The entries that continue a log which ends at this index and term, up to the first gap.
   public func entries(after index: UInt64, term: UInt64) -> [StoredEntry] {

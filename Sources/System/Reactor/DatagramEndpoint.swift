@@ -17,7 +17,7 @@ import Glibc
   let tag: ListenerTag
   private unowned let shell: NetworkShell
   private let descriptor: Int32
-  private let isDual: Bool
+  private let isDualStack: Bool
   private let poll: UnsafeMutablePointer<uv_poll_t>
   private var isClosed = false
 
@@ -26,9 +26,9 @@ import Glibc
   private var queuedBytes = 0
   var queuedCount: Int { queue.count }
 
-  init(at wanted: SocketAddress, isDual: Bool, tag: ListenerTag, shell: NetworkShell) throws(BindError) {
+  init(at wanted: SocketAddress, isDualStack: Bool, tag: ListenerTag, shell: NetworkShell) throws(BindError) {
     var system = wanted.system
-    let descriptor = unsafe csystem_udp_bind(&system, isDual ? 1 : 0, Self.receiveBufferBytes)
+    let descriptor = unsafe csystem_udp_bind(&system, isDualStack ? 1 : 0, Self.receiveBufferBytes)
     guard descriptor >= 0 else { throw BindError(tag, wanted, .udp, code: descriptor) }
     unsafe poll = allocateHandle(uv_poll_t.self)
     unsafe csystem_local_address(descriptor, &system)
@@ -36,7 +36,7 @@ import Glibc
     self.tag = tag
     self.shell = shell
     self.descriptor = descriptor
-    self.isDual = isDual
+    self.isDualStack = isDualStack
     let code = unsafe uv_poll_init(shell.loop.raw, poll, descriptor)
     guard code == 0 else {
       unsafe poll.deallocate()
@@ -49,7 +49,7 @@ import Glibc
 
   /// How well this socket can reach a destination, if at all; an exact scope is better than none.
   func suitability(for destination: SocketAddress) -> Int {
-    guard isDual || destination.isIPv6 == address.isIPv6 else { return 0 }
+    guard isDualStack || destination.isIPv6 == address.isIPv6 else { return 0 }
     if address.host.isUnspecified { return 2 }
     return address.host.isLoopback == destination.host.isLoopback ? 3 : 1
   }
@@ -77,7 +77,7 @@ import Glibc
 
   private func send(_ batch: inout [csystem_outgoing], full: (csystem_outgoing) -> Void) {
     let sent = unsafe batch.withUnsafeMutableBufferPointer {
-      unsafe csystem_send_batch(descriptor, isDual ? 1 : 0, $0.baseAddress, UInt32($0.count))
+      unsafe csystem_send_batch(descriptor, isDualStack ? 1 : 0, $0.baseAddress, UInt32($0.count))
     }
     shell.counters.datagramsSent += Int(sent)
     guard unsafe sent < batch.count else { return }

@@ -14,7 +14,7 @@ import Glibc
   public let mailbox: LoopMailbox
 
   private var deadlineTimer: LoopTimer?
-  private var boundTimer: LoopTimer?
+  private var runLimitTimer: LoopTimer?
   private let prepare: UnsafeMutablePointer<uv_prepare_t>
   private let idle: UnsafeMutablePointer<uv_idle_t>
   private var signals: [UnsafeMutablePointer<uv_signal_t>] = unsafe []
@@ -56,8 +56,8 @@ import Glibc
       isClockStale = true
       delegateWhileRunning?.deadlineReached()
     }
-    boundTimer = unsafe LoopTimer(on: raw) {}
-    boundTimer?.unreference()
+    runLimitTimer = unsafe LoopTimer(on: raw) {}
+    runLimitTimer?.unreference()
   }
 
   deinit { precondition(isShutDown, "a loop must be shut down before it is released: libuv still uses its memory") }
@@ -83,9 +83,9 @@ import Glibc
         isFulfilled = condition()
         if isFulfilled || Self.monotonicNow() >= end { stop() }
       }
-      boundTimer?.arm(end)
+      runLimitTimer?.arm(end)
       run(delegate)
-      boundTimer?.arm(nil)
+      runLimitTimer?.arm(nil)
       afterTurn = nil
     }
     return isFulfilled
@@ -230,13 +230,13 @@ import Glibc
 
     let end = Self.monotonicNow() + limit
     while unsafe uv_loop_alive(raw) != 0, Self.monotonicNow() < end {
-      boundTimer?.arm(end)
+      runLimitTimer?.arm(end)
       unsafe uv_run(raw, UV_RUN_ONCE)
     }
-    boundTimer?.close()
+    runLimitTimer?.close()
     unsafe uv_run(raw, UV_RUN_NOWAIT)
     deadlineTimer = nil
-    boundTimer = nil
+    runLimitTimer = nil
     guard unsafe uv_loop_close(raw) == 0 else {
       for request in work.values { request.abandon() }
       return false

@@ -5,7 +5,7 @@ import Synchronization
 /// they were sent. After the loop has shut down, closures are rejected.
 public final class LoopMailbox: Sendable {
   private struct State: ~Copyable {
-    var letters: [@Sendable () -> Void] = []
+    var closures: [@Sendable () -> Void] = []
     /// Address of the `uv_async_t`; `nil` once it is closed. Stored as an integer, because pointers are not `Sendable`.
     var wake: UInt?
   }
@@ -25,10 +25,10 @@ public final class LoopMailbox: Sendable {
   }
 
   /// Returns false if the loop has shut down or the mailbox is full; the closure will then not run.
-  @discardableResult public func post(_ letter: @escaping @Sendable () -> Void) -> Bool {
+  @discardableResult public func post(_ closure: @escaping @Sendable () -> Void) -> Bool {
     state.withLock { state in
-      guard let wake = unsafe Self.handle(state.wake), state.letters.count < Self.capacity else { return false }
-      state.letters.append(letter)
+      guard let wake = unsafe Self.handle(state.wake), state.closures.count < Self.capacity else { return false }
+      state.closures.append(closure)
       // Called under the lock, so that the handle cannot be closed between the check and this call.
       unsafe uv_async_send(wake)
       return true
@@ -36,11 +36,11 @@ public final class LoopMailbox: Sendable {
   }
 
   private func deliver() {
-    let letters = state.withLock { state in
-      defer { state.letters = [] }
-      return state.letters
+    let closures = state.withLock { state in
+      defer { state.closures = [] }
+      return state.closures
     }
-    for letter in letters { letter() }
+    for closure in closures { closure() }
   }
 
   /// Must be called on the loop's thread.
@@ -48,7 +48,7 @@ public final class LoopMailbox: Sendable {
     state.withLock { state in
       if let wake = unsafe Self.handle(state.wake) { unsafe closeHandle(wake) }
       state.wake = nil
-      state.letters = []
+      state.closures = []
     }
   }
 

@@ -42,13 +42,13 @@ extension NetworkShell {
     var chosenPort: UInt16 = 0
     do throws(BindError) {
       for wanted in addresses {
-        let isDual = wanted.host == .any6 && !addresses.contains { $0.host == .any4 }
+        let isDualStack = wanted.host == .any6 && !addresses.contains { $0.host == .any4 }
         let address = SocketAddress(wanted.host, port: wanted.port == 0 ? chosenPort : wanted.port)
-        let listener = try StreamListener(at: address, isDual: isDual, tag: tag, shell: self)
+        let listener = try StreamListener(at: address, isDualStack: isDualStack, tag: tag, shell: self)
         newListeners.append(listener)
         if wanted.port == 0 { chosenPort = listener.address.port }
         guard tag == .gossip else { continue }
-        newEndpoints.append(try DatagramEndpoint(at: listener.address, isDual: isDual, tag: tag, shell: self))
+        newEndpoints.append(try DatagramEndpoint(at: listener.address, isDualStack: isDualStack, tag: tag, shell: self))
       }
     } catch {
       for listener in newListeners { listener.close() }

@@ -9,11 +9,11 @@ extension NetworkShell {
     guard !outbox.isEmpty else { return }
     unsafe outbox.arena.withUnsafeBytes { arena in
       for directive in outbox.directives { unsafe perform(directive, arena) }
-      for stream in touched { unsafe sendChain(of: stream, arena) }
+      for stream in streamsToFlush { unsafe sendChain(of: stream, arena) }
       for endpoint in datagramEndpoints { endpoint.flush() }
     }
-    if !touched.isEmpty {
-      touched.removeAll(keepingCapacity: true)
+    if !streamsToFlush.isEmpty {
+      streamsToFlush.removeAll(keepingCapacity: true)
       chain.removeAll(keepingCapacity: true)
     }
     outbox.removeAll()
@@ -73,7 +73,7 @@ extension NetworkShell {
     let index = chain.count - 1
     if stream.chainHead < 0 {
       stream.chainHead = index
-      touched.append(stream)
+      streamsToFlush.append(stream)
     } else {
       chain[stream.chainTail].next = index
     }

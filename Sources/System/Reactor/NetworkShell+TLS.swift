@@ -65,7 +65,7 @@ extension NetworkShell {
   /// Carries out the `secure` directive, which starts TLS on the stream.
   func secure(_ stream: StreamEndpoint, _ handshake: TLSHandshake, received: RawSpan, within limit: Interval) {
     precondition(stream.tls == nil, "a stream is secured once")
-    let tls = SecureLayer(handshake, within: limit)
+    let tls = StreamTLSState(handshake, within: limit)
     stream.tls = tls
     guard let host = stream.acceptedFrom else { return }
     handshakes.underWay.add(1, to: host)
@@ -78,7 +78,7 @@ extension NetworkShell {
       counters.streamsShed += 1
       return stream.endLater(.local)
     }
-    expect(stream.id, within: limit)
+    setTimeout(stream.id, within: limit)
     stream.receive(ciphertext: received, tls)
   }
 
@@ -90,7 +90,7 @@ extension NetworkShell {
     return try TLSSession(handshake, in: bare)
   }
 
-  func queueHandshake(of stream: StreamEndpoint, _ tls: SecureLayer) {
+  func queueHandshake(of stream: StreamEndpoint, _ tls: StreamTLSState) {
     guard !tls.isQueued else { return }
     tls.isQueued = true
     let isUrgent = stream.acceptedFrom.map(preferredHosts.contains) ?? true
@@ -113,7 +113,7 @@ extension NetworkShell {
         tls.isQueued = false
         // Time in our queue does not count towards the peer's timeout. Otherwise a long queue would begin only those
         // handshakes that have no time left to finish.
-        if tls.session == nil, stream.acceptedFrom != nil { expect(id, within: tls.limit) }
+        if tls.session == nil, stream.acceptedFrom != nil { setTimeout(id, within: tls.limit) }
         stream.continueHandshake(tls)
       }
       areHandshakesScheduled = false
@@ -124,11 +124,11 @@ extension NetworkShell {
   /// Whether the peer that we dialed has closed the connection before it sent a byte of the handshake.
   func hasHungUp(_ stream: StreamEndpoint, _ end: StreamEnd) -> Bool {
     guard stream.acceptedFrom == nil, let tls = stream.tls else { return false }
-    return tls.session != nil && !tls.hasHeardPeer && (end == .finished || end == .reset)
+    return tls.session != nil && !tls.hasReceivedBytes && (end == .finished || end == .reset)
   }
 
   /// Starts again without TLS, under the same ID.
-  func redial(_ stream: StreamEndpoint, _ tls: SecureLayer) {
+  func redial(_ stream: StreamEndpoint, _ tls: StreamTLSState) {
     stream.closeNow()
     dial(stream.id, stream.peer, within: tls.limit)
     for waiting in tls.backlog { streams[stream.id]?.send(large: waiting.bytes) }

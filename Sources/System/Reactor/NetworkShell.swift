@@ -55,14 +55,14 @@ import Glibc
   private var deadlines = DeadlineQueue<ConnectionID>()
   private var deadlineTimer: LoopTimer?
   /// Number of accepted streams per address.
-  private var tally = AddressTally()
+  private var streamsPerHost = AddressTally()
   var totalQueuedBytes = 0
   private var reserve: Int32
   private var isClosed = false
 
   /// Payloads of the current outbox, linked per stream. Reused for its capacity.
   var chain: [(payload: Range<Int>, next: Int)] = []
-  var touched: [StreamEndpoint] = []
+  var streamsToFlush: [StreamEndpoint] = []
   var gather = GatherList()
 
   /// The shell closes itself when the loop shuts down. Throws if its receive buffer cannot be set up.
@@ -128,7 +128,7 @@ import Glibc
     counters.streamsAccepted += 1
     precondition(streams[stream.id] == nil, "connection IDs must not be reused")
     streams[stream.id] = stream
-    tally.add(1, to: from.host)
+    streamsPerHost.add(1, to: from.host)
     delegate.accepted(stream.id, from: from, on: tag)
     if case .open = stream.state { stream.startReading() }
   }
@@ -137,24 +137,24 @@ import Glibc
     let isPreferred = preferredHosts.contains(host)
     let limit = streamsMax - (isPreferred ? 0 : min(Self.reservedStreams, streamsMax / 4))
     if streams.count + closing.count < limit { return true }
-    guard isPreferred || tally[host] < tally.share(of: limit, atLeast: 1) else { return false }
+    guard isPreferred || streamsPerHost[host] < streamsPerHost.share(of: limit, atLeast: 1) else { return false }
     let holdings = streams.values.compactMap { stream -> (id: ConnectionID, host: IPAddress, amount: Int)? in
       guard let peer = stream.acceptedFrom, !preferredHosts.contains(peer) else { return nil }
       return (stream.id, peer, 1)
     }
-    guard let heaviest = AddressTally.heaviest(of: holdings), let greedy = streams[heaviest]?.acceptedFrom,
-      tally[greedy] > tally[host] + 1
+    guard let heaviest = AddressTally.heaviest(of: holdings), let busiestHost = streams[heaviest]?.acceptedFrom,
+      streamsPerHost[busiestHost] > streamsPerHost[host] + 1
     else { return false }
     // Close the heaviest address's newest streams, but no more than it has in excess of the new host.
-    let count = min(Self.streamsEndedTogether, max(1, (tally[greedy] - tally[host]) / 2))
-    let newest = holdings.filter { $0.host.network == greedy.network }.map(\.id).sorted(by: >).prefix(count)
+    let count = min(Self.streamsEndedTogether, max(1, (streamsPerHost[busiestHost] - streamsPerHost[host]) / 2))
+    let newest = holdings.filter { $0.host.network == busiestHost.network }.map(\.id).sorted(by: >).prefix(count)
     for id in newest { if let stream = streams[id] { ended(stream, .local) } }
     counters.streamsShed += newest.count
     return true
   }
 
   /// Too much is queued for peers that do not read: the address that holds most loses its largest stream.
-  func relieveQueues() {
+  func enforceQueueLimit() {
     guard totalQueuedBytes > totalQueuedBytesMax else { return }
     let holdings = streams.values.map {
       (id: $0.id, host: $0.acceptedFrom ?? .any4, amount: $0.acceptedFrom == nil ? 0 : $0.heldBytes)
@@ -178,7 +178,7 @@ import Glibc
     }
     let code = stream.dial(address)
     guard code == 0 else { return stream.endLater(StreamEnd(code: code)) }
-    expect(id, within: limit)
+    setTimeout(id, within: limit)
   }
 
   private func dialSocket(for peer: SocketAddress) -> Int32 {
@@ -206,7 +206,7 @@ import Glibc
 
   private func awaitEnd(of stream: StreamEndpoint) {
     stream.hasSent = false
-    expect(stream.id, within: stream.heldBytes > 0 ? stallWithin : closeWithin)
+    setTimeout(stream.id, within: stream.heldBytes > 0 ? stallWithin : closeWithin)
   }
 
   /// A stream ended by itself: releases it, then reports that to the owner.
@@ -227,7 +227,7 @@ import Glibc
   /// Called by a stream when it closes.
   func forget(_ stream: StreamEndpoint) {
     let isKnown = streams[stream.id] != nil || closing[stream.id] != nil
-    if isKnown, let host = stream.acceptedFrom { tally.add(-1, to: host) }
+    if isKnown, let host = stream.acceptedFrom { streamsPerHost.add(-1, to: host) }
     if isKnown { forgetHandshake(of: stream) }
     streams[stream.id] = nil
     closing[stream.id] = nil
@@ -235,7 +235,7 @@ import Glibc
 
   // MARK: Deadlines
 
-  func expect(_ id: ConnectionID, within limit: Interval) {
+  func setTimeout(_ id: ConnectionID, within limit: Interval) {
     // Count from now, not from the start of the turn. After a long turn, the stream would otherwise be reset before its
     // response is sent.
     deadlines.set(id, at: Loop.monotonicNow() + limit)

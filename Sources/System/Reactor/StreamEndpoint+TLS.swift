@@ -2,7 +2,7 @@ import Base
 import Crypto
 
 /// The TLS state of a stream, created by the `secure` directive.
-final class SecureLayer {
+final class StreamTLSState {
   let handshake: TLSHandshake
   /// The handshake's timeout.
   let limit: Interval
@@ -14,7 +14,7 @@ final class SecureLayer {
   /// How the stream ended, if it did so while `unread` was still queued.
   var end: StreamEnd?
   var isQueued = false
-  var hasHeardPeer = false
+  var hasReceivedBytes = false
   /// The rules of `NetworkShell.endStreams` that were given during the handshake.
   var rejections: [(TLSPeer) -> Bool] = []
   /// Plaintext that waits for the handshake, or behind a large payload. Records are numbered, so they must be encrypted
@@ -38,17 +38,17 @@ extension StreamEndpoint {
 
   // MARK: Receiving
 
-  func receive(ciphertext: RawSpan, _ tls: SecureLayer) {
+  func receive(ciphertext: RawSpan, _ tls: StreamTLSState) {
     guard !tls.isEstablished else { return decrypt(ciphertext, tls) }
     guard ciphertext.byteCount > 0 else { return }
-    tls.hasHeardPeer = true
+    tls.hasReceivedBytes = true
     tls.unread.append(contentsOf: ciphertext)
     if tls.unread.count > Self.unreadBytesMax { stopReading() }
     shell.queueHandshake(of: self, tls)
   }
 
   /// Runs the CPU-intensive part of the handshake on all ciphertext received so far.
-  func continueHandshake(_ tls: SecureLayer) {
+  func continueHandshake(_ tls: StreamTLSState) {
     if tls.session == nil {
       do throws(TLSFailure) { tls.session = try shell.makeSession(tls.handshake) } catch { return fail(error) }
       shell.ciphertext.append(contentsOf: tls.handshake.preamble)
@@ -60,7 +60,7 @@ extension StreamEndpoint {
     if let end = tls.end { endLater(end) }
   }
 
-  private func decrypt(_ ciphertext: RawSpan, _ tls: SecureLayer) {
+  private func decrypt(_ ciphertext: RawSpan, _ tls: StreamTLSState) {
     guard let session = tls.session else { return }
     // Take the shared buffer, because the owner may make the shell encrypt while still reading this plaintext.
     var plain: [UInt8] = []
@@ -94,7 +94,7 @@ extension StreamEndpoint {
   // MARK: Sending
 
   /// Encrypts one turn's payloads together, so that they share TLS records.
-  func send(plain: RawSpan, _ tls: SecureLayer) {
+  func send(plain: RawSpan, _ tls: StreamTLSState) {
     guard acceptsBytes else { return }
     if tls.isEstablished, tls.backlog.isEmpty {
       tls.session?.send(plain, into: &shell.ciphertext)
@@ -109,7 +109,7 @@ extension StreamEndpoint {
 
   /// The socket has taken everything. Queues the next piece of the backlog, or the last record of a closed stream.
   /// Returns false if there is nothing to send.
-  func refill(from tls: SecureLayer) -> Bool {
+  func refill(from tls: StreamTLSState) -> Bool {
     guard tls.isEstablished, let session = tls.session else { return false }
     if let (bytes, isLarge) = tls.backlog.first {
       let piece = tls.backlogOffset..<min(bytes.count, tls.backlogOffset + Self.pieceBytes)

@@ -24,7 +24,7 @@ import CSystem
   let peer: SocketAddress
   /// Nil for a stream that we dialed.
   let listener: ListenerTag?
-  var tls: SecureLayer?
+  var tls: StreamTLSState?
   unowned let shell: NetworkShell
   private(set) var state: State
   private var isPaused = false
@@ -51,7 +51,7 @@ import CSystem
   var acceptedFrom: IPAddress? { listener == nil ? nil : peer.host }
   /// If set, we stop reading from a peer that does not read our responses. Only for protocols whose peers never wait
   /// for us to read before they read themselves: if both sides stopped, they would wait forever.
-  private var mustRead: Bool { listener == .http || listener == .taskAPI }
+  private var pausesWhenCongested: Bool { listener == .http || listener == .taskAPI }
   private var wasCongested = false
   /// Payloads of this turn in the shell's chain: index of the first and the last, -1 if there are none.
   var chainHead = -1
@@ -163,7 +163,7 @@ import CSystem
   func setPaused(_ pause: Bool) {
     guard case .open = state, pause != isPaused else { return }
     isPaused = pause
-    if mustRead, wasCongested { return }
+    if pausesWhenCongested, wasCongested { return }
     if pause { unsafe uv_read_stop(asStream) } else { startReading() }
   }
 
@@ -298,9 +298,9 @@ import CSystem
     }
     if !wasCongested, heldBytes > NetworkShell.congestedBytes {
       wasCongested = true
-      if mustRead, case .open = state { unsafe uv_read_stop(asStream) }
+      if pausesWhenCongested, case .open = state { unsafe uv_read_stop(asStream) }
     }
-    shell.relieveQueues()
+    shell.enforceQueueLimit()
     if first != nil, !isWriting { submit() }
   }
 
@@ -341,7 +341,7 @@ import CSystem
     if case .draining = state { return finish() }
     if wasCongested, case .open = state {
       wasCongested = false
-      if mustRead, !isPaused { startReading() }
+      if pausesWhenCongested, !isPaused { startReading() }
       shell.loop.delegate?.drained(id)
     }
   }

@@ -35,7 +35,7 @@ final class MachineMember: PoolMember, Performer {
     var configuration = MembershipConfiguration(gossip: .lan(name: name, address: address), tags: tags)
     configuration.admission = .anybody
     // Serf waits to be asked.
-    configuration.gossip.asksProbers = false
+    configuration.gossip.rejoinsWhenProbed = false
     hasLeft = false
     let driver = try Driver(at: address) { [keys] now, effects in
       MembershipMachine(configuration: configuration, cipher: GossipKeyring(keys: keys), at: now, effects: &effects)

@@ -9,7 +9,7 @@ public struct ListBody: Sendable {
   private let isPretty: Bool
   private let count: Int64
   private var hasBegun = false
-  private var left: Int64
+  private var remainingCount: Int64
   /// The last element and the end of the list have been written.
   public private(set) var isComplete = false
 
@@ -22,22 +22,22 @@ public struct ListBody: Sendable {
     headers = [HTTPHeader("Content-Type", "application/json")] + reply.headers
     self.element = element
     self.count = count
-    left = count
+    remainingCount = count
     isPretty = context.isPretty
   }
 
   /// Converts whole MessagePack elements to the next chunk of JSON. Throws if there are more elements than announced.
   public mutating func convert(_ elements: [UInt8]) throws(WireError) -> [UInt8] {
     var converter = ReplyConverter(pretty: isPretty, reserving: elements.count / 2 * 5)
-    if hasBegun { converter.json.resumeArray(isEmpty: left == count) } else { converter.json.beginArray() }
+    if hasBegun { converter.json.resumeArray(isEmpty: remainingCount == count) } else { converter.json.beginArray() }
     hasBegun = true
     var offset = 0
     while offset < elements.count {
-      guard left > 0 else { throw .trailingBytes }
+      guard remainingCount > 0 else { throw .trailingBytes }
       offset = try converter.convert(elements.bytes, at: offset, as: element, depth: 1)
-      left -= 1
+      remainingCount -= 1
     }
-    guard left <= 0 else { return converter.json.takeBytes() }
+    guard remainingCount <= 0 else { return converter.json.takeBytes() }
     isComplete = true
     converter.json.endArray()
     return converter.finish()

@@ -148,23 +148,23 @@ struct ReplyConverter: ~Copyable {
   private mutating func convertField(
     _ bytes: RawSpan, at offset: Int, _ kind: Shape.Members.Key.Kind, of fields: Shape.Members, _ index: Int, depth: Int
   ) throws(WireError) -> Int {
-    let lead = try bytes.lead(at: offset)
+    let firstByte = try bytes.firstByte(at: offset)
     // MessagePack: below 0x80 fixint, 0xA0...0xBF fixstr, 0xDA str 16, 0xCC...0xD3 integers of 1 to 8 bytes.
     switch kind {
-    case .string where lead == 0xA0: json.write(encoded: #""""#)
-    case .string where lead & 0xE0 == 0xA0 || lead == 0xDA:
+    case .string where firstByte == 0xA0: json.write(encoded: #""""#)
+    case .string where firstByte & 0xE0 == 0xA0 || firstByte == 0xDA:
       guard let text = try bytes.string(at: offset) else { throw .malformed }
       json.write(utf8: bytes.extracting(text))
       return text.upperBound
-    case .integer where lead < 10: json.write(digit: lead)
-    case .integer where lead < 0x80: json.write(lead)
-    case .integer where lead >= 0xCC && lead <= 0xD3:
+    case .integer where firstByte < 10: json.write(digit: firstByte)
+    case .integer where firstByte < 0x80: json.write(firstByte)
+    case .integer where firstByte >= 0xCC && firstByte <= 0xD3:
       var reader = MessagePackReader(bytes, at: offset)
       try writeInteger(&reader)
       return reader.offset
-    case .bool where lead == 0xC2: json.write(encoded: "false")
-    case .bool where lead == 0xC3: json.write(encoded: "true")
-    case .nullable where lead == 0xC0: json.write(encoded: "null")
+    case .bool where firstByte == 0xC2: json.write(encoded: "false")
+    case .bool where firstByte == 0xC3: json.write(encoded: "true")
+    case .nullable where firstByte == 0xC0: json.write(encoded: "null")
     default: return try convert(bytes, at: offset, as: fields.sorted[index].shape, depth: depth + 1)
     }
     return offset &+ 1
@@ -421,21 +421,23 @@ private func integerKey(_ reader: inout MessagePackReader) throws(WireError) -> 
 /// `MessagePackReader`, with the frequent cases inlined: its calls would take half of the time of a conversion.
 extension RawSpan {
   /// The first byte of the value at `offset`.
-  @inline(__always) fileprivate func lead(at offset: Int) throws(WireError) -> UInt8 {
+  @inline(__always) fileprivate func firstByte(at offset: Int) throws(WireError) -> UInt8 {
     guard offset < byteCount else { throw .truncated }
     return byte(at: offset)
   }
 
-  @inline(__always) fileprivate func isNil(at offset: Int) throws(WireError) -> Bool { try lead(at: offset) == 0xC0 }
+  @inline(__always) fileprivate func isNil(at offset: Int) throws(WireError) -> Bool {
+    try firstByte(at: offset) == 0xC0
+  }
 
   /// Where the bytes of the string at `offset` are; nil if the value is of another kind.
   @inline(__always) fileprivate func string(at offset: Int) throws(WireError) -> Range<Int>? {
-    let lead = try lead(at: offset)
-    if lead & 0xE0 == 0xA0, case let end = offset &+ 1 &+ Int(lead & 0x1F), end <= byteCount {
+    let firstByte = try firstByte(at: offset)
+    if firstByte & 0xE0 == 0xA0, case let end = offset &+ 1 &+ Int(firstByte & 0x1F), end <= byteCount {
       return (offset &+ 1)..<end
     }
     var reader = MessagePackReader(self, at: offset)
-    guard lead == 0xDA ? true : try reader.peekKind() == .raw else { return nil }
+    guard firstByte == 0xDA ? true : try reader.peekKind() == .raw else { return nil }
     let length = try reader.readRaw().byteCount
     return (reader.offset - length)..<reader.offset
   }
@@ -461,10 +463,10 @@ extension RawSpan {
 
   @inline(__always) fileprivate func end(ofValueAt offset: Int) throws(WireError) -> Int {
     let length: Int
-    switch try lead(at: offset) {
+    switch try firstByte(at: offset) {
     case 0x00...0x80, 0xC0, 0xC2, 0xC3: length = 1
-    case let lead where lead & 0xE0 == 0xA0: length = 1 &+ Int(lead & 0x1F)
-    case let lead where (0xCC...0xD3).contains(lead): length = 1 &+ 1 &<< Int(lead & 3)
+    case let firstByte where firstByte & 0xE0 == 0xA0: length = 1 &+ Int(firstByte & 0x1F)
+    case let firstByte where (0xCC...0xD3).contains(firstByte): length = 1 &+ 1 &<< Int(firstByte & 3)
     case 0xDA where byteCount &- offset >= 3: length = 3 &+ Int(uint16(at: offset &+ 1))
     default:
       var reader = MessagePackReader(self, at: offset)

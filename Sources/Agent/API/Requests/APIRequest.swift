@@ -65,20 +65,20 @@ struct APIRequest: Sendable {
   func text(_ name: String) -> String { query.first(name) ?? "" }
 
   /// Parses a boolean or numeric query parameter; nil if it is missing or empty. A parse error has the HTTP `status`,
-  /// and its text is `complaint` followed by the message of Go's `strconv`.
+  /// and its text is `errorPrefix` followed by the message of Go's `strconv`.
   func value<Value: QueryValue>(
-    _ name: String, _ complaint: String? = nil, status: Int? = nil
+    _ name: String, _ errorPrefix: String? = nil, status: Int? = nil
   ) throws(APIFailure) -> Value? {
     let text = text(name)
     if text.isEmpty { return nil }
     if let value = Value(parameter: text) { return value }
-    let start = complaint ?? "Failed to parse value of \(name.goQuoted) (\(text)) as a \(Value.go.type)"
+    let start = errorPrefix ?? "Failed to parse value of \(name.goQuoted) (\(text)) as a \(Value.go.type)"
     throw APIFailure("\(start): strconv.\(Value.go.parser): parsing \(text.goQuoted): invalid syntax", status: status)
   }
 
   /// A boolean parameter; missing or empty is false.
-  func flag(_ name: String, _ complaint: String? = nil, status: Int? = nil) throws(APIFailure) -> Bool {
-    try value(name, complaint, status: status) ?? false
+  func flag(_ name: String, _ errorPrefix: String? = nil, status: Int? = nil) throws(APIFailure) -> Bool {
+    try value(name, errorPrefix, status: status) ?? false
   }
 
   func parameters() throws(APIFailure) -> QueryOptions {

@@ -124,7 +124,7 @@ extension APIRequest {
   }
 
   /// Like `posted`, but preserves the fields that this version does not know.
-  func postedWhole<Body: Record>(shape: Shape = Body.shape) throws(APIFailure) -> Body {
+  func postedKeepingUnknown<Body: Record>(shape: Shape = Body.shape) throws(APIFailure) -> Body {
     var body = try PostedBody(http.body, type: "\(Body.self)")
     body.keepsUnknown = true
     return try body.read(as: shape)

@@ -127,7 +127,7 @@ extension APIRequest {
 
   private func host() throws(APIFailure) -> RouteAction {
     try requireDebugging()
-    try settings.refuseForeignPages(http)
+    try settings.rejectCrossOrigin(http)
     var request = AgentRequest()
     (request.nodeID, request.serverID) = (text("node_id"), text("server_id"))
     if request.nodeID.isEmpty, request.serverID.isEmpty { return .call(.host, .whole(.any, .none)) }
@@ -167,7 +167,7 @@ extension APIRequest {
   // MARK: Keyring, profiles
 
   private func listKeys() throws(APIFailure) -> RouteAction {
-    try settings.refuseForeignPages(http)
+    try settings.rejectCrossOrigin(http)
     return .call(.keyring(.list))
   }
 

@@ -38,7 +38,7 @@ extension APIRequest {
   }
 
   private func setNamespace() throws(APIFailure) -> RouteAction {
-    var namespace: Namespace = try postedWhole()
+    var namespace: Namespace = try postedKeepingUnknown()
     if namespace.name.isEmpty { namespace.name = name }
     guard name.isEmpty || namespace.name == name else {
       throw APIFailure("Namespace name does not match request path", status: 400)
@@ -74,7 +74,7 @@ extension APIRequest {
 
   private func setNodePool() throws(APIFailure) -> RouteAction {
     // The CLI sends this TTL as a duration string, whereas responses have nanoseconds.
-    let pool: NodePool = try postedWhole(shape: Shapes.nodePool.with("NodeIdentityTTL", .duration))
+    let pool: NodePool = try postedKeepingUnknown(shape: Shapes.nodePool.with("NodeIdentityTTL", .duration))
     if !name.isEmpty, pool.name != name { throw APIFailure("Node pool name does not match request path", status: 400) }
     return try write(.nothing(.index), EncodedFields(.pools, [pool]))
   }

@@ -12,10 +12,10 @@ extension APIRequest {
       "Says why there is a leader or none, from this agent's own knowledge (nomadd only).", explainsOutage: true),
     Route(
       .get, "/v1/operator/raft/configuration", .rpc(.operatorRaftGetConfiguration, raftConfiguration),
-      "Shows Raft's configuration.", otherVerbs: APIFailure("", status: 405)),
+      "Shows Raft's configuration.", wrongMethodFailure: APIFailure("", status: 405)),
     Route(
       .delete, "/v1/operator/raft/peer?address", .rpc(.operatorRaftRemovePeerByAddress, removeAddress),
-      "Removes the server at an address from it.", otherVerbs: .invalidPath),
+      "Removes the server at an address from it.", wrongMethodFailure: .invalidPath),
     Route(
       .delete, "/v1/operator/raft/peer", .rpc(.operatorRaftRemovePeerByID, removePeer),
       "Removes the server with this `id`."),
@@ -25,10 +25,10 @@ extension APIRequest {
     Route(refusing: "/v1/operator/raft/*rest", with: .invalidPath),
     Route(
       .get, "/v1/operator/autopilot/health", .rpc(.operatorServerHealth, serverHealth),
-      "Shows the health of the servers; 429 if one is unwell.", otherVerbs: .invalidPath),
+      "Shows the health of the servers; 429 if one is unwell.", wrongMethodFailure: .invalidPath),
     Route(
       .get, "/v1/operator/autopilot/configuration", .rpc(.operatorAutopilotGetConfiguration, autopilot),
-      "Shows autopilot's settings.", otherVerbs: .invalidPath),
+      "Shows autopilot's settings.", wrongMethodFailure: .invalidPath),
     Route(
       .put, "/v1/operator/autopilot/configuration", .rpc(.operatorAutopilotSetConfiguration, setAutopilot),
       "Changes them."),
@@ -116,7 +116,7 @@ extension APIRequest {
   private func setScheduler() throws(APIFailure) -> RouteAction {
     let check = try checkAndSet()
     var configuration: SchedulerConfiguration
-    do { configuration = try postedWhole() } catch {
+    do { configuration = try postedKeepingUnknown() } catch {
       throw APIFailure("Error parsing scheduler config: " + error.text, status: 400)
     }
     guard ["", "binpack", "spread"].contains(configuration.algorithm) else {

@@ -10,7 +10,7 @@ extension APIRequest {
     Route(refusing: "/v1/var/", with: APIFailure("missing variable path", status: 400)),
     Route(
       .get, "/v1/var/*path", .rpc(.variablesRead, variable), "Shows a variable.",
-      otherVerbs: APIFailure("Invalid method", status: 400)),
+      wrongMethodFailure: APIFailure("Invalid method", status: 400)),
     Route(.write, "/v1/var/*path?lock-renew", .rpc(.variablesRenewLock, setVariable), "Renews its lock."),
     Route(.write, "/v1/var/*path", .rpc(.variablesApply, setVariable), "Sets it, or acquires or releases its lock."),
     Route(.delete, "/v1/var/*path", .rpc(.variablesApply, deleteVariable), "Deletes it."),

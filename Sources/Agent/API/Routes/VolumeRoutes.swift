@@ -10,7 +10,7 @@ extension APIRequest {
     Route(.write, "/v1/volume/host/create", .rpc(.hostVolumeCreate, setVolume), "Creates one with a plugin."),
     Route(.write, "/v1/volume/host/register", .rpc(.hostVolumeRegister, setVolume), "Makes one of a directory."),
     Route(refusing: "/v1/volume/host/", with: .notFound),
-    Route(.get, "/v1/volume/host/:id", .rpc(.hostVolumeGet, hostVolume), "Shows one.", otherVerbs: .notFound),
+    Route(.get, "/v1/volume/host/:id", .rpc(.hostVolumeGet, hostVolume), "Shows one.", wrongMethodFailure: .notFound),
     Route(.delete, "/v1/volume/host/:id", .rpc(.hostVolumeDelete, deleteVolume), "Deletes it with its data."),
     Route(.any, "/v1/volumes/claims", .rpc(.volumeClaimList, volumeClaims), "Lists the claims of sticky groups."),
     Route(.delete, "/v1/volumes/claim/:id", .rpc(.volumeClaimDelete, deleteClaim), "Frees a group of one."),

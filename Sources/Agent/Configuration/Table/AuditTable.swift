@@ -100,9 +100,9 @@ extension SettingType where Value == Int {
 
 extension SettingType where Value == UInt32 {
   fileprivate static var fileMode: Self {
-    SettingType<String>.text.converted { text throws(ValueRefusal) in
+    SettingType<String>.text.converted { text throws(InvalidSettingValue) in
       guard let mode = UInt32(text, radix: 8), mode <= 0o777, mode & 0o600 == 0o600 else {
-        throw ValueRefusal("{path} must be octal, and let the owner read and write, such as \"0640\"")
+        throw InvalidSettingValue("{path} must be octal, and let the owner read and write, such as \"0640\"")
       }
       return mode
     } back: {

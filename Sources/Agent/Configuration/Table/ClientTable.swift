@@ -249,9 +249,9 @@ extension SettingType where Value == String {
 
 extension SettingType where Value == SocketAddress {
   fileprivate static var socketAddress: Self {
-    SettingType<String>.text.converted { text throws(ValueRefusal) in
+    SettingType<String>.text.converted { text throws(InvalidSettingValue) in
       guard let address = SocketAddress(text) else {
-        throw ValueRefusal("{key} has \(text.quoted); write an IP address and a port, like \"127.0.0.1:53\"")
+        throw InvalidSettingValue("{key} has \(text.quoted); write an IP address and a port, like \"127.0.0.1:53\"")
       }
       return address
     } back: {
@@ -261,8 +261,8 @@ extension SettingType where Value == SocketAddress {
 }
 
 extension SettingType where Value == [KeyValue] {
-  fileprivate static func pairs(objection: @escaping @Sendable (String) -> String? = { _ in nil }) -> Self {
-    map({ KeyValue(key: $0, value: $1) }, { ($0.key, $0.value) }, objection: objection)
+  fileprivate static func pairs(validationError: @escaping @Sendable (String) -> String? = { _ in nil }) -> Self {
+    map({ KeyValue(key: $0, value: $1) }, { ($0.key, $0.value) }, validationError: validationError)
   }
 }
 

@@ -213,13 +213,14 @@ extension SettingType where Value == Interval {
 extension SettingType where Value == [UInt8] {
   /// Validation errors never contain the key itself, because they end up in logs.
   fileprivate static var gossipKey: Self {
-    SettingType<String>.text.converted { text throws(ValueRefusal) in
+    SettingType<String>.text.converted { text throws(InvalidSettingValue) in
       let remedy = "use 16, 24 or 32 random bytes in base64, such as the output of \"openssl rand -base64 32\""
       guard let key = try? Base64.decode(text) else {
-        throw ValueRefusal("Invalid encryption key: illegal base64 data; \(remedy)")
+        throw InvalidSettingValue("Invalid encryption key: illegal base64 data; \(remedy)")
       }
       guard [16, 24, 32].contains(key.count) else {
-        throw ValueRefusal("Invalid encryption key: key size must be 16, 24 or 32 bytes, not \(key.count); \(remedy)")
+        throw InvalidSettingValue(
+          "Invalid encryption key: key size must be 16, 24 or 32 bytes, not \(key.count); \(remedy)")
       }
       return key
     } back: {

@@ -18,11 +18,11 @@ struct Setting: Sendable {
     /// No effect, with a warning.
     case ignored
     /// A security feature that nomadd lacks. The agent refuses to start if the value enables it.
-    case refused(reason: String, when: Demand)
+    case refused(reason: String, when: EnablingValues)
   }
 
   /// The values of a key that enable an unsupported security feature.
-  enum Demand: Sendable {
+  enum EnablingValues: Sendable {
     case always
     case equals(Bool)
     /// Any text but these.
@@ -32,7 +32,7 @@ struct Setting: Sendable {
     /// A content security policy that would block one of the web UI's own resources.
     case stricterPagePolicy
 
-    func isMade(by item: Block.Item) -> Bool {
+    func isRequested(by item: Block.Item) -> Bool {
       switch self {
       case .always: true
       case .equals(let flag): item.value.flag != !flag
@@ -76,7 +76,7 @@ struct Setting: Sendable {
   }
 
   /// A Nomad key for a security feature that nomadd lacks. `reason` completes "nomadd ...".
-  init(_ name: String, refused when: Demand, _ reason: String) {
+  init(_ name: String, refused when: EnablingValues, _ reason: String) {
     self.init(name, use: .refused(reason: reason, when: when))
   }
 

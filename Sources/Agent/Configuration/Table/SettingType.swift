@@ -3,7 +3,7 @@ import JSON
 
 /// A validation error. In the sentence, `{key}` stands for the name of the setting, `{path}` for that name with its
 /// blocks, and `{option}` for the name with dashes.
-struct ValueRefusal: Error {
+struct InvalidSettingValue: Error {
   var sentence: String
   /// The location of the invalid element of a list or map.
   var place: ConfigurationLocation?
@@ -20,7 +20,7 @@ struct SettingType<Value: Sendable>: Sendable {
   /// The type's name in `docs/reference/settings.md`.
   var name: String
   /// Returns `nil` for a value that stands for the default.
-  var read: @Sendable (GivenValue.Content) throws(ValueRefusal) -> Value?
+  var read: @Sendable (ConfiguredValue.Content) throws(InvalidSettingValue) -> Value?
   /// Formats a value for `/v1/agent/self`.
   var show: @Sendable (Value) -> JSONValue
 
@@ -30,7 +30,7 @@ struct SettingType<Value: Sendable>: Sendable {
   /// Returns `nil` if the default applies.
   func value(at path: String, in settings: Settings) throws(ConfigurationError) -> Value? {
     guard let given = settings[path] else { return nil }
-    do throws(ValueRefusal) { return try read(given.content) } catch {
+    do throws(InvalidSettingValue) { return try read(given.content) } catch {
       let key = String(path.split(separator: ".").last ?? "")
       let sentence = error.sentence.replacing("{path}", with: path).replacing("{key}", with: key)
         .replacing("{option}", with: key.replacing("_", with: "-"))
@@ -40,10 +40,10 @@ struct SettingType<Value: Sendable>: Sendable {
 
   /// Derives a type with the same syntax and a different value type.
   func converted<Other>(
-    name: String? = nil, _ convert: @escaping @Sendable (Value) throws(ValueRefusal) -> Other?,
+    name: String? = nil, _ convert: @escaping @Sendable (Value) throws(InvalidSettingValue) -> Other?,
     back: @escaping @Sendable (Other) -> Value
   ) -> SettingType<Other> {
-    SettingType<Other>(kind: kind, name: name ?? self.name) { content throws(ValueRefusal) in
+    SettingType<Other>(kind: kind, name: name ?? self.name) { content throws(InvalidSettingValue) in
       guard let value = try read(content) else { return nil }
       return try convert(value)
     } show: {
@@ -51,10 +51,10 @@ struct SettingType<Value: Sendable>: Sendable {
     }
   }
 
-  /// Rejects the values for which `objection` returns an error message.
-  func checked(_ objection: @escaping @Sendable (Value) -> String?) -> Self {
-    converted { value throws(ValueRefusal) in
-      if let sentence = objection(value) { throw ValueRefusal(sentence) }
+  /// Rejects the values for which `validationError` returns an error message.
+  func checked(_ validationError: @escaping @Sendable (Value) -> String?) -> Self {
+    converted { value throws(InvalidSettingValue) in
+      if let sentence = validationError(value) { throw InvalidSettingValue(sentence) }
       return value
     } back: {
       $0
@@ -134,9 +134,9 @@ extension SettingType where Value: FixedWidthInteger {
 
   /// Bytes, written with or without a unit.
   static var size: Self {
-    SettingType<String>.text.converted(name: "size") { text throws(ValueRefusal) in
+    SettingType<String>.text.converted(name: "size") { text throws(InvalidSettingValue) in
       guard let bytes = ByteSize.parse(text).flatMap({ Value(exactly: $0) })
-      else { throw ValueRefusal("{path} is \(text.quoted), which is not a size; write it like \"100MB\"") }
+      else { throw InvalidSettingValue("{path} is \(text.quoted), which is not a size; write it like \"100MB\"") }
       return bytes
     } back: { bytes in
       let units: [(Int64, String)] = [(1_000_000_000, "GB"), (1 << 30, "GiB"), (1_000_000, "MB"), (1 << 20, "MiB")]
@@ -215,9 +215,9 @@ extension SettingType where Value == String {
 
   /// An absolute path, without a slash at its end.
   static var directory: Self {
-    text.converted(name: "directory") { text throws(ValueRefusal) in
+    text.converted(name: "directory") { text throws(InvalidSettingValue) in
       guard text.hasPrefix("/"), !text.contains("\0") else {
-        throw ValueRefusal("{option} must be given as an absolute path: got \(text); start it with \"/\"")
+        throw InvalidSettingValue("{option} must be given as an absolute path: got \(text); start it with \"/\"")
       }
       return text.count > 1 && text.hasSuffix("/") ? String(text.dropLast()) : text
     } back: {
@@ -237,8 +237,8 @@ extension SettingType where Value == String {
 
   /// `80,8000-8080`, kept as text.
   static var ports: Self {
-    text.converted(name: "ranges") { text throws(ValueRefusal) in
-      guard ranges(in: text) != nil else { throw ValueRefusal(notRanges(text)) }
+    text.converted(name: "ranges") { text throws(InvalidSettingValue) in
+      guard ranges(in: text) != nil else { throw InvalidSettingValue(notRanges(text)) }
       return text.filter { $0 != " " }
     } back: {
       $0
@@ -249,8 +249,8 @@ extension SettingType where Value == String {
 extension SettingType where Value == [UInt16] {
   /// `0-2,7`
   static var numbers: Self {
-    SettingType<String>.text.converted(name: "ranges") { text throws(ValueRefusal) in
-      guard let ranges = ranges(in: text) else { throw ValueRefusal(notRanges(text)) }
+    SettingType<String>.text.converted(name: "ranges") { text throws(InvalidSettingValue) in
+      guard let ranges = ranges(in: text) else { throw InvalidSettingValue(notRanges(text)) }
       return Set(ranges.joined()).sorted()
     } back: {
       $0.map(String.init).joined(separator: ",")
@@ -274,9 +274,9 @@ private func notRanges(_ text: String) -> String {
 
 extension SettingType where Value == IPNetwork {
   static var network: Self {
-    SettingType<String>.text.converted(name: "network") { text throws(ValueRefusal) in
+    SettingType<String>.text.converted(name: "network") { text throws(InvalidSettingValue) in
       guard let network = IPNetwork(text) else {
-        throw ValueRefusal("{key} has \(text.quoted), which is not a network; write it like \"10.0.0.0/24\"")
+        throw InvalidSettingValue("{key} has \(text.quoted), which is not a network; write it like \"10.0.0.0/24\"")
       }
       return network
     } back: {
@@ -287,9 +287,9 @@ extension SettingType where Value == IPNetwork {
 
 extension SettingType where Value == HostAndPort {
   static func endpoint(defaultPort: UInt16) -> Self {
-    SettingType<String>.text.converted(name: "address") { text throws(ValueRefusal) in
+    SettingType<String>.text.converted(name: "address") { text throws(InvalidSettingValue) in
       do throws(EndpointError) { return try HostAndPort(text.trimmed(), defaultPort: defaultPort) } catch {
-        throw ValueRefusal("{path}: \(error)")
+        throw InvalidSettingValue("{path}: \(error)")
       }
     } back: {
       $0.description
@@ -300,14 +300,14 @@ extension SettingType where Value == HostAndPort {
 extension SettingType {
   /// A list in a later file replaces an earlier one. `element` is a type that is written as a string.
   static func list<Element>(of element: SettingType<Element>) -> Self where Value == [Element] {
-    Self(kind: .replacedList, name: "list") { content throws(ValueRefusal) in
+    Self(kind: .replacedList, name: "list") { content throws(InvalidSettingValue) in
       guard case .list(let given) = content else { return nil }
       var elements: [Element] = []
       for item in given {
-        do throws(ValueRefusal) {
+        do throws(InvalidSettingValue) {
           if let value = try element.read(.text(item.text)) { elements.append(value) }
         } catch {
-          throw ValueRefusal(error.sentence, at: item.place)
+          throw InvalidSettingValue(error.sentence, at: item.place)
         }
       }
       return elements
@@ -316,16 +316,16 @@ extension SettingType {
     }
   }
 
-  /// A block of strings, merged key by key. Keys for which `objection` returns a sentence are refused.
+  /// A block of strings, merged key by key. Keys for which `validationError` returns a sentence are refused.
   static func map<Pair>(
     _ make: @escaping @Sendable (String, String) -> Pair, _ split: @escaping @Sendable (Pair) -> (String, String),
-    objection: @escaping @Sendable (String) -> String? = { _ in nil }
+    validationError: @escaping @Sendable (String) -> String? = { _ in nil }
   ) -> Self where Value == [Pair] {
-    Self(kind: .map, name: "block of strings") { content throws(ValueRefusal) in
+    Self(kind: .map, name: "block of strings") { content throws(InvalidSettingValue) in
       guard case .map(let pairs) = content else { return nil }
       for pair in pairs {
-        guard let sentence = objection(pair.key) else { continue }
-        throw ValueRefusal(sentence, at: pair.place)
+        guard let sentence = validationError(pair.key) else { continue }
+        throw InvalidSettingValue(sentence, at: pair.place)
       }
       return pairs.map { make($0.key, $0.text) }
     } show: {

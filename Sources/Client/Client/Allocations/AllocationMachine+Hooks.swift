@@ -68,7 +68,7 @@ extension AllocationMachine {
 
   private mutating func recordDisk(_ text: String, at now: Moment) {
     isChanged = true
-    for index in tasks.indices { tasks[index].note(TaskEventType.taskSetup, text, ["message": text], at: now) }
+    for index in tasks.indices { tasks[index].addEvent(TaskEventType.taskSetup, text, ["message": text], at: now) }
   }
 
   /// Downloads the task's artifacts one at a time, so that a later artifact reliably overwrites an earlier one. Returns
@@ -88,7 +88,7 @@ extension AllocationMachine {
       return false
     }
     if tasks[index].artifacts.startIndex == 0 || tasks[index].phase != .rendering {
-      tasks[index].note(TaskEventType.downloadingArtifacts, "Client is downloading artifacts", at: now)
+      tasks[index].addEvent(TaskEventType.downloadingArtifacts, "Client is downloading artifacts", at: now)
       isChanged = true
     }
     tasks[index].isDownloading = true
@@ -148,7 +148,7 @@ extension AllocationMachine {
       let source = block.source.withoutURLSecrets
       let reason = tasks[index].redacted(failure).replacing(block.source, with: source).withoutSecretsOfURLs
       let text = "failed to download artifact \(source.quoted): \(reason)"
-      tasks[index].note(TaskEventType.failedArtifactDownload, text, ["download_error": text], at: now)
+      tasks[index].addEvent(TaskEventType.failedArtifactDownload, text, ["download_error": text], at: now)
       isChanged = true
       finishRun(index, .failure, at: now, &effects)
     case .diskFetched(let failure):
@@ -181,10 +181,10 @@ extension AllocationMachine {
       case .failure(let error): "Template failed to run \(name) \(list) on change: \(error.text)"
       }
     isChanged = true
-    tasks[index].note(
+    tasks[index].addEvent(
       result == .success(0) ? TaskEventType.taskHookMessage : TaskEventType.taskHookFailed, text, ["message": text],
       at: now)
-    if result != .success(0), script.failsTask, tasks[index].takesChanges {
+    if result != .success(0), script.failsTask, tasks[index].acceptsTemplateChanges {
       tasks[index].fail("Template script failed, task is being killed", at: now)
     }
   }

@@ -147,7 +147,7 @@ extension AllocationMachine {
       network.strandedTasks = members.map { tasks[$0].task.name }
     } else if former.address != ready.address {
       let text = "The address of the group has changed from \(former.address) to \(ready.address)"
-      for index in members { tasks[index].note(TaskEventType.networkChanged, text, ["message": text], at: now) }
+      for index in members { tasks[index].addEvent(TaskEventType.networkChanged, text, ["message": text], at: now) }
     }
   }
 
@@ -160,7 +160,7 @@ extension AllocationMachine {
       return
     }
     let text = "\(reason). Restart the task" + (remedy.map { ", or run \($0.quoted) on its node" } ?? "")
-    tasks[index].note(TaskEventType.networkChanged, text, ["message": text], at: now)
+    tasks[index].addEvent(TaskEventType.networkChanged, text, ["message": text], at: now)
   }
 
   /// A process cannot be moved into another namespace, and the one that was replaced has no device any more. Such a

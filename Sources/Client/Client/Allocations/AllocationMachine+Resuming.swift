@@ -17,7 +17,7 @@ extension AllocationMachine {
   mutating func recordUnseenStart(of index: Int, before report: TaskReport, at now: Moment) {
     guard case .exited = report, tasks[index].phase == .recovering, tasks[index].state.startedAt.isZero else { return }
     tasks[index].state.startedAt = GoTime(now.wall)
-    tasks[index].note(TaskEventType.started, "Task started by client", at: now)
+    tasks[index].addEvent(TaskEventType.started, "Task started by client", at: now)
   }
 
   /// Continues from the servers' task states, because the local record is gone. Any task that the servers do not know
@@ -59,11 +59,11 @@ extension AllocationMachine {
     tasks[index].state.state = .pending
     resumesAt = resumesAt ?? now.instant + Self.resumeDelay
     let plan = needsServers ? "will not run until server is contacted" : "will restart unless a server stops it"
-    tasks[index].note(TaskEventType.failedRestoringTask, "failed to restore task; " + plan, at: now)
+    tasks[index].addEvent(TaskEventType.failedRestoringTask, "failed to restore task; " + plan, at: now)
   }
 
   /// Work that runs to completion may have completed unrecorded, or have been given to another node by now.
-  private var needsServers: Bool { job.type.ends || group.disconnect?.stopOnClientAfter != nil }
+  private var needsServers: Bool { job.type.runsToCompletion || group.disconnect?.stopOnClientAfter != nil }
 
   /// The tasks of system jobs belong on every node, so they need not wait.
   func mayResume(_ context: Context) -> Bool {
@@ -72,7 +72,7 @@ extension AllocationMachine {
 
   /// Stops the tasks because another agent runs this allocation now. They restart when the servers accept this agent
   /// again.
-  mutating func giveWay(at now: Moment, into out: inout [TaskDirective]) {
+  mutating func stopForDuplicateNode(at now: Moment, into out: inout [TaskDirective]) {
     for run in tasks {
       _ = restart(run.task.name, reason: "Another machine has registered as this node", at: now, into: &out)
     }

@@ -11,7 +11,7 @@ extension AllocationMachine {
       logEvents(to: &effects.log)
     }
     isPostponed = false
-    let needsAnswer = context.isIdentityUnconfirmed || (hasRebooted && job.type.ends)
+    let needsAnswer = context.isIdentityUnconfirmed || (hasRebooted && job.type.runsToCompletion)
     isAwaitingServers = isForeign || context.isHostShuttingDown || (needsAnswer && !context.hasServerAnswered)
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
     chooseCatalog(context.host)
@@ -24,26 +24,26 @@ extension AllocationMachine {
     // A task that dies can stop others, or unblock a later one.
     repeat {
       before = tasks.map(\.phase)
-      findCause(at: now)
+      findReasonToStop(at: now)
       awaitDeregistration(context, at: now.instant)
       endTasks(at: now, into: &out)
       startOver(at: now, into: &out)
-      followTemplates(context.host, at: now, &effects, into: &out)
-      followVault(at: now.instant, &effects, into: &out)
+      advanceTemplates(context.host, at: now, &effects, into: &out)
+      advanceVault(at: now.instant, &effects, into: &out)
       startTasks(context, at: now, &effects, into: &out)
     } while before != tasks.map(\.phase)
-    if context.isDisplaced { giveWay(at: now, into: &out) }
+    if context.isDisplaced { stopForDuplicateNode(at: now, into: &out) }
     if context.isHostShuttingDown { stopForShutdown(at: now, into: &out) }
-    followConsul(at: now)
+    applyConsulResults(at: now)
     restartStrandedTasks(at: now, into: &out)
     restartUnhealthy(at: now, into: &out)
     continueRestarts(at: now.instant, into: &out)
     if !tasks.contains(where: \.isRestartWanted) { isRestartingAll = false }
     offerServices(at: now.instant, into: &out)
     // An update may just have changed the services, and old check results must not make the allocation healthy.
-    followConsul(at: now)
+    applyConsulResults(at: now)
     cancelFetches(into: &out)
-    followTurn(at: now)
+    advanceRestartTurn(at: now)
     recordEnd(at: now)
     watchHealth(at: now)
     if services.isStale { isPostponed = true }
@@ -56,7 +56,7 @@ extension AllocationMachine {
   /// `-no-shutdown-delay`, which also cuts short a delay that has begun.
   var skipsDelays: Bool { allocation.transition.skipsShutdownDelay == true }
 
-  private mutating func findCause(at now: Moment) {
+  private mutating func findReasonToStop(at now: Moment) {
     guard !awaitsPromotedCanaries(at: now.instant), ending == nil else { return }
     defer {
       // Tasks were signalled before the agent restarted. Either the delay is over, or the stop no longer applies.
@@ -81,15 +81,15 @@ extension AllocationMachine {
     if let failed = others.first(where: { tasks[$0].hasFailed }) {
       let name = tasks[failed].task.name
       for index in live {
-        tasks[index].note(
+        tasks[index].addEvent(
           TaskEventType.siblingTaskFailed, "Task's sibling \"\(name)\" failed", ["failed_sibling": name], at: now)
       }
       end(.siblingFailed, at: now)
     } else if others.contains(where: { tasks[$0].task.isLeader && tasks[$0].isDead }) {
-      for index in live { tasks[index].note(TaskEventType.leaderTaskDead, "Leader Task in Group dead", at: now) }
+      for index in live { tasks[index].addEvent(TaskEventType.leaderTaskDead, "Leader Task in Group dead", at: now) }
       end(.leaderDead, at: now)
     } else if live.allSatisfy({ tasks[$0].isSidecar }) {
-      for index in live { tasks[index].note(TaskEventType.mainTasksDead, "Main tasks in the group died", at: now) }
+      for index in live { tasks[index].addEvent(TaskEventType.mainTasksDead, "Main tasks in the group died", at: now) }
       end(.mainTasksDead, at: now)
     }
   }
@@ -118,35 +118,35 @@ extension AllocationMachine {
       guard now.instant >= until || skipsDelays else { return }
       isChanged = true
       tasks[index].isRestartWanted = false
-      return stopForGood(index, at: now, into: &out)
+      return sendFinalStop(index, at: now, into: &out)
     case nil: break
     }
-    if tasks[index].signalledAt != nil, tasks[index].isHeld { return stopForGood(index, at: now, into: &out) }
+    if tasks[index].signalledAt != nil, tasks[index].isHeld { return sendFinalStop(index, at: now, into: &out) }
     isChanged = true
     let timeout = GoDuration.text(killTimeout(of: task))
     if ending.cause == .expired {
       let reason = Allocation.expiredDescription
-      tasks[index].note(TaskEventType.killing, reason, ["kill_reason": reason, "kill_timeout": timeout], at: now)
+      tasks[index].addEvent(TaskEventType.killing, reason, ["kill_reason": reason, "kill_timeout": timeout], at: now)
     } else {
-      tasks[index].note(
+      tasks[index].addEvent(
         TaskEventType.killing, "Sent interrupt. Waiting \(timeout) before force killing", ["kill_timeout": timeout],
         at: now)
     }
     guard tasks[index].isHeld else { return tasks[index].end(at: now) }
-    guard task.shutdownDelay > .zero else { return stopForGood(index, at: now, into: &out) }
+    guard task.shutdownDelay > .zero else { return sendFinalStop(index, at: now, into: &out) }
     let delay = "shutdown_delay of \(GoDuration.text(task.shutdownDelay)) before killing the task."
     guard !skipsDelays else {
-      tasks[index].note(TaskEventType.skippingShutdownDelay, "Skipping \(delay)", at: now)
-      return stopForGood(index, at: now, into: &out)
+      tasks[index].addEvent(TaskEventType.skippingShutdownDelay, "Skipping \(delay)", at: now)
+      return sendFinalStop(index, at: now, into: &out)
     }
     tasks[index].stop = .delayed(until: now.instant + task.shutdownDelay)
     tasks[index].state.state = .pending
-    tasks[index].note(TaskEventType.waitingForShutdownDelay, "Waiting for \(delay)", at: now)
+    tasks[index].addEvent(TaskEventType.waitingForShutdownDelay, "Waiting for \(delay)", at: now)
   }
 
   /// Sends the final stop signal. A restarted agent repeats it, in case it died before sending the first, and waits for
   /// the rest of `kill_timeout`, but at least a second.
-  private mutating func stopForGood(_ index: Int, at now: Moment, into out: inout [TaskDirective]) {
+  private mutating func sendFinalStop(_ index: Int, at now: Moment, into out: inout [TaskDirective]) {
     let since = tasks[index].signalledAt ?? now.wall
     let limit = killTimeout(of: tasks[index].task)
     tasks[index].signalledAt = since
@@ -184,7 +184,7 @@ extension AllocationMachine {
           tasks[index].end(at: now)
           continue
         }
-        tasks[index].note(
+        tasks[index].addEvent(
           TaskEventType.taskSetup, "Building Task Directory", ["message": "Building Task Directory"], at: now)
         tasks[index].phase = .rendering
         isChanged = true
@@ -309,7 +309,7 @@ extension AllocationMachine {
     if case .unhealthy(let words) = decision {
       let reason = redactedForAllTasks(words)
       for index in tasks.indices {
-        tasks[index].note(TaskEventType.allocUnhealthy, reason, ["message": reason], at: now)
+        tasks[index].addEvent(TaskEventType.allocUnhealthy, reason, ["message": reason], at: now)
       }
     }
     var known = allocation.health ?? AllocationHealth()

@@ -137,7 +137,7 @@ struct AllocationMachine: Sendable {
       return
     }
     for index in tasks.indices { tasks[index].artifacts = tasks[index].task.artifacts[...] }
-    for index in tasks.indices { tasks[index].note(TaskEventType.received, "Task received by client", at: now) }
+    for index in tasks.indices { tasks[index].addEvent(TaskEventType.received, "Task received by client", at: now) }
     if HealthWatch.isNeeded(job.type, allocation) { health = HealthWatch(allocation, group, at: now.instant) }
     health?.mustGetTraffic = !job.type.runsEverywhere
     setExpiry(at: now)
@@ -145,7 +145,7 @@ struct AllocationMachine: Sendable {
 
   /// Counted from the allocation's creation, so that an agent restart does not affect it.
   private mutating func setExpiry(at now: Moment) {
-    guard let limit = group.maxRunDuration, limit > .zero, job.type.ends else {
+    guard let limit = group.maxRunDuration, limit > .zero, job.type.runsToCompletion else {
       expiresAt = nil
       return
     }
@@ -176,7 +176,9 @@ struct AllocationMachine: Sendable {
   var hasEnded: Bool { tasks.allSatisfy(\.isDead) }
 
   /// Whether the allocation has completed its work or has failed, and must never run again.
-  var isFinished: Bool { hasEnded && !isInterrupted && !isForeign && (job.type.ends || status.0 == .failed) }
+  var isFinished: Bool {
+    hasEnded && !isInterrupted && !isForeign && (job.type.runsToCompletion || status.0 == .failed)
+  }
 
   var deadline: Instant? {
     guard !hasEnded else { return nil }
@@ -221,7 +223,7 @@ struct AllocationMachine: Sendable {
     let knownHealth = allocation.health
     // The client status cannot reveal a disconnect, because this node's own report may have replaced it by now.
     if !hasEnded, let disconnect = fresh.lastDisconnect, disconnect != allocation.lastDisconnect {
-      for index in tasks.indices { tasks[index].note(TaskEventType.reconnected, "Client reconnected", at: now) }
+      for index in tasks.indices { tasks[index].addEvent(TaskEventType.reconnected, "Client reconnected", at: now) }
     }
     allocation = fresh
     // A terminal status is final on the servers, so tasks that kept running would do so without their knowledge.
@@ -276,12 +278,12 @@ struct AllocationMachine: Sendable {
     recordUnseenStart(of: index, before: report, at: now)
     switch wasKilledByReboot(report, tasks[index]) ? .lost : report {
     case .hook: break
-    case .message(let text, let details): tasks[index].note(TaskEventType.driver, text, details, at: now)
+    case .message(let text, let details): tasks[index].addEvent(TaskEventType.driver, text, details, at: now)
     case .checked, .judged, .network: break
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .paused(let isPaused):
       if isPaused { pausedTasks.insert(name) } else { pausedTasks.remove(name) }
-      tasks[index].note(
+      tasks[index].addEvent(
         TaskEventType.driver, isPaused ? "The container was paused" : "The container was unpaused", at: now)
     case .started:
       pausedTasks.remove(name)
@@ -294,33 +296,33 @@ struct AllocationMachine: Sendable {
       tasks[index].phase = .running
       tasks[index].state.state = .running
       tasks[index].state.startedAt = GoTime(now.wall)
-      tasks[index].note(TaskEventType.started, "Task started by client", at: now)
+      tasks[index].addEvent(TaskEventType.started, "Task started by client", at: now)
     case .recovered:
       tasks[index].phase = .running
       // The agent exited after starting the task but before recording that.
       if tasks[index].state.state != .running {
         tasks[index].state.state = .running
         tasks[index].state.startedAt = GoTime(now.wall)
-        tasks[index].note(TaskEventType.started, "Task started by client", at: now)
+        tasks[index].addEvent(TaskEventType.started, "Task started by client", at: now)
       }
     case .lost:
       if tasks[index].stop != nil || tasks[index].state.hasFailed { return tasks[index].end(at: now) }
       recordLoss(of: index, at: now)
     case .exited(let exit):
-      tasks[index].note(TaskEventType.terminated, exit.text, exit.details, at: now)
+      tasks[index].addEvent(TaskEventType.terminated, exit.text, exit.details, at: now)
       if tasks[index].stop != nil, !tasks[index].isRestartWanted {
-        tasks[index].note(TaskEventType.killed, "Task successfully killed", at: now)
+        tasks[index].addEvent(TaskEventType.killed, "Task successfully killed", at: now)
         return tasks[index].end(at: now)
       }
       finishRun(index, tasks[index].succeeds(with: exit) ? .success : .failure, at: now, &effects)
     case .failed(let failure):
-      note(failure, of: index, at: now)
+      addEvent(failure, of: index, at: now)
       if tasks[index].stop != nil { return tasks[index].end(at: now) }
       finishRun(index, failure.isFinal ? .final : .failure, at: now, &effects)
     }
   }
 
-  private mutating func note(_ failure: TaskFailure, of index: Int, at now: Moment) {
+  private mutating func addEvent(_ failure: TaskFailure, of index: Int, at now: Moment) {
     let (type, detail) =
       switch failure.step {
       case .validation: (TaskEventType.failedValidation, "validation_error")
@@ -328,7 +330,7 @@ struct AllocationMachine: Sendable {
       case .setup: (TaskEventType.setupFailure, "setup_error")
       case .driver: (TaskEventType.driverFailure, "driver_error")
       }
-    tasks[index].note(type, failure.text, [detail: failure.text], at: now)
+    tasks[index].addEvent(type, failure.text, [detail: failure.text], at: now)
   }
 
   mutating func finishRun(
@@ -340,10 +342,10 @@ struct AllocationMachine: Sendable {
     let ending = tasks[index].isUnhealthy ? .failure : ending
     // At a shutdown the service manager ends containers too, perhaps before their turn.
     let isCutShort = isStoppingForShutdown && (ending != .success || tasks[index].repeats(in: job.type))
-    let isFree = isCutShort || (tasks[index].isRestartWanted && !tasks[index].isUnhealthy)
+    let skipsRestartPolicy = isCutShort || (tasks[index].isRestartWanted && !tasks[index].isUnhealthy)
     tasks[index].isRestartWanted = false
     tasks[index].isUnhealthy = false
-    if isFree { return tasks[index].restart(after: .zero, reason: "", at: now) }
+    if skipsRestartPolicy { return tasks[index].restart(after: .zero, reason: "", at: now) }
     let run = tasks[index]
     let policy = RestartTracker.policy(of: run.task, in: group, job.type)
     let decision = tasks[index].tracker.next(
@@ -352,7 +354,8 @@ struct AllocationMachine: Sendable {
     case .restart(let delay, let reason): tasks[index].restart(after: delay, reason: reason, at: now)
     case .done: tasks[index].end(at: now)
     case .fail(let reason):
-      tasks[index].note(TaskEventType.notRestarting, reason, ["fails_task": "true", "restart_reason": reason], at: now)
+      tasks[index].addEvent(
+        TaskEventType.notRestarting, reason, ["fails_task": "true", "restart_reason": reason], at: now)
       tasks[index].end(failed: true, at: now)
     }
   }
@@ -367,7 +370,7 @@ struct AllocationMachine: Sendable {
     else { return false }
     isChanged = true
     tasks[index].isRestartWanted = true
-    tasks[index].note(TaskEventType.restartSignaled, reason, ["restart_reason": reason], at: now)
+    tasks[index].addEvent(TaskEventType.restartSignaled, reason, ["restart_reason": reason], at: now)
     let hasServices = services.defined.contains { $0.owner.task == name || $0.owner.task.isEmpty }
     let delay =
       (hasServices ? tasks[index].task.shutdownDelay : .zero) + (isRestartingAll ? group.shutdownDelay ?? .zero : .zero)
@@ -383,7 +386,7 @@ struct AllocationMachine: Sendable {
       return false
     }
     isChanged = true
-    tasks[index].note(
+    tasks[index].addEvent(
       TaskEventType.signaling, reason, ["signal": signal, "task_signal": Self.description(of: signal)], at: now)
     out.append(.signal(TaskID(allocation: id, task: name), signal))
     return true

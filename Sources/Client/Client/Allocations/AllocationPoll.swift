@@ -74,7 +74,7 @@ struct AllocationPoll: Sendable {
     }
     query.failed(at: core.now, using: &effects.random)
     awaitsHeartbeat = answer.isOutage || answer == .failure(.ended, address)
-    failure.prolong(by: answer, from: address, &core, &effects)
+    failure.recordFailedFetch(by: answer, from: address, &core, &effects)
     effects.log.log(.debug, ClientCore.logModule, "error querying node allocations", ["error": answer.errorText])
     return answer.errorCode == .nodeSecretMismatch ? .disowned : .nothing
   }

@@ -86,7 +86,7 @@ struct AllocationPull: Sendable {
       .warn, ClientCore.logModule, "error querying updated allocations",
       ["error": answer.errorText, "server": server?.description ?? "", "allocations": "\(ids.count)"])
     let isUnreadable = answer == .failure(.malformed, server)
-    if !isUnreadable, let server { failure.prolong(by: answer, from: server, &core, &effects) }
+    if !isUnreadable, let server { failure.recordFailedFetch(by: answer, from: server, &core, &effects) }
     guard !answer.isOutage else {
       nextAt = core.now + backoff.next(using: &effects.random)
       return

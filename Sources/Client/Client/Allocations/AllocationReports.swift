@@ -32,7 +32,7 @@ struct AllocationReports: Sendable {
   mutating func send(_ core: inout ClientCore, _ effects: inout Effects) {
     nextAt = nil
     guard call == nil, core.status.isRegistered, let address = core.servers.first else { return }
-    let all = core.allocations.applyReports(maximum: .max)
+    let all = core.allocations.takeReports(maximum: .max)
     let chosen = Set(batches.next(of: all.map(\.id)))
     var packed = [UInt8]()
     var later = [AllocationID]()
@@ -44,7 +44,7 @@ struct AllocationReports: Sendable {
         later.append(report.id)
       }
     }
-    core.allocations.returnReports(later)
+    core.allocations.requeueReports(later)
     let count = ids.count
     guard count > 0 else { return }
     let write = core.writeRequest
@@ -68,7 +68,7 @@ struct AllocationReports: Sendable {
     if case .reply = answer {
       return core.allocations.unreported.isEmpty ? batches.reset() : batches.succeeded(ids)
     }
-    core.allocations.returnReports(ids)
+    core.allocations.requeueReports(ids)
     retryAt = core.now + effects.random.interval(Self.retryDelay, Self.retryDelay * 2)
     if answer.isOutage { heldUntil = retryAt } else { batches.failed(ids) }
     effects.log.log(
@@ -89,7 +89,7 @@ struct AllocationReports: Sendable {
 
   mutating func stop(_ core: inout ClientCore, _ effects: inout Effects) {
     core.cancel(call, &effects)
-    core.allocations.returnReports(ids)
+    core.allocations.requeueReports(ids)
     self = Self()
   }
 }

@@ -57,7 +57,7 @@ extension AllocationMachine {
       "port \(port) is held by another allocation on this node, and a group's network would map it for both; "
       + "choose another port, or give the client a host_network for each address"
     for index in tasks.indices where !tasks[index].isDead {
-      tasks[index].note(TaskEventType.setupFailure, text, ["setup_error": text], at: now)
+      tasks[index].addEvent(TaskEventType.setupFailure, text, ["setup_error": text], at: now)
       tasks[index].end(failed: true, at: now)
       isChanged = true
     }

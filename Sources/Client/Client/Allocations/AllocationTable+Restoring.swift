@@ -11,7 +11,7 @@ struct RestoredAllocations: Sendable {
   var unconfirmed: Set<AllocationID> = []
   /// The allocations that have files or tasks here, but no readable record.
   var unclaimed: Set<AllocationID> = []
-  /// Unclaimed allocations that must not run. The next `settle` removes their directories and records.
+  /// Unclaimed allocations that must not run. The next `advanceAllocations` removes their directories and records.
   var abandoned: [AllocationID] = []
   /// Until then, an unconfirmed allocation that could start a task takes no step. Later it works without servers.
   var waitsUntil: Instant?
@@ -30,7 +30,7 @@ struct RestoredAllocations: Sendable {
   }
 
   /// Ends the wait when it is due, and returns the removals.
-  mutating func settle(at now: Instant) -> [AllocationTable.Output] {
+  mutating func advanceAllocations(at now: Instant) -> [AllocationTable.Output] {
     if let end = waitsUntil, now >= end || unconfirmed.isEmpty { waitsUntil = nil }
     defer { abandoned = [] }
     return abandoned.flatMap { [AllocationTable.Output.task(.removeDirectory($0)), .store($0, nil)] }

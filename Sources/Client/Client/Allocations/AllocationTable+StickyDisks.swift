@@ -22,25 +22,25 @@ extension AllocationTable {
   }
 
   /// How long a replacement on another node has to begin, or to repeat, the transfer of a disk.
-  static let migrationPatience = Interval.hours(1)
+  static let migrationTimeout = Interval.hours(1)
 
   /// Whether a replacement on another node is fetching the disk of this ended allocation, or may still do so.
   func awaitsMigration(of id: AllocationID, endedAt end: WallTime, at now: Moment) -> Bool {
     guard let machine = machines[id], machine.group.disk.migrates else { return false }
     if let until = machine.diskKeptUntil { return now.instant < until }
     let isMoving = machine.allocation.nextAllocation.map { listed[$0] == nil } ?? machine.allocation.transition.migrates
-    return isMoving == true && now.wall < end + Self.migrationPatience
+    return isMoving == true && now.wall < end + Self.migrationTimeout
   }
 
   /// Records that a chunk of the allocation's disk was sent. Even the last chunk may be lost and requested again.
   mutating func recordDiskSent(of allocation: String, isComplete: Bool, at now: Instant) {
     guard let id = AllocationID(allocation), machines[id]?.hasEnded == true else { return }
-    machines[id]?.diskKeptUntil = now + (isComplete ? Self.retentionMin : Self.migrationPatience)
-    machines[id]?.diskServedUntil = now + (isComplete ? Self.diskFlushTime : Self.shutdownPatience)
+    machines[id]?.diskKeptUntil = now + (isComplete ? Self.retentionMin : Self.migrationTimeout)
+    machines[id]?.diskServedUntil = now + (isComplete ? Self.diskFlushTime : Self.shutdownTransferTimeout)
   }
 
   /// How long an agent that is about to exit waits for a replacement to begin, or to continue, the transfer of a disk.
-  static let shutdownPatience = Interval.minutes(1)
+  static let shutdownTransferTimeout = Interval.minutes(1)
   /// The time for the last pieces of a disk to leave the agent's buffers. The receiver does not acknowledge them.
   static let diskFlushTime = Interval.seconds(5)
 
@@ -50,7 +50,7 @@ extension AllocationTable {
       guard machine.group.disk.migrates, let next = machine.allocation.nextAllocation, listed[next] == nil
       else { return false }
       if let until = machine.diskServedUntil { return now.instant < until }
-      return machine.tasks.contains { now.wall < $0.state.finishedAt.wall + Self.shutdownPatience }
+      return machine.tasks.contains { now.wall < $0.state.finishedAt.wall + Self.shutdownTransferTimeout }
     }
   }
 
@@ -81,7 +81,7 @@ extension AllocationMachine {
     if group.disk.isSticky, !group.disk.migrates, allocation.transition.migrates == true,
       allocation.nextAllocation == nil
     {
-      return now < end + AllocationTable.migrationPatience
+      return now < end + AllocationTable.migrationTimeout
     }
     guard hasStickyDisk, !mustStop, status.0 == .failed, let policy = group.reschedulePolicy, policy.isEnabled
     else { return false }

@@ -55,7 +55,7 @@ struct AllocationTable: Sendable {
   var workLeft = WorkMeter.turnLimit
   private var postponed: AllocationID?
   /// Set when allocations have steps to take in the next turn.
-  var settlesAt: Instant?
+  var advancesAt: Instant?
   /// No allocation has an earlier `deadline`. It is stored because every turn of the loop asks for it.
   private var stepsAt: Instant?
   var checks = CheckSchedule()
@@ -197,11 +197,11 @@ struct AllocationTable: Sendable {
 
   /// Defers advancing after the kinds of report that a job can cause in any number, so that those of one turn are
   /// handled together. Returns false for other kinds.
-  mutating func deferSettling(after report: TaskReport, of id: AllocationID, at now: Instant) -> Bool {
+  mutating func deferAdvancing(after report: TaskReport, of id: AllocationID, at now: Instant) -> Bool {
     switch report {
     case .checked, .judged: checks.wake(id, at: now)
     case .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault), .hook(.rendered):
-      settlesAt = now
+      advancesAt = now
     default: return false
     }
     return true
@@ -214,26 +214,27 @@ struct AllocationTable: Sendable {
   }
 
   /// Advances every allocation, or `only` one. Disk writes come before the actions that depend on them.
-  mutating func settle(only: AllocationID? = nil, at now: Moment, _ effects: inout Effects) -> [Output] {
+  mutating func advanceAllocations(only: AllocationID? = nil, at now: Moment, _ effects: inout Effects) -> [Output] {
     // Only a full pass may end `restored.waitsUntil`, because the allocations it holds back have no other deadline.
-    var outputs = only == nil ? restored.settle(at: now.instant) : []
-    if only == nil { settlesAt = nil }
+    var outputs = only == nil ? restored.advanceAllocations(at: now.instant) : []
+    if only == nil { advancesAt = nil }
     for id in only.map({ [$0] }) ?? takeOrder() {
-      if step(id, isAlone: only != nil, at: now, &effects, into: &outputs) { settlesAt = now.instant }
+      if step(id, isAlone: only != nil, at: now, &effects, into: &outputs) { advancesAt = now.instant }
     }
     stepsAt = machines.values.reduce(nil) { earliest($0, deadline(of: $1)) }
     return only == nil || isDiskFull ? outputs + collectGarbage(at: now) : outputs
   }
 
   /// Advances the allocations that `checks` has due, within the turn's budget, and returns them. Visits no others.
-  mutating func settleChecks(at now: Moment, _ effects: inout Effects, into outputs: inout [Output]) -> [AllocationID] {
+  mutating func advanceChecks(at now: Moment, _ effects: inout Effects, into outputs: inout [Output]) -> [AllocationID]
+  {
     var ids: [AllocationID] = []
     // Checks that start together also end together, and no budget holds back their results, so few start in a turn.
     let reserve = max(0, workLeft - WorkMeter.turnLimit / 8)
     while workLeft > reserve, let id = checks.popDue(at: now.instant) {
       let subject = machines[id]?.peerSubject
       if step(id, isAlone: true, at: now, &effects, into: &outputs) { checks.wake(id, at: now.instant) }
-      if machines[id]?.peerSubject != subject { settlesAt = now.instant }
+      if machines[id]?.peerSubject != subject { advancesAt = now.instant }
       if let machine = machines[id] { stepsAt = earliest(stepsAt, deadline(of: machine)) }
       workLeft -= WorkMeter.connectionCost
       ids.append(id)
@@ -265,14 +266,14 @@ struct AllocationTable: Sendable {
       } else if let next = try? AllocationMachine(fresh, at: now) {
         machine = next
         // Another allocation may be waiting to return the sticky disk to this one.
-        settlesAt = now.instant
+        advancesAt = now.instant
         advance(&machine, at: now, &effects, into: &directives)
       }
     }
     // Other allocations may be waiting for this one to end.
-    if isAlone, machine.hasEnded { settlesAt = now.instant }
+    if isAlone, machine.hasEnded { advancesAt = now.instant }
     if machine.isForgotten, machine.hasEnded, let returned = returnDisk(of: machine) {
-      if !returned.isEmpty { settlesAt = now.instant }
+      if !returned.isEmpty { advancesAt = now.instant }
       unreported.remove(id)
       finished.add(machine)
       // The removal deletes the tasks' exit statuses, and the agent may die before the record is deleted too.
@@ -305,7 +306,7 @@ struct AllocationTable: Sendable {
     let room = host.rules.runningChecksMax - checks.recount(machine)
     let hasWork = workLeft > 0
     machine.workLeft = workLeft
-    machine.services.checkRoom = room
+    machine.services.freeCheckSlots = room
     machine.services.withdrawsNative = host.rules.withdrawsFailingServices
     machine.advance(context(of: machine), at: now, &effects, into: &directives)
     workLeft = machine.workLeft - (machine.isChanged ? machine.storingCost : 0)
@@ -347,8 +348,8 @@ struct AllocationTable: Sendable {
     }
   }
 
-  /// When `settle` is due. `settleChecks` is due at the deadline of `checks`.
-  var deadline: Instant? { earliest(stepsAt, earliest(collectsAt, settlesAt)) }
+  /// When `advanceAllocations` is due. `advanceChecks` is due at the deadline of `checks`.
+  var deadline: Instant? { earliest(stepsAt, earliest(collectsAt, advancesAt)) }
 
   private func deadline(of machine: AllocationMachine) -> Instant? {
     if isSynchronising(machine.id) { return nil }
@@ -381,7 +382,7 @@ struct AllocationTable: Sendable {
     revived[id] != nil || machines[id].map { $0.mustStop && $0.allocation.allocModifyIndex == 0 } == true
   }
 
-  mutating func applyReports(maximum: Int) -> [AllocationReport] {
+  mutating func takeReports(maximum: Int) -> [AllocationReport] {
     let ids = unreported.sorted().prefix(maximum)
     unreported.subtract(ids)
     return ids.filter { !isSynchronising($0) && !isStopUndone($0) }.compactMap {
@@ -390,7 +391,7 @@ struct AllocationTable: Sendable {
   }
 
   /// The reports were not delivered. They are resent with any later changes.
-  mutating func returnReports(_ ids: [AllocationID]) {
+  mutating func requeueReports(_ ids: [AllocationID]) {
     unreported.formUnion(ids.filter { machines[$0] != nil || refused[$0] != nil })
   }
 

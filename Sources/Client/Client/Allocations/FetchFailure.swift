@@ -10,7 +10,7 @@ struct FetchFailure: Sendable {
   private(set) var isLasting = false
 
   /// Records another failed fetch.
-  mutating func prolong(
+  mutating func recordFailedFetch(
     by answer: Answer, from server: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
   ) {
     if answer.errorCode?.isLeaderless == true { return }
@@ -20,7 +20,7 @@ struct FetchFailure: Sendable {
     }
     // The next heartbeat tries another server.
     core.servers.moveToEnd(server)
-    guard !isLasting, core.now - since >= ClientTiming.fetchPatience, core.status.lastHeartbeat ?? .start > since
+    guard !isLasting, core.now - since >= ClientTiming.fetchGracePeriod, core.status.lastHeartbeat ?? .start > since
     else { return }
     isLasting = true
     effects.log.log(
@@ -32,5 +32,5 @@ struct FetchFailure: Sendable {
   }
 
   /// Forgets recent failures because heartbeats fail too, which points to a general outage.
-  mutating func excuse() { if !isLasting { since = nil } }
+  mutating func forgetUnlessLasting() { if !isLasting { since = nil } }
 }

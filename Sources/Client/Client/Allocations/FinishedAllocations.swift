@@ -34,7 +34,7 @@ struct FinishedAllocations: Record, Hashable, Sendable {
   /// Identifies the work of a batch allocation; nil for a service. The submit time is included because version numbers
   /// are reused after a restore or a purge.
   private static func workDigest(_ name: String, of job: Job) -> UInt64? {
-    guard job.type.ends, job.submitTime.unixNanoseconds > 0 else { return nil }
+    guard job.type.runsToCompletion, job.submitTime.unixNanoseconds > 0 else { return nil }
     let text = "\(job.submitTime.unixNanoseconds) \(job.createIndex) \(job.version) \(job.key.namespace) \(name)"
     return Digest.sha256.of(Array(text.utf8))?.prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
   }

@@ -88,7 +88,7 @@ struct PeerQueries: Sendable {
     guard let subject = entries[id]?.subject else { return }
     let asking = core.allocations.machines.filter { $0.value.peerSubject == subject }.keys.sorted()
     let now = core.clock
-    core.allocations.settlesAt = now.instant
+    core.allocations.advancesAt = now.instant
     var failure = answer.errorText
     if case .reply(let bytes) = answer {
       do throws(WireError) {

@@ -88,8 +88,8 @@ extension AllocationServices {
   }
 
   /// Whether Consul has reported on every service and check, so that the absence of a problem means healthy.
-  fileprivate var isJudged: Bool {
-    registrationProblem == nil && checks.allSatisfy { !$0.isJudgedByConsul || $0.consulResult?.isPending == false }
+  fileprivate var hasAllConsulResults: Bool {
+    registrationProblem == nil && checks.allSatisfy { !$0.usesConsulResult || $0.consulResult?.isPending == false }
   }
 }
 
@@ -111,14 +111,14 @@ extension AllocationMachine {
   }
 
   /// Passes Consul's results to the checks, and reports problems to the servers. Call it after `offerServices`.
-  mutating func followConsul(at now: Moment) {
+  mutating func applyConsulResults(at now: Moment) {
     guard services.consul.isUsed else { return }
     var consulResults: [String: ConsulCheck] = [:]
     for service in services.offered {
       guard case .registered(let checks) = services.consul.state(of: service) else { continue }
       for (id, check) in checks { consulResults[ConsulService.formerID(ofCheck: id)] = check }
     }
-    for (index, run) in services.checks.enumerated() where run.isJudgedByConsul {
+    for (index, run) in services.checks.enumerated() where run.usesConsulResult {
       let isCurrent = run.number <= services.consul.statuses[run.check.serviceID]?.lastRunNumber ?? 0
       services.checks[index].take(isCurrent ? consulResults[ConsulService.checkPrefix + run.check.id] : nil, at: now)
     }
@@ -128,7 +128,7 @@ extension AllocationMachine {
   private mutating func reportProblem(at now: Moment) {
     let found = services.currentProblem(isStarting: health != nil)
     let text = found.map { redactedForAllTasks($0.text) }
-    guard text != services.consul.syncProblem, text != nil || services.isJudged else {
+    guard text != services.consul.syncProblem, text != nil || services.hasAllConsulResults else {
       services.consul.problemChangesAt = nil
       return
     }
@@ -145,7 +145,7 @@ extension AllocationMachine {
     }
     isChanged = true
     guard !services.offered.isEmpty else { return }
-    noteAboutService(text ?? "Consul lists the services, and none is critical", of: found?.service, at: now)
+    addServiceEvent(text ?? "Consul lists the services, and none is critical", of: found?.service, at: now)
   }
 
   /// A task event about keys that would do nothing, because this node has no Consul. Call it when a task first starts.
@@ -155,7 +155,7 @@ extension AllocationMachine {
     let keys = Set(blocks.filter { $0.provider != "nomad" }.flatMap(\.consulOnlyKeys)).sorted()
     guard !keys.isEmpty else { return }
     let text = "This node has no Consul, so these keys of its services have no effect: \(keys.joined(separator: ", "))"
-    tasks[index].note(TaskEventType.consul, text, ["message": text], at: now)
+    tasks[index].addEvent(TaskEventType.consul, text, ["message": text], at: now)
   }
 
   /// Removes the secrets of all tasks. Consul's errors quote the rejected value, which may contain a secret.
@@ -164,13 +164,13 @@ extension AllocationMachine {
   /// The task that gets the events about group services.
   private var firstMainTask: Int? { tasks.firstIndex { $0.kind == .main && !$0.isDead } }
 
-  private mutating func noteAboutService(_ text: String, of service: OfferedService?, at now: Moment) {
+  private mutating func addServiceEvent(_ text: String, of service: OfferedService?, at now: Moment) {
     let owner = (service ?? services.offered.first)?.owner.task
     guard let index = tasks.firstIndex(where: { $0.task.name == owner }) ?? firstMainTask,
       // A restarted agent finds the same problem again.
       tasks[index].state.decodedEvents().last?.message != text
     else { return }
-    tasks[index].note(TaskEventType.consul, text, ["message": text], at: now)
+    tasks[index].addEvent(TaskEventType.consul, text, ["message": text], at: now)
   }
 }
 

@@ -38,7 +38,7 @@ struct ConsulCatalog: Sendable {
   private var readAt = Instant.start
 
   /// The polling interval while all services are listed. It is long because every client queries Consul's leader.
-  private static let calmInterval = Interval.seconds(15)
+  private static let steadyPollInterval = Interval.seconds(15)
 
   /// Nil until the catalog has been queried for this version of the service.
   func finding(about service: ConsulService) -> Finding? { findings[service.revision] }
@@ -71,16 +71,16 @@ struct ConsulCatalog: Sendable {
       return
     }
     for registration in asked {
-      let finding = judge(registration, by: reply)
+      let finding = classifyListing(registration, by: reply)
       findings[registration.service.revision] = finding
     }
     let isCalm = findings.values.allSatisfy { $0 == .listed || $0 == .forbidden }
-    readAt = now + (isCalm ? Self.calmInterval : ConsulMachine.watchInterval)
+    readAt = now + (isCalm ? Self.steadyPollInterval : ConsulMachine.watchInterval)
     asked = []
     step = .idle
   }
 
-  private func judge(_ registration: Registration, by reply: ConsulMachine.Reply) -> Finding {
+  private func classifyListing(_ registration: Registration, by reply: ConsulMachine.Reply) -> Finding {
     let (service, local) = registration
     switch reply {
     case .failure(401, _), .failure(403, _): return .forbidden

@@ -144,7 +144,7 @@ struct ConsulService: Hashable, Sendable {
     }
   }
 
-  mutating func note(_ outcome: CheckOutcome, of check: ServiceCheck) {
+  mutating func setScriptResult(_ outcome: CheckOutcome, of check: ServiceCheck) {
     let status = outcome.problem == nil ? "passing" : outcome.isWarning ? "warning" : "critical"
     guard let id = checks.names.first(where: { Self.formerID(ofCheck: $0) == Self.checkPrefix + check.id }) else {
       return

@@ -130,7 +130,7 @@ struct TaskCounts: Hashable, Sendable {
   private(set) var starts: UInt64 = 0
   private(set) var outOfMemory: UInt64 = 0
 
-  mutating func note(_ type: String, _ details: NameMap<String>) {
+  mutating func addEvent(_ type: String, _ details: NameMap<String>) {
     if type == TaskEventType.started { starts += 1 }
     if details["oom_killed"] == "true" { outOfMemory += 1 }
   }

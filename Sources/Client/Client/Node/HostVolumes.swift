@@ -40,7 +40,7 @@ struct HostVolumes: Sendable {
 
   static let methods: [RPCMethod] = [.hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete]
   /// How long a deletion waits for tasks. A purged job's tasks may still be stopping after the servers forget them.
-  private static let userWait = Interval.seconds(20)
+  private static let deletionTimeout = Interval.seconds(20)
   private static let retryInterval = Interval.seconds(15)
   private static let operationsMax = 64
   private static let runningMax = 32
@@ -74,18 +74,18 @@ struct HostVolumes: Sendable {
     }
     if method == .hostVolumeDelete {
       operations[volume.id] = Operation(
-        request: request, action: .delete, volume: volume, due: core.now + Self.userWait)
+        request: request, action: .delete, volume: volume, due: core.now + Self.deletionTimeout)
       return nil
     }
     if method == .hostVolumeRegister { volume.plugin = "" }
-    if let text = volume.nameError ?? obstacle(to: volume, core) { return text }
+    if let text = volume.nameError ?? reasonToReject(to: volume, core) { return text }
     let action: VolumeDirective.Action = method == .hostVolumeRegister ? .check : .create
     operations[volume.id] = Operation(request: request, action: action, volume: volume, due: core.now)
     publish(&core)
     return nil
   }
 
-  private func obstacle(to volume: VolumeSite, _ core: ClientCore) -> String? {
+  private func reasonToReject(to volume: VolumeSite, _ core: ClientCore) -> String? {
     let others = (core.persisted.volumes + operations.values.map(\.volume)).filter { $0.id != volume.id }
     let names = core.configuration.node.volumes.map(\.name) + others.map(\.name)
     if names.contains(volume.name) { return VolumeSite.nameTaken }

@@ -75,7 +75,7 @@ struct DrainProgress: Sendable {
       return nil
     }
     core.allocations.isHostShuttingDown = true
-    core.allocations.settlesAt = now
+    core.allocations.advancesAt = now
     // Drivers clean up after a task before they report its exit.
     let time = longest + .seconds(15)
     shutdownTimeMax = time

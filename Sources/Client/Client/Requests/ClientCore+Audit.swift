@@ -26,7 +26,7 @@ extension ClientCore {
   }
 
   /// Passes on the entries that `change` finishes.
-  mutating func changeAudits(_ change: (inout AuditLedger<ServedRequestKey>) -> Void) {
+  mutating func changeAudits(_ change: (inout PendingAuditEntries<ServedRequestKey>) -> Void) {
     if audits.isEmpty { return }
     change(&audits)
     for entry in audits.takeFinished() { emit(.audited(entry)) }

@@ -68,7 +68,7 @@ struct HostRequest: Record {
     core.persisted.appliedMeta = applied
     core.emit(.identityChanged)
     core.allocations.host.meta = core.meta
-    heartbeats.revise(core)
+    heartbeats.markNodeChanged(core)
   }
 }
 

@@ -46,7 +46,7 @@ struct RestartRequests: Sendable {
     if request.isAllTasks, !task.isEmpty { throw FileFailure(500, "task name cannot be set when restarting all tasks") }
     let named = machine.tasks.indices.filter { task.isEmpty || machine.tasks[$0].task.name == task }
     guard !named.isEmpty else { throw FileFailure(500, "Could not find task runner for task: \(task)") }
-    let running = named.filter { machine.tasks[$0].takesChanges || machine.tasks[$0].isRestartWanted }
+    let running = named.filter { machine.tasks[$0].acceptsTemplateChanges || machine.tasks[$0].isRestartWanted }
     guard task.isEmpty || !running.isEmpty else { throw FileFailure(500, "Task not running") }
     guard pending.count < PendingRestart.countMax,
       pending.count(where: { $0.allocation == machine.id }) < PendingRestart.countOfAllocationMax

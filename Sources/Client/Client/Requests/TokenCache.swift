@@ -86,7 +86,7 @@ struct TokenCache: Sendable {
         case .more: ask(token, &core, &effects)
         case .done:
           store(lookup.entry, token, at: core.now)
-          if core.configuration.isBesideServer {
+          if core.configuration.isAlsoServer {
             entries[token]?.validUntil = core.now + min(lookup.entry.ttl, Self.ttlBesideServer)
           }
         case .refused: refuse(token)

@@ -15,7 +15,7 @@ struct Forwards: Sendable {
   }
 
   private var forwards: [ForwardID: Forward] = [:]
-  private var tally = AddressTally()
+  private var countsByAddress = AddressTally()
 
   /// The limit on forwarded calls in flight; further calls get an error.
   static let countMax = 2048
@@ -26,7 +26,7 @@ struct Forwards: Sendable {
   private func hasRoom(for host: IPAddress?) -> Bool {
     guard let host, forwards.count >= Self.countMax / 2 else { return forwards.count < Self.countMax }
     return forwards.count < (host.isTaskSocket ? Self.countMax : Self.countMax / 16 * 15)
-      && tally[host] < tally.share(of: Self.countMax / 2, atLeast: Self.leastShare)
+      && countsByAddress[host] < countsByAddress.share(of: Self.countMax / 2, atLeast: Self.leastShare)
   }
 
   /// `host` is the caller's address; nil if the call has no external caller.
@@ -42,7 +42,7 @@ struct Forwards: Sendable {
       end(id, .error(RPCErrorText.coded(429, text)), &core)
     } else {
       forwards[id] = Forward(method: method, body: body, deadline: deadline, host: host, queue: core.servers.addresses)
-      if let host { tally.add(1, to: host) }
+      if let host { countsByAddress.add(1, to: host) }
       _ = askNext(id, &core, &effects)
     }
     return id
@@ -94,7 +94,7 @@ struct Forwards: Sendable {
 
   @discardableResult private mutating func remove(_ id: ForwardID) -> Forward? {
     let forward = forwards.removeValue(forKey: id)
-    if let host = forward?.host { tally.add(-1, to: host) }
+    if let host = forward?.host { countsByAddress.add(-1, to: host) }
     return forward
   }
 }

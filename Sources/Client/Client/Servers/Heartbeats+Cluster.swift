@@ -11,7 +11,7 @@ import Wire
 extension Heartbeats {
   /// Longer than an election, so that a recovery that was made by mistake does not get the clients of a majority whose
   /// leader restarts.
-  private static let electionPatience = Interval.seconds(15)
+  private static let electionGracePeriod = Interval.seconds(15)
 
   func isFreeToMove(_ core: ClientCore) -> Bool { isRedirected && !core.hasTasks }
 
@@ -47,7 +47,7 @@ extension Heartbeats {
   }
 
   /// Whether no server has accepted the node for longer than an election takes.
-  func isCutOff(_ core: ClientCore) -> Bool { failingSince.map { core.now - $0 >= Self.electionPatience } ?? false }
+  func isCutOff(_ core: ClientCore) -> Bool { failingSince.map { core.now - $0 >= Self.electionGracePeriod } ?? false }
 
   /// Whether `other` was recovered from the client's cluster, as far as the client can tell.
   func isRecovery(_ other: ClusterMismatch, _ core: ClientCore) -> Bool {

@@ -29,12 +29,12 @@ extension Heartbeats {
   }
 
   mutating func logFindings(_ core: inout ClientCore, _ effects: inout Effects) {
-    for address in probes.concluded {
+    for address in probes.unloggedFindings {
       guard let finding = probes.findings[address] else { continue }
       warnOnce(
         "an address in servers or retry_join is wrong", .init(address: address, cause: .port(finding)), &core, &effects)
     }
-    probes.concluded = []
+    probes.unloggedFindings = []
   }
 
   /// Warns about addresses that failed in an otherwise successful heartbeat round, if retrying will not fix them.
@@ -44,7 +44,7 @@ extension Heartbeats {
     for failure in failures {
       if case .otherCluster = failure.cause {
         warnOnce("ignoring a server of another cluster", failure, &core, &effects)
-      } else if core.servers.detour != nil, core.servers.listed.contains(failure.address) {
+      } else if core.servers.unlistedServer != nil, core.servers.listed.contains(failure.address) {
         let remedy =
           "nothing, if this client is behind NAT or a tunnel: it goes on through \(address); otherwise correct "
           + "advertise.rpc of that server, or the firewall"

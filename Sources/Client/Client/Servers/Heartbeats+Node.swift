@@ -21,7 +21,7 @@ extension Heartbeats {
       ["name": node.name, "http": node.httpAddress, "addresses": addresses.map { "\($0)" }.joined(separator: ",")])
     core.configuration.node = node
     core.allocations.host.nodeName = node.name
-    learn(node.attributes.filter { !old.attributes.contains($0) }, &core)
+    applyAttributes(node.attributes.filter { !old.attributes.contains($0) }, &core)
     endRound(&core, &effects)
     // Connections from a lost address are dead. An open one would make the servers take the new name for a clone's.
     if node.name != old.name || node.httpAddress != old.httpAddress
@@ -33,9 +33,9 @@ extension Heartbeats {
   }
 
   /// Applies new or changed attributes, and registers the node again.
-  mutating func learn(_ attributes: [NodeAttribute], _ core: inout ClientCore) {
+  mutating func applyAttributes(_ attributes: [NodeAttribute], _ core: inout ClientCore) {
     for attribute in attributes { core.allocations.host.attributes[attribute.name] = attribute.value }
-    revise(core)
+    markNodeChanged(core)
   }
 
   /// Registers again if the server holds an earlier registration, or that of another agent.
@@ -46,7 +46,7 @@ extension Heartbeats {
     guard nodeRevision == registeredRevision, let own = try? NodeRegistration(decoding: bytes.bytes).node.decoded(),
       own.agentChecksum != digest.agent || own.registrationChecksum != digest.registration
     else { return }
-    revise(core)
+    markNodeChanged(core)
     guard digest.agent != 0, own.agentChecksum != digest.agent else { return }
     startOver(&core, &effects)
     endAcceptedSessions(&core, &effects)
@@ -62,9 +62,9 @@ extension Heartbeats {
   static let refusalReminder = Interval.minutes(10)
 
   /// The servers have refused the registration, because another agent is this node and is alive.
-  mutating func takeRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
+  mutating func handleDuplicateNodeRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
     core.suspend()
-    news.append(.refused)
+    pendingEvents.append(.refused)
     if core.isCopy { return core.emit(.newIdentityNeeded) }
     core.persisted.isRefused = true
     core.emit(.identityChanged)
@@ -85,22 +85,22 @@ extension Heartbeats {
     guard let secret = SecureRandom.uuid() else { return false }
     core.persisted.replaceSecret(by: secret)
     core.emit(.identityChanged)
-    revise(core)
+    markNodeChanged(core)
     return true
   }
 
   /// Handles the leader's rejection of the node's secret. Nomad and earlier versions of nomadd reject every new secret,
   /// so the former secrets are tried. If none works, the secret was replaced after this disk was copied.
-  mutating func takeSecretRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
+  mutating func handleSecretRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
     secretRefusals += 1
     // The newer secret may be that of a copy, which runs this node's allocations.
     if !core.hasChangedMachine { core.allocations.isIdentityUnconfirmed = true }
     // Allow two extra attempts, because a later leader may have stored a secret that was rejected.
     if secretRefusals > core.persisted.formerSecrets.count + 2, core.status.refusal.isEmpty {
-      if core.hasChangedMachine { return takeRefusal(&core, &effects) }
+      if core.hasChangedMachine { return handleDuplicateNodeRefusal(&core, &effects) }
       core.persisted.isLockedOut = true
       core.suspend()
-      news.append(.refused)
+      pendingEvents.append(.refused)
       core.emit(.identityChanged)
     }
     guard !core.persisted.formerSecrets.isEmpty else { return }

@@ -202,7 +202,7 @@ extension Heartbeats {
     let hasMoved = core.servers.first != address
     endRound(&core, &effects)
     // A registration does not count as success while the region keeps forgetting it.
-    if kind == .heartbeat || losses == 0 { backoff.reset() }
+    if kind == .heartbeat || lostRegistrations == 0 { backoff.reset() }
     givesUpAt = nil
     hasAcceptedSessions = true
     acceptedAt = address
@@ -233,7 +233,7 @@ extension Heartbeats {
       core.status.isRegistered = true
       core.status.refusal = ""
       core.allocations.isDisplaced = false
-      news.append(.registered)
+      pendingEvents.append(.registered)
       core.emit(.registered)
       // The first heartbeat sets the status on servers that do not take it from a registration.
       nextRound = core.now
@@ -250,23 +250,23 @@ extension Heartbeats {
       if response.index != 0
         || core.now - core.allocations.lastContact > core.status.heartbeatPeriod + ClientTiming.callTimeout
       {
-        news.append(.mayHaveBeenDown)
+        pendingEvents.append(.mayHaveBeenDown)
       }
-      losses = 0
+      lostRegistrations = 0
       core.status.lastHeartbeat = core.now
       (core.allocations.lastContact, core.allocations.nextContact) = (
         core.now, core.now + period + ClientTiming.hedgeDelay * 3
       )
       nextRound = nodeRevision == registeredRevision && nodeStatus == announcedStatus ? core.now + period : core.now
-      if nodeRevision == registeredRevision, let stray = strayRevision, stray != nodeRevision {
+      if nodeRevision == registeredRevision, let stray = inFlightRevision, stray != nodeRevision {
         // The next round registers again. By then, no server still holds the stray registration.
         registeredRevision = stray
-        strayRevision = nil
+        inFlightRevision = nil
       }
       effects.log.log(.trace, ClientCore.logModule, "next heartbeat", ["period": "\(period.seconds)s"])
     }
     core.status.heartbeatPeriod = period
-    news.append(.answered(address, hasMoved: hasMoved))
+    pendingEvents.append(.answered(address, hasMoved: hasMoved))
   }
 
   /// Limits the period, so that neither a missing nor a hostile value makes the client spin or fall silent.
@@ -293,7 +293,7 @@ extension Heartbeats {
       endAcceptedSessions(&core, &effects)
       nextRound = core.now
     case .registration, .heartbeat:
-      if code == .nodeSecretMismatch { takeSecretRefusal(&core, &effects) }
+      if code == .nodeSecretMismatch { handleSecretRefusal(&core, &effects) }
       // Without random numbers the next round is refused again, and tries again.
       if code == .nodeSecretEnded { _ = replaceSecret(&core) }
       if code == .permissionDenied {
@@ -303,7 +303,7 @@ extension Heartbeats {
           "the servers refuse this node: it needs a client certificate of their region, or a valid introduction token",
           ["remedy": "run `nomad node intro create`, and pass the token as NOMAD_CLIENT_INTRO_TOKEN"], at: core.now)
       }
-      if code == .nodeIDTaken, core.status.refusal.isEmpty { takeRefusal(&core, &effects) }
+      if code == .nodeIDTaken, core.status.refusal.isEmpty { handleDuplicateNodeRefusal(&core, &effects) }
       let wait = backoff.next(using: &effects.random)
       nextRound = core.now + wait
       logFailure(kind, [failure], wait, &core, &effects)
@@ -322,8 +322,8 @@ extension Heartbeats {
     effects.log.log(.info, ClientCore.logModule, "re-registering node")
     core.status.isRegistered = false
     endRound(&core, &effects)
-    nextRound = losses == 0 ? core.now : core.now + backoff.next(using: &effects.random)
-    losses += 1
+    nextRound = lostRegistrations == 0 ? core.now : core.now + backoff.next(using: &effects.random)
+    lostRegistrations += 1
   }
 
   private mutating func failRound(_ core: inout ClientCore, _ effects: inout Effects) {
@@ -333,7 +333,7 @@ extension Heartbeats {
       keep(identity: "", &core)
       return registerAgain(&core, &effects)
     }
-    news.append(.failed)
+    pendingEvents.append(.failed)
     failingSince = failingSince ?? failed.startedAt
     let wait = backoff.next(using: &effects.random)
     nextRound = core.now + wait
@@ -353,7 +353,9 @@ extension Heartbeats {
   mutating func endRound(_ core: inout ClientCore, _ effects: inout Effects) {
     guard let ended = round else { return }
     round = nil
-    if ended.kind == .registration, !ended.attempts.isEmpty { strayRevision = strayRevision ?? ended.nodeRevision }
+    if ended.kind == .registration, !ended.attempts.isEmpty {
+      inFlightRevision = inFlightRevision ?? ended.nodeRevision
+    }
     for attempt in ended.attempts { core.cancel(attempt.call, &effects) }
   }
 }

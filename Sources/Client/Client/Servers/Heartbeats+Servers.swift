@@ -27,7 +27,7 @@ extension Heartbeats {
   private static func text(_ list: [SocketAddress]) -> String { list.map(\.description).joined(separator: ",") }
 
   /// Handles a new list that a server pushes over a session that we opened to it.
-  mutating func takePush(
+  mutating func handlePushedServers(
     _ request: RequestID, _ session: SessionID, _ body: RawSpan, _ core: inout ClientCore, _ effects: inout Effects
   ) {
     let push: ServersChanged
@@ -43,7 +43,7 @@ extension Heartbeats {
     lastPush = (session, push.index)
     lastPushAt = core.now
     adopt(push.servers, leader: push.leaderRPCAddress, &core, &effects)
-    followHead(&core, &effects)
+    moveToFirstServer(&core, &effects)
   }
 
   /// A connection has closed. If it carried the heartbeats, the next one is sent early, to another server.
@@ -54,13 +54,13 @@ extension Heartbeats {
     if lastPush?.session == session { lastPush = nil }
     guard !core.isStopped, peer == core.servers.first, !core.isConnected(to: peer) else { return }
     core.servers.failed(at: peer)
-    followHead(&core, &effects)
+    moveToFirstServer(&core, &effects)
   }
 
   /// Calls need a server that has answered, and only a server with a session can push. So when the first server is not
   /// the one in use, the next heartbeat is brought forward. The delay is spread over a time that grows with the region,
   /// because all clients of a server move at once.
-  private mutating func followHead(_ core: inout ClientCore, _ effects: inout Effects) {
+  private mutating func moveToFirstServer(_ core: inout ClientCore, _ effects: inout Effects) {
     guard core.status.isRegistered, let due = nextRound, let head = core.servers.heartbeatOrder.first,
       core.servers.first == nil || head != core.servers.first
     else { return }
@@ -74,7 +74,7 @@ extension Heartbeats {
     if core.status.isRegistered {
       if core.servers.first != nil { core.servers.forgetFailures() }
       core.servers.shuffle(using: &effects.random)
-      followHead(&core, &effects)
+      moveToFirstServer(&core, &effects)
     }
     let seconds = core.status.nodeCount / (64 * max(1, core.servers.listed.count))
     let pause = max(ClientTiming.rebalanceMin, .seconds(Int64(seconds)))

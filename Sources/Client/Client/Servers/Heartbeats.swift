@@ -23,13 +23,13 @@ struct Heartbeats: Sendable {
   }
 
   /// Events that `ClientMachine` has yet to take.
-  var news: [HeartbeatEvent] = []
+  var pendingEvents: [HeartbeatEvent] = []
   var round: Round?
   /// When the next round starts; `nil` while one is running.
   var nextRound: Instant?
   var backoff = Backoff(minimum: ClientTiming.retryMin, maximum: ClientTiming.retryMax)
   /// How often servers have forgotten the registration since the last successful heartbeat.
-  var losses = 0
+  var lostRegistrations = 0
   /// The start of the first round that has failed since a server last accepted the node.
   var failingSince: Instant?
   /// The address at which a server last accepted the node. Behind NAT this is none of the advertised addresses.
@@ -47,7 +47,7 @@ struct Heartbeats: Sendable {
   /// The revision that the servers have.
   var registeredRevision = 0
   /// The revision of a registration that a slow server may still apply, overwriting a later one.
-  var strayRevision: Int?
+  var inFlightRevision: Int?
   private(set) var nodeStatus = Node.ready
   /// The status that the servers have.
   var announcedStatus = Node.ready
@@ -102,7 +102,7 @@ struct Heartbeats: Sendable {
   }
 
   /// The node's description has changed, and is registered again.
-  mutating func revise(_ core: ClientCore) {
+  mutating func markNodeChanged(_ core: ClientCore) {
     nodeRevision += 1
     if core.status.isRegistered, round == nil { nextRound = core.now }
   }

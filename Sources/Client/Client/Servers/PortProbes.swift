@@ -31,7 +31,7 @@ struct PortProbes: Sendable {
   private var probes: [ConnectionID: Probe] = [:]
   private(set) var findings: [SocketAddress: Finding] = [:]
   /// Addresses with a new finding that `Heartbeats` has yet to log.
-  var concluded: [SocketAddress] = []
+  var unloggedFindings: [SocketAddress] = []
 
   private static let timeout = Interval.seconds(3)
   private static let countMax = 8
@@ -76,7 +76,7 @@ struct PortProbes: Sendable {
     if finding == .nothing, !probe.greetings.isEmpty { return dial(probe, at: now, &effects) }
     if probe.target != probe.subject, finding != .client { finding = .nothing }
     findings[probe.subject] = finding
-    if finding != .nothing { concluded.append(probe.subject) }
+    if finding != .nothing { unloggedFindings.append(probe.subject) }
   }
 
   mutating func handleTimeout(at now: Instant, effects: inout Effects) {

@@ -10,8 +10,8 @@ struct ServerList: Hashable, Sendable {
   /// The server for the client's own calls. It answered the last heartbeat and has stayed connected since.
   private(set) var first: SocketAddress?
   /// The last address that answered, if the servers do not list it.
-  private(set) var detour: SocketAddress?
-  /// Listed addresses that failed while `detour` worked. They are asked last.
+  private(set) var unlistedServer: SocketAddress?
+  /// Listed addresses that failed while `unlistedServer` worked. They are asked last.
   private var unreachable: Set<SocketAddress> = []
   /// Addresses at which another cluster answers. Only heartbeats go there, and last.
   private(set) var foreign: Set<SocketAddress> = []
@@ -22,13 +22,13 @@ struct ServerList: Hashable, Sendable {
 
   /// The addresses for forwarded calls, which cannot wait for a successful heartbeat. The most promising is first.
   var addresses: [SocketAddress] {
-    Self.unique([first, detour].compactMap(\.self) + promising + listed).filter { !foreign.contains($0) }
+    Self.unique([first, unlistedServer].compactMap(\.self) + promising + listed).filter { !foreign.contains($0) }
   }
 
   /// The order of a heartbeat round: the head of the list, to spread clients, then the addresses known to work.
   var heartbeatOrder: [SocketAddress] {
     let promising = promising
-    return Self.unique([promising.first, first, detour].compactMap(\.self) + promising)
+    return Self.unique([promising.first, first, unlistedServer].compactMap(\.self) + promising)
   }
 
   private var promising: [SocketAddress] { listed.filter { !unreachable.contains($0) && !foreign.contains($0) } }
@@ -40,9 +40,9 @@ struct ServerList: Hashable, Sendable {
     first = address
     foreign.remove(address)
     unreachable.remove(address)
-    detour = listed.contains(address) ? nil : address
+    unlistedServer = listed.contains(address) ? nil : address
     moveToFront(address)
-    if detour != nil { unreachable.formUnion(failed.filter(listed.contains)) }
+    if unlistedServer != nil { unreachable.formUnion(failed.filter(listed.contains)) }
   }
 
   mutating func failed(at address: SocketAddress) {
@@ -52,7 +52,7 @@ struct ServerList: Hashable, Sendable {
 
   mutating func foundForeign(at address: SocketAddress) {
     foreign.insert(address)
-    if detour == address { detour = nil }
+    if unlistedServer == address { unlistedServer = nil }
     failed(at: address)
   }
 
@@ -97,7 +97,7 @@ struct ServerList: Hashable, Sendable {
   /// Adopts an operator's list in its order.
   mutating func replace(with list: [SocketAddress]) {
     listed = Self.unique(list)
-    detour = nil
+    unlistedServer = nil
     forgetFailures()
   }
 

@@ -23,7 +23,7 @@ struct AllocationServices: Sendable {
   /// Set by a restart that a user has asked for, or that a new secret causes.
   var restartProbation: RestartProbation?
   /// How many more checks of its job may run on this node. Each holds a descriptor or a process.
-  var checkRoom = Int.max
+  var freeCheckSlots = Int.max
   /// The client's `withdraw_failing_services`.
   var withdrawsNative = false
   /// Set while the allocation goes on serving for the `promotionOverlap`.
@@ -67,7 +67,7 @@ struct AllocationServices: Sendable {
       result?.isWatched = isAwaited || service.checks.contains { $0.restartLimit > 0 || isAwaitedAfterRestart($0.id) }
       result?.lastRunNumber = nextNumber
       for check in outcomes.isEmpty ? [] : service.checks {
-        if let outcome = outcomes[check.id] { result?.note(outcome, of: check) }
+        if let outcome = outcomes[check.id] { result?.setScriptResult(outcome, of: check) }
       }
       return result
     }
@@ -102,7 +102,7 @@ struct AllocationServices: Sendable {
 
   /// Whether a failure still keeps the check's service out of DNS, or its last success predates a restart.
   func isRecovering(_ run: CheckRun) -> Bool {
-    guard run.isJudgedByConsul else { return run.awaitedTask != nil || histories[run.check.id]?.failure != nil }
+    guard run.usesConsulResult else { return run.awaitedTask != nil || histories[run.check.id]?.failure != nil }
     return consul.problemChangesAt != nil && consul.criticalChecks.contains { $0.serviceID == run.check.serviceID }
   }
 }
@@ -158,14 +158,14 @@ extension AllocationMachine {
     if services.isOnProbation { services.isOnProbation = needsProbation(at: now) }
     if let probation = services.restartProbation, now >= probation.endsAt { services.restartProbation = nil }
     let offered = services.defined.filter { isOffering($0.owner.task) }
-    let isJudgedByConsul = services.consul.isUsed && offered.contains { $0.consul != nil }
-    if offered != services.offered || services.checks.contains(where: { $0.isJudgedByConsul != isJudgedByConsul }) {
+    let usesConsulResult = services.consul.isUsed && offered.contains { $0.consul != nil }
+    if offered != services.offered || services.checks.contains(where: { $0.usesConsulResult != usesConsulResult }) {
       services.offered = offered
       var former = Dictionary(services.checks.map { ($0.check.id, $0) }) { _, last in last }
       services.checks = []
       for check in offered.flatMap(\.checks) {
         if let run = former.removeValue(forKey: check.id), run.check == check,
-          run.isJudgedByConsul == isJudgedByConsul
+          run.usesConsulResult == usesConsulResult
         {
           services.checks.append(run)
           continue
@@ -175,7 +175,7 @@ extension AllocationMachine {
         let isUrgent = (isAwaited && check.restartLimit == 0) || check.request.kind == .script
         let delay = isUrgent ? AllocationServices.probationInterval : check.interval / 2
         var run = CheckRun(
-          check: check, number: services.nextNumber, isJudgedByConsul: isJudgedByConsul, graceEndsAt: now + check.grace)
+          check: check, number: services.nextNumber, usesConsulResult: usesConsulResult, graceEndsAt: now + check.grace)
         if run.isRunByClient { run.nextAt = now + delay }
         services.checks.append(run)
       }
@@ -185,9 +185,9 @@ extension AllocationMachine {
       services.checks[index].nextAt.flatMap { $0 <= now ? (since: $0, index: index) : nil }
     }
     for (_, index) in due.sorted(by: { $0 < $1 }) {
-      guard services.checkRoom > 0, mayWork() else { break }
+      guard services.freeCheckSlots > 0, mayWork() else { break }
       let run = services.checks[index]
-      services.checkRoom -= 1
+      services.freeCheckSlots -= 1
       workLeft -= run.check.request.kind == .script ? WorkMeter.processCost : WorkMeter.connectionCost
       services.checks[index].nextAt = nil
       out.append(.check(TaskID(allocation: id, task: run.check.scriptTask), number: run.number, run.check.request))

@@ -122,7 +122,7 @@ extension AllocationMachine {
 
   /// Takes the result that `run` has just got.
   mutating func recordResult(of run: CheckRun, at now: Moment) {
-    guard !run.isJudgedByConsul else { return }
+    guard !run.usesConsulResult else { return }
     var history = services.histories[run.check.id] ?? CheckHistory()
     let before = history.failure
     if let problem = run.problem {

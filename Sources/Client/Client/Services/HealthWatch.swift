@@ -41,7 +41,7 @@ struct HealthWatch: Hashable, Sendable {
   }
 
   static func isNeeded(_ type: JobType, _ allocation: Allocation) -> Bool {
-    !type.ends && allocation.health?.isHealthy == nil && !allocation.isTerminal
+    !type.runsToCompletion && allocation.health?.isHealthy == nil && !allocation.isTerminal
   }
 
   var deadline: Instant? { earliest(end, since.map { $0 + minimum }) }

@@ -78,7 +78,7 @@ extension AllocationMachine {
   mutating func repeatGroupChecks(after task: String, at now: Instant) {
     let ofGroup = Set(services.offered.filter(\.owner.task.isEmpty).map(\.id))
     for (index, run) in services.checks.enumerated() where ofGroup.contains(run.check.serviceID) {
-      guard !run.isJudgedByConsul, run.problem == nil else { continue }
+      guard !run.usesConsulResult, run.problem == nil else { continue }
       services.checks[index].awaitedTask = task
       guard services.restartProbation != nil, run.check.restartLimit == 0 else { continue }
       services.checks[index].nextAt = run.nextAt.map { min($0, now + AllocationServices.probationInterval) }

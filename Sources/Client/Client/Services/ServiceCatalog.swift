@@ -45,7 +45,7 @@ struct ServiceCatalog: Sendable {
   private var callCount = 0
   /// What the I/O layer was last told to register with Consul.
   private var announced: ConsulAnnouncement?
-  private var shares: [AllocationID: ConsulRegistration] = [:]
+  private var consulRegistrations: [AllocationID: ConsulRegistration] = [:]
 
   /// The registrations in the last digest, until their allocations know which services they offer.
   private var uncompared: [AllocationID: [String]] = [:]
@@ -58,13 +58,17 @@ struct ServiceCatalog: Sendable {
   /// `ids` are the allocations that may have changed; nil stands for all.
   mutating func updateConsul(after ids: [AllocationID]?, _ core: inout ClientCore) {
     guard core.allocations.host.rules.consul.isCalled else { return }
-    if let ids, ids.allSatisfy({ shares[$0] == core.allocations.machines[$0].map(ConsulRegistration.init) }) { return }
-    if ids == nil { shares = core.allocations.machines.mapValues(ConsulRegistration.init) }
-    for id in ids ?? [] { shares[id] = core.allocations.machines[id].map(ConsulRegistration.init) }
+    if let ids,
+      ids.allSatisfy({ consulRegistrations[$0] == core.allocations.machines[$0].map(ConsulRegistration.init) })
+    {
+      return
+    }
+    if ids == nil { consulRegistrations = core.allocations.machines.mapValues(ConsulRegistration.init) }
+    for id in ids ?? [] { consulRegistrations[id] = core.allocations.machines[id].map(ConsulRegistration.init) }
     var wanted = ConsulAnnouncement(
       nodeID: core.allocations.host.nodeID, undecided: core.allocations.restored.unclaimed)
     wanted.installationMark = ConsulService.installationMark(of: core.allocations.host)
-    for (id, share) in shares {
+    for (id, share) in consulRegistrations {
       wanted.services += share.services
       wanted.paused.formUnion(share.paused)
       if share.isUndecided { wanted.undecided.insert(id) }
@@ -84,7 +88,7 @@ struct ServiceCatalog: Sendable {
   mutating func update(_ ids: [AllocationID]?, _ core: inout ClientCore, _ effects: inout Effects) {
     for id in ids ?? Set(core.allocations.machines.keys).union(idsByAllocation.keys).union(uncompared.keys).sorted() {
       takeListed(of: id, core)
-      withdrawStrays(of: id, core)
+      deregisterUnknownServices(of: id, core)
       if idsByAllocation[id] != nil { core.allocations.inCatalog.insert(id) }
     }
     deadline = nil
@@ -122,7 +126,7 @@ struct ServiceCatalog: Sendable {
     registerAgain(except: Set(uncompared.values.joined()), core)
   }
 
-  private mutating func withdrawStrays(of id: AllocationID, _ core: ClientCore) {
+  private mutating func deregisterUnknownServices(of id: AllocationID, _ core: ClientCore) {
     guard let services = uncompared[id] else { return }
     let machine = core.allocations.machines[id]
     if machine?.services.isStale == true || core.allocations.restored.unconfirmed.contains(id) { return }

@@ -72,7 +72,7 @@ struct CheckRun: Sendable {
   /// Distinguishes its outcomes from those of an earlier run of the task.
   let number: Int
   /// If true, only `consulResult` decides whether the check passes.
-  let isJudgedByConsul: Bool
+  let usesConsulResult: Bool
   var graceEndsAt: Instant
   /// When the client runs the check next; nil while it is running. For a check that Consul runs, this is when a lasting
   /// failure counts again.
@@ -87,12 +87,12 @@ struct CheckRun: Sendable {
   var failures: Int64 = 0
 
   /// Consul cannot run a script inside a task, so the client runs script checks and sends Consul the results.
-  var isRunByClient: Bool { !isJudgedByConsul || check.request.kind == .script }
-  var hasResult: Bool { isJudgedByConsul ? consulResult?.isPending == false : outcome != nil }
+  var isRunByClient: Bool { !usesConsulResult || check.request.kind == .script }
+  var hasResult: Bool { usesConsulResult ? consulResult?.isPending == false : outcome != nil }
 
   var problem: String? {
     let ignoresWarnings = check.onUpdate == "ignore_warnings"
-    if isJudgedByConsul {
+    if usesConsulResult {
       guard let consulResult, !consulResult.isPending else { return "Consul has no passing result yet" }
       let passes = consulResult.status == "passing" || (consulResult.status == "warning" && ignoresWarnings)
       return passes ? nil : "Consul says \(consulResult.status)"

@@ -30,8 +30,8 @@ struct RestartTracker: Hashable, Sendable {
   static func policy(of task: JobTask, in group: JobGroup, _ type: JobType) -> RestartPolicy {
     if let policy = task.restartPolicy ?? group.restartPolicy { return policy }
     var policy = RestartPolicy()
-    policy.attempts = type.ends ? 3 : 2
-    policy.interval = type.ends ? .hours(24) : .minutes(30)
+    policy.attempts = type.runsToCompletion ? 3 : 2
+    policy.interval = type.runsToCompletion ? .hours(24) : .minutes(30)
     policy.delay = .seconds(15)
     policy.mode = "fail"
     return policy

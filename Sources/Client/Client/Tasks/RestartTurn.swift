@@ -61,18 +61,19 @@ enum RestartTurn: Hashable, Sendable {
 
 extension AllocationMachine {
   /// The `update` block that paces restarts; nil when all allocations may restart at once.
-  private var pace: UpdateStrategy? {
-    guard let update = group.update, update.maxParallel > 0, !job.type.ends else { return nil }
+  private var restartStrategy: UpdateStrategy? {
+    guard let update = group.update, update.maxParallel > 0, !job.type.runsToCompletion else { return nil }
     return group.count > update.maxParallel || job.type.runsEverywhere ? update : nil
   }
 
   /// Whether a template may restart the task now. If not, the allocation is in the queue.
   mutating func takeTurn(for index: Int, at now: Moment) -> Bool {
     // An allocation with failing checks serves no traffic, and the change may fix it.
-    guard let pace, services.problem == nil || services.awaitsConsul else { return true }
+    guard let restartStrategy, services.problem == nil || services.awaitsConsul else { return true }
     switch turn {
     case .none:
-      turn = .waiting(task: index, ahead: nil, until: now.instant + waitLimit(pace, ahead: allocation.index ?? 0))
+      turn = .waiting(
+        task: index, ahead: nil, until: now.instant + waitLimit(restartStrategy, ahead: allocation.index ?? 0))
       announce(index, at: now)
       return false
     case .waiting(_, _, let until) where now.instant < until: return false
@@ -82,22 +83,23 @@ extension AllocationMachine {
         endTurn(of: task, "Restarting task \(tasks[index].task.name.quoted) first", at: now)
         announce(index, at: now)
       }
-      turn = .taken(task: index, HealthWatch(pace, at: now.instant))
+      turn = .taken(task: index, HealthWatch(restartStrategy, at: now.instant))
       return true
     }
   }
 
   /// Secrets expire, so a stalled queue must not block forever. Even then, restarts are staggered.
-  private func waitLimit(_ pace: UpdateStrategy, ahead: Int) -> Interval {
-    let step = max(.zero, min(pace.minHealthyTime, .hours(1))) + .seconds(30)
-    let rounds = Int64(min(max(0, ahead), 10_000) / pace.maxParallel)
-    let deadline = pace.progressDeadline > .zero ? min(pace.progressDeadline, .hours(24)) : .minutes(10)
+  private func waitLimit(_ restartStrategy: UpdateStrategy, ahead: Int) -> Interval {
+    let step = max(.zero, min(restartStrategy.minHealthyTime, .hours(1))) + .seconds(30)
+    let rounds = Int64(min(max(0, ahead), 10_000) / restartStrategy.maxParallel)
+    let deadline =
+      restartStrategy.progressDeadline > .zero ? min(restartStrategy.progressDeadline, .hours(24)) : .minutes(10)
     return deadline + .nanoseconds(step.nanoseconds * rounds)
   }
 
   /// Handles the leader's list of the job's allocations.
   mutating func handle(siblings all: [RestartTurn.Sibling], at now: Moment) {
-    guard case .waiting(let task, let before, _) = turn, let pace else { return }
+    guard case .waiting(let task, let before, _) = turn, let restartStrategy else { return }
     // Later events have displaced the marker, or a manual restart looks like the turn.
     guard RestartTurn.Marker(tasks[task].state) == .waiting else { return announce(task, at: now) }
     guard let own = all.first(where: { $0.allocation.id == id }), own.markers.contains(.waiting) else { return }
@@ -109,32 +111,32 @@ extension AllocationMachine {
       let markers = other.clientStatus == .running ? sibling.markers : []
       if markers.contains(.waiting) {
         if (other.modifyIndex, other.id) < (own.allocation.modifyIndex, id) { ahead += 1 }
-      } else if markers.contains(.taken) || isComingUp(sibling, pace, at: now.wall) {
+      } else if markers.contains(.taken) || isComingUp(sibling, restartStrategy, at: now.wall) {
         unavailable += 1
       }
     }
-    if ahead + unavailable < pace.maxParallel {
+    if ahead + unavailable < restartStrategy.maxParallel {
       turn = .granted(task: task)
     } else if ahead < before ?? .max {
-      turn = .waiting(task: task, ahead: ahead, until: now.instant + waitLimit(pace, ahead: ahead))
+      turn = .waiting(task: task, ahead: ahead, until: now.instant + waitLimit(restartStrategy, ahead: ahead))
     }
   }
 
   /// A change that breaks the task must not spread while the first allocation is being restarted or replaced.
-  private func isComingUp(_ sibling: RestartTurn.Sibling, _ pace: UpdateStrategy, at now: WallTime) -> Bool {
+  private func isComingUp(_ sibling: RestartTurn.Sibling, _ restartStrategy: UpdateStrategy, at now: WallTime) -> Bool {
     let other = sibling.allocation
     if other.clientStatus == .failed {
       // The follow-up evaluation is written a moment after the failure, or never.
-      let isRecent = now - other.modifyTime < waitLimit(pace, ahead: 0)
+      let isRecent = now - other.modifyTime < waitLimit(restartStrategy, ahead: 0)
       return other.nextAllocation == nil && (other.followUpEvaluation != nil || isRecent)
     }
     guard other.clientStatus == .running else { return other.clientStatus == .pending }
     if other.failsChecks { return true }
-    let settled = now + (.zero - max(.zero, min(pace.minHealthyTime, .hours(1))))
+    let settled = now + (.zero - max(.zero, min(restartStrategy.minHealthyTime, .hours(1))))
     return sibling.startedAt.map { $0 > settled && !$0.isAhead(of: now) } ?? false
   }
 
-  mutating func followTurn(at now: Moment) {
+  mutating func advanceRestartTurn(at now: Moment) {
     if ending != nil { turn = .none }
     switch turn {
     case .none: break
@@ -161,7 +163,7 @@ extension AllocationMachine {
   }
 
   private mutating func announce(_ task: Int, at now: Moment) {
-    tasks[task].note(
+    tasks[task].addEvent(
       TaskEventType.template, "Changed; waiting for its turn to restart", [RestartTurn.Marker.detail: "waiting"],
       at: now)
     isChanged = true
@@ -169,7 +171,7 @@ extension AllocationMachine {
 
   private mutating func endTurn(of task: Int, _ text: String, at now: Moment) {
     turn = .none
-    tasks[task].note(TaskEventType.template, text, [RestartTurn.Marker.detail: "done"], at: now)
+    tasks[task].addEvent(TaskEventType.template, text, [RestartTurn.Marker.detail: "done"], at: now)
     isChanged = true
   }
 }

@@ -84,7 +84,7 @@ struct TaskRun: Hashable, Sendable {
 
   var isSidecar: Bool { kind != .main && kind != .poststop && task.lifecycle?.isSidecar == true }
   /// Whether the task is started again after a success.
-  func repeats(in type: JobType) -> Bool { kind == .main ? !type.ends : isSidecar }
+  func repeats(in type: JobType) -> Bool { kind == .main ? !type.runsToCompletion : isSidecar }
 
   /// Tasks stop in this order: first the leader, alone; then all others; then sidecars, which the others may need.
   var stopRank: Int { task.isLeader ? 0 : isSidecar ? 2 : 1 }
@@ -94,7 +94,7 @@ struct TaskRun: Hashable, Sendable {
   /// Whether the driver is starting, running or recovering the task.
   var isHeld: Bool { phase == .starting || phase == .running || phase == .recovering }
 
-  var takesChanges: Bool { phase == .running && stop == nil }
+  var acceptsTemplateChanges: Bool { phase == .running && stop == nil }
 
   func deadline(mayStart: Bool) -> Instant? {
     if case .delayed(let until) = stop { return earliest(until, vault.deadline) }
@@ -103,9 +103,9 @@ struct TaskRun: Hashable, Sendable {
   }
 
   /// The only way to add an event, so that none escapes redaction.
-  mutating func note(_ type: String, _ message: String, _ details: NameMap<String> = [:], at now: Moment) {
+  mutating func addEvent(_ type: String, _ message: String, _ details: NameMap<String> = [:], at now: Moment) {
     let (message, details) = redactedEvent(type, message, details)
-    counts.note(type, details)
+    counts.addEvent(type, details)
     // Tools use the time as an event's key, and the clock may have been set back.
     let time = state.decodedEvents().last.map { max(now.wall, $0.time + .microseconds(1)) } ?? now.wall
     let clipped = NameMap(sorted: details.map { (name: $0.name, value: Self.clipped($0.value)) })
@@ -129,7 +129,7 @@ struct TaskRun: Hashable, Sendable {
 
   /// Fails the task regardless of the restart policy. If it is running, `advance` stops it.
   mutating func fail(_ reason: String, at now: Moment) {
-    note(TaskEventType.killing, reason, ["fails_task": "true", "kill_reason": reason], at: now)
+    addEvent(TaskEventType.killing, reason, ["fails_task": "true", "kill_reason": reason], at: now)
     state.hasFailed = true
     if !isHeld { end(at: now) }
   }
@@ -140,7 +140,7 @@ struct TaskRun: Hashable, Sendable {
     state.restarts += 1
     state.lastRestart = GoTime(now.wall)
     let text = "Task restarting in \(GoDuration.text(delay))"
-    note(
+    addEvent(
       TaskEventType.restarting, reason == RestartTracker.withinPolicy || reason.isEmpty ? text : "\(reason) - \(text)",
       ["restart_reason": reason, "start_delay": "\(delay.nanoseconds)"], at: now)
   }

@@ -7,7 +7,7 @@ import Workload
 extension AllocationMachine {
   var templateDeadline: Instant? {
     tasks.reduce(nil) { soonest, run in
-      earliest(soonest, templates[run.task.name]?.deadline(takesChanges: run.takesChanges))
+      earliest(soonest, templates[run.task.name]?.deadline(acceptsTemplateChanges: run.acceptsTemplateChanges))
     }
   }
 
@@ -18,7 +18,7 @@ extension AllocationMachine {
     if isDenied { templates[task]?.denied.insert(query) } else { templates[task]?.denied.remove(query) }
   }
 
-  mutating func followTemplates(
+  mutating func advanceTemplates(
     _ host: TaskHost, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
     for index in tasks.indices where tasks[index].phase != .waiting {
@@ -52,7 +52,9 @@ extension AllocationMachine {
         recordMissing(&state, of: index, at: now)
         recordGap(&state, of: index, at: now.instant)
         try limitWaiting(&state, of: index, at: now.instant)
-        if tasks[index].takesChanges { try applyChanges(&state, of: index, host, at: now, &effects, into: &out) }
+        if tasks[index].acceptsTemplateChanges {
+          try applyChanges(&state, of: index, host, at: now, &effects, into: &out)
+        }
         templates[name] = state
       } catch {
         dropTemplates(of: index, into: &out)
@@ -60,7 +62,7 @@ extension AllocationMachine {
         isChanged = true
       }
     }
-    for index in tasks.indices where tasks[index].state.hasFailed && tasks[index].takesChanges {
+    for index in tasks.indices where tasks[index].state.hasFailed && tasks[index].acceptsTemplateChanges {
       sendStop(index, into: &out)
     }
   }
@@ -102,7 +104,7 @@ extension AllocationMachine {
         }
       }
       if state.collectQueries() { haveQueriesChanged = true }
-      tasks[index].vault.want(state.queries, isComplete: !state.lacksData, rules.vault)
+      tasks[index].vault.setWantedSecrets(state.queries, isComplete: !state.lacksData, rules.vault)
       for (query, answer) in tasks[index].vault.answers { state.take(answer, to: query) }
     }
   }
@@ -155,7 +157,7 @@ extension AllocationMachine {
       let need = state.need.flatMap { need in
         [need.path, need.namespace].allSatisfy { tasks[index].redacted($0) == $0 } ? need : nil
       }
-      tasks[index].note(TaskEventType.template, "Missing: \(text)", need?.details ?? [:], at: now)
+      tasks[index].addEvent(TaskEventType.template, "Missing: \(text)", need?.details ?? [:], at: now)
       isChanged = true
     }
     state.notice = text
@@ -195,7 +197,7 @@ extension AllocationMachine {
       state.givesUpAt = nil
       return
     }
-    let due = state.givesUpAt ?? now + TaskTemplates.patienceAfterStop
+    let due = state.givesUpAt ?? now + TaskTemplates.poststopDataTimeout
     state.givesUpAt = due
     if now >= due { throw TaskFailure(.setup, "the allocation is stopped, and still missing: \(state.missingText)") }
   }
@@ -218,7 +220,7 @@ extension AllocationMachine {
       return (state.actsAt, state.isQueued) = (nil, false)
     }
     guard state.runningScripts == 0, mayWork() else { return }
-    let batch = state.list.inseparable(takeBatch(&state, of: index, at: now, &effects))
+    let batch = state.list.writableTogether(takeBatch(&state, of: index, at: now, &effects))
     guard !batch.isEmpty else { return }
     let meter = WorkMeter()
     let task = try TaskPreparation(self, tasks[index].task, host, meter)
@@ -231,7 +233,7 @@ extension AllocationMachine {
       state.list[position].change = nil
     }
     isChanged = true
-    tell(index, of: batch, &state, at: now, into: &out)
+    applyChangeMode(index, of: batch, &state, at: now, into: &out)
   }
 
   /// The positions of the templates that are written now.
@@ -242,8 +244,8 @@ extension AllocationMachine {
       state.list[position].change?.dueAt = nil
     }
     let list = state.list
-    let ripe = list.inseparable(
-      list.indices.filter { list[$0].change?.ripeAt ?? .distantFuture <= now.instant + TaskTemplates.closeness })
+    let ripe = list.writableTogether(
+      list.indices.filter { list[$0].change?.ripeAt ?? .distantFuture <= now.instant + TaskTemplates.coalescingWindow })
     let due = ripe.filter { list[$0].change?.dueAt == nil }
     let silent = due.filter { list[$0].action == .none }
     state.isQueued = false
@@ -279,7 +281,7 @@ extension AllocationMachine {
   }
 
   /// Applies the `change_mode` of the changed templates. A restart supersedes signals and scripts.
-  private mutating func tell(
+  private mutating func applyChangeMode(
     _ index: Int, of batch: [Int], _ state: inout TaskTemplates, at now: Moment, into out: inout [TaskDirective]
   ) {
     let name = tasks[index].task.name

@@ -129,7 +129,7 @@ struct TaskTemplate: Sendable {
     guard text != change?.text else { return }
     let limit = readsVault ? dueBy.map { max(.zero, $0 - now) } : nil
     let bounded = { (wait: Interval) in max(rules.boundMin, min(wait.bounded, rules.boundMax)) }
-    let usual = limit == nil ? rules.waitMin : min(rules.waitMin, TaskTemplates.closeness / 2)
+    let usual = limit == nil ? rules.waitMin : min(rules.waitMin, TaskTemplates.coalescingWindow / 2)
     let wanted = definition.origin == .template ? block.wait?.least.map(bounded) ?? usual : .zero
     let least = min(wanted, limit ?? wanted)
     let most = max(least, block.wait?.most.map(bounded) ?? rules.waitMax)

@@ -53,11 +53,11 @@ struct TaskTemplates: Sendable {
   var runningScripts = 0
 
   static let noticeDelay = Interval.seconds(3)
-  static let patienceAfterStop = Interval.minutes(1)
+  static let poststopDataTimeout = Interval.minutes(1)
   /// Without servers, a task restarts with the files that it had.
   static let refreshTimeout = Interval.seconds(10)
   /// Changes that are this close together count as one.
-  static let closeness = Interval.seconds(1)
+  static let coalescingWindow = Interval.seconds(1)
   static let countMax = 256
 
   init(_ run: TaskRun, _ rules: TemplateRules) throws(TaskFailure) {
@@ -104,9 +104,9 @@ struct TaskTemplates: Sendable {
   var lacksData: Bool { !missing.isEmpty }
   var awaitsFirstAnswers: Bool { missing.contains { answers[$0] == nil && errors[$0] == nil } }
 
-  func deadline(takesChanges: Bool) -> Instant? {
+  func deadline(acceptsTemplateChanges: Bool) -> Instant? {
     let due = earliest(earliest(earliest(noticeAt, gapDueAt), givesUpAt), stale.isEmpty ? nil : staleUntil)
-    guard takesChanges, runningScripts == 0 else { return due }
+    guard acceptsTemplateChanges, runningScripts == 0 else { return due }
     return list.reduce(earliest(due, isQueued ? nil : actsAt)) { earliest($0, $1.change?.dueAt) }
   }
 
@@ -163,10 +163,10 @@ extension JSONValue {
 extension [TaskTemplate] {
   /// The subset of `positions` that can be written now. A certificate and its key, or a user name and its password, are
   /// of no use apart, so changed files that read the same Vault secret wait for each other.
-  func inseparable(_ positions: [Int]) -> [Int] {
+  func writableTogether(_ positions: [Int]) -> [Int] {
     let chosen = Set(positions)
     let awaited = Set(indices.filter { self[$0].change != nil && !chosen.contains($0) }.flatMap { self[$0].queries })
     let rest = positions.filter { !self[$0].queries.contains { $0.isVault && awaited.contains($0) } }
-    return rest.count == positions.count ? rest : inseparable(rest)
+    return rest.count == positions.count ? rest : writableTogether(rest)
   }
 }

@@ -36,9 +36,9 @@ struct TemplateWatch: Sendable {
   static let spacing = Interval.milliseconds(100)
   /// Jobs get equal shares of the blocking calls. Their other watches poll, so that no watch is ever left out.
   static let blockingMax = 384
-  /// The limit on non-blocking calls in flight for all jobs. `briefOfJobMax` is the limit for one job.
-  static let briefMax = 96
-  static let briefOfJobMax = 16
+  /// The limit on non-blocking calls in flight for all jobs. `nonBlockingPerJobMax` is the limit for one job.
+  static let nonBlockingMax = 96
+  static let nonBlockingPerJobMax = 16
 
   /// A job polls at most a hundred times a second.
   static func pollInterval(watches: Int) -> Interval { max(.seconds(2), .milliseconds(10) * watches) }
@@ -118,7 +118,7 @@ struct TemplateWatches: Sendable {
       let isFirst = watch.query.index == 0 || key.query.kind == .identity
       let wasHeld = watch.isHeld
       watch.isBlocking = !isFirst && own.blocking < share && total.blocking < TemplateWatch.blockingMax
-      let hasRoom = own.brief < TemplateWatch.briefOfJobMax && total.brief < TemplateWatch.briefMax
+      let hasRoom = own.brief < TemplateWatch.nonBlockingPerJobMax && total.brief < TemplateWatch.nonBlockingMax
       // Register before the first service query, so that of two peers that start together, one finds the other.
       let awaitsOwn =
         isFirst && [.service, .services].contains(key.query.kind) && registering.contains(key.task.allocation)
@@ -170,7 +170,7 @@ struct TemplateWatches: Sendable {
 
   private func failTemplates(of task: TaskID, _ text: String, _ core: inout ClientCore) {
     core.allocations.change(task.allocation) { $0.templates[task.task]?.failure = text }
-    core.allocations.settlesAt = core.now
+    core.allocations.advancesAt = core.now
   }
 
   private func start(
@@ -258,7 +258,7 @@ struct TemplateWatches: Sendable {
       $0.offerLogin(result, to: key.query, of: key.task.task, at: now)
     }
     // Answers that arrive together are rendered together.
-    core.allocations.settlesAt = core.now
+    core.allocations.advancesAt = core.now
   }
 
   private static func decode(_ answer: Answer) throws(TaskFailure) -> DriverValue {

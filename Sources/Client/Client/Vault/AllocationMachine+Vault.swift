@@ -35,7 +35,7 @@ extension AllocationMachine {
   }
 
   /// Leases are renewed until the task is dead, also while it shuts down, and beyond that if it `keepsLeases`.
-  mutating func followVault(at now: Instant, _ effects: inout Effects, into out: inout [TaskDirective]) {
+  mutating func advanceVault(at now: Instant, _ effects: inout Effects, into out: inout [TaskDirective]) {
     for index in tasks.indices {
       if tasks[index].isDead {
         if keepsLeases(of: tasks[index]) { tasks[index].vault.retire() } else { tasks[index].vault = VaultSession() }
@@ -70,19 +70,19 @@ extension AllocationMachine {
   mutating func finishVault(
     _ call: UInt64, _ reply: VaultReply, of index: Int, at now: Moment, _ effects: inout Effects
   ) {
-    let news = tasks[index].vault.handle(reply, to: call, rules.vault, at: now, using: &effects.random)
+    let sessionUpdate = tasks[index].vault.handle(reply, to: call, rules.vault, at: now, using: &effects.random)
     let name = tasks[index].task.name
-    if let words = news.notice ?? news.failure {
+    if let words = sessionUpdate.notice ?? sessionUpdate.failure {
       let text = tasks[index].redacted(words)
-      if news.failure != nil, tasks[index].phase == .rendering {
+      if sessionUpdate.failure != nil, tasks[index].phase == .rendering {
         tasks[index].fail(text, at: now)
       } else if tasks[index].state.decodedEvents().last?.message != text {
-        tasks[index].note(TaskEventType.vault, text, ["message": text], at: now)
+        tasks[index].addEvent(TaskEventType.vault, text, ["message": text], at: now)
       }
     }
-    if news.isChanged || !tasks[index].unlogged.isEmpty { isChanged = true }
+    if sessionUpdate.isChanged || !tasks[index].unlogged.isEmpty { isChanged = true }
     guard var state = templates[name], !tasks[index].isDead else { return }
-    state.dueBy = earliest(state.dueBy, news.dueBy)
+    state.dueBy = earliest(state.dueBy, sessionUpdate.dueBy)
     for (query, answer) in tasks[index].vault.answers { state.take(answer, to: query) }
     templates[name] = state
   }

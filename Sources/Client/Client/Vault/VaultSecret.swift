@@ -46,7 +46,7 @@ struct VaultSecret: Hashable, Sendable {
   }
 
   /// The task has a new token. A certificate without a lease stays valid, so it is kept.
-  mutating func followToken(at now: Instant) {
+  mutating func handleNewToken(at now: Instant) {
     guard value == nil || isLeased || !query.isWrite else { return }
     isOutdated = value != nil
     if isLeased { lease = nil }

@@ -6,7 +6,7 @@ import Workload
 
 /// All that one task has from Vault: its token, and the secrets of its templates. Does no IO.
 ///
-/// Calling order: `want` whenever templates have been evaluated, `nextCalls` at `deadline`, `handle` for each reply.
+/// Calling order: `setWantedSecrets` whenever templates have been evaluated, `nextCalls` at `deadline`, `handle` for each reply.
 /// After the last two, `answers` may have changed.
 struct VaultSession: Hashable, Sendable {
   /// What a reply means for the task.
@@ -59,7 +59,7 @@ struct VaultSession: Hashable, Sendable {
 
   /// Sets the secrets to keep valid. A template that still lacks data may ask for more once it has that data, so
   /// secrets that `queries` omits are kept unless `isComplete`.
-  mutating func want(_ queries: Set<TemplateQuery>, isComplete: Bool, _ settings: VaultSettings) {
+  mutating func setWantedSecrets(_ queries: Set<TemplateQuery>, isComplete: Bool, _ settings: VaultSettings) {
     let keepsAll = !isComplete && secrets.count <= Self.keptMax
     secrets.removeAll { !queries.contains($0.query) && !(keepsAll && $0.value != nil) }
     let new = queries.filter { $0.isVault && $0 != Self.tokenQuery }.subtracting(secrets.map(\.query))
@@ -68,7 +68,7 @@ struct VaultSession: Hashable, Sendable {
 
   /// Asks for all secrets again, except for certificates without a lease.
   mutating func refetchSecrets(at now: Instant) {
-    for index in secrets.indices { secrets[index].followToken(at: now) }
+    for index in secrets.indices { secrets[index].handleNewToken(at: now) }
   }
 
   /// The task has finished, so nobody would get a replacement. Only what can still be renewed is kept. Call it again
@@ -109,15 +109,17 @@ struct VaultSession: Hashable, Sendable {
     let problem = secrets[index].handle(reply, at: now, using: &random)
     let secret = secrets[index]
     if reply.status == 403 { token?.check(at: now.instant) }
-    var news = SessionUpdate(isChanged: secret.value != before.value)
+    var sessionUpdate = SessionUpdate(isChanged: secret.value != before.value)
     if before.value != nil {
       // Half of the old secret's remaining lifetime is left for the task to restart in.
-      if news.isChanged { news.dueBy = before.endsAt.map { now.instant + max(.zero, $0 - now.wall) / 2 } }
-      news.notice = problem.map { "Vault: \(secret.query) keeps its last value, and is tried again: \($0)" }
+      if sessionUpdate.isChanged {
+        sessionUpdate.dueBy = before.endsAt.map { now.instant + max(.zero, $0 - now.wall) / 2 }
+      }
+      sessionUpdate.notice = problem.map { "Vault: \(secret.query) keeps its last value, and is tried again: \($0)" }
     } else if settings.attempts > 0, secret.refusals > settings.attempts {
-      news.failure = "Template failed: \(secret.query): \(secret.schedule.problem ?? "")"
+      sessionUpdate.failure = "Template failed: \(secret.query): \(secret.schedule.problem ?? "")"
     }
-    return news
+    return sessionUpdate
   }
 
   // MARK: Storing

@@ -35,7 +35,7 @@ struct VaultToken: Hashable, Sendable {
   private var identity: String?
   private var identityEndsAt = Instant.start
   /// The number of workload identities that have been discarded.
-  private var signings = 0
+  private var discardedIdentityCount = 0
   private var loggedInAt: Instant?
   /// The backoff between logins after revocations, since each new token may restart the task.
   private var pauses = Backoff(minimum: .seconds(1), maximum: .minutes(1))
@@ -43,7 +43,7 @@ struct VaultToken: Hashable, Sendable {
   /// How long an identity without `exp` is used. Vault accepts one for about three minutes.
   private static let identityLife = Interval.minutes(1)
   /// Login errors that are transient: Vault cannot fetch the servers' JWKS, or the clocks differ.
-  private static let passingReasons = ["signature", "keyset", "not yet valid", "expired", "in the future"]
+  private static let transientErrors = ["signature", "keyset", "not yet valid", "expired", "in the future"]
 
   init(_ block: VaultBlock, _ settings: VaultSettings) {
     loginPath = "auth/\(settings.authPath.pathParts.joined(separator: "/").percentEncoded(isPath: true))/login"
@@ -60,7 +60,7 @@ struct VaultToken: Hashable, Sendable {
   /// The query for the login JWT. It is always watched, so that a login needs no server. A new `choice` gets a new JWT.
   var identityQuery: TemplateQuery {
     var query = TemplateQuery(.identity, identityName)
-    query.choice = "login \(signings)"
+    query.choice = "login \(discardedIdentityCount)"
     return query
   }
 
@@ -141,14 +141,14 @@ struct VaultToken: Hashable, Sendable {
     let isNews = schedule.retry(after: reply, lease, at: now, using: &random)
     if reply.isRefusal {
       dropIdentity()
-      if secret == nil, !Self.passingReasons.contains(where: reply.problem.contains) { return .refused(reply.problem) }
+      if secret == nil, !Self.transientErrors.contains(where: reply.problem.contains) { return .refused(reply.problem) }
     }
     return isNews ? .delayed("cannot \(verb), and will keep trying: \(reply.problem)") : .nothing
   }
 
   private mutating func dropIdentity() {
     identity = nil
-    signings += 1
+    discardedIdentityCount += 1
   }
 }
 

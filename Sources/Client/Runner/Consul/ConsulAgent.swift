@@ -103,7 +103,7 @@ public final class ConsulAgent {
     }
   }
 
-  private static func reply(_ result: Result<HTTPResponse, EngineFailure>) -> ConsulMachine.Reply {
+  private static func reply(_ result: Result<HTTPResponse, HTTPRequestFailure>) -> ConsulMachine.Reply {
     switch result {
     case .failure(let failure): return .failure(status: 0, failure.text)
     case .success(let response) where response.status == 200: return .success(result.json ?? .null)

@@ -68,7 +68,7 @@ final class ConsulReader {
     }
   }
 
-  private func finish(_ path: String, _ result: Result<HTTPResponse, EngineFailure>) {
+  private func finish(_ path: String, _ result: Result<HTTPResponse, HTTPRequestFailure>) {
     guard let watch = watches[path] else { return }
     let answer = Self.answer(result, to: path)
     watch.index = 0
@@ -85,7 +85,7 @@ final class ConsulReader {
     for reader in watch.readers { reader.notify(answer) }
   }
 
-  static func answer(_ result: Result<HTTPResponse, EngineFailure>, to path: String) -> Answer {
+  static func answer(_ result: Result<HTTPResponse, HTTPRequestFailure>, to path: String) -> Answer {
     let problem: String
     switch result {
     case .failure(let failure): problem = "did not respond: \(failure.text)"

@@ -32,7 +32,7 @@ final class ContainerExitWatch {
 
   func close() {
     hasEnded = true
-    machine.leave()
+    machine.detach()
     request?.cancel()
     timer?.cancel()
   }
@@ -44,10 +44,10 @@ final class ContainerExitWatch {
       case .ask(.wait): ask(.wait, "POST", "wait?condition=not-running", within: nil)
       case .drainLogs: machine.handleLogsDrained()
       case .store(let exit):
-        record.note(standbyExit: exit)
+        record.save(standbyExit: exit)
         close()
       case .ask, .end: close()
-      case .prepare, .followLogs, .followLocalLogs, .checkLogs, .watchProcess, .watchFirewall, .noteVolumes, .report:
+      case .prepare, .followLogs, .followLocalLogs, .checkLogs, .watchProcess, .watchFirewall, .recordVolumes, .report:
         break
       }
     }

@@ -39,7 +39,7 @@ struct ContainerMachine {
     /// Watch the firewall rules of the running container, which is in one of the engine's networks.
     case watchFirewall(EngineRules.FirewallRequirement)
     /// Record the names of the container's volumes for garbage collection.
-    case noteVolumes([String])
+    case recordVolumes([String])
     /// Copy the remaining output, then call `handleLogsDrained`.
     case drainLogs
     /// Write the exit to the run's record, then call `handleExitStored`.
@@ -114,7 +114,7 @@ struct ContainerMachine {
   /// The wait for the exit code has timed out, but the task must not end without the code.
   private var isAwaitingExitCode = false
   /// The last request failed without revealing the container's state.
-  private var isEngineAway = false
+  private var isEngineUnreachable = false
   /// The exit was decided without the engine, which is therefore not asked to remove the container either.
   private var hasGivenUp = false
   /// The exit to report if the container of an earlier agent has been removed, as by `docker container prune`.
@@ -124,7 +124,7 @@ struct ContainerMachine {
   private static let attemptsMax = 6
   /// The timeouts for the engine to report on a container that has exited. A restarting engine still knows the exit
   /// code, an engine that boots with the agent takes longer, and an engine that has returned no error may only be busy.
-  private static let patience = (
+  private static let exitTimeouts = (
     withCode: Interval.seconds(2), away: Interval.seconds(10), atRecovery: Interval.seconds(30),
     silent: Interval.minutes(1)
   )
@@ -155,10 +155,10 @@ struct ContainerMachine {
   private var givesUpAt: Instant? {
     guard let endedAt else { return nil }
     switch state {
-    case .inspecting: return endedAt + (isEngineAway ? Self.patience.withCode : Self.patience.silent)
+    case .inspecting: return endedAt + (isEngineUnreachable ? Self.exitTimeouts.withCode : Self.exitTimeouts.silent)
     case _ where isAwaitingExitCode && stop == nil: return nil
-    case .running: return endedAt + (isEngineAway ? Self.patience.away : Self.patience.silent)
-    case .recovering: return endedAt + (isEngineAway ? Self.patience.atRecovery : Self.patience.silent)
+    case .running: return endedAt + (isEngineUnreachable ? Self.exitTimeouts.away : Self.exitTimeouts.silent)
+    case .recovering: return endedAt + (isEngineUnreachable ? Self.exitTimeouts.atRecovery : Self.exitTimeouts.silent)
     case .preparing, .creating, .clearing, .locating, .starting, .verifying, .describing, .draining, .storing,
       .removing, .ended:
       return nil
@@ -193,7 +193,7 @@ struct ContainerMachine {
   mutating func signal(_ name: String) { if isRunning { directives.append(.ask(.signal(name))) } }
 
   /// The agent is shutting down: nothing more is done.
-  mutating func leave() {
+  mutating func detach() {
     state = .ended
     pausedUntil = nil
     directives = []
@@ -249,7 +249,7 @@ struct ContainerMachine {
   }
 
   /// `answer` is the body of the response; null if it has none.
-  mutating func handle(_ answer: Result<JSONValue, EngineFailure>, to call: Call, at now: Instant) {
+  mutating func handle(_ answer: Result<JSONValue, HTTPRequestFailure>, to call: Call, at now: Instant) {
     switch (call, answer) {
     // `wait` and `reinspect` race each other, and the later response is ignored.
     case (.wait, _) where !isRunning, (.reinspect, _) where !isRunning: break
@@ -257,7 +257,7 @@ struct ContainerMachine {
       enter(.draining(exit(code: body["State"]?["ExitCode"]?.integer.map { Int($0) }, describedBy: body)))
     case (.reinspect, _): reinspectsAt = now + Self.reinspectionPause
     case (.create, _), (.start, _), (.inspect, _), (.wait, _), (.remove, _):
-      isEngineAway = false
+      isEngineUnreachable = false
       switch answer {
       case .success(let body): succeeded(body, at: now)
       case .failure(let failure): failed(failure, at: now)
@@ -318,7 +318,7 @@ struct ContainerMachine {
     }
   }
 
-  private mutating func failed(_ failure: EngineFailure, at now: Instant) {
+  private mutating func failed(_ failure: HTTPRequestFailure, at now: Instant) {
     let isGone = failure.status == 404
     switch state {
     case .creating(let attempt) where attempt < Self.attemptsMax && failure.status == 409:
@@ -326,8 +326,8 @@ struct ContainerMachine {
     case .creating(let attempt) where attempt < Self.attemptsMax && failure.isTransient:
       retry(.creating(attempt: attempt + 1), after: attempt, at: now)
     case .creating(let attempt):
-      let mayPass = failure.isTransient || isGone || failure.text.contains("Duplicate mount point")
-      let refusal = TaskFailure(.driver, "failed to create container: \(failure.text)", isFinal: !mayPass)
+      let isRetryable = failure.isTransient || isGone || failure.text.contains("Duplicate mount point")
+      let refusal = TaskFailure(.driver, "failed to create container: \(failure.text)", isFinal: !isRetryable)
       // For a name conflict Docker responds with 409, but Podman 4.3.1 and 5.8.2 with 500, as for most errors.
       guard isPodman, failure.status == 500, attempt < Self.attemptsMax else { return handleFailure(refusal) }
       enter(.clearing(attempt: attempt, refusal: refusal))
@@ -380,7 +380,7 @@ struct ContainerMachine {
 
   private mutating func awaitEngine(until time: Instant) {
     pausedUntil = time
-    isEngineAway = true
+    isEngineUnreachable = true
   }
 
   /// Handles the timeout for the engine to report the exit. The container is left to `DockerGarbageCollector` or to the
@@ -431,7 +431,7 @@ struct ContainerMachine {
       directives.append(.watchFirewall(need))
     }
     let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
-    if !volumes.isEmpty { directives.append(.noteVolumes(volumes.compactMap { $0["Name"]?.string })) }
+    if !volumes.isEmpty { directives.append(.recordVolumes(volumes.compactMap { $0["Name"]?.string })) }
     enter(.running)
     beginStop(at: now)
   }

@@ -35,7 +35,7 @@ final class ContainerProcessWatch {
   private var timer: DelayedCall?
 
   /// The polling interval on a host that provides no pidfd for the process.
-  private static let pollPause = Interval.seconds(2)
+  private static let pollInterval = Interval.seconds(2)
 
   /// `ended` may be called at once.
   init(_ process: ContainerProcess, on loop: Loop, ended: @escaping () -> Void) {
@@ -53,6 +53,6 @@ final class ContainerProcessWatch {
 
   private func poll() {
     guard process.isAlive else { return ended() }
-    timer = DelayedCall(on: loop, after: Self.pollPause) { [weak self] in self?.poll() }
+    timer = DelayedCall(on: loop, after: Self.pollInterval) { [weak self] in self?.poll() }
   }
 }

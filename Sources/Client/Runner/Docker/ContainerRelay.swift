@@ -26,8 +26,8 @@ public struct ContainerRelay {
     signal(SIGPIPE, SIG_IGN)
     // Closing the terminal sends SIGHUP.
     signal(SIGHUP, SIG_IGN)
-    do throws(EngineFailure) {
-      guard arguments.count > 3 else { throw EngineFailure(status: 0, text: "\(word) is for internal use only") }
+    do throws(HTTPRequestFailure) {
+      guard arguments.count > 3 else { throw HTTPRequestFailure(status: 0, text: "\(word) is for internal use only") }
       return try ContainerRelay(socket: arguments[0], hasTerminal: arguments[2] == "true")
         .execute(Array(arguments[3...]), in: arguments[1])
     } catch {
@@ -36,7 +36,7 @@ public struct ContainerRelay {
     }
   }
 
-  private func execute(_ words: [String], in container: String) throws(EngineFailure) -> Int32 {
+  private func execute(_ words: [String], in container: String) throws(HTTPRequestFailure) -> Int32 {
     let body: JSONValue = [
       "AttachStdin": true, "AttachStdout": true, "AttachStderr": true, "Tty": .bool(hasTerminal),
       "Cmd": .array(words.map(JSONValue.string)),
@@ -53,7 +53,7 @@ public struct ContainerRelay {
     }
     let status = String(decoding: head.prefix { $0 != 0x0D }, as: UTF8.self)
     guard status.contains(" 101") || status.contains(" 200") else {
-      throw EngineFailure(status: 0, text: "the engine failed to start the command: \(status)")
+      throw HTTPRequestFailure(status: 0, text: "the engine failed to start the command: \(status)")
     }
     relay(stream, path)
     var pause: Int32 = 0
@@ -77,7 +77,7 @@ public struct ContainerRelay {
   }
 
   /// The engine's PIDs may be from another PID namespace, so only processes in the container's cgroup are killed.
-  private func kill(_ path: String, in container: String) throws(EngineFailure) {
+  private func kill(_ path: String, in container: String) throws(HTTPRequestFailure) {
     for _ in 0..<Self.killAttemptsMax {
       let state = try ask("GET", path + "/json")
       let id = state?["Pid"]?.integer.flatMap { Int32(exactly: $0) } ?? 0
@@ -155,23 +155,26 @@ public struct ContainerRelay {
     _ = try? ask("POST", "\(path)/resize?\(query)")
   }
 
-  private func ask(_ method: String, _ path: String, _ body: JSONValue? = .none) throws(EngineFailure) -> JSONValue? {
+  private func ask(_ method: String, _ path: String, _ body: JSONValue? = .none) throws(HTTPRequestFailure)
+    -> JSONValue?
+  {
     let stream = try send(method, path, body, headers: [HTTPHeader("Connection", "close")])
     defer { close(stream) }
     var parser = HTTPClient()
     while true {
       let piece = Self.read(stream)
       var offset = 0
-      guard !piece.isEmpty else { throw EngineFailure(status: 0, text: "no valid response from the engine") }
+      guard !piece.isEmpty else { throw HTTPRequestFailure(status: 0, text: "no valid response from the engine") }
       guard let response = try? parser.parse(piece.bytes, from: &offset) else { continue }
       let answer = EndpointRequest.json(response.body)
       guard response.status >= 400 else { return answer }
-      throw EngineFailure(
+      throw HTTPRequestFailure(
         status: response.status, text: "Error response from daemon: \(answer?["message"]?.string ?? "")")
     }
   }
 
-  private func send(_ method: String, _ path: String, _ body: JSONValue?, headers: [HTTPHeader]) throws(EngineFailure)
+  private func send(_ method: String, _ path: String, _ body: JSONValue?, headers: [HTTPHeader])
+    throws(HTTPRequestFailure)
     -> Int32
   {
     let stream = Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0)
@@ -189,7 +192,7 @@ public struct ContainerRelay {
       method, path, host: "docker", headers: headers + [HTTPHeader("Content-Type", "application/json")],
       body: body?.serialized ?? [])
     guard code == 0, FileBytes.write(request, to: stream) else {
-      throw EngineFailure(status: 0, text: "\(socket): \(TaskDirectory.reason)")
+      throw HTTPRequestFailure(status: 0, text: "\(socket): \(TaskDirectory.reason)")
     }
     return stream
   }

@@ -5,14 +5,14 @@ import Workload
 
 /// What containers see of the host, and what they may do to it.
 extension ContainerRequest {
-  func addFiles(to host: inout Members) throws(TaskFailure) {
+  func addFiles(to host: inout SparseJSONObject) throws(TaskFailure) {
     var binds = [
       "\(directory.allocation)/alloc:/alloc", "\(directory.task)/local:/local", "\(directory.task)/secrets:/secrets",
       "\(directory.allocation)/alloc/logs:/alloc/logs:ro",
     ]
     if !config.volumeDriver.isEmpty {
       guard settings.allowsVolumes else {
-        throw .withoutConsent(
+        throw .notAllowedByOperator(
           "volumes are not enabled; cannot use volume driver \"\(config.volumeDriver)\"", key: "volume_driver")
       }
       host.add("VolumeDriver", config.volumeDriver)
@@ -25,7 +25,7 @@ extension ContainerRequest {
       binds = binds.map { "\($0)\($0.fields(separatedBy: ":").count > 2 ? "," : ":")\(settings.selinuxLabel)" }
     }
     host.add("Binds", binds)
-    if !settings.allowsVolumes { try requireUsualTargets() }
+    if !settings.allowsVolumes { try requireAllowedMountTargets() }
     var mounts: [JSONValue] = []
     for mount in config.mounts {
       let entry = try self.mount(mount)
@@ -48,13 +48,13 @@ extension ContainerRequest {
     host.add("Devices", devices)
   }
 
-  private func requireUsualTargets() throws(TaskFailure) {
+  private func requireAllowedMountTargets() throws(TaskFailure) {
     let isUnusual = { (target: String) in !AllowedValues.has(mountTarget: target, isPodman: isPodman) }
     let own =
       config.volumes.map { (key: "volumes", target: $0.fields(separatedBy: ":")[1]) }
       + config.mounts.filter { $0.type == "bind" }.map { (key: "mount", target: $0.target) }
     for (key, target) in own where isUnusual(target) {
-      throw .withoutConsent("the target \(target.quoted) is not allowed", key: key)
+      throw .notAllowedByOperator("the target \(target.quoted) is not allowed", key: key)
     }
     // The operator may offer the host's own `/sys`, for example.
     for mount in specification.mounts
@@ -70,7 +70,7 @@ extension ContainerRequest {
 
   /// Podman 4.3.1 writes the fields of a mount as a line of comma-separated values and reads that again, so a path
   /// could inject fields of its own. `body` is the finished request, since many keys and names end up in paths.
-  func requirePlainMounts(in body: JSONValue) throws(TaskFailure) {
+  func rejectSeparatorsInMounts(in body: JSONValue) throws(TaskFailure) {
     guard isPodman else { return }
     for mount in body["HostConfig"]?["Mounts"]?.array ?? [] {
       for path in [mount["Source"]?.string, mount["Target"]?.string].compactMap(\.self)
@@ -105,7 +105,7 @@ extension ContainerRequest {
       wanted.append(DockerConfig.Mount(source: volume.fields(separatedBy: ":")[0], driver: config.volumeDriver))
     }
     return wanted.map { mount in
-      var body = Members()
+      var body = SparseJSONObject()
       body.add("Name", mount.source)
       body.add("Driver", mount.driver)
       body.add("DriverOpts", mount.driverOptions)
@@ -121,12 +121,12 @@ extension ContainerRequest {
     let taken = targets.compactMap { $0.path(below: volume.destination) }.filter { !$0.isEmpty }
     let shown = inner.shown.filter { path in !taken.contains { path.path(below: $0) != nil } }
     return ([""] + shown).map { path in
-      var result = Members()
+      var result = SparseJSONObject()
       result.add("Type", "bind")
       result.add("Source", path.isEmpty ? volume.source : "\(volume.source)/\(path)".canonicalPath)
       result.add("Target", path.isEmpty ? volume.destination : "\(volume.destination)/\(path)".canonicalPath)
       result.add("ReadOnly", volume.isReadOnly)
-      var options = Members()
+      var options = SparseJSONObject()
       options.add("NonRecursive", inner.exist)
       options.add("Propagation", volume.propagation)
       result.add("BindOptions", options.object)
@@ -143,7 +143,7 @@ extension ContainerRequest {
     // With a volume driver, the source is a volume name.
     if !config.volumeDriver.isEmpty { return "\(parts[0].canonicalPath):\(parts[1])\(options)" }
     guard let path = path(parts[0]) else {
-      throw .withoutConsent("volumes are not enabled; cannot mount host path: \"\(volume)\"", key: "volumes")
+      throw .notAllowedByOperator("volumes are not enabled; cannot mount host path: \"\(volume)\"", key: "volumes")
     }
     return "\(path):\(parts[1])\(options)"
   }
@@ -156,15 +156,16 @@ extension ContainerRequest {
   }
 
   private func mount(_ mount: DockerConfig.Mount) throws(TaskFailure) -> JSONValue {
-    var result = Members()
+    var result = SparseJSONObject()
     result.add("Type", mount.type)
     result.add("Target", mount.target)
     result.add("ReadOnly", mount.isReadOnly)
-    var options = Members()
+    var options = SparseJSONObject()
     switch mount.type {
     case "bind":
       guard let path = path(mount.source) else {
-        throw .withoutConsent("volumes are not enabled; cannot mount host path: \"\(mount.source)\"", key: "mount")
+        throw .notAllowedByOperator(
+          "volumes are not enabled; cannot mount host path: \"\(mount.source)\"", key: "mount")
       }
       result.add("Source", path)
       options.add("Propagation", mount.propagation)
@@ -176,12 +177,12 @@ extension ContainerRequest {
       result.object["TmpfsOptions"] = .object(options.object)
     case "volume":
       guard settings.allowsVolumes else {
-        throw .withoutConsent("volumes are not enabled; cannot mount volume: \"\(mount.source)\"", key: "mount")
+        throw .notAllowedByOperator("volumes are not enabled; cannot mount volume: \"\(mount.source)\"", key: "mount")
       }
       result.add("Source", mount.source)
       options.add("NoCopy", mount.isNotCopied)
       options.add("Labels", mount.labels)
-      var driver = Members()
+      var driver = SparseJSONObject()
       driver.add("Name", mount.driver)
       driver.add("Options", mount.driverOptions)
       options.add("DriverConfig", driver.object)
@@ -210,10 +211,10 @@ extension ContainerRequest {
 
   // MARK: Privileges
 
-  func addSecurity(to host: inout Members) throws(TaskFailure) {
+  func addSecurity(to host: inout SparseJSONObject) throws(TaskFailure) {
     if config.flags.contains("privileged") {
       guard settings.allowsPrivileged else {
-        throw .withoutConsent("Docker privileged mode is disabled on this Nomad agent", key: "privileged")
+        throw .notAllowedByOperator("Docker privileged mode is disabled on this Nomad agent", key: "privileged")
       }
       host.add("Privileged", true)
     }
@@ -222,12 +223,12 @@ extension ContainerRequest {
     ] {
       guard let mode = config.texts[key], !mode.isEmpty else { continue }
       guard settings.allowsPrivileged || settings.allows(mode: mode, of: String(key.dropLast("_mode".count))) else {
-        throw .withoutConsent("cannot apply \"\(key)\" configuration", key: key)
+        throw .notAllowedByOperator("cannot apply \"\(key)\" configuration", key: key)
       }
       host.add(field, mode)
     }
     if let runtime = config.texts["runtime"], !runtime.isEmpty, !settings.allowedRuntimes.contains(runtime) {
-      throw .withoutConsent("requested runtime \"\(runtime)\" is not allowed", key: "runtime")
+      throw .notAllowedByOperator("requested runtime \"\(runtime)\" is not allowed", key: "runtime")
     }
     // Podman 4.3.1 and 5.8.2 would silently use their default runtime, although the job may rely on a sandbox.
     if isPodman, let runtime = config.texts["runtime"], !["", "runc", "crun"].contains(runtime) {
@@ -246,7 +247,7 @@ extension ContainerRequest {
     host.add("SecurityOpt", options)
   }
 
-  private func addCapabilities(to host: inout Members) throws(TaskFailure) {
+  private func addCapabilities(to host: inout SparseJSONObject) throws(TaskFailure) {
     let plain = DockerSettings.plainName(ofCapability:)
     let allowed = settings.allowedCapabilities
     let added = config.capabilitiesAdded.map(plain)
@@ -255,7 +256,7 @@ extension ContainerRequest {
     let permitted = isOpen ? DockerSettings.capabilities + ["all"] : allowed
     let refused = wanted.filter { !permitted.contains($0) }.sorted()
     guard refused.isEmpty else {
-      throw .withoutConsent(
+      throw .notAllowedByOperator(
         "driver does not allow the following capabilities: \(refused.joined(separator: ", "))", key: "cap_add")
     }
     var dropped = config.capabilitiesDropped.map(plain)

@@ -35,7 +35,7 @@ extension ContainerRequest {
   // MARK: Name servers
 
   /// The DNS settings in the task's `config`.
-  private var askedResolver: ResolverSettings {
+  private var requestedResolver: ResolverSettings {
     var asked = ResolverSettings()
     asked.servers = config.dnsServers.filter { IPAddress($0) != nil }
     asked.searches = config.dnsSearches
@@ -45,7 +45,7 @@ extension ContainerRequest {
 
   /// The names of the `dns_*` keys that the task sets.
   var resolverKeys: [String] {
-    let asked = askedResolver
+    let asked = requestedResolver
     let lists = [
       ("dns_servers", asked.servers), ("dns_search_domains", asked.searches), ("dns_options", asked.options),
     ]
@@ -64,7 +64,7 @@ extension ContainerRequest {
   /// The task's DNS settings, completed from the host's; nil if no `resolv.conf` needs to be generated from them.
   private var ownResolver: ResolverSettings? {
     guard needsOwnResolver, !hasOwnMount(at: HostResolver.path) else { return nil }
-    return askedResolver.completed(by: HostResolver.forOtherNetworks())
+    return requestedResolver.completed(by: HostResolver.forOtherNetworks())
   }
 
   func resolverFile() -> TaskSpecification.File? {

@@ -37,7 +37,7 @@ extension ContainerRequest {
   func dropsLogTag(for driver: String?) -> Bool { isPodman && driver != "journald" }
 
   /// Must be called after `addFiles`.
-  func adaptMountsToPodman(_ host: inout Members) throws(TaskFailure) {
+  func adaptMountsToPodman(_ host: inout SparseJSONObject) throws(TaskFailure) {
     guard isPodman else { return }
     try requireSources()
     // On Podman, an entry of `Binds` includes the submounts of its source and an entry of `Mounts` does not. On Docker,

@@ -18,7 +18,7 @@ struct ContainerRequest {
   /// The major version; nil for Docker.
   var podmanVersion: Int?
   /// Whether the agent can keep and read the log files in the `DockerStore`.
-  var reachesStore = false
+  var canAccessDockerStore = false
   /// The image's `USER`; empty if it has none.
   var imageUser = ""
   /// Whether the engine is a Podman whose containers should get the `PingSysctl`.
@@ -45,7 +45,7 @@ struct ContainerRequest {
 
   /// Empty fields are omitted, which the engine treats the same way.
   func body() throws(TaskFailure) -> JSONValue {
-    var body = Members()
+    var body = SparseJSONObject()
     body.add("Image", image)
     body.add("Cmd", try command())
     if let entrypoint { body.object["Entrypoint"] = .array(entrypoint.map { .string($0) }) }
@@ -68,13 +68,13 @@ struct ContainerRequest {
     if config.hasNoHealthCheck { body.object["Healthcheck"] = ["Test": ["NONE"]] }
     let ports = groupNetwork == nil ? try publishedPorts() : []
     body.add("ExposedPorts", JSONObject(members: ports.map { .init(name: $0.name, value: [:]) }))
-    var host = Members()
+    var host = SparseJSONObject()
     host.add("PortBindings", JSONObject(members: ports.map { .init(name: $0.name, value: .array($0.value)) }))
     try addLimits(to: &host)
     try addFiles(to: &host)
     try adaptMountsToPodman(&host)
     try addSecurity(to: &host)
-    try addRest(to: &host)
+    try addOtherSettings(to: &host)
     body.object["HostConfig"] = .object(host.object)
     if let network = try endpoint() { body.object["NetworkingConfig"] = ["EndpointsConfig": .object(network)] }
     return .object(body.object)
@@ -149,13 +149,13 @@ struct ContainerRequest {
         throw TaskFailure(.driver, "failed to parse mac_address \"\(text)\": address \(text): invalid MAC address")
       }
     }
-    var endpoint = Members()
+    var endpoint = SparseJSONObject()
     endpoint.add("MacAddress", config.texts["mac_address"]?.lowercased())
     // In a group's network Docker 20.10.24 ignores these keys, and Podman 4.3.1 and 5.8.2 reject them. An event names
     // them.
     if groupNetwork == nil {
       endpoint.add("Aliases", config.networkAliases)
-      var addresses = Members()
+      var addresses = SparseJSONObject()
       addresses.add("IPv4Address", config.texts["ipv4_address"])
       addresses.add("IPv6Address", config.texts["ipv6_address"])
       endpoint.add("IPAMConfig", addresses.object)
@@ -166,7 +166,7 @@ struct ContainerRequest {
 
   // MARK: Limits
 
-  private func addLimits(to host: inout Members) throws(TaskFailure) {
+  private func addLimits(to host: inout SparseJSONObject) throws(TaskFailure) {
     host.add("CpuShares", max(2, specification.cpu))
     host.add("CpusetCpus", try cores().coreList)
     let reserved = specification.memoryMB << 20
@@ -251,7 +251,7 @@ struct ContainerRequest {
 
   // MARK: Other settings
 
-  private func addRest(to host: inout Members) throws(TaskFailure) {
+  private func addOtherSettings(to host: inout SparseJSONObject) throws(TaskFailure) {
     host.add("NetworkMode", networkMode)
     if !hasResolver {
       // Invalid addresses are skipped, as in Nomad: see the case `dns-server-bad` in Tests/Runner/Corpus/docker.jsonl.
@@ -310,7 +310,7 @@ struct ContainerRequest {
     if dropsLogCompression { options["compress"] = "false" }
     // Docker's `json-file` replaces invalid UTF-8. It is still the better driver to read through the API, where
     // 20.10.24 drops the newline after a line of 16 KB or more from a `local` log.
-    if isDefault, settings.logOptions == nil, isCollected, reachesStore, !isPodman {
+    if isDefault, settings.logOptions == nil, isCollected, canAccessDockerStore, !isPodman {
       type = "local"
       options["compress"] = "false"
     }
@@ -319,12 +319,12 @@ struct ContainerRequest {
       options["max-file"] = "2"
     }
     if dropsLogTag(for: type) { options["tag"] = nil }
-    return ["Type": .string(type), "Config": .object(Members.object(options))]
+    return ["Type": .string(type), "Config": .object(SparseJSONObject.object(options))]
   }
 }
 
 /// A JSON object that omits empty values.
-struct Members {
+struct SparseJSONObject {
   var object = JSONObject()
 
   static func object(_ map: NameMap<String>) -> JSONObject {

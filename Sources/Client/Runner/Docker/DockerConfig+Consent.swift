@@ -6,7 +6,7 @@ import Workload
 /// that Nomad also guards are checked in `ContainerRequest`, where the errors begin with Nomad's message.
 extension DockerConfig {
   /// Rejects values that the operator has not allowed. This check runs before any host file is read for the task.
-  func requireConsent(of settings: DockerSettings, in directory: TaskDirectory, of allocation: AllocationID)
+  func requireOperatorOptIn(of settings: DockerSettings, in directory: TaskDirectory, of allocation: AllocationID)
     throws(TaskFailure)
   {
     if !settings.allowsVolumes { try refuseHostFiles(in: directory, settings) }
@@ -14,7 +14,7 @@ extension DockerConfig {
     guard !settings.allowsPrivileged else { return }
     for device in devices where !device.hostPath.isEmpty {
       guard Self.isAllowed(device: device.hostPath, settings) else {
-        throw .withoutConsent("the device \(device.hostPath.quoted) is not allowed", key: "devices")
+        throw .notAllowedByOperator("the device \(device.hostPath.quoted) is not allowed", key: "devices")
       }
       let target = device.containerPath
       guard target.isEmpty || target == device.hostPath || AllowedValues.has(deviceTarget: target) else {
@@ -28,55 +28,54 @@ extension DockerConfig {
     where !AllowedValues.securityOptions.contains(option)
       && !DockerSettings.matches(option, settings.allowedSecurityOptions)
     {
-      throw .withoutConsent("the security option \(option.quoted) is not allowed", key: "security_opt")
+      throw .notAllowedByOperator("the security option \(option.quoted) is not allowed", key: "security_opt")
     }
     if let score = numbers["oom_score_adj"], score < 0 {
-      throw .withoutConsent("the score \(score) is not allowed", key: "oom_score_adj")
+      throw .notAllowedByOperator("the score \(score) is not allowed", key: "oom_score_adj")
     }
     for (name, text) in limits where !AllowedValues.has(limit: name, text) {
-      throw .withoutConsent("the limit \(name.quoted) is not allowed", key: "ulimit")
+      throw .notAllowedByOperator("the limit \(name.quoted) is not allowed", key: "ulimit")
     }
     for name in sysctls.names where !AllowedValues.has(sysctl: name, mode: { texts[$0] ?? "" }) {
       let place = AllowedValues.has(sysctl: name, mode: { _ in "" }) ? " in a namespace that may be the host's" : ""
-      throw .withoutConsent("the parameter \(name.quoted) is not allowed\(place)", key: "sysctl")
+      throw .notAllowedByOperator("the parameter \(name.quoted) is not allowed\(place)", key: "sysctl")
     }
     for name in groups where !AllowedValues.has(group: name) {
-      throw .withoutConsent("the group \(name.quoted) is not allowed", key: "group_add")
+      throw .notAllowedByOperator("the group \(name.quoted) is not allowed", key: "group_add")
     }
-    try requireConsentToNamespaces(of: settings, in: allocation)
+    try requireNamespaceOptIn(of: settings, in: allocation)
   }
 
-  private func requireConsentToNamespaces(of settings: DockerSettings, in allocation: AllocationID) throws(TaskFailure)
-  {
+  private func requireNamespaceOptIn(of settings: DockerSettings, in allocation: AllocationID) throws(TaskFailure) {
     if let mode = texts["cgroupns"], !["", "private"].contains(mode), !settings.allows(mode: mode, of: "cgroupns") {
-      throw .withoutConsent("the control groups of \(mode.quoted) are not allowed", key: "cgroupns")
+      throw .notAllowedByOperator("the control groups of \(mode.quoted) are not allowed", key: "cgroupns")
     }
     if let mode = texts["network_mode"], !AllowedValues.has(networkMode: mode, in: "\(allocation)"),
       !settings.allows(mode: mode, of: "network")
     {
-      throw .withoutConsent("the network \(mode.quoted) is not allowed", key: "network_mode")
+      throw .notAllowedByOperator("the network \(mode.quoted) is not allowed", key: "network_mode")
     }
     // A container that takes another container's MAC address receives its packets from the bridge. No engine prevents
     // this.
     if let address = texts["mac_address"], !address.isEmpty,
       !settings.allowedCapabilities.contains(where: ["all", "net_admin"].contains)
     {
-      throw .withoutConsent("the address \(address.quoted) is not allowed", key: "mac_address")
+      throw .notAllowedByOperator("the address \(address.quoted) is not allowed", key: "mac_address")
     }
   }
 
   private func refuseHostFiles(in directory: TaskDirectory, _ settings: DockerSettings) throws(TaskFailure) {
     if hostArchive.isAbsolutePath, AllocationPath(host: hostArchive, allocation: directory.allocation) == nil {
-      throw .withoutConsent("the archive \(hostArchive.quoted) is not allowed", key: "image", driver: "podman")
+      throw .notAllowedByOperator("the archive \(hostArchive.quoted) is not allowed", key: "image", driver: "podman")
     }
     if let logType, !AllowedValues.logDrivers.contains(logType) {
-      throw .withoutConsent("the log driver \(logType.quoted) is not allowed", key: "logging")
+      throw .notAllowedByOperator("the log driver \(logType.quoted) is not allowed", key: "logging")
     }
     for (name, value) in logOptions where !AllowedValues.has(logOption: name, value) {
-      throw .withoutConsent("the option \(name.quoted) is not allowed", key: "logging")
+      throw .notAllowedByOperator("the option \(name.quoted) is not allowed", key: "logging")
     }
     for name in storageOptions.names where !AllowedValues.storageOptions.contains(name) {
-      throw .withoutConsent("the option \(name.quoted) is not allowed", key: "storage_opt")
+      throw .notAllowedByOperator("the option \(name.quoted) is not allowed", key: "storage_opt")
     }
     // With SELinux, `z` and `Z` have the engine label a whole tree by paths. `selinuxlabel` is consent to that.
     let mayRelabel = !settings.hasSELinux || !settings.selinuxLabel.isEmpty
@@ -84,14 +83,14 @@ extension DockerConfig {
     for volume in volumes {
       let options = volume.fields(separatedBy: ":").dropFirst(2).flatMap { $0.fields(separatedBy: ",") }
       guard let unusual = options.first(where: { !usual.contains($0) }) else { continue }
-      throw .withoutConsent("the option \(unusual.quoted) is not allowed", key: "volumes")
+      throw .notAllowedByOperator("the option \(unusual.quoted) is not allowed", key: "volumes")
     }
     // Engines write the fields of a mount with commas between them.
     for text in mounts.flatMap({ [$0.source, $0.target, $0.propagation] }) where text.utf8.contains(UInt8(ascii: ",")) {
-      throw .withoutConsent("the comma in \(text.quoted) is not allowed", key: "mount")
+      throw .notAllowedByOperator("the comma in \(text.quoted) is not allowed", key: "mount")
     }
     for mount in mounts where !AllowedValues.propagations.contains(mount.propagation) {
-      throw .withoutConsent("the propagation \(mount.propagation.quoted) is not allowed", key: "mount")
+      throw .notAllowedByOperator("the propagation \(mount.propagation.quoted) is not allowed", key: "mount")
     }
   }
 
@@ -100,7 +99,7 @@ extension DockerConfig {
     let parts = path.pathParts
     guard !parts.contains(".."), !path.utf8.contains(where: { $0 < 0x20 }) else { return false }
     if DockerSettings.matches(path, settings.allowedDevices) { return true }
-    guard path.isAbsolutePath, parts.count == 2, parts.first == "dev", let target = FoundFile(onHost: path)?.place
+    guard path.isAbsolutePath, parts.count == 2, parts.first == "dev", let target = OpenedFile(onHost: path)?.place
     else { return false }
     return DockerSettings.matches(target, settings.allowedDevices)
   }
@@ -108,7 +107,7 @@ extension DockerConfig {
 
 extension DockerSettings {
   /// Refuses a `volume_mount` through which a container's other mounts would cover files of the host.
-  func requireConsent(to mounts: [TaskMount]) throws(TaskFailure) {
+  func requireOperatorOptIn(to mounts: [TaskMount]) throws(TaskFailure) {
     guard !allowsVolumes else { return }
     for mount in mounts where !AllowedValues.propagations.contains(mount.propagation) {
       throw TaskFailure(

@@ -4,7 +4,7 @@ import HTTP
 import Reactor
 
 /// Why an engine request failed.
-struct EngineFailure: Error {
+struct HTTPRequestFailure: Error {
   /// The HTTP status; 0 if there was no response.
   var status: Int
   var text: String
@@ -38,7 +38,7 @@ final class DockerEngine {
   @discardableResult func ask(
     _ method: String, _ path: String, _ body: JSONValue? = nil, archive: [UInt8] = [], headers: [HTTPHeader] = [],
     within limit: Interval? = DockerEngine.limit, stream: (([UInt8]) -> Void)? = nil,
-    completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
+    completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
   ) -> EndpointRequest {
     var headers = [HTTPHeader("Connection", "close")] + headers
     var content = archive
@@ -57,13 +57,15 @@ final class DockerEngine {
   /// Removes a container, whether or not it runs, together with its anonymous volumes.
   func remove(
     container: String, within limit: Interval = DockerEngine.limit,
-    completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
+    completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
   ) {
     ask("DELETE", "/containers/\(container)?force=1&v=1", within: limit, completion: completion)
   }
 
   /// Posts a tar file of any size, which is read piece by piece on another thread.
-  func upload(_ file: FoundFile, to path: String, completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void) {
+  func upload(
+    _ file: OpenedFile, to path: String, completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
+  ) {
     let size = file.size
     let headers = ["Host: docker", "Connection: close", "Content-Type: application/x-tar", "Content-Length: \(size)"]
     let head = (["POST \(path) HTTP/1.1"] + headers + ["", ""]).joined(separator: "\r\n")
@@ -91,13 +93,13 @@ final class EndpointRequest {
   /// The request bytes, buffered until the TLS handshake is done.
   private var unsent: [UInt8] = []
   private let stream: (([UInt8]) -> Void)?
-  private var completion: ((Result<HTTPResponse, EngineFailure>) -> Void)?
+  private var completion: ((Result<HTTPResponse, HTTPRequestFailure>) -> Void)?
   private var connection: PipeEndpoint?
   private var timer: DelayedCall?
 
   init(
     on loop: Loop, bodyBytesMax: Int = 64 << 20, stream: (([UInt8]) -> Void)?,
-    completion: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
+    completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
   ) {
     parser = HTTPClient(bodyBytesMax: bodyBytesMax)
     self.loop = loop
@@ -134,19 +136,21 @@ final class EndpointRequest {
     }
     if let limit {
       timer = DelayedCall(on: loop, after: limit) { [weak self] in
-        self?.finish(.failure(EngineFailure(status: 0, text: "context deadline exceeded")))
+        self?.finish(.failure(HTTPRequestFailure(status: 0, text: "context deadline exceeded")))
       }
     }
     if let address { connection.connect(to: address) {} } else { connection.connect(to: socket) }
   }
 
   /// Continues the request with a part of a file, as fast as the engine takes it.
-  func send(_ file: FoundFile, _ range: Range<Int64>) {
+  func send(_ file: OpenedFile, _ range: Range<Int64>) {
     guard !range.isEmpty, connection != nil else { return }
     loop.submitWork {
       file.read(at: range.lowerBound, Int(min(range.upperBound - range.lowerBound, 1 << 20)))
     } completion: { [self] piece in
-      guard !piece.isEmpty else { return finish(.failure(EngineFailure(status: 0, text: "the file was cut short"))) }
+      guard !piece.isEmpty else {
+        return finish(.failure(HTTPRequestFailure(status: 0, text: "the file was cut short")))
+      }
       connection?.whenSent = { [self] in send(file, (range.lowerBound + Int64(piece.count))..<range.upperBound) }
       connection?.write(piece)
     }
@@ -198,14 +202,15 @@ final class EndpointRequest {
     } catch {
       finish(
         .failure(
-          EngineFailure(status: 0, text: "the response is \(error == .tooLarge ? "too large" : "not valid HTTP")")))
+          HTTPRequestFailure(status: 0, text: "the response is \(error == .tooLarge ? "too large" : "not valid HTTP")"))
+      )
     }
   }
 
   private func ended(_ error: String?) {
-    if let error { return finish(.failure(EngineFailure(status: 0, text: connectionErrorPrefix + error))) }
+    if let error { return finish(.failure(HTTPRequestFailure(status: 0, text: connectionErrorPrefix + error))) }
     do throws(HTTPClient.Failure) { deliver(try parser.finish()) } catch {
-      finish(.failure(EngineFailure(status: 0, text: "EOF")))
+      finish(.failure(HTTPRequestFailure(status: 0, text: "EOF")))
     }
   }
 
@@ -213,13 +218,13 @@ final class EndpointRequest {
     guard response.status < 400 || acceptsAnyStatus else {
       var text = String(decoding: response.body, as: UTF8.self)
       if let message = Self.json(response.body)?["message"]?.string { text = message }
-      return finish(.failure(EngineFailure(status: response.status, text: "Error response from daemon: \(text)")))
+      return finish(.failure(HTTPRequestFailure(status: response.status, text: "Error response from daemon: \(text)")))
     }
     if let stream, !response.body.isEmpty, response.status == 200 { stream(response.body) }
     finish(.success(response))
   }
 
-  private func finish(_ result: Result<HTTPResponse, EngineFailure>) {
+  private func finish(_ result: Result<HTTPResponse, HTTPRequestFailure>) {
     let completion = completion
     cancel()
     completion?(result)
@@ -238,7 +243,7 @@ extension JSONValue {
   }
 }
 
-extension Result<HTTPResponse, EngineFailure> {
+extension Result<HTTPResponse, HTTPRequestFailure> {
   /// The body of a successful response.
   var json: JSONValue? { if case .success(let response) = self { EndpointRequest.json(response.body) } else { .none } }
   /// Podman's major version, if a successful response is Podman's.
@@ -246,5 +251,5 @@ extension Result<HTTPResponse, EngineFailure> {
     guard case .success(let response) = self else { return nil }
     return response.headers.first(named: DockerEngine.podmanHeader).flatMap { Int($0.prefix { $0 != "." }) }
   }
-  var failure: EngineFailure? { if case .failure(let failure) = self { failure } else { nil } }
+  var failure: HTTPRequestFailure? { if case .failure(let failure) = self { failure } else { nil } }
 }

@@ -9,7 +9,7 @@ import Reactor
 final class DockerFirewallRepair {
   var warn: (String) -> Void = { _ in }
   /// Why the lost rules could not be restored; nil if no attempt has failed.
-  private(set) var obstacle: String?
+  private(set) var repairFailure: String?
   private let path: String
   private let socket: String
   private let engine: DockerEngine
@@ -52,7 +52,7 @@ final class DockerFirewallRepair {
 
   private func keep(_ rules: DockerRules, of run: String) {
     isMissing = false
-    obstacle = nil
+    repairFailure = nil
     guard copy?.rules != rules || copy?.run != run else { return }
     copy = (rules, run)
     // If this fails, the next agent can report a flush that happened before its start, but not repair it.
@@ -63,7 +63,7 @@ final class DockerFirewallRepair {
     isRepairing = true
     engine.ask("GET", "/containers/json", within: .seconds(30)) { [self] result in
       guard let containers = result.json?.array, result.podmanVersion == nil else {
-        return finish(obstacle: "Docker does not list its containers at \(socket)")
+        return finish(repairFailure: "Docker does not list its containers at \(socket)")
       }
       var rules = copied
       rules.keepPorts(of: containers)
@@ -71,14 +71,14 @@ final class DockerFirewallRepair {
         do throws(TaskFailure) { try Self.write(rules) } catch { return error.text }
         return nil
       } completion: { [self] in
-        finish(obstacle: $0)
+        finish(repairFailure: $0)
       }
     }
   }
 
   /// Blocks the calling thread.
   private static func write(_ rules: DockerRules) throws(TaskFailure) {
-    try HostNetwork.exclusively { () throws(TaskFailure) in
+    try HostNetwork.withHostLock { () throws(TaskFailure) in
       let saved = try HostNetwork.savedFirewall()
       // Docker's rules would open containers to other hosts without the restrictions that the operator had.
       guard !rules.hasUserRules || DockerRules(saved: saved).hasUserRules else {
@@ -88,10 +88,10 @@ final class DockerFirewallRepair {
     }
   }
 
-  private func finish(obstacle found: String?) {
+  private func finish(repairFailure found: String?) {
     isRepairing = false
     if found == nil { warn("restored Docker's iptables rules, which the host's firewall had lost") }
-    if let found, found != obstacle { warn("cannot restore Docker's iptables rules: \(found)") }
-    obstacle = found
+    if let found, found != repairFailure { warn("cannot restore Docker's iptables rules: \(found)") }
+    repairFailure = found
   }
 }

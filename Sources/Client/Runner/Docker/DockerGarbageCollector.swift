@@ -14,11 +14,11 @@ final class DockerGarbageCollector {
   /// The container names of current tasks.
   var expected: () -> Set<String> = { [] }
   /// Allocations without saved state. Their containers are kept, because the servers may still want them to run.
-  var spared: Set<AllocationID> = []
+  var sparedAllocations: Set<AllocationID> = []
   /// The ID of each current task's image, which may have no container yet.
   var heldImages: [TaskID: String] = [:]
   /// Callbacks by container ID. Each is called once if its container is found running without any network.
-  var disconnections: [String: () -> Void] = [:]
+  var onDisconnect: [String: () -> Void] = [:]
   private let loop: Loop
   private let settings: RunnerSettings
   private let engine: DockerEngine
@@ -26,7 +26,7 @@ final class DockerGarbageCollector {
   private var images: NameMap<(lastUse: Instant, names: [String])> = [:]
   private var volumes: Set<String>
   /// Before this, tasks may still be waiting to be recovered.
-  private let settledAt: Instant
+  private let recoveryEndsAt: Instant
   private var timer: DelayedCall?
   private var request: EndpointRequest?
 
@@ -36,7 +36,7 @@ final class DockerGarbageCollector {
     self.loop = loop
     self.settings = settings
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
-    settledAt = loop.now + Self.interval(settings)
+    recoveryEndsAt = loop.now + Self.interval(settings)
     volumes = Set(Self.lines(of: settings.records + Self.volumesFile))
     for line in Self.lines(of: settings.records + Self.imagesFile) {
       let words = line.fields(separatedBy: " ")
@@ -101,7 +101,7 @@ final class DockerGarbageCollector {
   private func reportDisconnected(_ containers: [JSONValue]) {
     for container in containers where container["State"]?.string == "running" {
       guard container["NetworkSettings"]?["Networks"]?.object?.members.isEmpty == true else { continue }
-      disconnections.removeValue(forKey: container["Id"]?.string ?? "")?()
+      onDisconnect.removeValue(forKey: container["Id"]?.string ?? "")?()
     }
   }
 
@@ -113,7 +113,7 @@ final class DockerGarbageCollector {
   /// Other agents may share the engine. Their containers have other directories.
   private func isDangling(_ container: JSONValue, expected: Set<String>) -> Bool {
     guard let allocation = AllocationID(container["Labels"]?[ContainerRequest.label]?.string ?? ""),
-      !spared.contains(allocation), let name = container["Names"]?.array?.first?.string?.dropFirst(),
+      !sparedAllocations.contains(allocation), let name = container["Names"]?.array?.first?.string?.dropFirst(),
       !expected.contains(String(name))
     else { return false }
     let hasDirectory = FileTree.status("\(settings.allocations)/\(allocation)") != nil
@@ -127,7 +127,7 @@ final class DockerGarbageCollector {
       sources.contains(where: { $0.path(below: settings.allocations)?.contains("\(allocation)") == true })
     else { return false }
     let isKept = !settings.docker.removesExitedContainers && container["State"]?.string == "exited"
-    return !hasDirectory || (loop.now >= settledAt && !isKept)
+    return !hasDirectory || (loop.now >= recoveryEndsAt && !isKept)
   }
 
   /// A stale list is harmless, because the engine refuses to remove a volume that is in use.

@@ -58,7 +58,7 @@ extension DockerSettings {
   public mutating func findEngine(endpoint: String?, environment: NameMap<String>) throws(TaskFailure) {
     hasSwappiness = unsafe access("/sys/fs/cgroup/memory/memory.swappiness", F_OK) == 0
     hasSELinux = unsafe access("/sys/fs/selinux/enforce", F_OK) == 0
-    let program = FoundFile(onHost: "/proc/self/exe")?.place
+    let program = OpenedFile(onHost: "/proc/self/exe")?.place
     entrypointProgram = program.map { "\($0)/../\(DirectOutput.programName)".canonicalPath }
     if let endpoint, !endpoint.hasPrefix("unix://") {
       throw TaskFailure(.setup, "the Docker endpoint is \(endpoint.quoted), but nomadd needs a socket: \"unix://PATH\"")
@@ -73,7 +73,7 @@ extension DockerSettings {
   }
 
   /// Why the engine's socket cannot be used, with the remedy; `nil` if it can, or if containers are turned off.
-  var obstacle: String? {
+  var unavailableReason: String? {
     guard !socket.isEmpty, unsafe access(socket, W_OK) != 0 else { return nil }
     return errno == EACCES
       ? "containers need access to \(socket); join its group, or run rootless Docker or Podman"
@@ -88,7 +88,7 @@ extension DockerSettings {
 extension RunnerSettings {
   /// Features that are unavailable on this host, one sentence each.
   public var limitations: [String] {
-    var list = [network.obstacle, docker.obstacle].compactMap(\.self)
+    var list = [network.unavailableReason, docker.unavailableReason].compactMap(\.self)
     if getuid() != 0 {
       list.append("the exec driver, and processes that set a user, need an agent that runs as root")
     } else if runtime == nil {

@@ -25,7 +25,7 @@ final class DockerTask: DriverTask {
   private let ports: EngineFirewallWatch
   private let report: (TaskReport) -> Void
   /// Called whenever the engine does not answer.
-  var engineIsAway: () -> Void = {}
+  var onEngineUnreachable: () -> Void = {}
 
   private var machine: ContainerMachine
   private var outages: DockerOutages
@@ -105,13 +105,13 @@ final class DockerTask: DriverTask {
     ask(.remove)
   }
 
-  func leave() {
-    machine.leave()
+  func detach() {
+    machine.detach()
     direct.close()
     wait?.cancel()
     ports.remove(machine.container)
     ports.bridges.remove(machine.container)
-    images.garbageCollector.disconnections[machine.container] = nil
+    images.garbageCollector.onDisconnect[machine.container] = nil
     processWatch?.close()
     monitorWatch?.close()
     freezeWatch?.close()
@@ -148,18 +148,18 @@ final class DockerTask: DriverTask {
     case .watchProcess(let id):
       processWatch?.close()
       guard let process = ContainerProcess(id, of: machine.container) else { return }
-      record.note(process, of: machine.container)
+      record.save(process, of: machine.container)
       watch(process)
       freezeWatch = ContainerFreezeWatch(process, on: loop) { [report] in report(.paused($0)) }
       if isPodman { watchMonitor(of: process) }
     case .watchFirewall(let need): watchFirewall(for: need)
-    case .noteVolumes(let names): images.garbageCollector.adopt(volumes: names.filter(isAnonymous(volume:)))
+    case .recordVolumes(let names): images.garbageCollector.adopt(volumes: names.filter(isAnonymous(volume:)))
     case .drainLogs where direct.isActive: direct.drain { [self] in step { $0.handleLogsDrained() } }
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
-    case .report(let news): report(news)
+    case .report(let taskReport): report(taskReport)
     case .end(let outcome):
-      leave()
+      detach()
       images.garbageCollector.heldImages[specification.id] = nil
       standby.remove(specification.id)
       pins.release()
@@ -192,12 +192,12 @@ final class DockerTask: DriverTask {
   private func watchFirewall(for need: EngineRules.FirewallRequirement) {
     // On Podman, a container that is disconnected loses its rules.
     if !isPodman {
-      images.garbageCollector.disconnections[machine.container] = { [weak self] in
+      images.garbageCollector.onDisconnect[machine.container] = { [weak self] in
         if let self, machine.isRunning { report(.network(.disconnected)) }
       }
     }
     guard getuid() == 0 else { return }
-    if isPodman { resetFlows() }
+    if isPodman { resetConntrack() }
     watchBridges(for: need)
     var need = need
     need.isDocker = !isPodman
@@ -205,7 +205,7 @@ final class DockerTask: DriverTask {
       guard let self, machine.isRunning else { return }
       switch finding {
       case .mapped: record.recordMapped()
-      case .lost: report(isPodman ? .network(.portsLost) : .message(ports.dockerLoss, details: [:]))
+      case .lost: report(isPodman ? .network(.portsLost) : .message(ports.rulesLostMessage, details: [:]))
       }
     }
   }
@@ -227,11 +227,11 @@ final class DockerTask: DriverTask {
 
   /// With Podman 5.8.2, a UDP sender that began before the container never reaches it. Only a container that this
   /// agent has started is `prepared`.
-  private func resetFlows() {
+  private func resetConntrack() {
     let numbers = prepared?.request.mappedPorts.compactMap { UInt16(exactly: $0.value) } ?? []
     guard !numbers.isEmpty else { return }
     loop.submitWork { () -> String? in
-      do throws(LoopError) { try TrackedFlows.deleteUDP(from: 0, orTo: numbers) } catch { return "\(error)" }
+      do throws(LoopError) { try Conntrack.deleteUDP(from: 0, orTo: numbers) } catch { return "\(error)" }
       return nil
     } completion: { [ports] failure in
       if let failure { ports.warn(failure) }
@@ -240,16 +240,16 @@ final class DockerTask: DriverTask {
 
   private func ask(_ call: ContainerMachine.Call) {
     let path = "/containers/\(machine.container)"
-    let finish = { [self] (result: Result<HTTPResponse, EngineFailure>) in
+    let finish = { [self] (result: Result<HTTPResponse, HTTPRequestFailure>) in
       if result.podmanVersion != nil { isPodman = true }
-      if result.failure?.isUnanswered == true { engineIsAway() }
+      if result.failure?.isUnanswered == true { onEngineUnreachable() }
       reportOutage(after: call, failure: result.failure)
       step { $0.handle(result.map { EndpointRequest.json($0.body) ?? .null }, to: call, at: now) }
     }
     switch call {
     case .create:
       do throws(TaskFailure) {
-        let body = try creation()
+        let body = try makeCreateBody()
         create(volumes: (prepared?.request.volumesToCreate ?? [])[...], failed: finish) { [self] in
           engine.ask("POST", "/containers/create?name=\(machine.container)", body, completion: finish)
         }
@@ -257,10 +257,10 @@ final class DockerTask: DriverTask {
         machine.handleFailure(error)
       }
     case .start:
-      record.note(container: machine.container)
+      record.save(container: machine.container)
       if !isPodman { outages.begin() }
       standby.watch(specification.id)
-      judgeAdditions(failed: finish) { [self] in
+      checkPodmanAdditions(failed: finish) { [self] in
         requireFreePorts { [self] in startContainer(then: finish) }
       }
     case .inspect, .reinspect: engine.ask("GET", path + "/json", completion: finish)
@@ -277,7 +277,7 @@ final class DockerTask: DriverTask {
   }
 
   /// With `DirectOutput`, the engine does not notice that the container's program is missing.
-  private func startContainer(then finish: @escaping (Result<HTTPResponse, EngineFailure>) -> Void) {
+  private func startContainer(then finish: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void) {
     engine.ask("POST", "/containers/\(machine.container)/start") { [self] result in
       guard result.failure == nil else { return finish(result) }
       direct.awaitProgram { [self] reason in
@@ -289,11 +289,11 @@ final class DockerTask: DriverTask {
   }
 
   /// Rejects the start if Podman has added unsafe settings to the container, unless privileged containers are allowed.
-  private func judgeAdditions(
-    failed: @escaping (Result<HTTPResponse, EngineFailure>) -> Void, then next: @escaping () -> Void
+  private func checkPodmanAdditions(
+    failed: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void, then next: @escaping () -> Void
   ) {
     guard let request = prepared?.request, request.isPodman, !settings.allowsPrivileged else { return next() }
-    func judge(
+    func inspectAndCheck(
       _ path: String, by refusal: @escaping (JSONValue) -> TaskFailure?, then next: @escaping (JSONValue) -> Void
     ) {
       engine.ask("GET", path) { [self] result in
@@ -303,14 +303,14 @@ final class DockerTask: DriverTask {
         if let refusal = refusal(description) { step { $0.handleStartRefused(refusal) } } else { next(description) }
       }
     }
-    judge(PodmanAdditions.path(ofContainer: machine.container), by: PodmanAdditions.refusal(ofContainer:)) {
+    inspectAndCheck(PodmanAdditions.path(ofContainer: machine.container), by: PodmanAdditions.refusal(ofContainer:)) {
       [self] container in
       guard request.isOldPodman else { return next() }
       guard let path = PodmanAdditions.path(ofImageIn: container) else {
         let refusal = TaskFailure(.driver, "Podman has not named the container's image", isFinal: false)
         return step { $0.handleStartRefused(refusal) }
       }
-      judge(path, by: PodmanAdditions.refusal(ofImage:)) { _ in next() }
+      inspectAndCheck(path, by: PodmanAdditions.refusal(ofImage:)) { _ in next() }
     }
   }
 
@@ -330,7 +330,7 @@ final class DockerTask: DriverTask {
 
   /// Creates the volumes in turn. The engine leaves an existing volume unchanged.
   private func create(
-    volumes: ArraySlice<JSONValue>, failed: @escaping (Result<HTTPResponse, EngineFailure>) -> Void,
+    volumes: ArraySlice<JSONValue>, failed: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void,
     then next: @escaping () -> Void
   ) {
     guard let volume = volumes.first else { return next() }
@@ -340,10 +340,10 @@ final class DockerTask: DriverTask {
   }
 
   private func prepare() throws(TaskFailure) {
-    try settings.requireConsent(to: specification.mounts)
+    try settings.requireOperatorOptIn(to: specification.mounts)
     try directory.build(specification.files)
     let config = try DockerConfig(of: specification)
-    try config.requireConsent(of: settings, in: directory, of: specification.id.allocation)
+    try config.requireOperatorOptIn(of: settings, in: directory, of: specification.id.allocation)
     guard !directory.task.unicodeScalars.contains(":") else {
       throw TaskFailure(.driver, "the engine cannot mount \(directory.task), which has a colon; rename the task")
     }
@@ -354,7 +354,7 @@ final class DockerTask: DriverTask {
       throw TaskFailure(.driver, "security_opt names \(paths.count) seccomp profiles; keep one")
     }
     loop.submitWork {
-      FoundFile(onHost: path)?.text(maximum: 1 << 20)
+      OpenedFile(onHost: path)?.text(maximum: 1 << 20)
     } completion: { [self] profile in
       if machine.isPreparing { findImage(config, profile: profile) }
     }
@@ -373,8 +373,8 @@ final class DockerTask: DriverTask {
         let request = ContainerRequest(
           specification: specification, config: config, settings: settings, directory: directory,
           readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
-          isMissing: { FoundFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion,
-          reachesStore: store.directory != nil, imageUser: image.user,
+          isMissing: { OpenedFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion,
+          canAccessDockerStore: store.directory != nil, imageUser: image.user,
           needsPingSysctl: images.podmanVersion != nil && PingSysctl.suitsPodman(at: settings.socket))
         prepared = (request, image)
         if machine.isPreparing { images.garbageCollector.heldImages[specification.id] = image.id }
@@ -387,7 +387,7 @@ final class DockerTask: DriverTask {
   }
 
   /// The body of `POST /containers/create`.
-  private func creation() throws(TaskFailure) -> JSONValue {
+  private func makeCreateBody() throws(TaskFailure) -> JSONValue {
     guard let (request, image) = prepared else { preconditionFailure("the machine creates only what is prepared") }
     do throws(TaskFailure) {
       let body = try request.body()
@@ -396,7 +396,7 @@ final class DockerTask: DriverTask {
       directory.recordMounts(of: request.config.hostSources)
       let pinned = try pins.pinSources(
         in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source))
-      try request.requirePlainMounts(in: pinned)
+      try request.rejectSeparatorsInMounts(in: pinned)
       return addDirectOutput(to: try pins.provide(request.tmpfsMounts, in: pinned), of: request, image: image)
     } catch {
       guard error.step == .driver else { throw error }
@@ -444,7 +444,7 @@ final class DockerTask: DriverTask {
 
   /// Reports a dockerd outage with a task event. The logs get no marker, because the position of the loss is unknown.
   /// Podman is exempt, since output does not pass through its service.
-  private func reportOutage(after call: ContainerMachine.Call, failure: EngineFailure?) {
+  private func reportOutage(after call: ContainerMachine.Call, failure: HTTPRequestFailure?) {
     guard !isPodman, !direct.isActive, settings.collectsLogs(of: specification) else { return }
     let time = now
     if let failure {

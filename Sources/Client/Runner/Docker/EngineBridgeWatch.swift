@@ -37,7 +37,7 @@ final class EngineBridgeWatch {
   private static let comparisonInterval = Interval.seconds(10)
   /// A fault must last this long to be reported, because devices also disappear while a container ends or its network
   /// is reloaded.
-  private static let patience = Interval.seconds(5)
+  private static let faultGracePeriod = Interval.seconds(5)
 
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.loop = loop
@@ -99,7 +99,7 @@ final class EngineBridgeWatch {
     }
     let since = entry.faultySince ?? loop.now
     entries[id]?.faultySince = since
-    guard !entry.isReported, loop.now >= since + Self.patience else { return }
+    guard !entry.isReported, loop.now >= since + Self.faultGracePeriod else { return }
     entries[id]?.isReported = true
     entry.notify(fault)
   }

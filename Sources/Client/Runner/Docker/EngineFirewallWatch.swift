@@ -56,11 +56,12 @@ final class EngineFirewallWatch {
   }
 
   /// The text of the event for `lost` on Docker.
-  var dockerLoss: String {
+  var rulesLostMessage: String {
     """
     The host's firewall has lost Docker's iptables rules, as after a flush or reload. Containers in Docker's networks \
     may not reach other hosts, and new ones with ports may not start. The agent cannot restore the rules: \
-    \(repair.obstacle ?? "it has no copy of them"). A restart of Docker (systemctl restart docker) writes them again
+    \(repair.repairFailure ?? "it has no copy of them"). A restart of Docker (systemctl restart docker) \
+    writes them again
     """
   }
 
@@ -107,14 +108,14 @@ final class EngineFirewallWatch {
 
   /// A reload of the host's sysctl settings can undo what the engine has turned on.
   private func restoreForwarding() {
-    guard FileBytes.read(HostNetwork.forwardingSwitch) == "0\n" else { return }
-    let isDone = FileBytes.overwrite(HostNetwork.forwardingSwitch, with: Array("1".utf8))
+    guard FileBytes.read(HostNetwork.ipForwardPath) == "0\n" else { return }
+    let isDone = FileBytes.overwrite(HostNetwork.ipForwardPath, with: Array("1".utf8))
     warn("\(isDone ? "turned" : "cannot turn") net.ipv4.ip_forward on again, which the engine's networks need")
   }
 
   /// Rules count as lost when they are missing twice in a row. They are also gone for a moment while somebody reloads
   /// them, and when the container ends.
-  private func note(_ container: String, isMapped: Bool) {
+  private func updateEntry(_ container: String, isMapped: Bool) {
     guard let entry = entries[container] else { return }
     if isMapped {
       entries[container] = Entry(need: entry.need, wasMapped: true, notify: entry.notify)
@@ -125,8 +126,8 @@ final class EngineFirewallWatch {
     } else if entry.wasMapped, !entry.isMissing {
       entries[container]?.isMissing = true
     } else if entry.wasMapped, entry.need.isDocker {
-      guard !entry.isReported, repair.obstacle != nil || !isRepairable(entry.need) else { return }
-      if !entries.values.contains(where: \.isReported) { warn(dockerLoss) }
+      guard !entry.isReported, repair.repairFailure != nil || !isRepairable(entry.need) else { return }
+      if !entries.values.contains(where: \.isReported) { warn(rulesLostMessage) }
       entries[container]?.isReported = true
       entry.notify(.lost)
     } else {
@@ -149,14 +150,14 @@ final class EngineFirewallWatch {
       case .failure(let failure): failures.append((tool, failure.text))
       case .success(let rules):
         if let docker = rules.docker { repair.compare(with: docker) }
-        let found = containers.filter { id in entries[id].map { rules.meet($0.need, of: id) } == true }
+        let found = containers.filter { id in entries[id].map { rules.satisfy($0.need, of: id) } == true }
         if !found.isEmpty { toolsInUse.insert(tool) }
         served.formUnion(found)
       }
     }
     let failure = failures.first { toolsInUse.contains($0.tool) || failures.count == readings.count }
     for container in containers where failure == nil || entries[container]?.wasMapped == false {
-      note(container, isMapped: served.contains(container))
+      updateEntry(container, isMapped: served.contains(container))
     }
     guard let failure, !hasWarned, entries.values.contains(where: \.wasMapped) else { return }
     hasWarned = true

@@ -77,7 +77,7 @@ struct EngineRules: Sendable {
 
   /// Whether the container's rules exist: the port mappings for a Podman container with ports, and otherwise the
   /// masquerading of its subnet.
-  func meet(_ need: FirewallRequirement, of container: String) -> Bool {
+  func satisfy(_ need: FirewallRequirement, of container: String) -> Bool {
     if need.hasPorts, targets.contains(container) { return true }
     guard let address = need.address else { return false }
     if need.isDocker { return dockerSubnets.contains { $0.contains(address) } }

@@ -10,7 +10,7 @@ final class ImagePull {
     let credentials: RegistryCredentials
   }
 
-  var waiters: [(note: (String) -> Void, finish: (_ error: String?) -> Void)] = []
+  var waiters: [(emitEvent: (String) -> Void, finish: (_ error: String?) -> Void)] = []
   private var progress = PullProgress()
   private let loop: Loop
   private let startedAt: Instant
@@ -62,7 +62,7 @@ final class ImagePull {
       }
       if loop.now >= reportsAt {
         reportsAt = loop.now + min(loop.now - startedAt, Self.reportIntervalMax)
-        for waiter in waiters { waiter.note(progress.text(after: loop.now - startedAt)) }
+        for waiter in waiters { waiter.emitEvent(progress.text(after: loop.now - startedAt)) }
       }
       watch(silence, completion)
     }

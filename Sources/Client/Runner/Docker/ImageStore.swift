@@ -40,19 +40,19 @@ final class ImageStore {
     garbageCollector = DockerGarbageCollector(settings, on: loop)
   }
 
-  /// `note` receives messages for task events.
+  /// `emitEvent` receives messages for task events.
   func provide(
-    _ config: DockerConfig, in directory: TaskDirectory, note: @escaping (String) -> Void,
+    _ config: DockerConfig, in directory: TaskDirectory, emitEvent: @escaping (String) -> Void,
     completion: @escaping Completion
   ) {
     guard !config.hostArchive.isEmpty || config.texts["load"]?.isEmpty == false else {
-      return fetch(config, in: directory, note: note, completion: completion)
+      return fetch(config, in: directory, emitEvent: emitEvent, completion: completion)
     }
     // The engine reports only the name of a loaded image, and any other archive may take that name. So no load begins
     // before the previous one has its image's ID.
     let enqueue = { [self] in
       loads.append { [self] in
-        fetch(config, in: directory, note: note) { [self] result in
+        fetch(config, in: directory, emitEvent: emitEvent) { [self] result in
           loads = Array(loads.dropFirst())
           if let next = loads.first { next() }
           completion(result)
@@ -65,13 +65,13 @@ final class ImageStore {
     // A task whose image is already present does not queue behind other tasks' archives.
     identify(image) { local, _ in
       guard let local else { return enqueue() }
-      note(Self.ignoredLoad)
+      emitEvent(Self.ignoredLoad)
       completion(.success(local))
     }
   }
 
   private func fetch(
-    _ config: DockerConfig, in directory: TaskDirectory, note: @escaping (String) -> Void,
+    _ config: DockerConfig, in directory: TaskDirectory, emitEvent: @escaping (String) -> Void,
     completion: @escaping Completion
   ) {
     guard config.hostArchive.isEmpty else {
@@ -85,7 +85,7 @@ final class ImageStore {
       }
       // A mutable tag is looked up at every start.
       if let local, !image.isLatest, !config.flags.contains("force_pull") {
-        if !archive.isEmpty { note(Self.ignoredLoad) }
+        if !archive.isEmpty { emitEvent(Self.ignoredLoad) }
         return completion(.success(local))
       }
       let finish = { [self] (error: String?) in
@@ -95,13 +95,13 @@ final class ImageStore {
             return completion(.failure(TaskFailure(.driver, text, isFinal: false)))
           }
           // An unreachable registry must not prevent using a local image, unless the job has asked for a fresh one.
-          if let error { note("Image could not be updated; using the local one: \(error)") }
+          if let error { emitEvent("Image could not be updated; using the local one: \(error)") }
           if fresh.id != local?.id { garbageCollector.adopt(image: fresh.id, named: image.name) }
           completion(.success(fresh))
         }
       }
       let fail = { (text: String) in completion(.failure(TaskFailure(.driver, text))) }
-      if archive.isEmpty { return pull(image, config, note, fail, finish) }
+      if archive.isEmpty { return pull(image, config, emitEvent, fail, finish) }
       load("local/\(archive)", directory) { [self] result in
         switch result {
         case .failure(let failure): completion(.failure(failure))
@@ -124,7 +124,7 @@ final class ImageStore {
     loads = []
   }
 
-  private func identify(_ image: DockerImage, then next: @escaping (Found?, EngineFailure?) -> Void) {
+  private func identify(_ image: DockerImage, then next: @escaping (Found?, HTTPRequestFailure?) -> Void) {
     engine.ask("GET", "/images/\(image.name)/json") { [self] result in
       guard !isClosed else { return }
       let id = result.json?["Id"]?.string
@@ -143,7 +143,7 @@ final class ImageStore {
   }
 
   private func pull(
-    _ image: DockerImage, _ config: DockerConfig, _ note: @escaping (String) -> Void,
+    _ image: DockerImage, _ config: DockerConfig, _ emitEvent: @escaping (String) -> Void,
     _ fail: @escaping (String) -> Void, _ finish: @escaping (String?) -> Void
   ) {
     let own = RegistryCredentials(user: config.user, password: config.password)
@@ -157,14 +157,14 @@ final class ImageStore {
       }
       // Through Docker's API, Podman 4.3.1 and 5.8.2 resolve no short names, and the login is that for Docker Hub.
       if config.expectsShortNames, !image.name.hasPrefix(image.repository) {
-        note(
+        emitEvent(
           "The image \(image.name.quoted) names no registry, so it is pulled as \(image.repository). "
             + "The aliases and search registries of registries.conf do not apply; write the full name")
       }
-      note("Downloading image")
+      emitEvent("Downloading image")
       let key = ImagePull.Key(image: image, credentials: (try? result.get()) ?? own)
       let pull = pulls[key] ?? ImagePull(on: loop)
-      pull.waiters.append((note, finish))
+      pull.waiters.append((emitEvent, finish))
       guard pulls.updateValue(pull, forKey: key) == nil else { return }
       let limit = config.pullTimeout ?? settings.pullTimeout
       pull.begin(key, engine, within: limit, silence: settings.pullActivityTimeout) { [self] error in
@@ -219,10 +219,10 @@ final class ImageStore {
   /// `path` is relative to the task's directory, or a file of the host.
   private func upload(
     _ path: String, _ directory: TaskDirectory, _ fail: @escaping (String) -> Void,
-    _ finish: @escaping (Result<HTTPResponse, EngineFailure>) -> Void
+    _ finish: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
   ) {
     let full = path.isAbsolutePath ? path : "\(directory.task)/\(path)"
-    loop.submitWork { [allocations] () -> Result<FoundFile, TaskFailure> in
+    loop.submitWork { [allocations] () -> Result<OpenedFile, TaskFailure> in
       Result { () throws(TaskFailure) in
         try Self.open(full, mayLeave: path.isAbsolutePath, directory, allocations: allocations)
       }
@@ -236,15 +236,15 @@ final class ImageStore {
   }
 
   private static func open(_ path: String, mayLeave: Bool, _ directory: TaskDirectory, allocations: String)
-    throws(TaskFailure) -> FoundFile
+    throws(TaskFailure) -> OpenedFile
   {
-    let found: FoundFile
+    let found: OpenedFile
     do throws(AllocationTree.Failure) {
       if let inside = AllocationPath(host: path, allocation: directory.allocation) {
         found = try directory.tree.resolve(inside, links: .followed)
       } else {
-        guard mayLeave, let others = FoundFile(onHost: allocations)?.place else { throw .escapes }
-        guard let file = FoundFile(onHost: path) else { throw .system(errno) }
+        guard mayLeave, let others = OpenedFile(onHost: allocations)?.place else { throw .escapes }
+        guard let file = OpenedFile(onHost: path) else { throw .system(errno) }
         guard let place = file.place, place.path(below: others) == nil else { throw .escapes }
         found = file
       }

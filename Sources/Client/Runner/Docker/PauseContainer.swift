@@ -13,7 +13,7 @@ struct PauseContainer {
     let namespace: String
   }
 
-  typealias Completion = (Result<Running, EngineFailure>) -> Void
+  typealias Completion = (Result<Running, HTTPRequestFailure>) -> Void
 
   private let allocation: AllocationID
   private let engine: DockerEngine
@@ -66,7 +66,8 @@ struct PauseContainer {
         let lines = response.body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
         guard let image = lines.compactMap({ $0["status"]?.string.flatMap(PauseImage.id) }).last else {
           let reason = lines.compactMap { $0["error"]?.string }.first ?? "the engine has not told its ID"
-          return completion(.failure(EngineFailure(status: 409, text: "cannot import \(PauseImage.name): \(reason)")))
+          return completion(
+            .failure(HTTPRequestFailure(status: 409, text: "cannot import \(PauseImage.name): \(reason)")))
         }
         FileBytes.replace(imageRecord, with: Array(image.utf8))
         create(from: image, hostname: hostname, mayImport: false, completion)
@@ -97,7 +98,7 @@ struct PauseContainer {
     return [
       "Image": .string(image), "Cmd": ["/pause"], "Hostname": .string(hostname), "StopSignal": "SIGKILL",
       "Labels": [ContainerRequest.label: .string("\(allocation)"), Self.ownerLabel: .string(allocations)],
-      "HostConfig": ["NetworkMode": "none", "CapDrop": ["ALL"], "Sysctls": .object(Members.object(sysctls))],
+      "HostConfig": ["NetworkMode": "none", "CapDrop": ["ALL"], "Sysctls": .object(SparseJSONObject.object(sysctls))],
     ]
   }
 
@@ -110,14 +111,15 @@ struct PauseContainer {
   private func inspect(_ completion: @escaping Completion) {
     engine.ask("GET", "/containers/\(name)/json") { result in
       guard let state = result.json, state["State"]?["Running"]?.bool == true, let id = state["Id"]?.string else {
-        return completion(.failure(result.failure ?? EngineFailure(status: 409, text: "\(name) has ended")))
+        return completion(.failure(result.failure ?? HTTPRequestFailure(status: 409, text: "\(name) has ended")))
       }
       // The engine may be in a different mount or PID namespace than the agent.
       var namespace = state["NetworkSettings"]?["SandboxKey"]?.string ?? ""
       let process = "/proc/\(state["State"]?["Pid"]?.integer ?? 0)"
       if FileBytes.read(process + "/cgroup")?.contains(id) == true { namespace = process + "/ns/net" }
       guard NetworkNamespace.exists(namespace) else {
-        return completion(.failure(EngineFailure(status: 409, text: "the agent cannot see the namespace of \(name)")))
+        return completion(
+          .failure(HTTPRequestFailure(status: 409, text: "the agent cannot see the namespace of \(name)")))
       }
       completion(.success(Running(id: id, hostname: state["Config"]?["Hostname"]?.string ?? "", namespace: namespace)))
     }

@@ -111,7 +111,7 @@ final class PinnedMounts {
     guard tmpfsMounts.count <= Self.sourcesMax else { throw Self.tooMany }
     var binds = host["Binds"]?.array ?? []
     for tmpfs in tmpfsMounts {
-      let place = makePlace(isDirectory: true)
+      let place = makeMountPoint(isDirectory: true)
       let flags = MS_NOSUID | MS_NODEV | (tmpfs.allowsPrograms ? 0 : MS_NOEXEC)
       guard unsafe mount("tmpfs", place, "tmpfs", UInt(flags), tmpfs.options) == 0 else {
         if Self.isNotPermitted { return body }
@@ -133,7 +133,7 @@ final class PinnedMounts {
   /// Whether `errno` says that the agent may not mount at all.
   private static var isNotPermitted: Bool { [EPERM, EACCES, ENOSYS].contains(errno) }
 
-  private func makePlace(isDirectory: Bool) -> String {
+  private func makeMountPoint(isDirectory: Bool) -> String {
     let place = "\(parent)/\(count)"
     unsafe mkdir(parent, 0o700)
     if isDirectory { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
@@ -150,7 +150,7 @@ final class PinnedMounts {
   }
 
   private static func unpinned(_ source: String) -> TaskFailure {
-    .withoutConsent(
+    .notAllowedByOperator(
       "this agent may not mount, so it cannot keep other tasks from replacing \(source) with a link; use /alloc, or "
         + "mount only from the task's own directory, and no link", key: "volumes")
   }
@@ -160,7 +160,7 @@ final class PinnedMounts {
     guard let path = AllocationPath(host: source, allocation: directory.allocation) else { return source }
     let isStandard = directory.isStandard(path)
     guard isStandard || !allowsVolumes else { return source }
-    let file: FoundFile
+    let file: OpenedFile
     do throws(AllocationTree.Failure) {
       file = try directory.tree.resolve(path, links: isStandard ? .refused : .followed, creates: creates && !isStandard)
     } catch {
@@ -171,7 +171,8 @@ final class PinnedMounts {
     // The mode of the allocation's directory is all that keeps the local users out, and a container's root could change
     // that.
     guard !file.path.parts.isEmpty else {
-      throw .withoutConsent("the allocation's directory cannot be mounted as a whole; mount its parts", key: "volumes")
+      throw .notAllowedByOperator(
+        "the allocation's directory cannot be mounted as a whole; mount its parts", key: "volumes")
     }
     resolved[source] = file.path
     guard pins else { return source }
@@ -181,7 +182,9 @@ final class PinnedMounts {
       return place
     }
     // A link may lead through the shared directory.
-    guard file.path.description.utf8.elementsEqual(path.description.utf8), try isOutOfReach(path) else { return nil }
+    guard file.path.description.utf8.elementsEqual(path.description.utf8), try isSafeFromOtherTasks(path) else {
+      return nil
+    }
     return source
   }
 
@@ -190,25 +193,26 @@ final class PinnedMounts {
   private func pin(_ source: String, inOneOf volumes: [String], followsHost: Bool) throws(TaskFailure) -> String {
     let expected = volumes.compactMap { volume -> String? in
       guard let rest = source.canonicalPath.path(below: volume.canonicalPath) else { return nil }
-      return FoundFile(onHost: volume)?.place.map { "\($0)/\(rest)".canonicalPath }
+      return OpenedFile(onHost: volume)?.place.map { "\($0)/\(rest)".canonicalPath }
     }
-    guard let file = FoundFile(onHost: source), let found = file.place,
+    guard let file = OpenedFile(onHost: source), let found = file.place,
       expected.contains(where: { $0.utf8.elementsEqual(found.utf8) })
     else { throw TaskFailure(.driver, "cannot mount \(source): it has just been moved or replaced", isFinal: false) }
     let propagation = followsHost ? MS_SLAVE : MS_PRIVATE
     guard let place = try bind(file, as: source, isRecursive: false, propagation: propagation) else {
-      throw .withoutConsent(
+      throw .notAllowedByOperator(
         "this agent may not mount, so it cannot keep the file systems in \(source) read-only", key: "volumes")
     }
     return place
   }
 
   /// Mounts an open file where no task can reach it, and returns that place; nil if the agent may not mount.
-  private func bind(_ file: FoundFile, as source: String, isRecursive: Bool, propagation: Int) throws(TaskFailure)
+  private func bind(_ file: OpenedFile, as source: String, isRecursive: Bool, propagation: Int) throws(TaskFailure)
     -> String?
   {
-    let place = makePlace(isDirectory: file.kind == S_IFDIR)
-    guard file.withLink({ unsafe mount($0, place, nil, UInt(MS_BIND | (isRecursive ? MS_REC : 0)), nil) }) == 0,
+    let place = makeMountPoint(isDirectory: file.kind == S_IFDIR)
+    guard
+      file.withDescriptorPath({ unsafe mount($0, place, nil, UInt(MS_BIND | (isRecursive ? MS_REC : 0)), nil) }) == 0,
       unsafe mount(nil, place, nil, UInt(propagation | MS_REC), nil) == 0
     else {
       if Self.isNotPermitted { return nil }
@@ -219,7 +223,7 @@ final class PinnedMounts {
 
   /// Whether no other task can replace a part of the path, given that all tasks of the group are held to this rule.
   /// Then none of them mounts another task's directory, and the task's own container does not run yet.
-  private func isOutOfReach(_ path: AllocationPath) throws(TaskFailure) -> Bool {
+  private func isSafeFromOtherTasks(_ path: AllocationPath) throws(TaskFailure) -> Bool {
     if path.parts == ["alloc"] || path.parts == [GroupHosts.name] { return true }
     let own = try directory.path("").description
     return path.parts.first?.utf8.elementsEqual(own.utf8) == true

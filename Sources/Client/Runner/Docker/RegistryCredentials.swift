@@ -14,7 +14,7 @@ struct RegistryCredentials: Hashable, Sendable {
 
   var headers: [HTTPHeader] {
     guard self != RegistryCredentials() else { return [] }
-    var members = Members()
+    var members = SparseJSONObject()
     members.add("username", user)
     members.add("password", password)
     members.add("identitytoken", token)

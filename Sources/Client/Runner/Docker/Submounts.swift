@@ -16,19 +16,19 @@ struct Submounts {
 
   /// Reads the host's mount table. The mounts of tasks, below `allocations`, are left out.
   init(in directory: String, allocations: String) {
-    guard let source = FoundFile(onHost: directory)?.place else { return }
+    guard let source = OpenedFile(onHost: directory)?.place else { return }
     guard let points = MountPoint.all else {
       exist = true
       return
     }
-    let skipped = (Self.engineDirectories + [allocations]).compactMap { FoundFile(onHost: $0)?.place }
+    let skipped = (Self.engineDirectories + [allocations]).compactMap { OpenedFile(onHost: $0)?.place }
     var paths: Set<String> = []
     for point in points {
       guard let path = point.path.path(below: source), !path.isEmpty else { continue }
       exist = true
       let isOfTask = skipped.contains { point.path.path(below: $0)?.isEmpty == false }
       // A mount that is covered by another is unreachable by path. Opening an automount point would trigger it.
-      if !isOfTask, !["nsfs", "autofs"].contains(point.type), FoundFile(onHost: point.path) != nil {
+      if !isOfTask, !["nsfs", "autofs"].contains(point.type), OpenedFile(onHost: point.path) != nil {
         paths.insert(path)
       }
     }

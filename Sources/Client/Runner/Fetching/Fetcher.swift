@@ -28,7 +28,7 @@ struct Fetcher {
   private let directory: TaskDirectory
 
   /// Separates the allocation from the task in the name of the working directory.
-  static let stageMark = ".fetch."
+  static let stagingInfix = ".fetch."
   /// Names in the working directory.
   static let download = "download"
   static let tree = "tree"
@@ -49,7 +49,7 @@ struct Fetcher {
     unsafe setenv("LC_ALL", "C.UTF-8", 1)
     try directory.build([])
     // Outside the allocation's directory: anywhere inside, another task's template could plant a git hook.
-    let stage = directory.allocation + Self.stageMark + request.task.task
+    let stage = directory.allocation + Self.stagingInfix + request.task.task
     HostSystem.removeTree(stage)
     defer { HostSystem.removeTree(stage) }
     guard unsafe mkdir(stage, 0o700) == 0, unsafe chdir(stage) == 0,
@@ -57,7 +57,7 @@ struct Fetcher {
     else { throw TaskDirectory.failure("create \(stage)") }
     guard request.diskTasks.isEmpty else { return try fetchDisk() }
     if source.isGit { try clone(in: stage) }
-    let result = try source.isGit ? choose() : fetchFile()
+    let result = try source.isGit ? selectSubpath() : fetchFile()
     let owner = try owner()
     try FileTree.inspect(result, owner: owner)
     try checkLinks(in: result)
@@ -104,7 +104,7 @@ struct Fetcher {
       // Nomad 1.11.3 keeps the modes too. `FileTree.inspect` takes set-user-ID and set-group-ID away.
       try unpack(["-p", "--no-same-owner"])
         .run(watching: Self.tree, bytesMax: limits.unpackedBytesMax, filesMax: limits.unpackedFilesMax)
-      return try choose()
+      return try selectSubpath()
     }
   }
 
@@ -115,7 +115,7 @@ struct Fetcher {
   }
 
   /// The part of the tree that the source names; each component may be a pattern.
-  private func choose() throws(TaskFailure) -> String {
+  private func selectSubpath() throws(TaskFailure) -> String {
     var path = Self.tree
     let only = { (pattern: String) -> String? in
       let names =

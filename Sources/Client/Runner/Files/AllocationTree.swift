@@ -36,9 +36,9 @@ struct AllocationTree: Sendable {
   /// Opens a file or directory without reading it. With `creates`, missing parts become directories, which
   /// belong to `owner`, or else to the agent.
   func resolve(_ path: AllocationPath, links: Links, creates: Bool = false, owner: Owner? = nil) throws(Failure)
-    -> FoundFile
+    -> OpenedFile
   {
-    guard let top = FoundFile(root, in: AT_FDCWD) else { throw .system(errno) }
+    guard let top = OpenedFile(root, in: AT_FDCWD) else { throw .system(errno) }
     var current = top
     var rest = path.parts[...]
     for _ in 0...Self.stepsMax {
@@ -52,7 +52,7 @@ struct AllocationTree: Sendable {
       }
       let isNew = unsafe creates && mkdirat(current.descriptor, part, 0o755) == 0
       if creates, !isNew, errno != EEXIST { throw .system(errno) }
-      guard let next = FoundFile(part, in: current.descriptor, path: place) else { throw .system(errno) }
+      guard let next = OpenedFile(part, in: current.descriptor, path: place) else { throw .system(errno) }
       guard next.kind == S_IFLNK else {
         // Restore the bits that the umask cleared.
         if isNew, next.kind == S_IFDIR, unsafe chmod(next.link, 0o755) != 0 { throw .system(errno) }
@@ -80,7 +80,7 @@ struct AllocationTree: Sendable {
   private static let escape = FileFailure(500, "Path escapes the alloc directory")
 
   /// Opens a file or directory for its metadata.
-  func find(_ text: String, for purpose: String) throws(FileFailure) -> FoundFile {
+  func find(_ text: String, for purpose: String) throws(FileFailure) -> OpenedFile {
     guard let path = AllocationPath.root.appending(text) else { throw Self.escape }
     do throws(Failure) { return try resolve(path, links: .followed) } catch {
       guard case .system(let code) = error else { throw Self.escape }
@@ -90,7 +90,7 @@ struct AllocationTree: Sendable {
   }
 
   /// Opens a file for reading.
-  func open(_ path: String) throws(FileFailure) -> FoundFile {
+  func open(_ path: String) throws(FileFailure) -> OpenedFile {
     let found = try find(path, for: "stat")
     if found.kind == S_IFDIR { throw FileFailure(400, "file \"\(path)\" is a directory") }
     guard found.kind == S_IFREG else { throw FileFailure(400, "file \"\(path)\" is not a regular file") }

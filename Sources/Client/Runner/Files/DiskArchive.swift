@@ -63,7 +63,7 @@ struct DiskArchive {
     try put([UInt8](repeating: 0, count: 2 * Self.blockBytes))
   }
 
-  private mutating func add(_ entry: FoundFile, as path: [UInt8], depth: Int) throws(TaskFailure) {
+  private mutating func add(_ entry: OpenedFile, as path: [UInt8], depth: Int) throws(TaskFailure) {
     guard let status = entry.status else { throw Self.failure(path) }
     switch status.st_mode & S_IFMT {
     case S_IFDIR:
@@ -78,11 +78,11 @@ struct DiskArchive {
     }
   }
 
-  private mutating func addEntries(of directory: FoundFile, as path: [UInt8], depth: Int) throws(TaskFailure) {
+  private mutating func addEntries(of directory: OpenedFile, as path: [UInt8], depth: Int) throws(TaskFailure) {
     guard depth <= Self.nestingMax else {
       throw TaskFailure(.setup, "it has more than \(Self.nestingMax) levels of directories")
     }
-    guard let listing = unsafe directory.withLink({ unsafe opendir($0) }) else { throw Self.failure(path) }
+    guard let listing = unsafe directory.withDescriptorPath({ unsafe opendir($0) }) else { throw Self.failure(path) }
     defer { unsafe closedir(listing) }
     while true {
       errno = 0
@@ -94,7 +94,7 @@ struct DiskArchive {
       }
       if name.elementsEqual(".".utf8) || name.elementsEqual("..".utf8) { continue }
       let inner = path + [UInt8(ascii: "/")] + name
-      guard let entry = FoundFile(bytes: name, in: directory) else {
+      guard let entry = OpenedFile(bytes: name, in: directory) else {
         // The entry has been deleted since the directory was read.
         if errno == ENOENT { continue }
         throw Self.failure(inner)
@@ -104,7 +104,7 @@ struct DiskArchive {
     guard errno == 0 else { throw Self.failure(path) }
   }
 
-  private mutating func addFile(_ entry: FoundFile, as path: [UInt8], _ status: stat) throws(TaskFailure) {
+  private mutating func addFile(_ entry: OpenedFile, as path: [UInt8], _ status: stat) throws(TaskFailure) {
     let inode = Inode(device: status.st_dev, number: status.st_ino)
     if status.st_nlink > 1 {
       if let first = firstPaths[inode] { return try putHeader(.hardLink, path, status, target: first) }

@@ -28,7 +28,7 @@ struct FileListing: Record {
     guard directory.kind == S_IFDIR else {
       throw FileFailure(500, "open \(tree.root)/\(path.drop { $0 == "/" }): not a directory")
     }
-    let files = directory.withLink { place in
+    let files = directory.withDescriptorPath { place in
       FileTree.names(in: place, maximum: FileTree.listedMax).prefix(countMax).compactMap { name in
         FileTree.status("\(place)/\(name)").map { FileListing(name, $0) }
       }

@@ -80,7 +80,7 @@ struct FileReader: Sendable {
   }
 
   private mutating func readFile(_ path: String) throws(FileFailure) -> Step {
-    let file: FoundFile
+    let file: OpenedFile
     do throws(FileFailure) { file = try tree.open(path) } catch {
       guard request.follows, error.status == 404 else { throw error }
       // The next step ends the stream.
@@ -109,14 +109,14 @@ struct FileReader: Sendable {
   }
 
   /// Nil if the file is gone, as happens to the oldest ones on rotation.
-  private func openLog(_ path: String) throws(FileFailure) -> FoundFile? {
+  private func openLog(_ path: String) throws(FileFailure) -> OpenedFile? {
     do throws(FileFailure) { return try tree.open(path) } catch {
       if error.status == 404 { return nil }
       throw error
     }
   }
 
-  private mutating func take(_ file: FoundFile, _ path: String) -> Step? {
+  private mutating func take(_ file: OpenedFile, _ path: String) -> Step? {
     let bytes = file.read(at: offset, Int(min(Int64(Self.pieceBytes), remaining)))
     guard !bytes.isEmpty else { return nil }
     let timed = withTimes(bytes)
@@ -146,7 +146,7 @@ struct FileReader: Sendable {
     let logs = try? tree.find("alloc/logs", for: "open")
     let prefix = "\(task).\(stream)."
     // The task can put links and directories here, which are not logs.
-    return logs?.withLink { place in
+    return logs?.withDescriptorPath { place in
       FileTree.numbers(in: place, after: prefix).filter {
         FileTree.status("\(place)/\(prefix)\($0)").map { $0.st_mode & S_IFMT } == S_IFREG
       }

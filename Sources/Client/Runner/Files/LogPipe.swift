@@ -50,7 +50,7 @@ final class LogPipe {
     unsafe unlink(path)
     guard unsafe mkfifo(path, 0o600) == 0 else { throw TaskDirectory.failure("create \(path)") }
     if let containerDirectory {
-      let found = FoundFile(onHost: containerDirectory)
+      let found = OpenedFile(onHost: containerDirectory)
       defer { withExtendedLifetime(found) {} }
       mailbox = found.flatMap { HostSystem.makeMailbox("\(stream).sock", in: $0.descriptor) }
       guard mailbox != nil, unsafe chmod(path, 0o666) == 0 else { throw TaskDirectory.failure("share \(path)") }

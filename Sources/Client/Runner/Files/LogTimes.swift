@@ -5,7 +5,7 @@ import Workload
 /// Reads the timestamps of one log file, whose format is in `LogTimes.h`. A task may have replaced them, so no link is
 /// followed, and the work is bounded whatever they hold.
 struct LogTimes {
-  private let file: FoundFile
+  private let file: OpenedFile
 
   private static let entryBytes = 16
   static let countMax = 4096

@@ -30,14 +30,16 @@ extension TaskDirectory {
     try withParent(of: TaskSpecification.vaultTokenPath) { _, _ in }
     let own = try open("")
     guard try open("private").status?.st_dev == own.status?.st_dev else { return }
-    errno = own.withLink { HostSystem.mountMemory(at: "\($0)/private", options: "size=1m,mode=700", isMounted: false) }
+    errno = own.withDescriptorPath {
+      HostSystem.mountMemory(at: "\($0)/private", options: "size=1m,mode=700", isMounted: false)
+    }
     guard [0, EPERM, EACCES, ENOSYS].contains(errno) else { throw Self.failure("mount \(task)/private") }
   }
 
   static func unmountSecrets(in allocation: String) {
     for name in FileTree.names(in: allocation, maximum: FileTree.listedMax) {
-      guard let task = FoundFile("\(allocation)/\(name)", in: AT_FDCWD), task.kind == S_IFDIR else { continue }
-      for inner in ["secrets", "private"] { task.withLink { HostSystem.unmount("\($0)/\(inner)") } }
+      guard let task = OpenedFile("\(allocation)/\(name)", in: AT_FDCWD), task.kind == S_IFDIR else { continue }
+      for inner in ["secrets", "private"] { task.withDescriptorPath { HostSystem.unmount("\($0)/\(inner)") } }
     }
   }
 }

@@ -13,12 +13,12 @@ extension TaskDirectory {
     let name = TaskSpecification.apiSocket
     let operation = "create \(task)/secrets/\(name)"
     unsafe unlinkat(secrets.descriptor, name, 0)
-    guard let descriptor = secrets.withLink({ HostSystem.listen(atPath: "\($0)/\(name)") }) else {
+    guard let descriptor = secrets.withDescriptorPath({ HostSystem.listen(atPath: "\($0)/\(name)") }) else {
       throw Self.failure(operation)
     }
     // A second hard link would mean that the task has swapped in somebody else's socket.
-    guard let made = FoundFile(name, in: secrets.descriptor), made.kind == S_IFSOCK, made.status?.st_nlink == 1,
-      made.withLink({ unsafe chmod($0, 0o666) }) == 0
+    guard let made = OpenedFile(name, in: secrets.descriptor), made.kind == S_IFSOCK, made.status?.st_nlink == 1,
+      made.withDescriptorPath({ unsafe chmod($0, 0o666) }) == 0
     else {
       defer { close(descriptor) }
       throw Self.failure(operation)

@@ -35,7 +35,7 @@ struct TaskDirectory: Sendable {
   }
 
   /// Follows no link.
-  func open(_ relative: String) throws(TaskFailure) -> FoundFile {
+  func open(_ relative: String) throws(TaskFailure) -> OpenedFile {
     let path = try path(relative)
     do throws(AllocationTree.Failure) { return try tree.resolve(path, links: .refused) } catch {
       throw TaskFailure(.setup, "cannot open \(allocation)/\(path): \(error.reason)", isFinal: error == .escapes)
@@ -60,14 +60,14 @@ struct TaskDirectory: Sendable {
     for name in ["local", "secrets"] { _ = try make(name, in: own) }
     // The agent never writes to these, so a task may replace them.
     for (name, parent, mode) in [("data", shared, 0o777 as mode_t), ("tmp", shared, 0o777), ("tmp", own, 0o1777)]
-    where FoundFile(name, in: parent.descriptor) == nil {
+    where OpenedFile(name, in: parent.descriptor) == nil {
       _ = try make(name, in: parent, mode: mode)
     }
     for file in files { try write(file) }
   }
 
   /// Grants access to the group of a plain process's user. Containers do not need it: their directories are mounted.
-  func admit(_ user: String) throws(TaskFailure) {
+  func grantAccess(_ user: String) throws(TaskFailure) {
     // An unknown user, or one that the agent cannot become, is reported when the process starts.
     guard getuid() == 0, !["", "root"].contains(user), let group = unsafe getpwnam(user)?.pointee.pw_gid else { return }
     let operation = "open \(allocation) to \(user)"
@@ -81,13 +81,13 @@ struct TaskDirectory: Sendable {
   }
 
   /// The task may run as any user; the allocation's directory restricts access.
-  private func make(_ name: String, in parent: FoundFile, mode: mode_t = 0o777, isShared: Bool = true)
-    throws(TaskFailure) -> FoundFile
+  private func make(_ name: String, in parent: OpenedFile, mode: mode_t = 0o777, isShared: Bool = true)
+    throws(TaskFailure) -> OpenedFile
   {
     let place = parent.path.child(name) ?? parent.path
     let operation = "create \(allocation)/\(place)"
     let isNew = unsafe mkdirat(parent.descriptor, name, mode) == 0
-    guard isNew || errno == EEXIST, let made = FoundFile(name, in: parent.descriptor, path: place) else {
+    guard isNew || errno == EEXIST, let made = OpenedFile(name, in: parent.descriptor, path: place) else {
       throw Self.failure(operation)
     }
     guard made.kind == S_IFDIR else { throw TaskFailure(.setup, "\(allocation)/\(place) is no longer a directory") }
@@ -110,7 +110,7 @@ struct TaskDirectory: Sendable {
   ) throws(TaskFailure) {
     let path = try path(relative)
     guard let parent = path.parent, let name = path.parts.last else { throw Self.escape(relative) }
-    let directory: FoundFile
+    let directory: OpenedFile
     do throws(AllocationTree.Failure) {
       directory = try tree.resolve(parent, links: .refused, creates: true, owner: owner)
     } catch {
@@ -128,7 +128,7 @@ struct TaskDirectory: Sendable {
   func makeExecutable(_ relative: String) {
     guard let file = try? open(relative), let mode = file.status?.st_mode, file.kind == S_IFREG, mode & 0o111 == 0
     else { return }
-    _ = file.withLink { unsafe chmod($0, mode & 0o777 | 0o555) }
+    _ = file.withDescriptorPath { unsafe chmod($0, mode & 0o777 | 0o555) }
   }
 
   /// Replaces a file atomically, unless a container has mounted that very file and would keep the old one.
@@ -147,7 +147,7 @@ struct TaskDirectory: Sendable {
     if !file.overwrites, unsafe faccessat(directory, name, F_OK, AT_SYMLINK_NOFOLLOW) == 0 { return }
     let draft = ".nomad-draft"
     unsafe unlinkat(directory, draft, 0)
-    let mounted = isMounted(try path(file.path)) ? FoundFile(name, in: directory)?.openForWriting() : nil
+    let mounted = isMounted(try path(file.path)) ? OpenedFile(name, in: directory)?.openForWriting() : nil
     let descriptor = unsafe mounted ?? openat(directory, draft, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw Self.failure(operation) }
     defer { close(descriptor) }
@@ -203,7 +203,7 @@ enum FileBytes {
   /// Returns false and sets `errno` on failure.
   static func write(_ bytes: [UInt8], to descriptor: Int32) -> Bool { Descriptor.writeAll(bytes, to: descriptor) }
 
-  /// Nil if the file cannot be read or exceeds `maximum`. Not for files that a job names: see `FoundFile`.
+  /// Nil if the file cannot be read or exceeds `maximum`. Not for files that a job names: see `OpenedFile`.
   static func readAll(_ path: String, maximum: Int = 64 << 20) -> [UInt8]? {
     let descriptor = unsafe open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
     guard descriptor >= 0 else { return nil }

@@ -23,7 +23,7 @@ struct TaskRecords {
   var engineStamp: String { prefix + ".engine" }
 
   /// Where earlier versions kept the time of the last line that was copied from a container.
-  var formerLogMark: String { prefix + ".log" }
+  var legacyLogMarker: String { prefix + ".log" }
 
   func path(_ run: UInt64) -> String { "\(prefix).\(run)" }
 
@@ -51,11 +51,11 @@ struct ContainerRecord {
 
   /// Anybody may rename a container, so the next agent looks for its ID. If this write fails, that agent looks for the
   /// name.
-  func note(container id: String) { _ = write("container \(id)") }
+  func save(container id: String) { _ = write("container \(id)") }
 
   /// Records the process on a second line, which earlier versions do not read. If this fails, the next agent relies on
   /// the engine alone.
-  func note(_ process: ContainerProcess, of container: String) {
+  func save(_ process: ContainerProcess, of container: String) {
     _ = write("container \(container)\nprocess \(process.id) \(process.start)\n\(wasMapped ? Self.mappedMark : "")")
   }
 
@@ -92,7 +92,7 @@ struct ContainerRecord {
 
   /// Records an exit that the standby logger saw. It goes on a separate, fourth line, because the next agent still has
   /// to copy the container's last output. If this fails, that agent relies on the engine alone.
-  func note(standbyExit exit: TaskExit) {
+  func save(standbyExit exit: TaskExit) {
     guard container != nil else { return }
     _ = write((lines + ["", ""]).prefix(3).joined(separator: "\n") + "\n" + Self.line(of: exit))
   }

@@ -63,7 +63,7 @@ final class GroupNetworks {
     steps.enqueue { [self] in
       let attachment = NetworkAttachment(id, settings)
       loop.submitWork {
-        attachment.exists ? attachment.undo() : []
+        attachment.exists ? attachment.tearDown() : []
       } completion: { [self] (failures: [String]) in
         guard steps.isRunning else { return }
         for text in failures { warn("cannot remove the network of allocation \(id): \(text)") }
@@ -88,7 +88,7 @@ final class GroupNetworks {
     timer?.cancel()
     for id in NetworkAttachment.recorded(settings) where removingAll {
       let attachment = NetworkAttachment(id, settings)
-      attachment.undo().forEach(warn)
+      attachment.tearDown().forEach(warn)
       attachment.forget()
       if attachment.hasContainer { PauseContainer(id, engine, settings).remove { _ in } }
     }

@@ -15,13 +15,13 @@ enum HostNetwork {
 
   /// Where `ip netns` looks.
   static let namespaces = "/var/run/netns"
-  static let forwardingSwitch = "/proc/sys/net/ipv4/ip_forward"
+  static let ipForwardPath = "/proc/sys/net/ipv4/ip_forward"
 
   static func namespace(of allocation: AllocationID) -> String { "\(namespaces)/\(allocation)" }
 
   /// Keeps other agents on this host from changing the bridge and the chains meanwhile. Plugins fail when two create
   /// them concurrently. Calls must not nest.
-  static func exclusively<Value>(_ body: () throws(TaskFailure) -> Value) throws(TaskFailure) -> Value {
+  static func withHostLock<Value>(_ body: () throws(TaskFailure) -> Value) throws(TaskFailure) -> Value {
     let lock = unsafe open("/var/run/nomadd-cni.lock", O_WRONLY | O_CREAT | O_CLOEXEC, 0o600)
     guard lock >= 0 else { throw TaskDirectory.failure("lock the CNI plugins") }
     defer { close(lock) }
@@ -61,7 +61,7 @@ enum HostNetwork {
   }
 
   /// Follows links.
-  static func inode(of path: String) -> UInt64? { FoundFile(onHost: path)?.status.map { UInt64($0.st_ino) } }
+  static func inode(of path: String) -> UInt64? { OpenedFile(onHost: path)?.status.map { UInt64($0.st_ino) } }
 
   /// Whether the host has this IPv4 address. True if that cannot be found out.
   static func has(_ address: String) -> Bool {

@@ -17,7 +17,7 @@ extension NetworkAttachment {
   }
 
   /// The host ends of the veth pairs into the namespace. Their names are random, and they vanish with the namespace.
-  private var cables: [String] { hostDevices.filter { $0.hasPrefix("veth") } }
+  private var hostVeths: [String] { hostDevices.filter { $0.hasPrefix("veth") } }
 
   private func plugin(ofType type: String) -> JSONValue? { plugins.first { $0["type"]?.string == type } }
 
@@ -25,12 +25,12 @@ extension NetworkAttachment {
   func restoreNamespace() throws(TaskFailure) -> Bool {
     // The kernel reuses the inode of a destroyed namespace, so a veth device must prove that this one still exists.
     guard record["completeFor"] != nil, !NetworkNamespace.exists(path), let inode = record["namespace"]?.string,
-      let cable = cables.first, try Self.device(cable) != nil,
+      let veth = hostVeths.first, try Self.device(veth) != nil,
       let process = UInt64(inode).flatMap({ HostNetwork.processesByNamespace()[$0] }),
-      let file = FoundFile(onHost: "\(process)/ns/net"), file.status.map({ "\($0.st_ino)" }) == inode
+      let file = OpenedFile(onHost: "\(process)/ns/net"), file.status.map({ "\($0.st_ino)" }) == inode
     else { return false }
     defer { withExtendedLifetime(file) {} }
-    try keepNamespace(file.link)
+    try mountNamespace(file.link)
     return true
   }
 
@@ -43,7 +43,7 @@ extension NetworkAttachment {
     for name in hostDevices {
       guard let device = try Self.device(name) else { return "the device \(name) was gone" }
       guard device.isUp else { return "the device \(name) was down" }
-      if let master, cables.contains(name), device.master != master.index { return "\(name) was not on its bridge" }
+      if let master, hostVeths.contains(name), device.master != master.index { return "\(name) was not on its bridge" }
     }
     if let address = gateway?.address, !HostNetwork.has(address) { return "the bridge had lost its address \(address)" }
     guard let wanted = record["inside"]?.array?.compactMap(\.string) else { return nil }
@@ -54,7 +54,7 @@ extension NetworkAttachment {
 
   /// Records the namespace's current addresses and routes as the desired state. Plugins other than `bridge` may have a
   /// daemon that changes them.
-  mutating func recordInside() throws(TaskFailure) {
+  mutating func recordAddressesAndRoutes() throws(TaskFailure) {
     guard record["comparesInside"]?.bool == true, bridgeName != nil else { return }
     record["inside"] = .array(try HostNetwork.addressesAndRoutes(in: path).map(JSONValue.string))
   }
@@ -76,7 +76,7 @@ extension NetworkAttachment {
     guard needsForwarding, let bridgeName else { return false }
     let file = "/proc/sys/net/ipv4/conf/\(bridgeName)/forwarding"
     // Turning `ip_forward` on enables forwarding on all devices.
-    guard FileBytes.read(file) == "0\n", FileBytes.read(HostNetwork.forwardingSwitch) != "0\n" else { return false }
+    guard FileBytes.read(file) == "0\n", FileBytes.read(HostNetwork.ipForwardPath) != "0\n" else { return false }
     guard FileBytes.overwrite(file, with: Array("1".utf8)) else {
       throw TaskDirectory.failure("turn forwarding on for the bridge \(bridgeName)")
     }
@@ -160,7 +160,7 @@ extension NetworkAttachment {
   func guardLoopback() throws(TaskFailure) {
     let guards = loopbackGuards
     guard !guards.isEmpty else { return }
-    try HostNetwork.exclusively { () throws(TaskFailure) in
+    try HostNetwork.withHostLock { () throws(TaskFailure) in
       let firewall = try HostNetwork.firewall()
       let missing = guards.filter { !firewall.rules.contains($0) }
       if !missing.isEmpty { try HostNetwork.changeFirewall(firewall.script(removing: [], adding: missing)) }
@@ -179,11 +179,11 @@ extension NetworkAttachment {
 
   /// Deletes the network's UDP conntrack entries. A sender with a fixed source port would otherwise keep its stale NAT
   /// translation for as long as it sends.
-  func resetFlows() throws(TaskFailure) {
+  func resetConntrack() throws(TaskFailure) {
     let mappings = plugins.flatMap { $0["runtimeConfig"]?["portMappings"]?.array ?? [] }
     let ports = mappings.compactMap { $0["hostPort"]?.integer.flatMap { UInt16(exactly: $0) } }
     guard case .v4(let source)? = IPAddress(address) else { return }
-    do throws(LoopError) { try TrackedFlows.deleteUDP(from: source, orTo: ports) } catch {
+    do throws(LoopError) { try Conntrack.deleteUDP(from: source, orTo: ports) } catch {
       throw TaskFailure(.setup, "\(error)")
     }
   }

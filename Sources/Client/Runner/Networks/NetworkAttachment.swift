@@ -38,7 +38,7 @@ struct NetworkAttachment: Sendable {
   }
 
   private static func owner(_ settings: RunnerSettings) -> String {
-    FoundFile(onHost: settings.records)?.place ?? settings.records
+    OpenedFile(onHost: settings.records)?.place ?? settings.records
   }
 
   private static func read(_ file: String) -> JSONObject? {
@@ -103,7 +103,7 @@ struct NetworkAttachment: Sendable {
     _ = try restoreNamespace()
     if record["completeFor"]?.string != run || !NetworkNamespace.exists(path) {
       // Leftovers of the old network may be impossible to remove, but do not affect the new one.
-      _ = undo()
+      _ = tearDown()
       let plugins = try settings.plugins(for: request)
       if plugins.contains(where: { $0["runtimeConfig"]?["portMappings"] != nil }) {
         try PortHolder.requireFree(request.ports, everywhere: request.publishesEverywhere, trusted: trustedPorts)
@@ -115,7 +115,7 @@ struct NetworkAttachment: Sendable {
       ]
       record["comparesInside"] = .bool(!request.isManagedByTasks)
       try store()
-      try keepNamespace(container?.namespace ?? "")
+      try mountNamespace(container?.namespace ?? "")
       // The kernel does not reuse the inode of the former namespace while a task runs in it.
       record["generation"] = HostNetwork.inode(of: path).map { JSONValue.string("\($0)") }
       try addPlugins(arguments: arguments, isRecorded: true)
@@ -127,7 +127,7 @@ struct NetworkAttachment: Sendable {
   }
 
   /// Bind-mounts the namespace `source` at `path`, or a new namespace if `source` is empty.
-  func keepNamespace(_ source: String) throws(TaskFailure) {
+  func mountNamespace(_ source: String) throws(TaskFailure) {
     unsafe mkdir(HostNetwork.namespaces, 0o755)
     do throws(LoopError) { try NetworkNamespace.keep(source, at: path) } catch { throw TaskFailure(.setup, "\(error)") }
   }
@@ -144,7 +144,7 @@ struct NetworkAttachment: Sendable {
       if isRecorded { try store() }
     }
     if isBridge { try allowForwarding() }
-    try recordInside()
+    try recordAddressesAndRoutes()
     // Rules that cannot be read now, or are gone already, are left to the next comparison.
     if !plugins.isEmpty, let firewall = try? HostNetwork.firewall(), !lacksRules(in: firewall) {
       recordRules(in: firewall)
@@ -161,11 +161,11 @@ struct NetworkAttachment: Sendable {
   }
 
   /// Tears down the network and its namespace, and returns the plugins' error messages.
-  func undo() -> [String] {
+  func tearDown() -> [String] {
     defer { NetworkNamespace.release(path) }
     let failures = deletePlugins()
     // A kernel that cannot list its conntrack entries must not block the network's removal.
-    try? resetFlows()
+    try? resetConntrack()
     return failures
   }
 
@@ -186,7 +186,7 @@ struct NetworkAttachment: Sendable {
       "CNI_NETNS=\(NetworkNamespace.exists(path) ? path : "")", "CNI_PATH=\(settings.pluginPath)",
       "CNI_ARGS=\(arguments)",
     ]
-    let run = try HostNetwork.exclusively {
+    let run = try HostNetwork.withHostLock {
       ProgramCall([program], input: JSONValue.object(config).serialized, environment: environment)
     }
     let answer = EndpointRequest.json(run.output)

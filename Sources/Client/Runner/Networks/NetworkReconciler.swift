@@ -31,11 +31,11 @@ struct NetworkReconciler: Sendable {
     var live: [NetworkAttachment] = []
     for id in allocations {
       var attachment = NetworkAttachment(id, settings)
-      do throws(TaskFailure) { try repairDevices(of: &attachment) } catch { note(error, repairing: id) }
+      do throws(TaskFailure) { try repairDevices(of: &attachment) } catch { addLogLine(error, repairing: id) }
       if attachment.isLive { live.append(attachment) }
     }
-    if live.contains(where: \.needsForwarding), FileBytes.read(HostNetwork.forwardingSwitch) == "0\n" {
-      let isDone = FileBytes.overwrite(HostNetwork.forwardingSwitch, with: Array("1".utf8))
+    if live.contains(where: \.needsForwarding), FileBytes.read(HostNetwork.ipForwardPath) == "0\n" {
+      let isDone = FileBytes.overwrite(HostNetwork.ipForwardPath, with: Array("1".utf8))
       if isDone { changes.append("turned net.ipv4.ip_forward on again, which bridge networks need") }
       if !isDone { failures.append(TaskDirectory.failure("turn net.ipv4.ip_forward on").text) }
     }
@@ -48,7 +48,7 @@ struct NetworkReconciler: Sendable {
     }
     for var attachment in live {
       do throws(TaskFailure) { try repairRules(of: &attachment, &firewall) } catch {
-        note(error, repairing: attachment.allocation)
+        addLogLine(error, repairing: attachment.allocation)
       }
     }
   }
@@ -60,23 +60,23 @@ struct NetworkReconciler: Sendable {
     _ = try? removeStaleRules()
   }
 
-  private mutating func note(_ failure: TaskFailure, repairing id: AllocationID) {
+  private mutating func addLogLine(_ failure: TaskFailure, repairing id: AllocationID) {
     failures.append("cannot repair the network of allocation \(id): \(failure.text)")
   }
 
-  private mutating func note(repairOf attachment: NetworkAttachment, _ fault: String) {
+  private mutating func addLogLine(repairOf attachment: NetworkAttachment, _ fault: String) {
     changes.append("repaired the network of allocation \(attachment.allocation): \(fault)")
   }
 
   // MARK: Repairing
 
   private mutating func repairDevices(of attachment: inout NetworkAttachment) throws(TaskFailure) {
-    if try attachment.restoreNamespace() { note(repairOf: attachment, "the file of its namespace was gone") }
+    if try attachment.restoreNamespace() { addLogLine(repairOf: attachment, "the file of its namespace was gone") }
     guard attachment.isLive else { return }
     if let fault = try attachment.deviceFault() { try reconnect(&attachment, because: fault) }
-    if try attachment.restoreRoute() { note(repairOf: attachment, "the host had lost its route to the bridge") }
-    if try attachment.restoreForwarding() { note(repairOf: attachment, "forwarding was off on the bridge") }
-    if try attachment.restoreLease() { note(repairOf: attachment, "the lease of its address was gone") }
+    if try attachment.restoreRoute() { addLogLine(repairOf: attachment, "the host had lost its route to the bridge") }
+    if try attachment.restoreForwarding() { addLogLine(repairOf: attachment, "forwarding was off on the bridge") }
+    if try attachment.restoreLease() { addLogLine(repairOf: attachment, "the lease of its address was gone") }
   }
 
   private mutating func reconnect(_ attachment: inout NetworkAttachment, because fault: String) throws(TaskFailure) {
@@ -84,7 +84,7 @@ struct NetworkReconciler: Sendable {
     try attachment.reconnect()
     if attachment.network != before { moved[attachment.allocation] = attachment.network }
     if let left = try attachment.deviceFault() { throw TaskFailure(.setup, "after calling its plugins, \(left)") }
-    note(repairOf: attachment, fault)
+    addLogLine(repairOf: attachment, fault)
   }
 
   private mutating func repairRules(of attachment: inout NetworkAttachment, _ firewall: inout FirewallRules)
@@ -107,7 +107,7 @@ struct NetworkReconciler: Sendable {
     }
     let missing = { (rules: FirewallRules) in shared.filter { !rules.rules.contains($0) } }
     guard own(firewall) != wanted || !missing(firewall).isEmpty else { return }
-    firewall = try HostNetwork.exclusively { () throws(TaskFailure) in
+    firewall = try HostNetwork.withHostLock { () throws(TaskFailure) in
       // Another agent may have restored the shared rules by now.
       let found = try HostNetwork.firewall()
       try HostNetwork.changeFirewall(found.script(removing: own(found), adding: missing(found) + wanted))
@@ -119,8 +119,8 @@ struct NetworkReconciler: Sendable {
       firewall = try HostNetwork.firewall()
       return
     }
-    note(repairOf: attachment, "its firewall rules were gone or changed")
-    try attachment.resetFlows()
+    addLogLine(repairOf: attachment, "its firewall rules were gone or changed")
+    try attachment.resetConntrack()
   }
 
   // MARK: Removing
@@ -151,7 +151,7 @@ struct NetworkReconciler: Sendable {
 
   /// Returns the rules that are left.
   private mutating func removeStaleRules() throws(TaskFailure) -> FirewallRules {
-    try HostNetwork.exclusively { () throws(TaskFailure) in
+    try HostNetwork.withHostLock { () throws(TaskFailure) in
       let firewall = try HostNetwork.firewall()
       let stale = staleRules(in: firewall)
       for (rules, subject) in stale {

@@ -13,7 +13,7 @@ extension NetworkSettings {
   static let adminChain = "NOMAD-ADMIN"
 
   /// Why bridge mode is unavailable.
-  public var obstacle: String? {
+  public var unavailableReason: String? {
     guard getuid() == 0 else { return "bridge networks need an agent that runs as root" }
     let missing = Self.bridgePlugins.filter { Self.find($0, in: pluginPath) == nil }
     guard !missing.isEmpty else { return nil }
@@ -23,12 +23,12 @@ extension NetworkSettings {
 
   /// The network modes on offer: `bridge` if nothing prevents it and, for root, `cni/NAME` for each configured list.
   public var modes: [String] {
-    (obstacle == nil ? ["bridge"] : []) + (getuid() == 0 ? operatorLists.names.map { "cni/\($0)" } : [])
+    (unavailableReason == nil ? ["bridge"] : []) + (getuid() == 0 ? operatorLists.names.map { "cni/\($0)" } : [])
   }
 
   /// Debian's plugins do not report their version, so this is the version of the CNI protocol used to call them.
   public var attributes: [NodeAttribute] {
-    guard obstacle == nil else { return [] }
+    guard unavailableReason == nil else { return [] }
     return Self.bridgePlugins.map { NodeAttribute("plugins.cni.version.\($0)", "0.4.0") }
       + [NodeAttribute("nomad.bridge.hairpin_mode", "\(usesHairpin)")]
   }
@@ -54,7 +54,7 @@ extension NetworkSettings {
   /// Each plugin's configuration, in the order in which they are called.
   func plugins(for request: NetworkRequest) throws(TaskFailure) -> [JSONValue] {
     if request.mode == "none" { return [] }
-    if request.mode == "bridge", let obstacle { throw TaskFailure(.setup, obstacle) }
+    if request.mode == "bridge", let unavailableReason { throw TaskFailure(.setup, unavailableReason) }
     guard let list = request.mode == "bridge" ? bridge : operatorLists[String(request.mode.dropFirst("cni/".count))]
     else {
       throw TaskFailure(.setup, "no file in \(configurationDirectory) defines the network \"\(request.mode)\"")

@@ -79,7 +79,7 @@ public struct PortHolder: Hashable, Sendable {
     let socket = "socket:[\(listener.inode)]"
     let process = FileTree.names(in: "/proc").compactMap { Int32($0) }.first { id in
       FileTree.names(in: "/proc/\(id)/fd").contains {
-        FoundFile("/proc/\(id)/fd/\($0)", in: AT_FDCWD)?.target == socket
+        OpenedFile("/proc/\(id)/fd/\($0)", in: AT_FDCWD)?.target == socket
       }
     }
     address = listener.address

@@ -52,7 +52,7 @@ struct ExecConfig {
       if !(isShared[kind] ?? restrictions.execDefaultNamespaces.contains(kind)) {
         own.append(kind)
       } else if !restrictions.execAllowedNamespaces.contains(kind) {
-        throw .withoutConsent("the host's namespace is not allowed", key: "\(kind)_mode", driver: "exec")
+        throw .notAllowedByOperator("the host's namespace is not allowed", key: "\(kind)_mode", driver: "exec")
       }
     }
     return own
@@ -81,7 +81,7 @@ struct ExecConfig {
     let wanted = added.contains("all") ? DockerSettings.capabilities : added
     let refused = wanted.filter { !allowed.contains($0) }.sorted()
     guard refused.isEmpty else {
-      throw .withoutConsent(
+      throw .notAllowedByOperator(
         "driver does not allow the following capabilities: \(refused.joined(separator: ", "))", key: "cap_add",
         driver: "exec")
     }

@@ -7,18 +7,18 @@ import HTTP
 struct ExecMounts {
   /// The `mounts` of the runtime's specification.
   private(set) var list: [JSONValue] = []
-  private(set) var views: HostViews
+  private(set) var views: HostBindMounts
   private(set) var tree: TaskTree
   let root: String
 
   /// Begins with the mounts that every task has. The runtime finds the task's directory at `root`, and the shared one
   /// at `shared`.
-  init(_ directory: TaskDirectory, root: String, shared: String, views: HostViews) throws(TaskFailure) {
+  init(_ directory: TaskDirectory, root: String, shared: String, views: HostBindMounts) throws(TaskFailure) {
     self.root = root
     self.views = views
     self.views.taskPaths = [root, shared]
     // With the `LinkBarrier`, this check only improves the error. Without it, this check alone protects the host.
-    if let devices = FoundFile(bytes: Array("dev".utf8), in: try directory.open("")), devices.kind != S_IFDIR {
+    if let devices = OpenedFile(bytes: Array("dev".utf8), in: try directory.open("")), devices.kind != S_IFDIR {
       throw TaskFailure(.setup, "\(directory.task)/dev is no longer a directory")
     }
     tree = try TaskTree(directory, hiding: views.hiddenPaths)
@@ -37,7 +37,7 @@ struct ExecMounts {
   mutating func addView(of source: String, at destination: String, isReadOnly: Bool, options: [String] = [])
     throws(TaskFailure)
   {
-    guard let file = FoundFile(onHost: source) else { throw TaskDirectory.failure("mount \(source)") }
+    guard let file = OpenedFile(onHost: source) else { throw TaskDirectory.failure("mount \(source)") }
     let path = try prepare(destination, isDirectory: file.kind == S_IFDIR)
     let view = views.add(source, isReadOnly: isReadOnly)
     tree.mount(file, at: path, view: isReadOnly ? view.number : nil)
@@ -65,7 +65,7 @@ struct ExecMounts {
       throw refusal(isDirectory ? "a directory cannot replace a file" : "a file cannot replace a directory")
     }
     if let view = place.view, place.file == nil || !isDirectory {
-      views.addMountPoint(HostViews.Entry(path: view.path, isDirectory: isDirectory), to: view.number)
+      views.addMountPoint(HostBindMounts.Entry(path: view.path, isDirectory: isDirectory), to: view.number)
     }
     return place.path
   }

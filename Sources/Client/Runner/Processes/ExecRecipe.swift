@@ -9,7 +9,7 @@ import Workload
 /// task is running, which makes the task a child of the supervisor.
 struct ExecRecipe: ProcessRecipe {
   let runtime: String
-  /// The agent's own program, which makes the `HostViews`.
+  /// The agent's own program, which makes the `HostBindMounts`.
   let agentProgram: String
   /// The runtime's state directory.
   let state: String
@@ -68,7 +68,7 @@ struct ExecRecipe: ProcessRecipe {
     guard let user = HostUser(of: task) else { throw HostUser.unknown(task.user) }
     let bundle = "\(state)/bundles/\(name(task))"
     // The paths are resolved here, because some are relative to the agent's working directory.
-    let views = HostViews(in: "\(bundle)/views", hiding: hiddenPaths.compactMap { FoundFile(onHost: $0)?.place })
+    let views = HostBindMounts(in: "\(bundle)/views", hiding: hiddenPaths.compactMap { OpenedFile(onHost: $0)?.place })
     for path in [state, "\(state)/bundles", bundle, views.directory] {
       if unsafe mkdir(path, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
     }
@@ -94,7 +94,7 @@ struct ExecRecipe: ProcessRecipe {
       words = ["/bin/sh", "-c", script, runtime, state, container(task)] + words.dropFirst()
     }
     return ProcessCommand(
-      program: agentProgram, arguments: [HostViews.word] + mounts.views.arguments(running: words), directory: "/",
+      program: agentProgram, arguments: [HostBindMounts.word] + mounts.views.arguments(running: words), directory: "/",
       environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"], pidFile: pidFile)
   }
 
@@ -131,7 +131,7 @@ struct ExecRecipe: ProcessRecipe {
       ],
     ]
     return [
-      "hooks": LinkBarrier.hooks(root: mounts.root, in: mounts.views.directory),
+      "hooks": SymlinkBarrier.hooks(root: mounts.root, in: mounts.views.directory),
       "linux": [
         "cgroupsPath": .string("/\(ControlGroup.parentName)/\(name(task))"),
         "maskedPaths": [
@@ -152,14 +152,14 @@ struct ExecRecipe: ProcessRecipe {
   /// The runtime fails on a limit whose controller the kernel lacks.
   private func limits(_ task: TaskSpecification) -> JSONObject {
     let has = { !ControlGroup.isUnified || ControlGroup.enable($0) }
-    var cpu = Members()
+    var cpu = SparseJSONObject()
     if has("cpu") { cpu.add("shares", max(2, task.cpu)) }
     if has("cpuset") { cpu.add("cpus", task.cores.coreList) }
     // The runtime adds the few devices that it creates, such as /dev/null.
     var limits: JSONObject = ["cpu": .object(cpu.object), "devices": [["access": "rwm", "allow": false]]]
     let bytes = max(task.memoryMB, task.memoryMaxMB) << 20
     guard task.memoryMaxMB >= 0, bytes > 0, has("memory") else { return limits }
-    var memory = Members()
+    var memory = SparseJSONObject()
     memory.add("limit", bytes)
     memory.add("reservation", task.memoryMaxMB > task.memoryMB ? task.memoryMB << 20 : 0)
     if ControlGroup.isUnified { memory.add("swap", bytes) } else { memory.object["swappiness"] = 0 }
@@ -169,7 +169,8 @@ struct ExecRecipe: ProcessRecipe {
 
   // MARK: Mounts
 
-  private func mounts(of task: TaskSpecification, in directory: TaskDirectory, _ views: HostViews) throws(TaskFailure)
+  private func mounts(of task: TaskSpecification, in directory: TaskDirectory, _ views: HostBindMounts)
+    throws(TaskFailure)
     -> ExecMounts
   {
     var mounts = try ExecMounts(

@@ -46,7 +46,7 @@ final class ProcessTask: DriverTask {
     do throws(TaskFailure) {
       try directory.build(specification.files)
       let command = try recipe.command(specification, in: directory)
-      try directory.admit(command.user)
+      try directory.grantAccess(command.user)
       let groups = command.pidFile.isEmpty ? try group?.make(for: specification) : group.map { ($0.memory, $0.cpu) }
       var request = ProcessRequest(
         record: record, program: command.program, arguments: [command.program] + command.arguments,
@@ -87,8 +87,8 @@ final class ProcessTask: DriverTask {
     process = RecordedProcess(line.isEmpty ? FileBytes.read(record) ?? "" : line, record: record, on: loop)
     guard process != nil else {
       let text = "failed to launch command: \(RecordedProcess.reason(line))"
-      let mayPass = line.isEmpty || text.hasSuffix(AllocationTree.Failure.system(ENOSPC).reason)
-      return end(.failed(TaskFailure(.driver, text, isFinal: !mayPass)))
+      let isRetryable = line.isEmpty || text.hasSuffix(AllocationTree.Failure.system(ENOSPC).reason)
+      return end(.failed(TaskFailure(.driver, text, isFinal: !isRetryable)))
     }
     hasStarted = true
     report(.started)
@@ -200,7 +200,7 @@ final class ProcessTask: DriverTask {
     }
   }
 
-  func leave() {
+  func detach() {
     hasEnded = true
     process?.close()
     killTimer?.cancel()

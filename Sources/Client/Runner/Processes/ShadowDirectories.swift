@@ -27,15 +27,15 @@ struct ShadowDirectories {
   mutating func makeMountPoint(_ path: String, isDirectory: Bool, in view: String) throws(TaskFailure) {
     let operation = "make the mount point \(path)"
     let parts = path.pathParts
-    guard var parent = FoundFile(onHost: view) else { throw TaskDirectory.failure(operation) }
+    guard var parent = OpenedFile(onHost: view) else { throw TaskDirectory.failure(operation) }
     for (index, name) in parts.enumerated() {
       let isFile = !isDirectory && index == parts.count - 1
-      if isFile || FoundFile(name, in: parent.descriptor) == nil {
+      if isFile || OpenedFile(name, in: parent.descriptor) == nil {
         parent = try shadow(parent)
-        if isFile { parent.withLink { HostSystem.unmount("\($0)/\(name)") } }
+        if isFile { parent.withDescriptorPath { HostSystem.unmount("\($0)/\(name)") } }
         try Self.make(name, isDirectory: !isFile, in: parent)
       }
-      guard let next = FoundFile(name, in: parent.descriptor) else { throw TaskDirectory.failure(operation) }
+      guard let next = OpenedFile(name, in: parent.descriptor) else { throw TaskDirectory.failure(operation) }
       guard next.kind == (isFile ? S_IFREG : S_IFDIR) else {
         throw TaskFailure(.setup, "cannot \(operation): \(name.quoted) has changed meanwhile")
       }
@@ -44,32 +44,32 @@ struct ShadowDirectories {
   }
 
   /// Returns a directory with the same entries, owner and mode, which is now mounted over the given one.
-  private mutating func shadow(_ original: FoundFile) throws(TaskFailure) -> FoundFile {
+  private mutating func shadow(_ original: OpenedFile) throws(TaskFailure) -> OpenedFile {
     let operation = "add a mount point to a read-only directory"
     guard let status = original.status else { throw TaskDirectory.failure(operation) }
     if devices.contains(status.st_dev) { return original }
-    let names = original.withLink { FileTree.names(in: $0, maximum: Self.entriesMax + 3) }
+    let names = original.withDescriptorPath { FileTree.names(in: $0, maximum: Self.entriesMax + 3) }
     guard names.count <= Self.entriesMax else {
       throw TaskFailure(
         .setup, "cannot \(operation) with more than \(Self.entriesMax) entries; create it on the host first")
     }
     let options = "mode=\(String(status.st_mode & 0o7777, radix: 8)),uid=\(status.st_uid),gid=\(status.st_gid)"
-    guard original.withLink({ unsafe access($0, R_OK) }) == 0,
+    guard original.withDescriptorPath({ unsafe access($0, R_OK) }) == 0,
       unsafe mount("tmpfs", scratch, "tmpfs", UInt(MS_NOSUID | MS_NODEV), options) == 0,
-      let copy = FoundFile(onHost: scratch), let device = copy.status?.st_dev
+      let copy = OpenedFile(onHost: scratch), let device = copy.status?.st_dev
     else { throw TaskDirectory.failure(operation) }
     devices.insert(device)
     for name in names {
       // An entry may have gone since the directory was read.
-      if let entry = FoundFile(name, in: original.descriptor) { try add(entry, as: name, to: copy) }
+      if let entry = OpenedFile(name, in: original.descriptor) { try add(entry, as: name, to: copy) }
     }
-    guard original.withLink({ unsafe mount(scratch, $0, nil, UInt(MS_MOVE), nil) }) == 0 else {
+    guard original.withDescriptorPath({ unsafe mount(scratch, $0, nil, UInt(MS_MOVE), nil) }) == 0 else {
       throw TaskDirectory.failure(operation)
     }
     return copy
   }
 
-  private func add(_ entry: FoundFile, as name: String, to copy: FoundFile) throws(TaskFailure) {
+  private func add(_ entry: OpenedFile, as name: String, to copy: OpenedFile) throws(TaskFailure) {
     let place = "\(scratch)/\(name)"
     if entry.kind == S_IFLNK {
       guard let target = entry.target else { return }
@@ -77,12 +77,14 @@ struct ShadowDirectories {
       return
     }
     try Self.make(name, isDirectory: entry.kind == S_IFDIR, in: copy)
-    guard entry.withLink({ unsafe mount($0, place, nil, UInt(MS_BIND | MS_REC), nil) }) == 0 || errno == ENOENT else {
+    guard
+      entry.withDescriptorPath({ unsafe mount($0, place, nil, UInt(MS_BIND | MS_REC), nil) }) == 0 || errno == ENOENT
+    else {
       throw TaskDirectory.failure("mount \(name) again")
     }
   }
 
-  private static func make(_ name: String, isDirectory: Bool, in parent: FoundFile) throws(TaskFailure) {
+  private static func make(_ name: String, isDirectory: Bool, in parent: OpenedFile) throws(TaskFailure) {
     let result =
       isDirectory
       ? unsafe mkdirat(parent.descriptor, name, 0o755) : unsafe mknodat(parent.descriptor, name, S_IFREG | 0o644, 0)

@@ -12,14 +12,14 @@ struct TaskTree {
     /// Absolute, and without links.
     let path: String
     /// Nil if nothing is there.
-    let file: FoundFile?
+    let file: OpenedFile?
     /// The read-only view that contains the file, by the number that `mount` was given, and the file's path there.
     let view: (number: Int, path: String)?
   }
 
-  private let root: FoundFile
+  private let root: OpenedFile
   private let hiddenPaths: [String]
-  private var mounts: [String: (source: FoundFile?, view: Int?)] = [:]
+  private var mounts: [String: (source: OpenedFile?, view: Int?)] = [:]
 
   /// The limit on the components of one path, including the components of link targets.
   private static let partsMax = 256
@@ -32,7 +32,7 @@ struct TaskTree {
   }
 
   /// `path` is that of a `Place`. Without a source, nothing is known of what the mount holds.
-  mutating func mount(_ source: FoundFile?, at path: String, view: Int? = nil) {
+  mutating func mount(_ source: OpenedFile?, at path: String, view: Int? = nil) {
     mounts = mounts.filter { $0.key.path(below: path) == nil }
     mounts[path] = (source, view)
   }
@@ -65,7 +65,7 @@ struct TaskTree {
     let path = "\(parent.path)/\(name)".canonicalPath
     if let (source, view) = mounts[path] { return Place(path: path, file: source, view: view.map { ($0, "") }) }
     let file = parent.file.flatMap { directory in
-      hiddenPaths.contains(directory.place ?? "") ? nil : FoundFile(name, in: directory.descriptor)
+      hiddenPaths.contains(directory.place ?? "") ? nil : OpenedFile(name, in: directory.descriptor)
     }
     return Place(path: path, file: file, view: parent.view.map { ($0.number, "\($0.path)/\(name)") })
   }

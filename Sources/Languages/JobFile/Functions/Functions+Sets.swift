@@ -1,7 +1,7 @@
 extension Function {
   static let sets: [String: Function] = [
-    "setunion": several { first, others in first + others.joined() },
-    "setintersection": several { first, others in
+    "setunion": setFunction { first, others in first + others.joined() },
+    "setintersection": setFunction { first, others in
       first.filter { element in others.allSatisfy { $0.contains(element) } }
     },
     "setproduct": Function([], rest: .init("sets", .any)) { _, values throws(FunctionError) in
@@ -29,7 +29,7 @@ extension Function {
   private static let productMax = 1 << 16
 
   /// A function on sets, whose elements are first converted to a common type (string if necessary).
-  private static func several(_ body: @escaping @Sendable ([Value], [[Value]]) -> [Value]) -> Function {
+  private static func setFunction(_ body: @escaping @Sendable ([Value], [[Value]]) -> [Value]) -> Function {
     Function([.init("first_set", .set(.any))], rest: .init("other_sets", .set(.any))) {
       _, values throws(FunctionError) in
       var types: [ValueType] = []

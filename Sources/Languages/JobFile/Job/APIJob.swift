@@ -60,7 +60,7 @@ enum APIJob {
         throw wrong("map[string]string")
       }
     case .lists, .tree, .any: break
-    case .block(let inner), .part(let inner):
+    case .block(let inner), .defaultedBlock(let inner):
       guard let object = value.object else { throw wrong("api.\(inner.name)") }
       return .object(try Self.object(inner, object, path: path))
     case .blocks(let inner):
@@ -71,7 +71,7 @@ enum APIJob {
         objects.append(.object(try Self.object(inner, object, path: path)))
       }
       return .array(objects)
-    case .table(let inner):
+    case .labelledBlocks(let inner):
       guard let map = value.object else { throw wrong("map[string]*api.\(inner.name)") }
       var objects = JSONObject()
       for member in map.members {

@@ -61,7 +61,7 @@ extension BodySchema {
         if syntax != .block { arguments.append(name) }
         if syntax != .argument { blocks.append(.init(name: name)) }
       case .lists, .tree, .any: blocks.append(.init(name: name))
-      case .block(let inner), .part(let inner), .blocks(let inner), .table(let inner):
+      case .block(let inner), .defaultedBlock(let inner), .blocks(let inner), .labelledBlocks(let inner):
         blocks.append(.init(name: name, label: inner.traits.contains(.labelled) ? "name" : nil))
       }
     }

@@ -54,11 +54,11 @@ struct JobDecoder {
       return only(blocks, .rejected).flatMap { texts(in: $0, listed: false) }
     case .lists: return only(blocks, .rejected).flatMap { texts(in: $0, listed: true) }
     case .tree, .any: return only(blocks, .rejected).flatMap { free($0) }
-    case .block(let schema), .part(let schema):
+    case .block(let schema), .defaultedBlock(let schema):
       return only(blocks, field.duplicates).map { .object(object(schema, from: $0)) }
     case .blocks(let schema):
       return blocks.isEmpty ? nil : .array(blocks.map { .object(object(schema, from: $0)) })
-    case .table(let schema):
+    case .labelledBlocks(let schema):
       guard !blocks.isEmpty else { return nil }
       var map = JSONObject()
       for block in blocks { map.put(block.labels.first?.text ?? "", .object(object(schema, from: block))) }

@@ -13,7 +13,7 @@ extension Parser {
       case .newline: take()
       case .name:
         do {
-          let item = try deeper { parser throws(Failure) in try parser.item() }
+          let item = try withNestingLimit { parser throws(Failure) in try parser.item() }
           if case .argument(let argument) = item {
             if let place = places[argument.name] {
               diagnose(

@@ -1,6 +1,6 @@
 extension Parser {
   mutating func expression() throws(Failure) -> Expression {
-    try deeper { parser throws(Failure) in
+    try withNestingLimit { parser throws(Failure) in
       let condition = try parser.binary(level: 0)
       guard parser.take(.question) != nil else { return condition }
       let yes = try parser.expression()
@@ -43,7 +43,7 @@ extension Parser {
     let sign = peek()
     guard sign.kind == .minus || sign.kind == .not else { return try steps(after: try term()) }
     take()
-    let operand = try deeper { parser throws(Failure) in try parser.unary() }
+    let operand = try withNestingLimit { parser throws(Failure) in try parser.unary() }
     return Expression(kind: .unary(sign.kind, operand), range: sign.range.lowerBound..<operand.range.upperBound)
   }
 

@@ -90,7 +90,7 @@ struct Parser {
   }
 
   /// Guards the stack: all recursion goes through here.
-  mutating func deeper<T>(_ parse: (inout Parser) throws(Failure) -> T) throws(Failure) -> T {
+  mutating func withNestingLimit<T>(_ parse: (inout Parser) throws(Failure) -> T) throws(Failure) -> T {
     guard depth < Self.nestingMax else {
       throw fail("Nested too deeply", "At most \(Self.nestingMax) brackets may be open at once.", peek().range)
     }

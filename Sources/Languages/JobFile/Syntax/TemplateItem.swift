@@ -86,7 +86,7 @@ struct TemplateReader {
       case .open(let opening):
         items.removeFirst()
         let reader = self
-        let (part, rest) = try parser.deeper { parser throws(Parser.Failure) in
+        let (part, rest) = try parser.withNestingLimit { parser throws(Parser.Failure) in
           var reader = reader
           let part = try reader.directive(opening, item.range, parser: &parser)
           return (part, reader.items)

@@ -36,7 +36,7 @@ public struct AlertMachine: Sendable {
   private var resolved: [String: (relapses: Int, at: Instant)] = [:]
   private var checkedAt: Instant
   /// The notification that is being delivered.
-  private var underWay: [Alert] = []
+  private var inFlight: [Alert] = []
   private var quietUntil = Instant.start
   /// How many deliveries in a row have failed.
   public private(set) var failures = 0
@@ -66,7 +66,9 @@ public struct AlertMachine: Sendable {
     let elapsed = min(now - checkedAt, policy.checkInterval * 2)
     checkedAt = now
     resolved = resolved.filter { now - $0.value.at < Self.relapseWindow }
-    problems = problems.filter { $0.value.announced != nil || isNews($0.value) || !hasEnded($0.value, at: now) }
+    problems = problems.filter {
+      $0.value.announced != nil || needsAnnouncing($0.value) || !hasEnded($0.value, at: now)
+    }
     var excess: [Alert] = []
     for alert in current {
       // A problem that has become milder has not ended.
@@ -83,15 +85,15 @@ public struct AlertMachine: Sendable {
       alert.remedy = "'nomad status' shows the worst."
       observe(alert, for: elapsed, at: now)
     }
-    guard underWay.isEmpty, now >= quietUntil else { return [] }
-    underWay = news(at: now)
-    return underWay
+    guard inFlight.isEmpty, now >= quietUntil else { return [] }
+    inFlight = dueAlerts(at: now)
+    return inFlight
   }
 
   /// The outcome of the last notification. After a failure nothing counts as announced, so the next notification
   /// repeats these alerts along with any new ones.
   public mutating func handleDelivery(succeeded: Bool, at now: Instant) {
-    defer { underWay = [] }
+    defer { inFlight = [] }
     guard succeeded else {
       quietUntil = now + min(policy.checkInterval * (1 << min(failures, 10)), Self.retryDelayMax)
       failures += 1
@@ -99,7 +101,7 @@ public struct AlertMachine: Sendable {
     }
     failures = 0
     quietUntil = now + policy.delay
-    for alert in underWay {
+    for alert in inFlight {
       if alert.status == .resolved {
         problems[alert.key] = nil
         resolved[alert.key] = (alert.relapses, now)
@@ -126,7 +128,7 @@ public struct AlertMachine: Sendable {
   }
 
   /// Whether the problem has lasted long enough to announce, or has become more severe than was announced.
-  private func isNews(_ problem: Problem) -> Bool {
+  private func needsAnnouncing(_ problem: Problem) -> Bool {
     problem.announced.map { problem.alert.severity.rank < $0.severity.rank } ?? (problem.presentFor >= policy.delay)
   }
 
@@ -136,7 +138,7 @@ public struct AlertMachine: Sendable {
   }
 
   /// The alerts that are due: the most severe first, and resolved ones last.
-  private func news(at now: Instant) -> [Alert] {
+  private func dueAlerts(at now: Instant) -> [Alert] {
     var byRank: [[Alert]] = [[], [], [], []]
     for key in problems.keys.sorted() {
       guard let problem = problems[key] else { continue }
@@ -145,7 +147,7 @@ public struct AlertMachine: Sendable {
         alert.cause = ""
         alert.remedy = ""
         byRank[3].append(alert)
-      } else if isNews(problem) {
+      } else if needsAnnouncing(problem) {
         byRank[problem.alert.severity.rank].append(problem.alert)
       }
     }

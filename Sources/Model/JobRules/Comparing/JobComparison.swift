@@ -73,7 +73,7 @@ struct ObjectComparer {
         let after = value(of: field, in: new)
         if before.isNull, after.isNull { continue }
         fields.append(.init(name: field.name, old: before.comparedText, new: after.comparedText))
-      case .map where !field.isPassedOn:
+      case .map where !field.isPassthrough:
         fields += Self.flat(old?[field.name], new?[field.name], named: field.name)
       default: break
       }
@@ -92,20 +92,20 @@ struct ObjectComparer {
     let before = old?[field.name] ?? nil
     let after = new?[field.name] ?? nil
     let name = field.display.name ?? field.name
-    switch field.isPassedOn ? .any : field.kind {
+    switch field.isPassthrough ? .any : field.kind {
     case .text, .integer, .duration, .flag, .map: return []
     case .texts: return before == after && isBrief ? [] : Self.texts(before, after, as: name)
     case .integers, .lists, .tree, .any:
       guard before != after else { return [] }
       let fields = Self.flat(before, after, named: nil)
       return [.init(name: name, change: Self.change(before, after), fields: Self.sorted(fields))]
-    case .block(let schema), .part(let schema):
+    case .block(let schema), .defaultedBlock(let schema):
       return Self.object(schema, before.object, after.object, as: name).map { [$0] } ?? []
     case .blocks(let schema):
       return Self.elements(before.array ?? [], after.array ?? [], by: field.display.key).compactMap { before, after in
         Self.object(schema, before, after, as: name)
       }
-    case .table(let schema):
+    case .labelledBlocks(let schema):
       let names = Set((before.object?.members ?? []).map(\.name) + (after.object?.members ?? []).map(\.name))
       return names.sorted().compactMap { label in
         Self.object(schema, before[label]?.object, after[label]?.object, as: name)

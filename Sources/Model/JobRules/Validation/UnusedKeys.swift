@@ -26,8 +26,8 @@ public struct UnusedKeys {
 
   /// Looks through a job, in time that is linear in its size.
   public init(in job: JobDefinition) {
-    if job.isAllAtOnce { note("job.all_at_once", "job", "what fits is placed, and the rest waits") }
-    if job.has(\.userInterface) { note("job.ui", "job", "only Nomad's web page shows it") }
+    if job.isAllAtOnce { reportUnused("job.all_at_once", "job", "what fits is placed, and the rest waits") }
+    if job.has(\.userInterface) { reportUnused("job.ui", "job", "only Nomad's web page shows it") }
     check(job.update, "job")
     let ranksNodes = job.typeName != "sysbatch"
     if !ranksNodes { checkRanking(affinities: job.affinities, spreads: job.spreads, "job") }
@@ -44,13 +44,13 @@ public struct UnusedKeys {
         checkFiles(of: task, place)
         checkIdentities(of: task, place)
         if task.has(\.dispatchPayload), !job.has(\.parameterized) {
-          note("task.dispatch_payload", place, "only a parameterized job gets a payload")
+          reportUnused("task.dispatch_payload", place, "only a parameterized job gets a payload")
         }
       }
     }
   }
 
-  private mutating func note(_ key: String, _ place: String, _ advice: String) {
+  private mutating func reportUnused(_ key: String, _ place: String, _ advice: String) {
     if listed.count < Self.sentencesMax {
       listed.append("\(place): \(key) has no effect; \(advice)")
     } else {
@@ -60,13 +60,13 @@ public struct UnusedKeys {
 
   private mutating func check(_ update: UpdateStrategy, _ place: String) {
     guard ![.zero, .seconds(30)].contains(update.stagger) else { return }
-    note("update.stagger", place, "min_healthy_time sets the pace of an update")
+    reportUnused("update.stagger", place, "min_healthy_time sets the pace of an update")
   }
 
   private mutating func checkRanking(affinities: [Affinity], spreads: [Spread], _ place: String) {
     let advice = "a sysbatch job runs on every node that its constraints allow"
-    if !affinities.isEmpty { note("affinity", place, advice) }
-    if !spreads.isEmpty { note("spread", place, advice) }
+    if !affinities.isEmpty { reportUnused("affinity", place, advice) }
+    if !spreads.isEmpty { reportUnused("spread", place, advice) }
   }
 
   // MARK: Groups
@@ -74,33 +74,35 @@ public struct UnusedKeys {
   private mutating func check(_ group: JobGroup, _ place: String) {
     if let update = group.update { check(update, place) }
     if group.has(\.legacyStopAfter) {
-      note("group.stop_after_client_disconnect", place, "use disconnect { stop_on_client_after }")
+      reportUnused("group.stop_after_client_disconnect", place, "use disconnect { stop_on_client_after }")
     }
-    if group.has(\.legacyLostAfter) { note("group.max_client_disconnect", place, "use disconnect { lost_after }") }
+    if group.has(\.legacyLostAfter) {
+      reportUnused("group.max_client_disconnect", place, "use disconnect { lost_after }")
+    }
     if group.legacyPreventsReplacement {
-      note("group.prevent_reschedule_on_lost", place, "use disconnect { replace = false }")
+      reportUnused("group.prevent_reschedule_on_lost", place, "use disconnect { replace = false }")
     }
     // Servers and API libraries add a block to every group, but its cluster is `default`, or it has no such key.
     if let consul = group.consul, consul.has(\.cluster), (consul.cluster + consul.namespace + consul.partition).isEmpty
     {
-      note("group.consul", place, Self.consulTokenAdvice)
+      reportUnused("group.consul", place, Self.consulTokenAdvice)
     }
     for volume in group.volumes.values where !["host", "csi"].contains(volume.type) {
-      note("volume \(volume.name.quoted)", place, "give it type = \"host\"")
+      reportUnused("volume \(volume.name.quoted)", place, "give it type = \"host\"")
     }
-    if group.networks.count > 1 { note("a second network block", place, "put all ports into the first") }
+    if group.networks.count > 1 { reportUnused("a second network block", place, "put all ports into the first") }
     guard let network = group.networks.first else { return }
-    if !network.device.isEmpty { note("network.device", place, "give each port a host_network") }
-    if !network.cidr.isEmpty { note("network.cidr", place, "give each port a host_network") }
+    if !network.device.isEmpty { reportUnused("network.device", place, "give each port a host_network") }
+    if !network.cidr.isEmpty { reportUnused("network.cidr", place, "give each port a host_network") }
     if network.has(\.cni), ["", "host", "none"].contains(network.mode) {
-      note("network.cni", place, "only the modes \"bridge\" and \"cni/NAME\" call plugins")
+      reportUnused("network.cni", place, "only the modes \"bridge\" and \"cni/NAME\" call plugins")
     }
     let drivers = group.tasks.map { $0.driver }
     if !network.hostname.isEmpty, drivers.allSatisfy({ $0 == "exec" || $0 == "raw_exec" }) {
-      note("network.hostname", place, "tasks of exec and raw_exec have the name of their host")
+      reportUnused("network.hostname", place, "tasks of exec and raw_exec have the name of their host")
     }
     if network.has(\.dns), drivers.allSatisfy({ $0 == "raw_exec" }) {
-      note("network.dns", place, "a raw_exec task reads the host's /etc/resolv.conf")
+      reportUnused("network.dns", place, "a raw_exec task reads the host's /etc/resolv.conf")
     }
   }
 
@@ -108,26 +110,28 @@ public struct UnusedKeys {
 
   private mutating func check(_ task: JobTask, _ place: String) {
     let resources = task.resources
-    if resources.diskMB != 0 { note("resources.disk", place, "use the group's ephemeral_disk { size }") }
-    if resources.iops != 0 { note("resources.iops", place, "remove it") }
-    if resources.numa?.devices.isEmpty == false { note("numa.devices", place, "it needs Nomad Enterprise") }
+    if resources.diskMB != 0 { reportUnused("resources.disk", place, "use the group's ephemeral_disk { size }") }
+    if resources.iops != 0 { reportUnused("resources.iops", place, "remove it") }
+    if resources.numa?.devices.isEmpty == false { reportUnused("numa.devices", place, "it needs Nomad Enterprise") }
     if resources.networks.contains(where: { !["", "host"].contains($0.mode) || $0.has(\.dns) || $0.has(\.cni) }) {
-      note("all but the ports of resources.network", place, "move the block into the group")
+      reportUnused("all but the ports of resources.network", place, "move the block into the group")
     }
     if task.logs.has(\.isEnabled), task.logs.isEnabled == task.logs.isDisabled {
-      note("logs.enabled", place, "use logs { disabled }")
+      reportUnused("logs.enabled", place, "use logs { disabled }")
     }
-    if task.vault?.policies.isEmpty == false { note("vault.policies", place, "the role in Vault has the policies") }
-    if task.consul?.partition.isEmpty == true { note("task.consul", place, Self.consulTokenAdvice) }
+    if task.vault?.policies.isEmpty == false {
+      reportUnused("vault.policies", place, "the role in Vault has the policies")
+    }
+    if task.consul?.partition.isEmpty == true { reportUnused("task.consul", place, Self.consulTokenAdvice) }
     if task.lifecycle?.hook == .poststop, task.lifecycle?.isSidecar == true {
-      note("lifecycle.sidecar", place, "a poststop task runs once, after all others")
+      reportUnused("lifecycle.sidecar", place, "a poststop task runs once, after all others")
     }
     // Servers give a kind such as `connect-proxy:web` to the tasks of Consul Connect.
-    if !task.kind.isEmpty, !task.kind.hasPrefix("connect-") { note("task.kind", place, "remove it") }
+    if !task.kind.isEmpty, !task.kind.hasPrefix("connect-") { reportUnused("task.kind", place, "remove it") }
     for secret in task.secrets {
       guard let known = ["nomad": "namespace", "vault": "engine"][secret.provider] else { continue }
       for member in secret.config.object?.members ?? [] where member.name != known {
-        note("secret.config.\(member.name)", place, "the provider \(secret.provider.quoted) has only \(known)")
+        reportUnused("secret.config.\(member.name)", place, "the provider \(secret.provider.quoted) has only \(known)")
       }
     }
   }
@@ -135,23 +139,24 @@ public struct UnusedKeys {
   private mutating func checkFiles(of task: JobTask, _ place: String) {
     for artifact in task.artifacts where !artifact.headers.isEmpty {
       guard ["git::", "git@", "git:"].contains(where: artifact.source.hasPrefix) else { continue }
-      note("artifact.headers", place, "git is not given them; use options { sshkey }, or a user in the address")
+      reportUnused("artifact.headers", place, "git is not given them; use options { sshkey }, or a user in the address")
     }
     for template in task.templates where (UInt32(template.permissions, radix: 8) ?? 0) > 0o777 {
-      note("the special bit in template.perms", place, "no file is made set-user-ID, set-group-ID or sticky")
+      reportUnused("the special bit in template.perms", place, "no file is made set-user-ID, set-group-ID or sticky")
     }
     if ["docker", "podman"].contains(task.driver) { checkContainerDestinations(of: task, place) }
     guard task.driver == "exec" else { return }
     if task.volumeMounts.contains(where: { !$0.selinuxLabel.isEmpty }) {
-      note("volume_mount.selinux_label", place, "the driver \"exec\" relabels no files")
+      reportUnused("volume_mount.selinux_label", place, "the driver \"exec\" relabels no files")
     }
     if task.volumeMounts.contains(where: { $0.propagation == "bidirectional" }) {
-      note("volume_mount.propagation_mode = \"bidirectional\"", place, "no mount of an exec task reaches the host")
+      reportUnused(
+        "volume_mount.propagation_mode = \"bidirectional\"", place, "no mount of an exec task reaches the host")
     }
     for path in task.templates.map({ $0.destination }) + task.artifacts.map({ $0.destination }) {
       guard let top = path.split(separator: "/").first(where: { $0 != "." }), Self.hostDirectories.contains("\(top)")
       else { continue }
-      note("the destination \(path.quoted)", place, "an exec task sees the host's /\(top) there; use local/")
+      reportUnused("the destination \(path.quoted)", place, "an exec task sees the host's /\(top) there; use local/")
     }
   }
 
@@ -173,24 +178,26 @@ public struct UnusedKeys {
       let parts = path.split(separator: "/").filter { $0 != "." }
       guard let top = parts.first, !used.contains(top), !top.contains("$"), !parts.contains("..") else { continue }
       let remedy = top == "alloc" ? "use ${NOMAD_ALLOC_DIR}" : "use local/, and mount it with volumes"
-      note("the destination \(path.quoted)", place, "the container does not see it, so \(remedy)")
+      reportUnused("the destination \(path.quoted)", place, "the container does not see it, so \(remedy)")
     }
   }
 
   private mutating func checkIdentities(of task: JobTask, _ place: String) {
     let own = task.identity
     let advice = "the default identity is not renewed; give the block a name"
-    if own.lifetime != .zero { note("identity.ttl", place, advice) }
-    if !["", "noop"].contains(own.changeMode) { note("identity.change_mode", place, advice) }
+    if own.lifetime != .zero { reportUnused("identity.ttl", place, advice) }
+    if !["", "noop"].contains(own.changeMode) { reportUnused("identity.change_mode", place, advice) }
     for identity in [own] + task.identities {
-      if !identity.path.isEmpty, !identity.isInFile { note("identity.filepath", place, "set file = true") }
-      if !identity.serviceName.isEmpty { note("identity.service_name", place, "a task's identity names no service") }
+      if !identity.path.isEmpty, !identity.isInFile { reportUnused("identity.filepath", place, "set file = true") }
+      if !identity.serviceName.isEmpty {
+        reportUnused("identity.service_name", place, "a task's identity names no service")
+      }
       if identity.name.hasPrefix("consul_"), !identity.isExposed {
-        note("identity \(identity.name.quoted)", place, Self.consulTokenAdvice)
+        reportUnused("identity \(identity.name.quoted)", place, Self.consulTokenAdvice)
       }
       // Nomad's servers copy their own claims into the identities for Vault.
       if !identity.extraClaims.isEmpty, !identity.name.hasPrefix("vault_") {
-        note("identity.extra_claims", place, "only the servers' vault { default_identity } adds claims")
+        reportUnused("identity.extra_claims", place, "only the servers' vault { default_identity } adds claims")
       }
     }
   }

@@ -9,11 +9,11 @@ public final class ConnectFields: BlockFields {
   /// The task speaks the mesh's protocol itself.
   public let isNative = flag("Native", "native").zero
   /// Makes the service a gateway.
-  public let gateway = block("Gateway", "gateway", GatewayFields.self).passedOn
+  public let gateway = block("Gateway", "gateway", GatewayFields.self).passthrough
   /// Gives the service a proxy.
   public let sidecarService = block("SidecarService", "sidecar_service", SidecarServiceFields.self)
   /// Overrides fields of the proxy's task.
-  public let sidecarTask = value("SidecarTask", "sidecar_task", .block(sidecarTaskSchema)).passedOn
+  public let sidecarTask = value("SidecarTask", "sidecar_task", .block(sidecarTaskSchema)).passthrough
 
   /// The schema of `sidecar_task`, whose members become fields of the proxy's task.
   public static let sidecarTaskSchema = BlockSchema(
@@ -58,7 +58,7 @@ public final class ProxyFields: BlockFields {
   /// The services that the group uses.
   public let upstreams = value("Upstreams", "upstreams", .blocks(upstreamSchema))
   /// Sends all traffic through the proxy.
-  public let transparent = value("TransparentProxy", "transparent_proxy", .block(transparentSchema)).passedOn
+  public let transparent = value("TransparentProxy", "transparent_proxy", .block(transparentSchema)).passthrough
   /// Opaque configuration for the proxy.
   public let config = tree("Config", "config")
 
@@ -71,7 +71,7 @@ public final class ProxyFields: BlockFields {
       text("Datacenter", "datacenter").zero, text("LocalBindAddress", "local_bind_address").zero,
       text("LocalBindSocketPath", "local_bind_socket_path").zero,
       text("LocalBindSocketMode", "local_bind_socket_mode").zero,
-      value("MeshGateway", "mesh_gateway", .part(meshGatewaySchema)).stage(.late), tree("Config", "config"),
+      value("MeshGateway", "mesh_gateway", .defaultedBlock(meshGatewaySchema)).stage(.late), tree("Config", "config"),
     ])
   private static let meshGatewaySchema = BlockSchema("ConsulMeshGateway", [text("Mode", "mode").zero])
   private static let transparentSchema = BlockSchema(
@@ -127,7 +127,7 @@ public final class GatewayFields: BlockFields {
     [
       duration("ConnectTimeout", "connect_timeout"),
       flag("EnvoyGatewayBindTaggedAddresses", "envoy_gateway_bind_tagged_addresses").zero,
-      value("EnvoyGatewayBindAddresses", "envoy_gateway_bind_addresses", .table(addressSchema)),
+      value("EnvoyGatewayBindAddresses", "envoy_gateway_bind_addresses", .labelledBlocks(addressSchema)),
       flag("EnvoyGatewayNoDefaultBind", "envoy_gateway_no_default_bind").zero,
       text("EnvoyDNSDiscoveryType", "envoy_dns_discovery_type").zero, tree("Config", "config"),
     ])

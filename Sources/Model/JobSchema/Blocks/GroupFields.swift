@@ -22,7 +22,7 @@ public final class GroupFields: BlockFields {
   /// The group's tasks. Adding or removing a task replaces the allocations.
   public let tasks = blocks("Tasks", "task", TaskFields.self).byField.hiddenInDiffs
   /// The volumes that the group's tasks may mount.
-  public let volumes = table("Volumes", "volume", VolumeFields.self).diff(13, as: "Volume")
+  public let volumes = labelledBlocks("Volumes", "volume", VolumeFields.self).diff(13, as: "Volume")
   /// Inherited by the tasks, field by field.
   public let restartPolicy = block("RestartPolicy", "restart", RestartFields.self).inPlace.diff(3)
   /// What happens to failed allocations.
@@ -30,7 +30,7 @@ public final class GroupFields: BlockFields {
   /// What happens when a node is disconnected.
   public let disconnectBlock = block("Disconnect", "disconnect", DisconnectFields.self).inPlace.diff(9)
   /// The disk that the tasks share.
-  public let disk = part("EphemeralDisk", "ephemeral_disk", DiskFields.self).diff(6)
+  public let disk = defaultedBlock("EphemeralDisk", "ephemeral_disk", DiskFields.self).diff(6)
   /// How a new version is rolled out.
   public let update = block("Update", "update", UpdateFields.self).inPlace.diff(8)
   /// How allocations leave a draining node.
@@ -57,7 +57,7 @@ public final class GroupFields: BlockFields {
   /// The bounds of `count`, and a policy for an autoscaler.
   public let scaling = block("Scaling", "scaling", ScalingFields.self).inPlace.diff(11)
   /// Which Consul its services use.
-  public let consul = block("Consul", "consul", ConsulFields.self).passedOn.diff(7)
+  public let consul = block("Consul", "consul", ConsulFields.self).passthrough.diff(7)
   /// Inherited by the tasks that have none.
   public let vault = block("vault", "vault", VaultFields.self).stage(.file).duplicates(.lastWins)
   /// Inherited by the tasks that have none.

@@ -14,9 +14,9 @@ public final class JobFields: BlockFields {
   /// The name that is shown; by default the ID.
   public let name = text("Name", "name").inPlace
   /// The region whose servers run the job; `global` means the region of the agent that receives the job.
-  public let region = text("Region", "region").orIfEmpty("global").inPlace
+  public let region = text("Region", "region").defaultIfEmpty("global").inPlace
   /// The namespace, which must exist.
-  public let namespace = text("Namespace", "namespace").orIfEmpty("default").inPlace
+  public let namespace = text("Namespace", "namespace").defaultIfEmpty("default").inPlace
   /// `service`, `batch`, `system` or `sysbatch`. It cannot be changed.
   public let typeName = text("Type", "type").or("service").inPlace
   /// From 1 to `job_max_priority`; higher ones are placed first.
@@ -26,7 +26,7 @@ public final class JobFields: BlockFields {
   /// Where the job may run. `*` matches any string.
   public let datacenters = texts("Datacenters", "datacenters").or(["*"]).stage(.leader).inPlace.diff(1)
   /// The pool of nodes that the job may use, which must exist.
-  public let nodePool = text("NodePool", "node_pool").orIfEmpty("default").stage(.leader).inPlace
+  public let nodePool = text("NodePool", "node_pool").defaultIfEmpty("default").stage(.leader).inPlace
   /// Conditions on the nodes of all groups.
   public let constraints = blocks("Constraints", "constraint", ConstraintFields.self).inPlace.diff(2, as: "Constraint")
   /// Preferences for the nodes of all groups.
@@ -36,9 +36,9 @@ public final class JobFields: BlockFields {
   /// The job's task groups.
   public let groups = blocks("TaskGroups", "group", GroupFields.self).byField.hiddenInDiffs
   /// Inherited by the groups, field by field.
-  public let update = part("Update", "update", UpdateFields.self).stage(.late).inPlace.hiddenInDiffs
+  public let update = defaultedBlock("Update", "update", UpdateFields.self).stage(.late).inPlace.hiddenInDiffs
   /// Rejected, because multiregion jobs need Nomad Enterprise.
-  public let multiregion = value("Multiregion", "multiregion", .block(multiregionSchema)).passedOn.inPlace.diff(6)
+  public let multiregion = value("Multiregion", "multiregion", .block(multiregionSchema)).passthrough.inPlace.diff(6)
   /// Makes the job a parent that launches a child on a schedule.
   public let periodic = block("Periodic", "periodic", PeriodicFields.self).inPlace.diff(4)
   /// Makes the job a parent whose children are dispatched on request.
@@ -84,7 +84,7 @@ public final class JobFields: BlockFields {
   /// The accessor of the token that submitted the job.
   public let tokenID = text("NomadTokenID").stage(.managed).inPlace.hiddenInDiffs
   /// nomadd only: the name of the submitting token at the time.
-  public let submittedBy = text("SubmittedBy").orNull.own.stage(.managed).inPlace.hiddenInDiffs
+  public let submittedBy = text("SubmittedBy").orNull.nomaddOnly.stage(.managed).inPlace.hiddenInDiffs
   /// Counts the changes, from 0.
   public let version = counter("Version").stage(.managed).inPlace.hiddenInDiffs
   /// In nanoseconds since 1970.
@@ -96,7 +96,7 @@ public final class JobFields: BlockFields {
   /// The index of the last change of the specification.
   public let jobModifyIndex = counter("JobModifyIndex").stage(.managed).inPlace.hiddenInDiffs
   /// A tagged version is never deleted.
-  public let tag = block("VersionTag", nil, VersionTagFields.self).passedOn.inPlace.hiddenInDiffs
+  public let tag = block("VersionTag", nil, VersionTagFields.self).passthrough.inPlace.hiddenInDiffs
 
   private static let multiregionSchema = BlockSchema(
     "Multiregion",
@@ -147,7 +147,7 @@ public final class ParameterizedFields: BlockFields {
   public static let declaration = BlockDeclaration(ParameterizedFields(), "ParameterizedJobConfig")
 
   /// `optional`, `required` or `forbidden`.
-  public let payload = text("Payload", "payload").zero.orIfEmpty("optional")
+  public let payload = text("Payload", "payload").zero.defaultIfEmpty("optional")
   /// The keys that a dispatch must give.
   public let requiredMeta = texts("MetaRequired", "meta_required")
   /// The keys that a dispatch may give.

@@ -129,7 +129,7 @@ public final class ResourcesFields: BlockFields {
   /// Such as graphics cards.
   public let devices = blocks("Devices", "device", DeviceFields.self).diff(1, as: "Device", by: "Name")
   /// Anything but the affinity `none` needs Nomad Enterprise.
-  public let numa = block("NUMA", "numa", NUMAFields.self).passedOn
+  public let numa = block("NUMA", "numa", NUMAFields.self).passthrough
   /// The size of the secrets directory in MB, which is added to the memory.
   public let secretsMB = integer("SecretsMB", "secrets").stage(.late)
   /// Obsolete and ignored.
@@ -213,7 +213,7 @@ public final class PortFields: BlockFields {
   /// The port inside the network namespace; 0: not mapped, -1: the same as the host's.
   public let to = integer("To", "to").zero
   /// One of the node's `host_network` blocks.
-  public let hostNetwork = text("HostNetwork", "host_network").zero.orIfEmpty("default").stage(.leader)
+  public let hostNetwork = text("HostNetwork", "host_network").zero.defaultIfEmpty("default").stage(.leader)
   /// Other allocations may have the same static port.
   public let ignoresCollision = flag("IgnoreCollision", "ignore_collision").zero.orNull
 }

@@ -121,7 +121,7 @@ public final class DisconnectFields: BlockFields {
   public let wantsReplacement = flag("Replace", "replace").optional.or(true)
   /// Which allocation stays when the node reconnects: `best_score`, `keep_original`, `keep_replacement` or
   /// `longest_running`.
-  public let reconcile = word("Reconcile", "reconcile", other: Reconcile.bestScore).orIfEmpty(.bestScore)
+  public let reconcile = word("Reconcile", "reconcile", other: Reconcile.bestScore).defaultIfEmpty(.bestScore)
 }
 
 extension DisconnectStrategy {

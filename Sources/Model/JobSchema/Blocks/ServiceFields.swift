@@ -20,7 +20,7 @@ public final class ServiceFields: BlockFields {
   /// The label of a port, or a number.
   public let port = text("PortLabel", "port").zero.inPlace
   /// Whose address is published: `auto`, `host`, `driver`, `alloc` or `alloc_ipv6`.
-  public let addressMode = text("AddressMode", "address_mode").zero.orIfEmpty("auto").inPlace
+  public let addressMode = text("AddressMode", "address_mode").zero.defaultIfEmpty("auto").inPlace
   /// A custom address to register for the service.
   public let address = text("Address", "address").zero.inPlace
   /// The service's health checks.
@@ -38,15 +38,15 @@ public final class ServiceFields: BlockFields {
   /// The task that a group's service belongs to.
   public let task = text("TaskName", "task").zero.inPlace
   /// Inherited by the checks.
-  public let onUpdate = text("OnUpdate", "on_update").zero.orIfEmpty("require_healthy").inPlace
+  public let onUpdate = text("OnUpdate", "on_update").zero.defaultIfEmpty("require_healthy").inPlace
   /// The workload identity with which Nomad clients register the service in Consul.
   public let identity = block("Identity", "identity", IdentityFields.self).inPlace
   /// The service's weights in Consul's DNS.
   public let weights = block("Weights", "weights", WeightsFields.self).inPlace
   /// Where the service is registered: `consul` or `nomad`.
-  public let provider = text("Provider", "provider").zero.orIfEmpty("consul").inPlace
+  public let provider = text("Provider", "provider").zero.defaultIfEmpty("consul").inPlace
   /// Any other than `default` needs Nomad Enterprise.
-  public let cluster = text("Cluster", "cluster").zero.orIfEmpty("default").inPlace
+  public let cluster = text("Cluster", "cluster").zero.defaultIfEmpty("default").inPlace
   /// The service's kind in Consul.
   public let kind = text("Kind", "kind").zero.inPlace
   /// Set by the server.
@@ -123,7 +123,7 @@ public final class CheckFields: BlockFields {
   /// The request body of an HTTP check.
   public let body = text("Body", "body").zero
   /// How the check affects deployment health: `require_healthy`, `ignore_warnings` or `ignore`.
-  public let onUpdate = text("OnUpdate", "on_update").zero.orIfEmpty("require_healthy")
+  public let onUpdate = text("OnUpdate", "on_update").zero.defaultIfEmpty("require_healthy")
 }
 
 /// When a failing check restarts its task.

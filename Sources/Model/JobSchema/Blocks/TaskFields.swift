@@ -28,7 +28,7 @@ public final class TaskFields: BlockFields {
   /// The services that the task registers.
   public let services = blocks("Services", "service", ServiceFields.self).inPlace.diff(8, as: "Service", by: "Name")
   /// The resources reserved for the task.
-  public let resources = part("Resources", "resources", ResourcesFields.self).diff(4)
+  public let resources = defaultedBlock("Resources", "resources", ResourcesFields.self).diff(4)
   /// Overrides the group's, field by field.
   public let restartPolicy = block("RestartPolicy", "restart", RestartFields.self).byField.hiddenInDiffs
   /// Given to the task as `NOMAD_META_...`.
@@ -36,13 +36,13 @@ public final class TaskFields: BlockFields {
   /// The time between `kill_signal` and SIGKILL.
   public let killTimeout = duration("KillTimeout", "kill_timeout").or(.seconds(5)).inPlace
   /// How much of its output is kept.
-  public let logs = part("LogConfig", "logs", LogFields.self).byField.diff(5)
+  public let logs = defaultedBlock("LogConfig", "logs", LogFields.self).byField.diff(5)
   /// Files that are downloaded before the task starts.
   public let artifacts = blocks("Artifacts", "artifact", ArtifactFields.self).diff(7, as: "Artifact")
   /// The task's access to Vault.
   public let vault = block("Vault", "vault", VaultFields.self).diff(9)
   /// Which Consul its services use.
-  public let consul = block("Consul", "consul", ConsulFields.self).passedOn.diff(11)
+  public let consul = block("Consul", "consul", ConsulFields.self).passthrough.diff(11)
   /// Files and variables that are rendered for the task.
   public let templates = blocks("Templates", "template", TemplateFields.self).diff(12, as: "Template", by: "DestPath")
   /// Where the task finds the payload of a dispatch.
@@ -58,7 +58,7 @@ public final class TaskFields: BlockFields {
   /// The signal that asks the task to stop; by default the driver's.
   public let killSignal = text("KillSignal", "kill_signal").zero.inPlace
   /// nomadd only: exit codes that count as success besides 0, such as `[24]` for `rsync`.
-  public let successExitCodes = integers("SuccessExitCodes", "success_exit_codes").own
+  public let successExitCodes = integers("SuccessExitCodes", "success_exit_codes").nomaddOnly
   /// `connect-proxy:NAME` and the like.
   public let kind = text("Kind", "kind").zero.inPlace
   /// Policies for an autoscaler.
@@ -66,7 +66,7 @@ public final class TaskFields: BlockFields {
     "ScalingPolicies", "scaling", ScalingFields.self, schema: ScalingFields.ofTask.schema
   ).inPlace.hiddenInDiffs
   /// The `identity` block without a name, or named `default`.
-  public let identity = part("Identity", nil, IdentityFields.self).stage(.leader).diff(13)
+  public let identity = defaultedBlock("Identity", nil, IdentityFields.self).stage(.leader).diff(13)
   /// The other `identity` blocks.
   public let identities = blocks("Identities", nil, IdentityFields.self).diff(14, as: "Identity", by: "Name")
   /// The task's workload identities.
@@ -76,14 +76,14 @@ public final class TaskFields: BlockFields {
   /// Values that a provider fetches for the task.
   public let secrets = blocks("Secrets", "secret", SecretFields.self).diff(10, as: "Secret", by: "Name")
   /// Rejected, because task schedules need Nomad Enterprise.
-  public let schedule = value("Schedule", "schedule", .block(scheduleSchema)).passedOn.inPlace.diff(17)
+  public let schedule = value("Schedule", "schedule", .block(scheduleSchema)).passthrough.inPlace.diff(17)
 
   private static let storagePluginSchema = BlockSchema(
     "TaskCSIPluginConfig",
     [
       text("ID", "id").zero, text("Type", "type").zero, text("MountDir", "mount_dir").zero,
-      text("StagePublishBaseDir", "stage_publish_base_dir").zero.orIfEmpty("/local/csi"),
-      duration("HealthTimeout", "health_timeout").zero.orIfEmpty(.seconds(30)),
+      text("StagePublishBaseDir", "stage_publish_base_dir").zero.defaultIfEmpty("/local/csi"),
+      duration("HealthTimeout", "health_timeout").zero.defaultIfEmpty(.seconds(30)),
     ])
   private static let scheduleSchema = BlockSchema("TaskSchedule", [value("Cron", "cron", .block(cronSchema))])
   private static let cronSchema = BlockSchema(
@@ -142,7 +142,7 @@ public final class ArtifactFields: BlockFields {
   /// Sent with an HTTP request.
   public let headers = textMap("GetterHeaders", "headers")
   /// `any`, `file` or `dir`.
-  public let mode = text("GetterMode", "mode").orIfEmpty("any")
+  public let mode = text("GetterMode", "mode").defaultIfEmpty("any")
   /// The server's certificate is not verified.
   public let isInsecure = flag("GetterInsecure", "insecure")
   /// Relative to the task's directory.
@@ -165,7 +165,7 @@ public final class VaultFields: BlockFields {
   /// A namespace of Vault Enterprise.
   public let namespace = text("Namespace", "namespace")
   /// One of the agent's `vault` blocks.
-  public let cluster = text("Cluster", "cluster").zero.orIfEmpty("default")
+  public let cluster = text("Cluster", "cluster").zero.defaultIfEmpty("default")
   /// The token is in `VAULT_TOKEN`.
   public let isInEnvironment = flag("Env", "env").or(true).preset(true)
   /// The token is not written to a file.
@@ -308,7 +308,7 @@ public final class IdentityFields: BlockFields {
   /// How long a token is valid; 0: for ever.
   public let lifetime = duration("TTL", "ttl").zero
   /// Stored for Nomad's servers.
-  public let extraClaims = textMap("ExtraClaims", "extra_claims", .argument).passedOn
+  public let extraClaims = textMap("ExtraClaims", "extra_claims", .argument).passthrough
 }
 
 extension IdentityBlock {

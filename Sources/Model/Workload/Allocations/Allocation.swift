@@ -72,7 +72,7 @@ public struct Allocation: Record, Hashable, Sendable {
 
   /// Whether this is a batch allocation that reads as complete, but was ended by `max_run_duration` or a drain's
   /// deadline.
-  public var wasCutShort: Bool {
+  public var wasStoppedByDeadline: Bool {
     clientStatus == .complete && (transition.isNotReplaced == true || clientDescription == Self.expiredDescription)
   }
 

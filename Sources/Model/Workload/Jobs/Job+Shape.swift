@@ -20,9 +20,9 @@ extension Shape {
       // A `.tree` is a free-form block, such as a driver's `config`.
       case .map, .tree: members[field.name] = .map(.any)
       case .lists: members[field.name] = .map(.list(.any))
-      case .block(let inner), .part(let inner): members[field.name] = Shape(inner)
+      case .block(let inner), .defaultedBlock(let inner): members[field.name] = Shape(inner)
       case .blocks(let inner): members[field.name] = .list(Shape(inner))
-      case .table(let inner): members[field.name] = .map(Shape(inner))
+      case .labelledBlocks(let inner): members[field.name] = .map(Shape(inner))
       }
     }
     self = .record(members)

@@ -14,7 +14,7 @@ public enum JobType: String, WireEnum, Sendable {
   /// One allocation on every feasible node, instead of a fixed count.
   public var runsEverywhere: Bool { self == .system || self == .sysbatch }
   /// Whether allocations of this type are done once they succeed.
-  public var ends: Bool { self == .batch || self == .sysbatch }
+  public var runsToCompletion: Bool { self == .batch || self == .sysbatch }
 }
 
 /// One version of a job as submitted, without the state that servers maintain. The fields of `JobFields` are its

@@ -7,10 +7,10 @@ import Wire
 /// The fields that the store changes or that queries read are decoded. The large parts stay as the client encoded them,
 /// fields of any version included; `NodeProfile` decodes them for the scheduler.
 public struct Node: Record, Hashable, Sendable {
-  /// Zero unless the record was read and `spelledID` is valid.
+  /// Zero unless the record was read and `idAsRegistered` is valid.
   public private(set) var id = NodeID(high: 0, low: 0)
   /// The ID as the client wrote it.
-  public var spelledID = ""
+  public var idAsRegistered = ""
   /// Proves that a request comes from this node.
   public var secretID = ""
   /// The node's display name; unlike its ID it need not be unique.
@@ -86,7 +86,7 @@ public struct Node: Record, Hashable, Sendable {
     field("GCVolumesOnNodeGC", &takesVolumesAlong, .sparse)
     field("HTTPAddr", &httpAddress)
     field("HostVolumes", &hostVolumes, .neverNil)
-    field("ID", &spelledID)
+    field("ID", &idAsRegistered)
     field("LastAllocUpdateIndex", &lastAllocUpdateIndex, .sparse, json: .unsigned)
     field("LastDrain", &lastDrain)
     field("LastMissedHeartbeatIndex", &lastMissedHeartbeatIndex, .sparse, json: .unsigned)
@@ -107,7 +107,7 @@ public struct Node: Record, Hashable, Sendable {
 
   /// Refuses attributes that are not a map of strings: queries rely on it.
   public mutating func finishReading() throws(WireError) {
-    id = (try? NodeID(spelledID)) ?? id
+    id = (try? NodeID(idAsRegistered)) ?? id
     version = try readAttribute("nomad.version") ?? ""
   }
 

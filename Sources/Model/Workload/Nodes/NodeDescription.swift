@@ -66,7 +66,7 @@ public struct NodeDescription: Hashable, Sendable {
   public func encodeRegister(_ write: WriteRequest, into bytes: inout [UInt8]) {
     var node = Node()
     var extras = NodeExtras()
-    node.spelledID = id
+    node.idAsRegistered = id
     node.secretID = secretID
     node.name = name
     node.datacenter = datacenter

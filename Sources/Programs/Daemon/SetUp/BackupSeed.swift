@@ -58,7 +58,7 @@ struct BackupSeed {
   ///
   /// The server and the Raft cluster get new IDs, so that lost servers which come back are rejected. The cluster ID in
   /// the state is kept, so that the clients recognize their cluster.
-  func plant(in given: AgentConfiguration, beforeWriting: () throws -> Void) throws -> StateStore {
+  func installAsFirstSnapshot(in given: AgentConfiguration, beforeWriting: () throws -> Void) throws -> StateStore {
     let secrets = try ServerSecrets(given)
     let storage = try ServerStorage(directory: secrets.directory)
     var bytes = storage.snapshots.makeSpool()

@@ -13,7 +13,7 @@ struct Federation {
   /// Whether the local region is the authoritative one, and is only reconnecting to the others.
   let isAuthoritative: Bool
   private let replicationToken: String
-  private let inquiry: JoinQueries
+  private let queries: JoinQueries
 
   /// The state of an existing federation.
   enum Condition {
@@ -24,12 +24,12 @@ struct Federation {
   }
 
   /// Asks the other region whether ACL replication still works. Authenticates with the CA's key, so no token is spent.
-  static func examine(with own: ClusterAuthority, at token: JoinToken, _ setUp: SetUp) throws -> Condition {
+  static func checkCondition(with own: ClusterAuthority, at token: JoinToken, _ setUp: SetUp) throws -> Condition {
     let given = try setUp.configuration()
-    let inquiry = JoinQueries(servers: try JoinShell.addresses(in: token), given: given)
+    let queries = JoinQueries(servers: try JoinShell.addresses(in: token), given: given)
     let credential = try ClusterAuthority(pem: own.pem, region: given.acl.authoritativeRegion).ownCredential()
     let key = try setUp.directory.credentials?.key ?? .generate()
-    let dialer = try inquiry.ask(credential, key: key)
+    let dialer = try queries.ask(credential, key: key)
     // A server of a third region rejects a credential for the authoritative region.
     if dialer.isRefused { return .broken(nil) }
     if case .failure(let failure) = dialer.outcome {
@@ -41,17 +41,17 @@ struct Federation {
     let admission = try dialer.admission(for: key)
     guard isValid(given.acl.replicationToken, in: admission.grant) else { return .broken(admission) }
     guard try setUp.isAgentRunning(), let identity = try given.serverIdentity() else { return .working }
-    return try inquiry.absence(of: identity, credential, key: key) == nil ? .working : .broken(admission)
+    return try queries.membershipFailure(of: identity, credential, key: key) == nil ? .working : .broken(admission)
   }
 
   /// Redeems the token. A server that is set up presents its existing key, because repeats with one key count as one
   /// use.
-  private static func use(_ token: JoinToken, with inquiry: JoinQueries, for setUp: SetUp) throws -> ReceivedGrant {
+  private static func use(_ token: JoinToken, with queries: JoinQueries, for setUp: SetUp) throws -> ReceivedGrant {
     guard let own = setUp.directory.credentials, own.certificate.identity.region(as: .server) != nil,
       setUp.directory.trusted.contains(where: { $0.publicKey.fingerprint == token.pin }),
       !SmallFile.exists(setUp.directory.joiningKey)
-    else { return try inquiry.useToken(token, for: setUp) }
-    return try inquiry.ask(.token(token), key: own.key).admission(for: own.key)
+    else { return try queries.useToken(token, for: setUp) }
+    return try queries.ask(.token(token), key: own.key).admission(for: own.key)
   }
 
   private static func isValid(_ secret: String, in grant: JoinGrant) -> Bool {
@@ -65,8 +65,8 @@ struct Federation {
       throw StartFailure(sentence: "--federate-with needs a token for a server; `nomadd join-token server` prints one")
     }
     let given = try setUp.configuration()
-    inquiry = JoinQueries(servers: try JoinShell.addresses(in: token), given: given)
-    admission = try known ?? Self.use(token, with: inquiry, for: setUp)
+    queries = JoinQueries(servers: try JoinShell.addresses(in: token), given: given)
+    admission = try known ?? Self.use(token, with: queries, for: setUp)
     let grant = admission.grant
     guard grant.region != region else {
       throw StartFailure(
@@ -101,7 +101,7 @@ struct Federation {
       replicationToken = secret
       let request = NewRegion(name: region, replicationToken: replicationToken)
       let credential = try admission.authority(for: grant.region).ownCredential(uses: 1)
-      _ = try inquiry.ask(credential, key: admission.key, for: .federation(request)).admission(for: admission.key)
+      _ = try queries.ask(credential, key: admission.key, for: .federation(request)).admission(for: admission.key)
     }
     if !given.acl.replicationToken.isEmpty, given.acl.replicationToken != replicationToken {
       printNote("The replication token is a new one. Run `nomadd join` on the other servers of this region.")
@@ -120,6 +120,6 @@ struct Federation {
   /// Returns when the other region sees this server, and throws if it does not in time.
   func confirm(_ given: AgentConfiguration) throws {
     let credential = try admission.authority(for: admission.grant.region).ownCredential()
-    try inquiry.confirm(credential, key: admission.key) { try given.serverIdentity() }
+    try queries.confirm(credential, key: admission.key) { try given.serverIdentity() }
   }
 }

@@ -74,21 +74,23 @@ struct InitCommand {
       servers = found.log == .empty ? nil : found.servers
     }
     try chooseGossipKey()
-    var founds = false
+    var bootstrapsCluster = false
     if let seed {
       try restore(seed, hasLog: servers != nil)
     } else {
-      founds = try prepare(servers: servers, isNewAuthority: isNewAuthority)
+      bootstrapsCluster = try prepare(servers: servers, isNewAuthority: isNewAuthority)
     }
-    let secret = try managementSecret(authority, hasLog: servers != nil || seed != nil, founds: founds)
+    let secret = try managementSecret(
+      authority, hasLog: servers != nil || seed != nil, bootstrapsCluster: bootstrapsCluster)
     if servers != nil || seed != nil { try checkReplication() }
     let own = setUp.directory.credentials
     let keepsKey = own?.certificate.identity.region(as: .server) != nil && !isNewAuthority
     let key = try federation?.admission.key ?? (keepsKey ? own?.key : nil) ?? .generate()
     try setUp.installServer(authority, key: key, managementSecret: secret)
 
-    let isFirstStart = (founds || !wasComplete) && state?.bootstrapIndex ?? 0 == 0
-    let text = try announcement(authority, founds: founds, signsIn: isFirstStart && !followsOtherRegion())
+    let isFirstStart = (bootstrapsCluster || !wasComplete) && state?.bootstrapIndex ?? 0 == 0
+    let text = try announcement(
+      authority, bootstrapsCluster: bootstrapsCluster, signsIn: isFirstStart && !followsOtherRegion())
     let given = try setUp.configuration()
     let mayBeShutOut = servers != nil && seed == nil && !isNewAuthority && !flags.bool("new-ca") && federation == nil
     return try setUp.start(announcing: text, hidingArguments: flags.isGiven("federate-with")) {
@@ -115,13 +117,13 @@ struct InitCommand {
   /// Throws if this server has no leader and its peers present untrusted certificates, in which case this server has to
   /// rejoin. Peers that are merely down are not an error: the printed token brings them back.
   private static func checkPeers(_ given: AgentConfiguration, _ authority: ClusterAuthority) throws {
-    let inquiry = try JoinQueries(ownServerOf: given)
+    let queries = try JoinQueries(ownServerOf: given)
     let key = try PrivateKey.generate()
     let credential = try authority.ownCredential()
-    guard let own = try inquiry.grant(at: JoinQueries.ownServer(given), credential, key: key)?.details, !own.hasLeader
+    guard let own = try queries.grant(at: JoinQueries.ownServer(given), credential, key: key)?.details, !own.hasLeader
     else { return }
     let others = own.members.filter { $0.id != own.serverID }.compactMap { SocketAddress($0.address) }
-    let dialer = try inquiry.ask(credential, key: key, patience: .zero, at: others)
+    let dialer = try queries.ask(credential, key: key, patience: .zero, at: others)
     guard case .failure = dialer.outcome, dialer.hasMetUntrustedPeer else { return }
     throw StartFailure(
       sentence: "this server has no leader, and does not trust the certificates of the others. Compare the clocks. If "
@@ -131,10 +133,10 @@ struct InitCommand {
 
   /// Throws if no leader is elected in time. A repeated restore keeps the log, whose other voters may be gone by now.
   private static func confirmLeader(_ given: AgentConfiguration, _ authority: ClusterAuthority) throws {
-    let inquiry = try JoinQueries(ownServerOf: given)
+    let queries = try JoinQueries(ownServerOf: given)
     let key = try PrivateKey.generate()
     let hasLeader = try waitUntil(within: .seconds(30)) {
-      try inquiry.grant(at: JoinQueries.ownServer(given), authority.ownCredential(), key: key)?.details?.hasLeader
+      try queries.grant(at: JoinQueries.ownServer(given), authority.ownCredential(), key: key)?.details?.hasLeader
         == true
     }
     guard !hasLeader else { return }
@@ -182,7 +184,7 @@ struct InitCommand {
       let isFederated = try wasComplete && (seed == nil || wasRestored) && !changesRegion && followsOtherRegion()
       var known: ReceivedGrant?
       if let own, isFederated, own.authority.certificate.publicKey.fingerprint == token.pin {
-        switch try Federation.examine(with: own, at: token, setUp) {
+        switch try Federation.checkCondition(with: own, at: token, setUp) {
         case .working: return own
         case .broken(let grant): known = grant
         case .unknown(let failure):
@@ -238,13 +240,17 @@ struct InitCommand {
   }
 
   /// The secret for `management.token`: that of an existing token, or of the token that the first leader will create.
-  private mutating func managementSecret(_ authority: ClusterAuthority, hasLog: Bool, founds: Bool) throws -> String {
+  private mutating func managementSecret(_ authority: ClusterAuthority, hasLog: Bool, bootstrapsCluster: Bool) throws
+    -> String
+  {
     let own = setUp.directory.managementSecret
     if let federation, !federation.isAuthoritative { return federation.managementSecret(preferring: own) }
     let isSame = setUp.directory.trusted.contains(authority.authority.certificate) && !changesRegion
     if isSame, state == nil, let current = try currentManagementSecret(authority, preferring: own) { return current }
     let uuidLength = 36
-    if let own, own.utf8.count == uuidLength, isSame, state == nil, seed == nil, try !founds || followsOtherRegion() {
+    if let own, own.utf8.count == uuidLength, isSame, state == nil, seed == nil,
+      try !bootstrapsCluster || followsOtherRegion()
+    {
       guard hasLog, try !setUp.isAgentRunning() else { return own }
       let valid = try JoinService.managementTokens(in: secrets.storedState()).map(\.secret)
       return valid.contains(own) ? own : valid.first ?? own
@@ -268,8 +274,8 @@ struct InitCommand {
   private func currentManagementSecret(_ authority: ClusterAuthority, preferring own: String?) throws -> String? {
     guard setUp.lock == nil, try setUp.isAgentRunning() else { return nil }
     let given = try setUp.configuration()
-    let inquiry = try JoinQueries(ownServerOf: given)
-    let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
+    let queries = try JoinQueries(ownServerOf: given)
+    let dialer = try queries.ask(authority.ownCredential(), key: .generate(), patience: .zero)
     guard case .success(let grant) = dialer.outcome, let details = grant.details, details.hasLeader else { return nil }
     let valid = details.managementTokens.map(\.secret)
     // A list of maximum length may be truncated, and so omit this host's token.
@@ -295,17 +301,19 @@ struct InitCommand {
           + "to them; remove --region, or name other directories with --config and --data-dir")
     }
     let countsUses = SmallFile.exists(secrets.usesFile.path)
-    let founds = servers == nil && (isNewAuthority || secrets.origin == nil && !countsUses)
+    let bootstrapsCluster = servers == nil && (isNewAuthority || secrets.origin == nil && !countsUses)
     // The high-water mark of a former store would make the empty store look damaged.
     let mark = SmallFile(ServerStorage.markPath(in: secrets.directory))
-    if founds, SmallFile.exists(mark.path) { try mark.remove() }
+    if bootstrapsCluster, SmallFile.exists(mark.path) { try mark.remove() }
     var origin = secrets.origin ?? ServerOrigin(hasFormed: servers != nil)
     origin.region = region
-    if founds || federation != nil {
+    if bootstrapsCluster || federation != nil {
       origin.servers = try setUp.useGossipAddresses(federation?.admission.grant.servers ?? [])
     }
-    if founds || !wasComplete && !setUp.options.contains("server.bootstrap_expect") { try setUp.expectServers(1) }
-    if founds || isNewAuthority {
+    if bootstrapsCluster || !wasComplete && !setUp.options.contains("server.bootstrap_expect") {
+      try setUp.expectServers(1)
+    }
+    if bootstrapsCluster || isNewAuthority {
       // Save the options first: once the other files exist, a repeated command assumes that the options are final.
       try setUp.saveOptions()
       try setUp.prepareServerDirectory()
@@ -317,7 +325,7 @@ struct InitCommand {
     try adoptFederationKey()
     // A running server records by itself that its cluster has formed.
     if try !setUp.isAgentRunning() { try setUp.save(origin) }
-    return founds
+    return bootstrapsCluster
   }
 
   /// Makes the other regions' gossip key the primary key in the keyring file, which overrides the configuration.
@@ -358,14 +366,14 @@ struct InitCommand {
       return try setUp.save(origin)
     }
     try setUp.prepareServerDirectory()
-    state = try seed.plant(in: given) {
+    state = try seed.installAsFirstSnapshot(in: given) {
       // Once the origin is saved, no agent bootstraps an empty cluster in this directory.
       try setUp.save(origin)
       try setUp.saveOptions()
       try secrets.usesFile.remove()
       // The markers of a copied or moved server do not apply to the restored state.
-      try secrets.copyFile.remove()
-      try secrets.movedFile.remove()
+      try secrets.cloneMarkerFile.remove()
+      try secrets.formerAddressFile.remove()
     }
     try adoptFederationKey()
     setUp.hasChanged = true
@@ -379,7 +387,7 @@ struct InitCommand {
 
   // MARK: Output
 
-  private func announcement(_ authority: ClusterAuthority, founds: Bool, signsIn: Bool) throws -> String {
+  private func announcement(_ authority: ClusterAuthority, bootstrapsCluster: Bool, signsIn: Bool) throws -> String {
     let given = try setUp.configuration()
     let uses = try secrets.founderUses()
     func line(_ role: PeerIdentity.Role, uses count: Int) throws -> String {
@@ -396,7 +404,7 @@ struct InitCommand {
     } else if federation != nil {
       opening = "This is the first server of the region \(region.quoted)"
     } else {
-      let isNew = founds || !wasComplete && !(stored != nil && secrets.hasFormed)
+      let isNew = bootstrapsCluster || !wasComplete && !(stored != nil && secrets.hasFormed)
       opening = isNew ? "This is the first server of a new cluster" : "This server was set up before"
     }
     var text = "==> \(opening); its configuration is in \(setUp.directory.path).\n"

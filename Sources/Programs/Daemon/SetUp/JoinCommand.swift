@@ -15,7 +15,7 @@ import Reactor
 struct JoinCommand {
   private let token: JoinToken
   private var setUp: SetUp
-  private let inquiry: JoinQueries
+  private let queries: JoinQueries
   /// The region of the host's existing certificate.
   private let formerRegion: String?
 
@@ -50,7 +50,7 @@ struct JoinCommand {
     // The region that an earlier run has saved is not the operator's choice for this one.
     let namesRegion =
       try flags.isGiven("region") || setUp.configuration(without: ["region"]).region != AgentConfiguration().region
-    inquiry = JoinQueries(
+    queries = JoinQueries(
       servers: try JoinShell.addresses(in: token), given: given, region: namesRegion ? given.region : nil)
   }
 
@@ -59,7 +59,7 @@ struct JoinCommand {
     do { return try attempt() } catch is DuplicateNodeError {
       // The client's state now records the rejection, so the second attempt registers the host as a new node.
       let keepsKey = hasNewKey
-      setUp.turn?.end()
+      setUp.commandLock?.end()
       self = try JoinCommand(setUp.flags, token: token)
       hasNewKey = keepsKey
       return try attempt()
@@ -67,8 +67,8 @@ struct JoinCommand {
   }
 
   private mutating func attempt() throws -> Int32 {
-    guard let own = try ownCredential() else { return try adopt(inquiry.useToken(token, for: setUp), isMember: false) }
-    let dialer = try inquiry.ask(own.credential, key: own.key)
+    guard let own = try ownCredential() else { return try adopt(queries.useToken(token, for: setUp), isMember: false) }
+    let dialer = try queries.ask(own.credential, key: own.key)
     guard case .failure(let failure) = dialer.outcome else {
       return try adopt(fromAnotherServer(dialer.admission(for: own.key), own.credential), isMember: true)
     }
@@ -76,14 +76,14 @@ struct JoinCommand {
       // The rejected key may be banned, so do not reuse it if an interrupted run has left it as the joining key.
       let left = SmallFile(setUp.directory.joiningKey)
       if try left.text() == own.key.pem { try left.remove() }
-      return try adopt(inquiry.useToken(token, for: setUp), isMember: false)
+      return try adopt(queries.useToken(token, for: setUp), isMember: false)
     }
     guard dialer.hasAsked else { return try startUnconfirmed(failure) }
     // A region without a leader renews no certificate, but its first server may accept the token.
     guard role == .client || setUp.directory.credentials != nil, !SmallFile.exists(setUp.directory.joiningKey) else {
-      return try adopt(inquiry.useToken(token, for: setUp), isMember: false)
+      return try adopt(queries.useToken(token, for: setUp), isMember: false)
     }
-    let second = try inquiry.ask(.token(token), key: own.key)
+    let second = try queries.ask(.token(token), key: own.key)
     if case .failure = second.outcome, !dialer.isRefused { return try startUnconfirmed(failure) }
     return try adopt(second.admission(for: own.key), isMember: false)
   }
@@ -92,8 +92,8 @@ struct JoinCommand {
   private func ownCredential() throws -> (credential: JoinDialer.Credential, key: PrivateKey)? {
     let stored = setUp.directory.credentials
     guard role == .client else {
-      let secrets = try ServerSecrets(inquiry.given)
-      let region = formerRegion ?? secrets.origin?.region ?? inquiry.given.region
+      let secrets = try ServerSecrets(queries.given)
+      let region = formerRegion ?? secrets.origin?.region ?? queries.given.region
       // A damaged file is ignored here, and later replaced by the CA in the grant.
       guard let text = try secrets.authorityFile.text(), let own = try? ClusterAuthority(pem: text, region: region),
         own.authority.certificate.publicKey.fingerprint == token.pin
@@ -134,14 +134,14 @@ struct JoinCommand {
       role == .server
       ? try admission.authority(for: grant.region).ownCredential()
       : .certificate(try Certificate(der: grant.certificate), authority: root)
-    let inquiry = JoinQueries(servers: [admission.server], given: inquiry.given)
+    let queries = JoinQueries(servers: [admission.server], given: queries.given)
     // An agent that is in the cluster has current addresses and keys, so it is left alone.
     var isPresent = false
     if isMember, let details = grant.details, try setUp.isAgentRunning(), let agent = try identity() {
-      isPresent = try inquiry.absence(of: agent, credential, key: admission.key) == nil
+      isPresent = try queries.membershipFailure(of: agent, credential, key: admission.key) == nil
       if isPresent, role == .server {
         isPresent =
-          try inquiry.dissent(from: details, credential, key: admission.key) == nil
+          try queries.localServerMismatch(from: details, credential, key: admission.key) == nil
           && hasGossipKey(of: admission, credential) && !lacksOwnClient(admission, credential)
       } else if isPresent {
         isPresent = !hasStaleServers(admission)
@@ -149,11 +149,11 @@ struct JoinCommand {
     }
     try setUp.options.set("region", grant.region)
     if !setUp.options.contains("datacenter"), !setUp.isComplete,
-      inquiry.given.datacenter == AgentConfiguration().datacenter
+      queries.given.datacenter == AgentConfiguration().datacenter
     {
       try setUp.options.set("datacenter", grant.datacenter)
     }
-    if !isPresent, inquiry.given.isClient { try checkTasks(before: grant, root: root) }
+    if !isPresent, queries.given.isClient { try checkTasks(before: grant, root: root) }
     if clientState?.needsNewNode == true { try forgetCopiedNode() }
     if role == .server {
       try adoptAsServer(admission, credential, isPresent: isPresent)
@@ -181,8 +181,8 @@ struct JoinCommand {
     let given = try setUp.configuration()
     return try setUp.start(announcing: text, hidingArguments: true) { [role] in
       guard grant.details != nil, !waitsForLeader else { return }
-      let inquiry = JoinQueries(servers: inquiry.servers, given: given)
-      try inquiry.confirm(credential, key: admission.key, in: role == .server ? grant.details : nil) {
+      let queries = JoinQueries(servers: queries.servers, given: given)
+      try queries.confirm(credential, key: admission.key, in: role == .server ? grant.details : nil) {
         if Self.clientState(given)?.needsNewNode == true { throw DuplicateNodeError() }
         return try Self.identity(as: role, given)
       }
@@ -215,7 +215,7 @@ struct JoinCommand {
     guard role == .server, let details = admission.grant.details, let own = try identity(), details.serverID == own.id
     else { return admission }
     for address in details.members.filter({ $0.id != own.id }).compactMap({ SocketAddress($0.address) }) {
-      if let grant = try inquiry.grant(at: address, credential, key: admission.key), grant.details?.hasLeader == true,
+      if let grant = try queries.grant(at: address, credential, key: admission.key), grant.details?.hasLeader == true,
         grant.details?.raftCluster == details.raftCluster
       {
         return ReceivedGrant(grant: grant, server: address, key: admission.key)
@@ -229,7 +229,7 @@ struct JoinCommand {
     let given = try setUp.configuration()
     guard given.isClient, admission.grant.details?.hasLeader == true else { return false }
     guard let node = try Self.identity(as: .client, given) else { return true }
-    return try JoinQueries(ownServerOf: given).absence(of: node, credential, key: admission.key) != nil
+    return try JoinQueries(ownServerOf: given).membershipFailure(of: node, credential, key: admission.key) != nil
   }
 
   /// Whether the running server encrypts gossip with the cluster's key, and will after its next start. Raft goes on
@@ -239,15 +239,15 @@ struct JoinCommand {
     let secrets = try ServerSecrets(given)
     let stored = SmallFile.exists(secrets.keyringFile.path) ? secrets.gossipKeys.first : given.gossipKey
     guard stored ?? [] == admission.grant.gossipKey else { return false }
-    // A server without the cluster's state returns no grant; `dissent` has already checked that case.
-    let running = try inquiry.grant(at: JoinQueries.ownServer(given), credential, key: admission.key)
+    // A server without the cluster's state returns no grant; `localServerMismatch` has already checked that case.
+    let running = try queries.grant(at: JoinQueries.ownServer(given), credential, key: admission.key)
     return running.map { $0.gossipKey == admission.grant.gossipKey } ?? true
   }
 
   /// Throws if this server's region is federated with the token's. The operator most likely wants to reconnect the two
   /// regions, whereas joining would discard this server's state.
   private func checkRegion(of grant: JoinGrant) throws {
-    let given = inquiry.given
+    let given = queries.given
     guard let formerRegion, formerRegion != grant.region, !setUp.flags.isGiven("region"),
       try ServerSecrets(given).hasCommitted
     else { return }
@@ -286,7 +286,7 @@ struct JoinCommand {
       try setUp.pauseAgent()
       try checkName(admission, credential)
       // A cloned server needs its own key, or it could not be told from the original.
-      if try settleFormerData(secrets, admission, credential).isCopy {
+      if try keepOrSetAsideFormerData(secrets, admission, credential).isCopy {
         key = try .generate()
         try forgetCopiedNode()
       }
@@ -315,9 +315,9 @@ struct JoinCommand {
   private func checkName(
     _ admission: ReceivedGrant, _ credential: JoinDialer.Credential, unlessHeldBy own: String? = nil
   ) throws {
-    let name = inquiry.given.name
+    let name = queries.given.name
     guard let address = admission.grant.details?.addressesByName[name].flatMap({ SocketAddress($0) }),
-      let holder = try inquiry.grant(at: address, credential, key: admission.key)?.details, holder.serverName == name,
+      let holder = try queries.grant(at: address, credential, key: admission.key)?.details, holder.serverName == name,
       holder.serverID != own
     else { return }
     throw StartFailure(
@@ -326,7 +326,7 @@ struct JoinCommand {
   }
 
   /// Removes a pending `peers.json`, which would make this server a separate cluster at its next start.
-  private mutating func withdrawRecovery(_ secrets: ServerSecrets, before details: RegionDetails) throws {
+  private mutating func removePendingPeersFile(_ secrets: ServerSecrets, before details: RegionDetails) throws {
     let peers = SmallFile(secrets.directory + "/raft/peers.json")
     guard let text = try peers.text() else { return }
     guard details.hasLeader else {
@@ -343,14 +343,14 @@ struct JoinCommand {
   }
 
   /// Keeps the server's data if the cluster can use it, and otherwise sets it aside. Returns what it has found.
-  private mutating func settleFormerData(
+  private mutating func keepOrSetAsideFormerData(
     _ secrets: ServerSecrets, _ admission: ReceivedGrant, _ credential: JoinDialer.Credential
   ) throws -> FormerServer {
-    if SmallFile.exists(setUp.unfinishedAside(of: secrets)) {
+    if SmallFile.exists(setUp.setAsideStagingPath(of: secrets)) {
       try setUp.setAside(secrets, because: "an earlier run of this command had begun to do so")
       return FormerServer(id: nil, log: .empty)
     }
-    if let details = admission.grant.details { try withdrawRecovery(secrets, before: details) }
+    if let details = admission.grant.details { try removePendingPeersFile(secrets, before: details) }
     let given = try setUp.configuration()
     let identity = try given.serverIdentity()
     var former = FormerServer(id: identity.map(given.raftID), log: try secrets.storedLog().log)
@@ -361,9 +361,9 @@ struct JoinCommand {
     if let listed = admission.grant.details?.members.first(where: { $0.id == former.id }),
       listed.address != identity?.address, let address = SocketAddress(listed.address)
     {
-      former.isCopy = try inquiry.grant(at: address, credential, key: admission.key)?.details?.serverID == identity?.id
+      former.isCopy = try queries.grant(at: address, credential, key: admission.key)?.details?.serverID == identity?.id
     }
-    if SmallFile.exists(secrets.copyFile.path) { former.isCopy = true }
+    if SmallFile.exists(secrets.cloneMarkerFile.path) { former.isCopy = true }
     switch former.disposition(in: admission.grant.details) {
     case .keep: break
     case .setAside(let reason): try setUp.setAside(secrets, because: reason)
@@ -379,7 +379,7 @@ struct JoinCommand {
     let own = setUp.directory.managementSecret
     if let first = valid.first { return valid.first { $0 == own } ?? first }
     // The file may hold a replication token that has been replaced since.
-    if let own, own != inquiry.given.acl.replicationToken, formerRegion == grant.region,
+    if let own, own != queries.given.acl.replicationToken, formerRegion == grant.region,
       setUp.directory.trusted.contains(authority.authority.certificate)
     {
       return own
@@ -390,7 +390,7 @@ struct JoinCommand {
 
   // MARK: Clients
 
-  private var clientState: ClientPersistedState? { Self.clientState(inquiry.given) }
+  private var clientState: ClientPersistedState? { Self.clientState(queries.given) }
 
   /// Whether `options.hcl` has the address of a server that the cluster no longer has. The client would go there when
   /// the others are away, and a lost server that is switched on again would stop its tasks.
@@ -409,7 +409,7 @@ struct JoinCommand {
 
   /// Throws if the client has allocations of another cluster, which this one would stop and delete.
   private func checkTasks(before grant: JoinGrant, root: Certificate) throws(StartFailure) {
-    guard let state = clientState, let directory = inquiry.given.clientDirectory,
+    guard let state = clientState, let directory = queries.given.clientDirectory,
       DiskFiles().names(in: directory + "/allocations")?.isEmpty == false, !state.cluster.isEmpty,
       state.cluster != grant.details?.stateCluster, !setUp.flags.bool("abandon-tasks")
     else { return }
@@ -430,7 +430,7 @@ struct JoinCommand {
 
   /// Lets a client that is a copy of another host's start as a new node.
   private mutating func forgetCopiedNode() throws {
-    guard let state = clientState, let directory = inquiry.given.clientDirectory else { return }
+    guard let state = clientState, let directory = queries.given.clientDirectory else { return }
     try setUp.pauseAgent()
     try SmallFile(directory + "/client-state").remove()
     setUp.hasChanged = true
@@ -443,7 +443,7 @@ struct JoinCommand {
   /// Replaces the server list and cluster IDs that the client has stored and would otherwise keep using. With a new key
   /// the node also gets a new secret, because a thief of the former key has the former secret too.
   private mutating func redirectClient(to grant: JoinGrant, servers: [SocketAddress], hasNewKey: Bool) throws {
-    guard let directory = inquiry.given.clientDirectory, SmallFile.exists(directory + "/client-state") else { return }
+    guard let directory = queries.given.clientDirectory, SmallFile.exists(directory + "/client-state") else { return }
     try setUp.pauseAgent()
     let storage = try ClientStorage(directory: directory)
     var state = try storage.load(machineID: HostSystem.machineID ?? "")

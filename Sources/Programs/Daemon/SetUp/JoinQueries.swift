@@ -69,7 +69,9 @@ struct JoinQueries {
   }
 
   /// Nil if a server sees the agent in the cluster now; otherwise the failure that the servers report.
-  func absence(of agent: AgentIdentity, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> JoinFailure? {
+  func membershipFailure(of agent: AgentIdentity, _ credential: JoinDialer.Credential, key: PrivateKey) throws
+    -> JoinFailure?
+  {
     let dialer = try ask(credential, key: key, for: .confirmation(of: agent), patience: .zero)
     if case .failure(let failure) = dialer.outcome { return failure }
     return nil
@@ -79,7 +81,9 @@ struct JoinQueries {
   ///
   /// Being listed by the other servers is not enough: the local server may lead a separate cluster, be behind a
   /// firewall, or have a certificate that they reject. So it is asked directly.
-  func dissent(from region: RegionDetails, _ credential: JoinDialer.Credential, key: PrivateKey) throws -> String? {
+  func localServerMismatch(from region: RegionDetails, _ credential: JoinDialer.Credential, key: PrivateKey) throws
+    -> String?
+  {
     let address = try Self.ownServer(given)
     let dialer = try ask(credential, key: key, patience: .zero, at: [address])
     switch dialer.outcome {
@@ -121,8 +125,8 @@ struct JoinQueries {
     var failure: String?
     let isConfirmed = try waitUntil(within: Self.confirmationTime) {
       guard let agent = try identity() else { return false }
-      failure = try absence(of: agent, credential, key: key).map { "\($0)" }
-      if failure == nil, let region { failure = try dissent(from: region, credential, key: key) }
+      failure = try membershipFailure(of: agent, credential, key: key).map { "\($0)" }
+      if failure == nil, let region { failure = try localServerMismatch(from: region, credential, key: key) }
       return failure == nil
     }
     guard !isConfirmed else { return }

@@ -29,14 +29,14 @@ struct PackagedService {
     return unsafe (entry.pointee.pw_uid, entry.pointee.pw_gid)
   }
 
-  /// Enables and starts the service, and waits until the agent is ready. `anew` restarts a running service.
-  func start(anew: Bool) throws(StartFailure) {
+  /// Enables and starts the service, and waits until the agent is ready. `restarting` restarts a running service.
+  func start(restarting: Bool) throws(StartFailure) {
     let other = PackagedService(runsTasks: !runsTasks).name
     if SmallFile.exists("/etc/systemd/system/multi-user.target.wants/\(other).service") {
       try control("disable", other)
     }
     try control("enable", name)
-    try control(anew ? "restart" : "start", name)
+    try control(restarting ? "restart" : "start", name)
   }
 
   private func control(_ verb: String, _ unit: String) throws(StartFailure) {

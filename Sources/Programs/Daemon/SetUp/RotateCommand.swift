@@ -147,7 +147,7 @@ private struct RotateCommand {
       current, ownAddress: address, ownKey: ownKey, excluded: flags.strings("without"), excludedBefore: excludedBefore,
       at: Loop.monotonicNow())
     while true {
-      let answers = try OrderShell.give(survey.requests, after: Self.pause, from: bound.host)
+      let answers = try RotationShell.sendRequests(survey.requests, after: Self.pause, from: bound.host)
       do throws(JoinFailure) {
         if let list = try survey.handle(answers, at: Loop.monotonicNow()) { return list }
       } catch {
@@ -172,7 +172,7 @@ private struct RotateCommand {
       list, from: current, to: successor, patience: flags.duration("wait"), at: Loop.monotonicNow())
     while let step = progress.step {
       if step != .trust, flags.bool("prepare") { return nil }
-      let answers = try OrderShell.give(progress.requests, after: Self.pause, from: bound.host)
+      let answers = try RotationShell.sendRequests(progress.requests, after: Self.pause, from: bound.host)
       try progress.handle(answers, at: Loop.monotonicNow())
       if progress.step != step { say("==> All machines on the list \(step.outcome).") }
     }

@@ -35,7 +35,7 @@ struct ServerOrigin: Record, Hashable, Sendable {
 
 extension AgentShell {
   /// Records in `server/origin`, once, that a configuration has been committed.
-  func rememberFormation() {
+  func recordClusterFormed() {
     guard configuration.server.initialManagementSecret != nil, !configuration.server.region.hasFormed,
       let secrets = try? ServerSecrets(configuration)
     else { return }

@@ -10,24 +10,24 @@ import Joining
 /// gossip with: it would lead a cluster of its own, and run the original's allocations a second time.
 extension ServerSecrets {
   /// Holds the address at which the original server responded, and blocks the copy even while the original is down.
-  var copyFile: SmallFile { SmallFile(directory + "/copy-of") }
+  var cloneMarkerFile: SmallFile { SmallFile(directory + "/copy-of") }
   /// Holds the former address of a cluster's only server, which is watched in case an original server reappears there.
-  var movedFile: SmallFile { SmallFile(directory + "/moved-from") }
+  var formerAddressFile: SmallFile { SmallFile(directory + "/moved-from") }
 
   /// Throws if a server with the same ID responds at this server's former address, or did so at an earlier start. The
   /// probe takes up to five seconds, and runs only in a secure cluster after the address has changed.
-  static func refuseCopy(_ given: AgentConfiguration) throws(StartFailure) {
+  static func requireNotCloned(_ given: AgentConfiguration) throws(StartFailure) {
     guard given.isServer, let data = given.dataDirectory, !DataDirectory.isInUse(data) else { return }
     let secrets = try ServerSecrets(given)
     do {
-      if !SmallFile.exists(secrets.copyFile.path), let original = try secrets.runningOriginal(given) {
-        try secrets.copyFile.replace(Array("\(original)".utf8))
+      if !SmallFile.exists(secrets.cloneMarkerFile.path), let original = try secrets.runningOriginal(given) {
+        try secrets.cloneMarkerFile.replace(Array("\(original)".utf8))
       }
-      guard let original = try secrets.copyFile.text() else { return }
+      guard let original = try secrets.cloneMarkerFile.text() else { return }
       throw StartFailure(
         sentence: "\(secrets.directory) is a copy of the server at \(original), and would do that one's work a second "
           + "time. Run `nomadd join` with a token to make this machine a server of its own. If it is to replace the "
-          + "original, switch that off and remove \(secrets.copyFile.path)")
+          + "original, switch that off and remove \(secrets.cloneMarkerFile.path)")
     } catch {
       throw StartFailure(sentence: "\(error)")
     }
@@ -37,7 +37,7 @@ extension ServerSecrets {
   func originalWatch(_ given: AgentConfiguration, key: PrivateKey, at now: Instant) throws(StartFailure)
     -> DuplicateNodeWatch?
   {
-    let bytes = try StartFailure.reporting { () throws(DurableError) in try movedFile.read() }
+    let bytes = try StartFailure.reporting { () throws(DurableError) in try formerAddressFile.read() }
     guard let bytes, let former = SocketAddress(String(decoding: bytes, as: UTF8.self)),
       let identity = try given.serverIdentity(), identity.address != "\(former)"
     else { return nil }
@@ -54,9 +54,9 @@ extension ServerSecrets {
       let listed = peers.first(where: { $0.id == identity.id }), listed.address != identity.address,
       let former = SocketAddress(listed.address)
     else { return nil }
-    if peers.count == 1 { try movedFile.replace(Array("\(former)".utf8)) }
-    let inquiry = JoinQueries(servers: [former], given: given)
-    let dialer = try inquiry.ask(authority.ownCredential(), key: .generate(), patience: .zero)
+    if peers.count == 1 { try formerAddressFile.replace(Array("\(former)".utf8)) }
+    let queries = JoinQueries(servers: [former], given: given)
+    let dialer = try queries.ask(authority.ownCredential(), key: .generate(), patience: .zero)
     if case .success(let grant) = dialer.outcome { return grant.details?.serverID == identity.id ? former : nil }
     guard case .failure(let failure) = dialer.outcome, peers.count == 1, dialer.hasAsked || dialer.hasMetUntrustedPeer
     else { return nil }

@@ -6,7 +6,7 @@ import Reactor
 /// Pausing the agent while its files change, and starting it.
 extension SetUp {
   /// How long an agent may take to pause or resume. It polls the lock every three seconds, and may be in a write.
-  private static let handOverTime = Interval.seconds(30)
+  private static let pauseOrResumeTimeout = Interval.seconds(30)
 
   /// Whether an agent holds the lock on the data directory.
   func isAgentRunning() throws(StartFailure) -> Bool {
@@ -19,7 +19,7 @@ extension SetUp {
     try prepareDataDirectory()
     hasPausedAgent = try isAgentRunning()
     lock = try SetUpLock(path, owner: writer().service)
-    guard try waitUntil(within: Self.handOverTime, { try !isAgentRunning() }) else {
+    guard try waitUntil(within: Self.pauseOrResumeTimeout, { try !isAgentRunning() }) else {
       throw StartFailure(
         sentence:
           "the agent that runs on \(path.parentDirectory) does not make way; stop it, and run this command again")
@@ -33,7 +33,7 @@ extension SetUp {
   mutating func start(announcing text: String, hidingArguments: Bool, confirm: () throws -> Void = {}) throws -> Int32 {
     lock = nil
     let given = try configuration()
-    if hasPausedAgent, !usesService, try !waitUntil(within: Self.handOverTime, { try isAgentRunning() }) {
+    if hasPausedAgent, !usesService, try !waitUntil(within: Self.pauseOrResumeTimeout, { try isAgentRunning() }) {
       throw StartFailure(
         sentence: "the files are written, but the agent that was running has not started again; its log says why. "
           + "Start it with: nomadd --config \(directory.path)")
@@ -43,18 +43,18 @@ extension SetUp {
       last = "Start the agent with: nomadd --config \(directory.path)"
     } else if usesService {
       let service = PackagedService(runsTasks: given.isClient)
-      try service.start(anew: hasChanged && !hasPausedAgent)
+      try service.start(restarting: hasChanged && !hasPausedAgent)
       try confirm()
       last = "The service \(service.name) is running, and starts with the machine."
     } else if try hasPausedAgent || isAgentRunning() {
       try confirm()
       last = hasPausedAgent ? "The agent has started again with these files." : "The agent is already running."
     } else if hidingArguments {
-      turn?.end()
+      commandLock?.end()
       printText(text, to: STDOUT_FILENO)
       throw replaceProcess(arguments: [CommandLine.arguments[0], "--config", directory.path])
     } else {
-      turn?.end()
+      commandLock?.end()
       return runAgent(arguments: ["--config", directory.path], announcing: text)
     }
     printText(text + "==> " + last, to: STDOUT_FILENO)

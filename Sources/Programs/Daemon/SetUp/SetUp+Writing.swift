@@ -39,7 +39,7 @@ extension SetUp {
       try writer().write(managementSecret + "\n", to: directory.managementToken, mode: 0o600, .operator)
     }
     if let certificate { try install(key: key, certificate: certificate, trusting: authority.trusted) }
-    if lock != nil { try writer().handOver(secrets.directory) }
+    if lock != nil { try writer().chownToService(secrets.directory) }
   }
 
   /// Writes a client's files. The existing certificate is kept if it matches the granted one and is not due for
@@ -69,7 +69,7 @@ extension SetUp {
       try update(directory.authority, to: roots.map(\.pem).joined(), mode: 0o644, .operator)
     }
     try saveCommandEnvironment()
-    let isReadable = try writer().isHandedOver(directory.secure, to: .both)
+    let isReadable = try writer().hasOwnerAndMode(directory.secure, to: .both)
     if (try? SettingsDraft(continuing: directory.secure))?.text != secure.text || !isReadable {
       let head = "# Written by `nomadd init` or `nomadd join`. The agent renews its certificate by itself.\n"
       try update(directory.secure, to: head + secure.text, mode: 0o600, .both)
@@ -80,7 +80,7 @@ extension SetUp {
   /// Writes `options.hcl` if its settings have changed.
   mutating func saveOptions() throws {
     _ = try checkedConfiguration()
-    let isReadable = try writer().isHandedOver(directory.options, to: .both)
+    let isReadable = try writer().hasOwnerAndMode(directory.options, to: .both)
     guard try SettingsDraft(continuing: directory.options).text != options.text || !isReadable else { return }
     try makeConfigurationDirectories()
     let head =
@@ -103,12 +103,12 @@ extension SetUp {
     try pauseAgent()
     try prepareServerDirectory()
     try secrets.originFile.replaceChecked(origin.packed)
-    try writer().handOver(secrets.originFile.path)
+    try writer().chownToService(secrets.originFile.path)
   }
 
   /// Replaces a file that the agent reads when it starts, unless it has this content and the agent can read it.
   mutating func update(_ path: String, to bytes: [UInt8], mode: UInt32, _ reader: SetUpWriter.Reader) throws {
-    guard try SmallFile(path).read() != bytes || !writer().isHandedOver(path, to: reader) else { return }
+    guard try SmallFile(path).read() != bytes || !writer().hasOwnerAndMode(path, to: reader) else { return }
     try pauseAgent()
     try writer().write(bytes, to: path, mode: mode, reader)
     hasChanged = true
@@ -161,7 +161,7 @@ extension SetUp {
   }
 
   /// Where a server's data is collected while it is being set aside.
-  func unfinishedAside(of secrets: ServerSecrets) -> String { "\(secrets.directory)/\(Self.asideName)/unfinished" }
+  func setAsideStagingPath(of secrets: ServerSecrets) -> String { "\(secrets.directory)/\(Self.asideName)/unfinished" }
 
   /// Moves all of a server's data into a subdirectory, which works even if the server's directory is a mount point. The
   /// CA's key is moved first: without it no agent starts on the rest, and the next run finishes an interrupted move.
@@ -170,7 +170,7 @@ extension SetUp {
     let serverLock = try DirectoryLock(secrets.directory)
     defer { withExtendedLifetime(serverLock) {} }
     let writer = try writer()
-    let unfinished = unfinishedAside(of: secrets)
+    let unfinished = setAsideStagingPath(of: secrets)
     try writer.makeDirectory(unfinished.parentDirectory, mode: 0o700, .agent)
     try writer.makeDirectory(unfinished, mode: 0o700, .agent)
     let names = (DiskFiles().names(in: secrets.directory) ?? []).filter {

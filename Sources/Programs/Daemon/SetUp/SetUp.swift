@@ -23,16 +23,16 @@ struct SetUp {
   /// Whether a file that the agent reads at its start has been written.
   var hasChanged = false
   /// The lock that keeps other `init` and `join` commands out of the configuration directory.
-  let turn: SetUpTurn?
+  let commandLock: SetUpCommandLock?
   /// The lock that keeps agents from running on the data directory.
   var lock: SetUpLock?
   /// An agent was running, and waits for the lock to start again.
   var hasPausedAgent = false
 
   /// Caches resolved configurations. Resolving inspects the host and reads all files, and every step needs the result.
-  private let memory = Memory()
+  private let cache = ConfigurationCache()
 
-  private final class Memory {
+  private final class ConfigurationCache {
     /// Keyed by the texts of the two drafts and the `last` argument.
     var configurations: [[String]: AgentConfiguration] = [:]
   }
@@ -54,7 +54,7 @@ struct SetUp {
         sentence: "this machine's clock says \(now.text)Z, which is before this program was made, and certificates "
           + "depend on it; set the clock first")
     }
-    turn = SetUpTurn(in: directory.path)
+    commandLock = SetUpCommandLock(in: directory.path)
     for warning in flags.warnings { printText("Warning: " + warning, to: STDERR_FILENO) }
     do throws(ConfigurationError) { options = try SettingsDraft(continuing: directory.options) } catch {
       throw StartFailure(sentence: "\(error); correct that file, or remove it and give its options again")
@@ -112,12 +112,12 @@ struct SetUp {
   /// Resolves the configuration directory as if the drafts were written. With `last`, the drafts override other files.
   func configuration(last: Bool = false) throws(StartFailure) -> AgentConfiguration {
     let texts = [options.text, secure.text, "\(last)"]
-    if let known = memory.configurations[texts] { return known }
+    if let known = cache.configurations[texts] { return known }
     let drafts = [SetUpDirectory.optionsName: texts[0], SetUpDirectory.secureName: texts[1]]
     let again = last ? ["--config", directory.secure, "--config", directory.options] : []
     let result = try SetUpDirectory.resolve(
       ["--config", directory.path] + again, files: DraftedFiles(drafts, in: directory.path, over: DiskFiles()))
-    memory.configurations[texts] = result
+    cache.configurations[texts] = result
     return result
   }
 

@@ -132,9 +132,9 @@ private func printToken(_ flags: Flags) throws {
   var lacksLeader = false
   if role == .server, files.hasFormed {
     let address = try JoinQueries.ownServer(given)
-    let inquiry = JoinQueries(servers: [address], given: given)
+    let queries = JoinQueries(servers: [address], given: given)
     lacksLeader =
-      try inquiry.grant(at: address, authority.ownCredential(), key: .generate())?.details?.hasLeader == false
+      try queries.grant(at: address, authority.ownCredential(), key: .generate())?.details?.hasLeader == false
   }
   let token = try files.token(
     of: authority, for: role, uses: flags.integer("uses"), life: flags.duration("for"),

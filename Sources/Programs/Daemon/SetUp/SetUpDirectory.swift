@@ -39,7 +39,7 @@ struct SetUpDirectory {
 
   /// Throws if the agent has loaded a directory of `init` or `join` whose `secure.hcl` is missing or incomplete. The
   /// remaining files would be a valid configuration of an insecure agent.
-  static func checkProtections(of configuration: AgentConfiguration) throws(StartFailure) {
+  static func requireSecureSettings(of configuration: AgentConfiguration) throws(StartFailure) {
     for file in configuration.loadedFiles where file.hasSuffix("/" + optionsName) {
       let directory = SetUpDirectory(path: file.parentDirectory)
       guard (try? SmallFile(directory.certificate).certificate())?.isRenewable == true else { continue }

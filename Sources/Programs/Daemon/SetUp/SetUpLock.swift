@@ -51,8 +51,8 @@ final class SetUpLock {
 }
 
 extension AgentShell {
-  func makeWayForSetUp() {
+  func restartForSetUp() {
     agent.effects.log.log(.info, "agent", "starting again, because `nomadd init` or `nomadd join` changes its files")
-    exitStatus = AgentStart.startAgain
+    exitStatus = AgentStart.reexecStatus
   }
 }

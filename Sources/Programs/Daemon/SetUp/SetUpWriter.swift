@@ -31,7 +31,7 @@ struct SetUpWriter {
 
   /// Whether the file has the owner and mode that `write` would give it for this reader. They differ if the host's
   /// agent previously ran as root.
-  func isHandedOver(_ path: String, to reader: Reader) -> Bool {
+  func hasOwnerAndMode(_ path: String, to reader: Reader) -> Bool {
     var status = stat()
     guard let service, service.user != 0, unsafe stat(path, &status) == 0 else { return true }
     switch reader {
@@ -52,14 +52,14 @@ struct SetUpWriter {
   }
 
   /// Makes the service's account the owner of `path`, recursively. Symbolic links are not followed.
-  func handOver(_ path: String) throws(StartFailure) {
+  func chownToService(_ path: String) throws(StartFailure) {
     var status = stat()
     guard let service, unsafe lstat(path, &status) == 0 else { return }
     if status.st_uid != service.user {
       guard unsafe lchown(path, service.user, service.group) == 0 else { throw failure("hand over", path) }
     }
     guard status.st_mode & S_IFMT == S_IFDIR else { return }
-    for name in DiskFiles().names(in: path) ?? [] { try handOver(path + "/" + name) }
+    for name in DiskFiles().names(in: path) ?? [] { try chownToService(path + "/" + name) }
   }
 
   /// Renames a file or a directory within its file system, durably.

@@ -32,7 +32,7 @@ struct ACLKind<Object: ACLObjectView> {
       help: help, options: options
     ) { call in
       guard call.arguments.count == (takesKey ? 1 : 0) else {
-        return call.misuse(
+        return call.failWithUsage(
           takesKey ? "This command takes one argument: \(argument)" : "This command takes no arguments")
       }
       return call.withClient(run)
@@ -44,7 +44,7 @@ struct ACLKind<Object: ACLObjectView> {
       call, client throws(ClientError) in
       let path = "/v1/acl/" + (word == "policy" ? "policies" : word + "s")
       let found = try client.ask("GET", path, failing: "Error listing \(plural)")
-      if call.wantsData { return call.printACLData(found) }
+      if call.wantsJSONOrTemplate { return call.printACLData(found) }
       let rows = found.list(of: Object.self).map { row($0, call) }
       call.console.print(
         rows.isEmpty ? "No \(plural.dropFirst(hasLegacyMessages ? 4 : 0)) found" : table([columns] + rows))
@@ -84,7 +84,7 @@ struct ACLKind<Object: ACLObjectView> {
   }
 
   func show(_ object: JSONValue, _ call: Invocation) -> Int32 {
-    if call.wantsData { return call.printACLData(object) }
+    if call.wantsJSONOrTemplate { return call.printACLData(object) }
     call.console.print(details(Object(json: object)))
     return 0
   }
@@ -127,7 +127,9 @@ extension Invocation {
       one["ExpirationTime"] == .null ? one.without("Hash", "ExpirationTime") : one.without("Hash")
     }
     let value = value.array.map { .array($0.map(shown)) } ?? shown(value)
-    guard !flags.isGiven(.t), value["SecretID"] != nil || value["MaxTokenTTL"] != nil else { return printData(value) }
+    guard !flags.isGiven(.t), value["SecretID"] != nil || value["MaxTokenTTL"] != nil else {
+      return printJSONOrTemplate(value)
+    }
     console.print(value.text())
     return 0
   }

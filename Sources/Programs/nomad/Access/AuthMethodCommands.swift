@@ -175,7 +175,9 @@ enum BindingRuleCommands {
     _ old: JSONObject, merging: Bool, _ call: Invocation, _ client: APIClient
   ) throws(ClientError) -> Int32 {
     let changed = fields.filter { !merging || !call.flags.string($0.option).isEmpty }
-    guard !changed.isEmpty else { return call.misuse("Please provide at least one update for the ACL binding rule") }
+    guard !changed.isEmpty else {
+      return call.failWithUsage("Please provide at least one update for the ACL binding rule")
+    }
     guard merging || !call.flags.string(.bindType).isEmpty else {
       return call.fail("ACL binding rule bind type must be specified using the -bind-type flag")
     }

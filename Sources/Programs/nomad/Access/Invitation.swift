@@ -82,7 +82,7 @@ extension Invocation {
     guard let text = environment(Invitation.variable), !text.isEmpty else { return nil }
     let namesURL = command.words == ["operator", "api"] && arguments.contains { $0.contains("://") }
     guard !namesURL, flags.string(.address).isEmpty, environment("NOMAD_ADDR") ?? "" == "" else {
-      console.advise("\(Invitation.variable) is not used, because NOMAD_ADDR, -address or a URL names an agent.")
+      console.printHint("\(Invitation.variable) is not used, because NOMAD_ADDR, -address or a URL names an agent.")
       return nil
     }
     return try Invitation(text)

@@ -20,10 +20,11 @@ enum InvitationCommands {
         ]
       ) { call in
         guard call.arguments.count == 1, !call.arguments[0].isEmpty else {
-          return call.misuse("This command takes one argument: the name of the person or the system")
+          return call.failWithUsage("This command takes one argument: the name of the person or the system")
         }
         guard call.flags.isGiven(.policy) else {
-          return call.misuse("Say what the invited may do: -policy viewer, deployer, admin or a policy of your own")
+          return call.failWithUsage(
+            "Say what the invited may do: -policy viewer, deployer, admin or a policy of your own")
         }
         return call.withClient(invite)
       },
@@ -35,7 +36,7 @@ enum InvitationCommands {
         options: [Option(.forget, help: "Remove the invitation that is kept.")], usesAPI: false
       ) { call in
         guard call.arguments.count <= (call.flags.bool(.forget) ? 0 : 1) else {
-          return call.misuse("This command takes one invitation, or -forget")
+          return call.failWithUsage("This command takes one invitation, or -forget")
         }
         guard let file = Invitation.file(in: call.environment) else {
           return call.fail("This user has no home directory. Set \(Invitation.variable) to the invitation instead.")
@@ -51,11 +52,11 @@ enum InvitationCommands {
 
   private static func invite(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     // Create the token last, so that a failure leaves no unused token behind.
-    let namespace = try PolicyChoice.namespace(of: call)
+    let namespace = try PolicyResolver.namespace(of: call)
     var invitation = try destination(call, client)
     var token = try TokenCommands.newToken(call)
     token["Name"] = .string(call.arguments[0])
-    let policies = try PolicyChoice(call: call, client: client).resolve()
+    let policies = try PolicyResolver(call: call, client: client).resolve()
     token["Policies"] = .array(policies.map(JSONValue.string))
     let made = try client.ask("PUT", "/v1/acl/token", .object(token), failing: "Error creating token").as(
       ACLTokenView.self)
@@ -96,12 +97,12 @@ enum InvitationCommands {
       throw ClientError(text: "-url must begin with \(isSecure ? "https://" : "http:// or https://").")
     }
     if isLocal(address) {
-      call.console.advise("\(address.host) is only reached from this machine; -url names another.")
+      call.console.printHint("\(address.host) is only reached from this machine; -url names another.")
     }
-    if address.scheme == "http" { call.console.advise("Without TLS the token will travel in clear text.") }
+    if address.scheme == "http" { call.console.printHint("Without TLS the token will travel in clear text.") }
     var invitation = Invitation(address: address.text, token: "")
     guard isSecure else { return invitation }
-    if client.tls.credentials != nil { call.console.advise("The invitation holds no client certificate.") }
+    if client.tls.credentials != nil { call.console.printHint("The invitation holds no client certificate.") }
     invitation.authorities = client.tls.authorities ?? []
     invitation.serverName = client.tls.serverName
     // Prefer `server.<region>.nomad`, which no client's certificate has. Test it first, since a proxy's lacks it too.
@@ -133,7 +134,8 @@ enum InvitationCommands {
       text = isTyped ? call.console.input() ?? "" : String(decoding: call.system.standardInput(), as: UTF8.self)
     }
     guard !text.isEmpty else {
-      return call.misuse("Give the invitation as the argument, on standard input with -, or in \(Invitation.variable)")
+      return call.failWithUsage(
+        "Give the invitation as the argument, on standard input with -, or in \(Invitation.variable)")
     }
     let invitation: Invitation
     do throws(ClientError) { invitation = try Invitation(text) } catch {
@@ -157,7 +159,7 @@ enum InvitationCommands {
     let own = call.system.environment()
     for name in ["NOMAD_ADDR", "NOMAD_TOKEN", "NOMAD_CACERT", "NOMAD_CAPATH", "NOMAD_TLS_SERVER_NAME"]
     where own[name]?.isEmpty == false {
-      call.console.advise("\(name) is set, and overrides the invitation; unset it.")
+      call.console.printHint("\(name) is set, and overrides the invitation; unset it.")
     }
     return 0
   }

@@ -24,7 +24,7 @@ enum PolicyCommands {
       kind.command(
         "self", "Lookup self ACL policy assigned to the workload identity or ACL token",
         help: "Lists the policies of the token or identity in use.", takesKey: false, options: [JobCommands.json],
-        run: own),
+        run: showSelf),
       kind.list, kind.info(failing: "Error fetching info on ACL policy", options: []),
       kind.delete { "Successfully deleted \($0) policy!" },
     ]
@@ -54,7 +54,9 @@ enum PolicyCommands {
   ]
 
   private static func apply(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 2 else { return call.misuse("This command takes two arguments: <name> and <path>") }
+    guard call.arguments.count == 2 else {
+      return call.failWithUsage("This command takes two arguments: <name> and <path>")
+    }
     return call.withClient { call, client throws(ClientError) in
       let name = call.arguments[0]
       let flags = call.flags
@@ -77,18 +79,19 @@ enum PolicyCommands {
   }
 
   private static func ready(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1, let kind = ReadyPolicy.Kind(rawValue: call.arguments[0]) else {
-      return call.misuse("This command takes one argument: viewer, deployer or admin")
+    guard call.arguments.count == 1, let kind = BuiltInPolicy.Kind(rawValue: call.arguments[0]) else {
+      return call.failWithUsage("This command takes one argument: viewer, deployer or admin")
     }
     do throws(ClientError) {
-      call.console.print(ReadyPolicy(kind: kind, namespace: try PolicyChoice.namespace(of: call)).rules, terminator: "")
+      call.console.print(
+        BuiltInPolicy(kind: kind, namespace: try PolicyResolver.namespace(of: call)).rules, terminator: "")
     } catch {
       return call.fail(error.text)
     }
     return 0
   }
 
-  private static func own(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+  private static func showSelf(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     let policies = try client.ask("GET", kind.path("self"), failing: "Error fetching WI policies").list(
       of: ACLPolicyView.self)
     // A workload identity is a JWT, which contains dots, and has no ACL token to look up.
@@ -99,7 +102,7 @@ enum PolicyCommands {
       call.console.print("This is a management token. No individual policies are assigned.")
       return 0
     }
-    if call.wantsData, !policies.isEmpty { return call.printACLData(policies.json) }
+    if call.wantsJSONOrTemplate, !policies.isEmpty { return call.printACLData(policies.json) }
     let rows = policies.map { policy in
       let job = policy.jobACL
       return [policy.name] + [job.jobID, job.group, job.task].map { job.isNull ? "<unavailable>" : $0 }
@@ -164,7 +167,7 @@ enum RoleCommands {
     var role = try kind.current(call, client)
     if call.flags.bool(.noMerge) { return try replace(role, call, client) }
     guard [FlagName.name, .description, .policy].contains(where: call.flags.isGiven) else {
-      return call.misuse("Please provide at least one flag to update the ACL role")
+      return call.failWithUsage("Please provide at least one flag to update the ACL role")
     }
     for (option, field) in [(FlagName.name, "Name"), (.description, "Description")]
     where !call.flags.string(option).isEmpty {

@@ -32,7 +32,7 @@ enum TokenCommands {
       kind.command(
         "update", "Update an existing ACL token", help: "Changes a token. Policies and roles replace the old ones.",
         takesKey: true, options: contents, run: update),
-      kind.command("self", "Lookup self ACL token", help: "Shows the token in use.", takesKey: false, run: own),
+      kind.command("self", "Lookup self ACL token", help: "Shows the token in use.", takesKey: false, run: showSelf),
       kind.list, kind.info(failing: "Error fetching token", options: []),
       kind.delete(failing: "Error deleting token") { "Token \($0) successfully deleted" },
       Subcommand(
@@ -43,7 +43,7 @@ enum TokenCommands {
           Option(.loginToken, .string, "<jwt>", "The JWT."),
           Option(.oidcCallbackAddr, .string, "", "", use: .ignored("there is no login by OIDC")), JobCommands.json,
         ],
-        run: { $0.arguments.isEmpty ? $0.withClient(login) : $0.misuse("This command takes no arguments") }),
+        run: { $0.arguments.isEmpty ? $0.withClient(login) : $0.failWithUsage("This command takes no arguments") }),
     ]
   }
 
@@ -71,7 +71,7 @@ enum TokenCommands {
   }
 
   private static func bootstrap(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count <= 1 else { return call.misuse("This command takes up to one argument") }
+    guard call.arguments.count <= 1 else { return call.failWithUsage("This command takes up to one argument") }
     return call.withClient { call, client throws(ClientError) in
       var secret = ""
       if let path = call.arguments.first {
@@ -92,7 +92,7 @@ enum TokenCommands {
       token[field] = .string(flags.string(option))
     }
     if flags.isGiven(.policy) {
-      token["Policies"] = .array(try PolicyChoice(call: call, client: client).resolve().map(JSONValue.string))
+      token["Policies"] = .array(try PolicyResolver(call: call, client: client).resolve().map(JSONValue.string))
     }
     let roles: [JSONValue] =
       flags.strings(.roleName).map { ["Name": .string($0)] } + flags.strings(.roleID).map { ["ID": .string($0)] }
@@ -117,7 +117,7 @@ enum TokenCommands {
     try kind.save(changed(try kind.current(call, client), by: call, client), call, client)
   }
 
-  private static func own(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+  private static func showSelf(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     guard !client.token.isEmpty else { return call.fail("No token present in the environment or set via the CLI flag") }
     return kind.show(try client.ask("GET", kind.path("self"), failing: "Error fetching self token"), call)
   }
@@ -141,7 +141,7 @@ enum TokenCommands {
       "AuthMethodName": .string(method.name), "LoginToken": .string(call.flags.string(.loginToken)),
     ]
     let token = try client.ask("PUT", "/v1/acl/login", body, failing: "Error performing login")
-    if !call.wantsData { call.console.print("Successfully logged in via JWT and \(method.name)\n") }
+    if !call.wantsJSONOrTemplate { call.console.print("Successfully logged in via JWT and \(method.name)\n") }
     return kind.show(token, call)
   }
 }

@@ -11,8 +11,8 @@ enum AllocationCommands {
     let files = FilesCommand.make()
     let exec = AllocationExecCommand.make()
     return [
-      status, status.also("alloc-status"), logs, logs.also("logs"), files, files.also("fs"),
-      exec, exec.also("exec"), AllocationPauseCommand.make(),
+      status, status.alias("alloc-status"), logs, logs.alias("logs"), files, files.alias("fs"),
+      exec, exec.alias("exec"), AllocationPauseCommand.make(),
       Subcommand(
         words: ["alloc", "stop"], synopsis: "Stop and reschedule a running allocation",
         usage: "[options] <alloc-id>", help: "Stops an allocation. The scheduler replaces it.",
@@ -41,7 +41,7 @@ enum AllocationCommands {
   }
 
   private static func stop(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <alloc-id>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <alloc-id>") }
     guard let client = call.client(), let allocation = AllocationLookup.find(call.arguments[0], client, call)
     else { return 1 }
     // A stopped batch allocation is only rescheduled on request.
@@ -66,7 +66,7 @@ enum AllocationCommands {
 
   private static func restart(_ call: inout Invocation) -> Int32 {
     guard (1...2).contains(call.arguments.count) else {
-      return call.misuse("This command takes one or two arguments: <alloc-id> <task-name>")
+      return call.failWithUsage("This command takes one or two arguments: <alloc-id> <task-name>")
     }
     let task = taskName(call)
     let restartsAll = call.flags.bool(.allTasks)
@@ -86,15 +86,17 @@ enum AllocationCommands {
   }
 
   private static func checks(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("An allocation ID is required") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("An allocation ID is required") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying service checks") {
       let found = try AllocationLookup.matches(call.arguments[0], client)
-      guard let match = found.first else { return call.fail(AllocationLookup.absence(call.arguments[0])) }
-      guard found.count == 1 else { return call.fail(AllocationLookup.ambiguity(found, call.arguments[0], call)) }
+      guard let match = found.first else { return call.fail(AllocationLookup.notFoundMessage(call.arguments[0])) }
+      guard found.count == 1 else {
+        return call.fail(AllocationLookup.ambiguityMessage(found, call.arguments[0], call))
+      }
       let path = "/v1/client/allocation/\(match.id.percentEncoded())/checks"
       let answer = try client.get(path, [("namespace", match.namespace)])
-      if call.wantsData { return call.printData(answer) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(answer) }
       let checks = answer.entries(of: CheckResultView.self).map(\.value)
       call.console.print("Status of \(checks.count) Nomad Service Checks\n")
       for check in checks { call.console.print(text(check) + "\n") }
@@ -120,7 +122,7 @@ enum AllocationCommands {
 
   private static func signal(_ call: inout Invocation) -> Int32 {
     guard (1...2).contains(call.arguments.count) else {
-      return call.misuse("This command takes up to two arguments: <alloc-id> <task>")
+      return call.failWithUsage("This command takes up to two arguments: <alloc-id> <task>")
     }
     let task = taskName(call)
     guard let client = call.client(), let allocation = AllocationLookup.find(call.arguments[0], client, call),
@@ -147,8 +149,8 @@ enum AllocationLookup {
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> AllocationView? {
     do throws(ClientError) {
       switch try matches(argument, client) {
-      case let found where found.isEmpty: call.console.error(absence(argument))
-      case let found where found.count > 1: call.console.error(ambiguity(found, argument, call))
+      case let found where found.isEmpty: call.console.error(notFoundMessage(argument))
+      case let found where found.count > 1: call.console.error(ambiguityMessage(found, argument, call))
       case let found: return try full(found[0], client)
       }
     } catch {
@@ -185,7 +187,7 @@ enum AllocationLookup {
     }
   }
 
-  static func absence(_ argument: String) -> String {
+  static func notFoundMessage(_ argument: String) -> String {
     argument.count == 1
       ? "Identifier must contain at least two characters." : "No allocation(s) with prefix or id \"\(argument)\" found"
   }
@@ -202,7 +204,7 @@ enum AllocationLookup {
       "/v1/allocation/\(match.id.percentEncoded())", [("namespace", namespace)], as: AllocationView.self)
   }
 
-  static func ambiguity(_ found: [AllocationView], _ argument: String, _ call: Invocation) -> String {
+  static func ambiguityMessage(_ found: [AllocationView], _ argument: String, _ call: Invocation) -> String {
     let isVerbose = call.flags.bool(.verbose)
     guard isName(argument, of: found) else {
       return "Prefix matched multiple allocations\n\n"

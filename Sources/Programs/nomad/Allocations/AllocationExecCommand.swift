@@ -24,10 +24,10 @@ enum AllocationExecCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     let isJob = call.flags.bool(.job)
     guard let name = call.arguments.first else {
-      return call.misuse(isJob ? "A job ID is required" : "An allocation ID is required")
+      return call.failWithUsage(isJob ? "A job ID is required" : "An allocation ID is required")
     }
     let command = call.arguments.dropFirst()
-    guard !command.isEmpty else { return call.misuse("A command is required") }
+    guard !command.isEmpty else { return call.failWithUsage("A command is required") }
     guard let client = call.client() else { return 1 }
     let found =
       isJob
@@ -94,10 +94,10 @@ enum JobActionCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     let job = call.flags.string(.job)
     let name = call.flags.string(.alloc)
-    guard let action = call.arguments.first else { return call.misuse("An action name is required") }
-    guard !job.isEmpty else { return call.misuse("A job ID is required") }
+    guard let action = call.arguments.first else { return call.failWithUsage("An action name is required") }
+    guard !job.isEmpty else { return call.failWithUsage("A job ID is required") }
     if name.isEmpty, call.flags.string(.group).isEmpty {
-      return call.misuse("A group name is required if no allocation is provided")
+      return call.failWithUsage("A group name is required if no allocation is provided")
     }
     guard let client = call.client() else { return 1 }
     let found =

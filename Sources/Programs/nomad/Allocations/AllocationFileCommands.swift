@@ -15,9 +15,9 @@ enum AllocationLogsCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard !call.arguments.isEmpty else {
-      return call.misuse(call.flags.bool(.job) ? "A job ID is required" : "An allocation ID is required")
+      return call.failWithUsage(call.flags.bool(.job) ? "A job ID is required" : "An allocation ID is required")
     }
-    guard call.arguments.count <= 2 else { return call.misuse("This command takes one or two arguments") }
+    guard call.arguments.count <= 2 else { return call.failWithUsage("This command takes one or two arguments") }
     guard let client = call.client(), let allocation = named(client, call) else { return 1 }
     let wanted = (output: call.flags.bool(.stdout), errors: call.flags.bool(.stderr))
     if wanted.output, wanted.errors { return call.fail("Unable to support both stdout and stderr") }
@@ -97,10 +97,10 @@ enum FilesCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard !call.arguments.isEmpty else {
-      return call.misuse(call.flags.bool(.job) ? "A job ID is required" : "An allocation ID is required")
+      return call.failWithUsage(call.flags.bool(.job) ? "A job ID is required" : "An allocation ID is required")
     }
     guard call.arguments.count <= 2 else {
-      return call.misuse("This command takes one or two arguments: <allocation> [<path>]")
+      return call.failWithUsage("This command takes one or two arguments: <allocation> [<path>]")
     }
     guard let client = call.client(), let allocation = AllocationLogsCommand.named(client, call) else { return 1 }
     let path = call.arguments.count > 1 ? call.arguments[1] : "/"

@@ -16,7 +16,7 @@ enum AllocationPauseCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard (1...2).contains(call.arguments.count) else {
-      return call.misuse("This command takes up to two arguments: <alloc-id> <task>")
+      return call.failWithUsage("This command takes up to two arguments: <alloc-id> <task>")
     }
     let state = call.flags.string(.state)
     let task = AllocationCommands.taskName(call)

@@ -15,27 +15,31 @@ enum AllocationStatusCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 || (call.arguments.isEmpty && call.wantsData) else {
-      return call.misuse(
+    guard call.arguments.count == 1 || (call.arguments.isEmpty && call.wantsJSONOrTemplate) else {
+      return call.failWithUsage(
         "This command takes one of the following argument conditions:\n * A single <allocation>\n"
           + " * No arguments, with output format specified")
     }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying allocation") {
-      guard let argument = call.arguments.first else { return call.printData(try client.get("/v1/allocations")) }
+      guard let argument = call.arguments.first else {
+        return call.printJSONOrTemplate(try client.get("/v1/allocations"))
+      }
       let found = try AllocationLookup.matches(argument, client)
-      guard let first = found.first else { return call.fail(AllocationLookup.absence(argument)) }
+      guard let first = found.first else { return call.fail(AllocationLookup.notFoundMessage(argument)) }
       guard found.count == 1 else {
-        let list = AllocationLookup.ambiguity(found, argument, call)
+        let list = AllocationLookup.ambiguityMessage(found, argument, call)
         if AllocationLookup.isName(argument, of: found) { return call.fail(list) }
         // Nomad's CLI exits with 0 for an ambiguous prefix (recording 299 in Tests/Command/Corpus).
         call.console.print(list)
         return 0
       }
       let allocation = try AllocationLookup.full(first, client)
-      if call.wantsData { return call.printData(allocation.json.without("SharedResources", "SigningKeyID")) }
+      if call.wantsJSONOrTemplate {
+        return call.printJSONOrTemplate(allocation.json.without("SharedResources", "SigningKeyID"))
+      }
       try AllocationStatusOutput(allocation: allocation, client: client, call: call).print()
-      call.hint("View allocation details", page: "allocations/" + allocation.id, client)
+      call.printUILink("View allocation details", page: "allocations/" + allocation.id, client)
       return 0
     }
   }

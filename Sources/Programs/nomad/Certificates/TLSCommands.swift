@@ -28,7 +28,7 @@ enum TLSCommands {
       ] + nameParts.map { Option($0.option, .string, "<text>", "The \($0.key) in the name of the CA.") },
       usesAPI: false
     ) { call in
-      guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+      guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
       let domain = call.flags.string(.domain)
       let additional = call.flags.strings(.additionalDomain)
       let isLimited = call.flags.bool(.nameConstraint)
@@ -42,7 +42,7 @@ enum TLSCommands {
       do {
         let authority = try CertificateAuthority.create(
           subject: parts.isEmpty ? nil : DistinguishedName(parts), permittedDomains: isLimited ? domains : [],
-          from: WallTime(unixNanoseconds: call.system.now()), for: life(call))
+          from: WallTime(unixNanoseconds: call.system.now()), for: validityPeriod(call))
         try save(authority.certificate, authority.key, as: "\(domain)-agent-ca", "CA certificate", call)
         call.console.print("==> CA certificate saved to: \(domain)-agent-ca.pem")
         call.console.print("==> CA certificate key saved to: \(domain)-agent-ca-key.pem")
@@ -73,7 +73,7 @@ enum TLSCommands {
         Option(.key, .string, "<path>", "The key of the CA. Default: <domain>-agent-ca-key.pem"),
       ], usesAPI: false
     ) { call in
-      guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+      guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
       let roles = PeerIdentity.Role.allCases.filter { call.flags.parsed.bool($0.rawValue) }
       guard roles.count == 1 else { return call.fail("Please provide either -server, -client, or -cli") }
       do { try issue(roles[0], call) } catch { return call.fail(text(of: error)) }
@@ -107,7 +107,7 @@ enum TLSCommands {
       to: key.publicKey,
       names: ["\(role.rawValue).\(region).\(domain)", "localhost"] + call.flags.strings(.additionalDnsname),
       addresses: addresses + (role == .cli ? [] : [.loopback]), from: WallTime(unixNanoseconds: call.system.now()),
-      for: life(call))
+      for: validityPeriod(call))
     do throws(CryptoError) {
       try certificate.verify(against: [authority.certificate], at: WallTime(unixNanoseconds: call.system.now()))
     } catch {
@@ -131,7 +131,7 @@ enum TLSCommands {
       words: ["tls", kind, "info"], synopsis: "Show \(noun) information", usage: "<file>",
       help: "Prints the names and the expiry of a \(noun).", usesAPI: false
     ) { call in
-      guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <file>") }
+      guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <file>") }
       let certificate: Certificate
       do throws(SystemError) { certificate = try call.system.readPEM(call.arguments[0], Certificate.init(pem:)) } catch
       {
@@ -154,7 +154,7 @@ enum TLSCommands {
     }
   }
 
-  private static func life(_ call: Invocation) -> Interval { .hours(24) * call.flags.integer(.days) }
+  private static func validityPeriod(_ call: Invocation) -> Interval { .hours(24) * call.flags.integer(.days) }
 
   private static func text(of error: any Error) -> String { (error as? SystemError)?.text ?? "\(error)" }
 

@@ -87,7 +87,7 @@ func runWebSocketOverTCP(
   ]
   try connection.send(encoded(upgrade, connection: "Upgrade"))
   var reader = WebSocket(as: .client)
-  let early = try upgraded(connection)
+  let early = try readUpgradeResponse(connection)
   reader.append(early.bytes)
   func send(_ texts: [String]) throws(TransportError) {
     for text in texts { try connection.send(WebSocket.frame(.data(Array(text.utf8)), mask: randomBytes(4))) }
@@ -145,7 +145,7 @@ func runWebSocketOverTCP(
 }
 
 /// Reads the upgrade response and returns any bytes after it.
-private func upgraded(_ connection: AgentConnection) throws(TransportError) -> [UInt8] {
+private func readUpgradeResponse(_ connection: AgentConnection) throws(TransportError) -> [UInt8] {
   var head: [UInt8] = []
   while head.count < 64 << 10 {
     guard let bytes = try connection.receive() else { throw TransportError(text: "EOF") }

@@ -52,7 +52,7 @@ enum DeploymentCommands {
   }
 
   private static func list(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return list(client, call)
   }
@@ -61,7 +61,9 @@ enum DeploymentCommands {
     call.attempt("Error retrieving deployments") {
       let filter = call.flags.isGiven(.filter) ? [("filter", call.flags.string(.filter))] : []
       let deployments = try client.list("/v1/deployments", filter, of: DeploymentView.self)
-      if call.wantsData { return call.printData(deployments.newestFirst.json.without("EvalPriority")) }
+      if call.wantsJSONOrTemplate {
+        return call.printJSONOrTemplate(deployments.newestFirst.json.without("EvalPriority"))
+      }
       call.console.print(deploymentTable(deployments, id: IDLength(isVerbose: call.flags.bool(.verbose))))
       return 0
     }
@@ -92,14 +94,16 @@ enum DeploymentCommands {
   }
 
   private static func status(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count <= 1 else { return call.misuse("This command takes one argument: <deployment id>") }
-    if call.flags.bool(.monitor), call.wantsData {
+    guard call.arguments.count <= 1 else {
+      return call.failWithUsage("This command takes one argument: <deployment id>")
+    }
+    if call.flags.bool(.monitor), call.wantsJSONOrTemplate {
       return call.fail("The monitor flag cannot be used with the '-json' or '-t' flags")
     }
     guard let client = call.client() else { return 1 }
     guard let argument = call.arguments.first else { return list(client, call) }
     guard let deployment = find(argument, client, call) else { return 1 }
-    if call.wantsData { return call.printData(deployment.json.without("EvalPriority")) }
+    if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(deployment.json.without("EvalPriority")) }
     let id = IDLength(isVerbose: call.flags.bool(.verbose))
     guard call.flags.bool(.monitor) else {
       call.console.print(deploymentText(deployment, for: call.console, id: id))
@@ -112,7 +116,9 @@ enum DeploymentCommands {
   }
 
   private static func promote(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <deployment id>") }
+    guard call.arguments.count == 1 else {
+      return call.failWithUsage("This command takes one argument: <deployment id>")
+    }
     guard let client = call.client(), let deployment = find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error promoting deployment") {
       let answer = try promote(deployment.id, groups: call.flags.strings(.group), client)
@@ -133,7 +139,9 @@ enum DeploymentCommands {
   private static func run(
     _ call: inout Invocation, _ word: String, _ fields: JSONObject, failure: String, result: (WriteReplyView) -> String
   ) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <deployment id>") }
+    guard call.arguments.count == 1 else {
+      return call.failWithUsage("This command takes one argument: <deployment id>")
+    }
     guard let client = call.client(), let deployment = find(call.arguments[0], client, call) else { return 1 }
     let id = deployment.id
     var body = fields

@@ -30,7 +30,7 @@ struct Dispatcher {
     var observed = self
     observed.transport = { request, sink throws(TransportError) in try advisor.exchange(request, sink) }
     let code = observed.dispatch(arguments)
-    if code != 0, let advice = advisor.advice { console.advise(advice) }
+    if code != 0, let advice = advisor.advice { console.printHint(advice) }
     return code
   }
 

@@ -32,7 +32,7 @@ struct Invocation {
   }
 
   /// Prints what is wrong with the arguments and where to find help.
-  func misuse(_ text: String) -> Int32 {
+  func failWithUsage(_ text: String) -> Int32 {
     console.error(text)
     console.error("For additional help try 'nomad \(command.canonicalName) -help'")
     return command.errorCode
@@ -70,12 +70,12 @@ struct Invocation {
   }
 
   /// True when JSON or a template is wanted instead of a table.
-  var wantsData: Bool { flags.bool(.json) || flags.isGiven(.t) }
+  var wantsJSONOrTemplate: Bool { flags.bool(.json) || flags.isGiven(.t) }
 
-  func printData(_ view: some APIView) -> Int32 { printData(view.json) }
+  func printJSONOrTemplate(_ view: some APIView) -> Int32 { printJSONOrTemplate(view.json) }
 
   /// Prints a value as `-json` (sorted names, 4 spaces) or `-t` ask for, and returns the exit code.
-  func printData(_ value: JSONValue) -> Int32 {
+  func printJSONOrTemplate(_ value: JSONValue) -> Int32 {
     guard flags.isGiven(.t) else {
       console.print(value.sorted.text(pretty: true), terminator: "")
       return 0

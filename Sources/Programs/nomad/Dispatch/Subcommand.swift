@@ -41,7 +41,7 @@ struct Subcommand {
   }
 
   /// Returns the same command under a former name.
-  func formerly(_ words: String...) -> Subcommand {
+  func deprecatedAlias(_ words: String...) -> Subcommand {
     var old = self
     old.words = words
     old.canonicalName = old.name
@@ -71,7 +71,7 @@ struct Subcommand {
   }
 
   /// Returns the same command under a second, shorter name.
-  func also(_ words: String..., isHidden: Bool = true) -> Subcommand {
+  func alias(_ words: String..., isHidden: Bool = true) -> Subcommand {
     var short = self
     short.words = words
     short.commandLine.name = "nomad " + short.name

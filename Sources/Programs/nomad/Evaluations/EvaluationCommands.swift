@@ -13,7 +13,7 @@ enum EvaluationCommands {
       ],
       run: status)
     return [
-      status, status.also("eval-status"),
+      status, status.alias("eval-status"),
       Subcommand(
         words: ["eval", "list"], synopsis: "List the set of evaluations tracked by Nomad", usage: "[options]",
         help: "Lists the evaluations, newest first.",
@@ -26,23 +26,23 @@ enum EvaluationCommands {
   }
 
   private static func list(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying evaluations") {
       let query = Paging.query(call) + Paging.parameters([(.job, "job"), (.status, "status")], call)
       let response = try client.send("GET", "/v1/evaluations", query)
       let rows = try client.json(response).list(of: EvaluationView.self).latestFirst
-      if call.wantsData { return call.printData(rows.json) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(rows.json) }
       let id = IDLength(isVerbose: call.flags.bool(.verbose))
       call.console.print(rows.isEmpty ? "No evals found" : evaluationTable(rows, id: id))
       Paging.printNext(response, call)
-      call.hint("View evaluations", page: "evaluations", client)
+      call.printUILink("View evaluations", page: "evaluations", client)
       return 0
     }
   }
 
   private static func status(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument") }
     guard let client = call.client() else { return 1 }
     let argument = call.arguments[0]
     if argument.count == 1 { return call.fail("Identifier must contain at least two characters.") }
@@ -60,7 +60,7 @@ enum EvaluationCommands {
       if call.flags.bool(.monitor) { return EvaluationMonitor(client, call).follow(name) }
       let path = "/v1/evaluation/\(name.percentEncoded())"
       let evaluation = try client.get(path, [("related", "true")], as: EvaluationView.self)
-      if call.wantsData { return call.printData(evaluation) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(evaluation) }
       show(evaluation, try client.list(path + "/allocations", of: AllocationView.self), id, call)
       return 0
     }

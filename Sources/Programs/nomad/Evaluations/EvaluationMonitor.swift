@@ -131,7 +131,7 @@ struct EvaluationMonitor {
     let deployment = evaluation.deploymentID
     guard !deployment.isEmpty else { return .ended(failed.isEmpty ? 0 : 2) }
     if failed.contains(where: { !$0.metrics.reason.isEmpty }) {
-      call.console.advise(
+      call.console.printHint(
         "The job is registered, and is placed as soon as a machine fits. Ctrl-C only ends this command.")
     }
     title("Monitoring deployment \"\(id(deployment))\"")

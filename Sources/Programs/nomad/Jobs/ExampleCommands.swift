@@ -14,7 +14,7 @@ enum ExampleCommands {
         Option(.listTemplates, help: "List the available templates."),
       ], run: job)
     return [
-      job, job.also("init"),
+      job, job.alias("init"),
       specification(
         ["node", "pool"], noun: "node pool", file: "pool.nomad", hcl: poolText,
         json: ["Name": "example", "Description": "Example node pool", "Meta": ["owner": "ops"]]),
@@ -74,7 +74,9 @@ enum ExampleCommands {
   }
 
   static func save(_ text: String, as name: String, noun: String, _ call: Invocation) -> Int32 {
-    guard call.arguments.count <= 1 else { return call.misuse("This command takes either no arguments or one: <file>") }
+    guard call.arguments.count <= 1 else {
+      return call.failWithUsage("This command takes either no arguments or one: <file>")
+    }
     do throws(SystemError) { try writeFile(call.system.absolute(name), Array(text.utf8)) } catch {
       return call.fail("Failed to write \(name.goQuoted): \(error.text)")
     }

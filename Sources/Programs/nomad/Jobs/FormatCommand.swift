@@ -38,7 +38,7 @@ struct FormatCommand {
     }
     guard !failures.isEmpty else { return hasInvalidFile ? 1 : 0 }
     let list = failures.map { "\t* \($0)\n" }.joined()
-    return call.misuse("\(failures.count) error\(failures.count == 1 ? "" : "s") occurred:\n\(list)\n")
+    return call.failWithUsage("\(failures.count) error\(failures.count == 1 ? "" : "s") occurred:\n\(list)\n")
   }
 
   private func files(at path: String) -> [String] {

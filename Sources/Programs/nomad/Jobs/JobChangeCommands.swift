@@ -60,7 +60,7 @@ enum JobChangeCommands {
 
   private static func revert(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 2 else {
-      return call.misuse("This command takes two arguments: <job> <version|tag>")
+      return call.failWithUsage("This command takes two arguments: <job> <version|tag>")
     }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error retrieving job versions") {
@@ -156,7 +156,7 @@ enum JobChangeCommands {
 
   private static func dispatch(_ call: inout Invocation) -> Int32 {
     guard (1...2).contains(call.arguments.count) else {
-      return call.misuse("This command takes one or two argument: <parameterized job> [input source]")
+      return call.failWithUsage("This command takes one or two argument: <parameterized job> [input source]")
     }
     var body: JSONObject = ["Payload": nil, "IdPrefixTemplate": .string(call.flags.string(.idPrefixTemplate))]
     if call.arguments.count == 2 {
@@ -193,14 +193,14 @@ enum JobChangeCommands {
       call.console.print(keyValues(pairs))
       guard !evaluation.isEmpty, !call.flags.bool(.detach) else { return 0 }
       let page = WebUI.page(ofJob: answer.dispatchedJobID, in: match.client.namespace)
-      call.hint("View this job", page: page, client, endsParagraph: true)
+      call.printUILink("View this job", page: page, client, endsParagraph: true)
       call.console.print("")
       return EvaluationMonitor(client, call).follow(evaluation)
     }
   }
 
   private static func force(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job id>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job id>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call, .periodic)
     else { return 1 }
     return call.attempt("Error forcing periodic job \"\(match.id)\"") {
@@ -211,7 +211,7 @@ enum JobChangeCommands {
   }
 
   private static func evaluate(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error evaluating job") {
       let options: JSONValue = ["ForceReschedule": .bool(call.flags.bool(.forceReschedule))]
@@ -226,7 +226,7 @@ enum JobChangeCommands {
   }
 
   private static func promote(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job id>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job id>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     let deployment: DeploymentView
     do throws(ClientError) {

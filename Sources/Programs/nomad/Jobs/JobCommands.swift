@@ -16,8 +16,8 @@ enum JobCommands {
     let validate = JobValidateCommand.make()
     let action = JobActionCommand.make()
     return [
-      action, action.also("action"), run, run.also("run", isHidden: false), plan, plan.also("plan"), status, stop,
-      stop.also("stop", isHidden: false), inspect, inspect.also("inspect"), validate, validate.also("validate"),
+      action, action.alias("action"), run, run.alias("run", isHidden: false), plan, plan.alias("plan"), status, stop,
+      stop.alias("stop", isHidden: false), inspect, inspect.alias("inspect"), validate, validate.alias("validate"),
       JobHistoryCommand.make(), JobRestartCommand.make(), JobLogsCommand.make(),
     ] + JobChangeCommands.all + JobListCommands.all + JobVersionCommands.all + ScalingCommands.all + ExampleCommands.all
   }
@@ -44,13 +44,13 @@ enum JobListCommands {
   }
 
   private static func allocations(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error retrieving allocations") {
       _ = try match.client.get(match.path)
       let all = [("all", "\(call.flags.bool(.all))")]
       let allocations = try match.client.get(match.path + "/allocations", all)
-      if call.wantsData { return call.printData(allocations) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(allocations) }
       let rows = allocations.list(of: AllocationView.self)
       call.console.print(allocationTable(rows, isVerbose: call.flags.bool(.verbose), now: call.system.now()))
       return 0
@@ -58,19 +58,19 @@ enum JobListCommands {
   }
 
   private static func deployments(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     let id = IDLength(isVerbose: call.flags.bool(.verbose))
     return call.attempt("Error retrieving deployments") {
       guard call.flags.bool(.latest) else {
         let all = [("all", "\(call.flags.bool(.all))")]
         let deployments = try match.client.get(match.path + "/deployments", all)
-        if call.wantsData { return call.printData(deployments.without("EvalPriority")) }
+        if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(deployments.without("EvalPriority")) }
         call.console.print(deploymentTable(deployments.list(of: DeploymentView.self), id: id))
         return 0
       }
       let latest = try match.client.get(match.path + "/deployment", as: DeploymentView.self)
-      if call.wantsData { return call.printData(latest.json.without("EvalPriority")) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(latest.json.without("EvalPriority")) }
       call.console.print(latest.isNull ? "No deployment found" : deploymentText(latest, for: call.console, id: id))
       return 0
     }
@@ -93,7 +93,7 @@ enum JobStopCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard !call.arguments.isEmpty else { return call.misuse("This command takes at least one argument: <job>") }
+    guard !call.arguments.isEmpty else { return call.failWithUsage("This command takes at least one argument: <job>") }
     guard let client = call.client() else { return 1 }
     return call.arguments.map { stop($0, client, call) }.max() ?? 0
   }

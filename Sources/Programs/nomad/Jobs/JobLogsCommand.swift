@@ -25,10 +25,11 @@ enum JobLogsCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     let flags = call.flags
     guard let since = flags.isGiven(.since) ? time(flags.string(.since), now: call.system.now()) : 0 else {
-      return call.misuse("The -since option takes a duration such as 10m, or a time such as 2026-01-31T08:00:00Z")
+      return call.failWithUsage(
+        "The -since option takes a duration such as 10m, or a time such as 2026-01-31T08:00:00Z")
     }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     let streams = [FlagName.stdout, .stderr].filter { flags.bool($0) }

@@ -19,7 +19,7 @@ enum JobPlanCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <path>") }
     guard let submitted = SubmittedJob.read(call), let client = submitted.client(call) else { return 255 }
     var body: JSONObject = ["Job": .object(submitted.job), "Diff": true]
     for (option, name) in [

@@ -14,7 +14,7 @@ enum JobValidateCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <path>") }
     guard let submitted = SubmittedJob.read(call), let client = submitted.client(call) else { return 1 }
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/validate/job", [], ["Job": .object(submitted.job)])).as(
@@ -77,7 +77,7 @@ enum JobInspectCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     let wantsSource = call.flags.bool(.hcl)
     if call.flags.bool(.withVars), !wantsSource { return call.fail("can only use -with-vars with -hcl") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
@@ -95,7 +95,7 @@ enum JobInspectCommand {
       }
       if wantsSource { return try printSource(of: job, match, call) }
       let shown = job.json.without("TaskGroups.Services.Namespace")
-      return call.printData(call.flags.isGiven(.t) ? shown : ["Job": shown])
+      return call.printJSONOrTemplate(call.flags.isGiven(.t) ? shown : ["Job": shown])
     }
   }
 
@@ -142,9 +142,9 @@ enum JobHistoryCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     let flags = call.flags
-    if call.wantsData, flags.bool(.p) || flags.bool(.full) {
+    if call.wantsJSONOrTemplate, flags.bool(.p) || flags.bool(.full) {
       return call.fail("-json and -t are exclusive with -p and -full")
     }
     if !flags.bool(.p), flags.isGiven(.diffTag) || flags.isGiven(.diffVersion) {
@@ -170,7 +170,7 @@ enum JobHistoryCommand {
         texts = [texts[position]]
         shown = [versions[position]]
       }
-      if call.wantsData { return call.printData(shown.json) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(shown.json) }
       call.console.print(texts.joined(separator: "\n\n"))
       return 0
     }

@@ -29,10 +29,10 @@ enum JobRestartCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     if call.flags.bool(.rolling) { return RollingRestart.run(call) }
-    if call.flags.bool(.detach) { return call.misuse("The -detach option needs -rolling") }
-    if let error = usageError(call) { return call.misuse(error) }
+    if call.flags.bool(.detach) { return call.failWithUsage("The -detach option needs -rolling") }
+    if let error = usageError(call) { return call.failWithUsage(error) }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error restarting job") {
       if try match.client.get(match.path, as: JobView.self).type == "sysbatch", call.flags.bool(.reschedule) {

@@ -22,7 +22,7 @@ enum JobRunCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <path>") }
     guard let submitted = SubmittedJob.read(call) else { return 1 }
     if call.flags.bool(.output) {
       call.console.print(JSONValue.object(["Job": .object(submitted.job)]).text(pretty: true), terminator: "")
@@ -52,7 +52,7 @@ enum JobRunCommand {
       let answer = try client.json(client.put("/v1/jobs", [], .object(body))).as(WriteReplyView.self)
       RegistrationOutput.printWarnings(answer.warnings, about: submitted, call)
       let page = WebUI.page(ofJob: submitted.id, in: submitted.job["Namespace"]?.string ?? client.namespace)
-      call.hint("View this job", page: page, client, endsParagraph: true)
+      call.printUILink("View this job", page: page, client, endsParagraph: true)
       return RegistrationOutput.finish(answer, of: submitted.view, verb: "registration", client, call)
     } catch {
       if case .jobIndexConflict(let explanation) = error.code {

@@ -17,16 +17,16 @@ enum JobStatusCommand {
 
   static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.misuse("This command takes either no arguments or one: <job>")
+      return call.failWithUsage("This command takes either no arguments or one: <job>")
     }
     guard let client = call.client() else { return 1 }
     guard let argument = call.arguments.first else { return list(client, call) }
     guard let match = JobLookup.find(argument, client, call) else { return 1 }
     return call.attempt("Error querying job") {
       let job = try match.client.get(match.path, as: JobView.self)
-      if call.wantsData { return call.printData(.array([try report(match, call)])) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(.array([try report(match, call)])) }
       let code = try JobStatusReport(job: job, match: match, call: call).print()
-      call.hint(
+      call.printUILink(
         "View job details and metrics", page: WebUI.page(ofJob: match.id, in: match.client.namespace), client)
       return code
     }
@@ -37,14 +37,14 @@ enum JobStatusCommand {
       let jobs = try client.list("/v1/jobs", of: JobView.self)
       if jobs.isEmpty {
         call.console.print("No running jobs")
-      } else if call.wantsData {
+      } else if call.wantsJSONOrTemplate {
         var reports: [JSONValue] = []
         for job in jobs { reports.append(try report(JobLookup.Match(job: job, client: client), call)) }
-        return call.printData(.array(reports))
+        return call.printJSONOrTemplate(.array(reports))
       } else {
         call.console.print(jobTable(jobs, withNamespace: client.namespace == "*"))
       }
-      if !call.wantsData { call.hint("View and manage Nomad jobs", page: "jobs", client) }
+      if !call.wantsJSONOrTemplate { call.printUILink("View and manage Nomad jobs", page: "jobs", client) }
       return 0
     }
   }

@@ -28,7 +28,7 @@ enum JobVersionCommands {
   }
 
   private static func start(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error starting job") {
       let stopped = try match.client.get(match.path, as: JobView.self)
@@ -49,8 +49,8 @@ enum JobVersionCommands {
 
   private static func tag(_ call: inout Invocation) -> Int32 {
     let name = call.flags.string(.name)
-    guard !name.isEmpty else { return call.misuse("A version tag name is required") }
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard !name.isEmpty else { return call.failWithUsage("A version tag name is required") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error tagging job version") {
       var version = call.flags.ifGiven(.version, call.flags.integer).map(Int64.init)
@@ -65,8 +65,8 @@ enum JobVersionCommands {
 
   private static func removeTag(_ call: inout Invocation) -> Int32 {
     let name = call.flags.string(.name)
-    guard !name.isEmpty else { return call.misuse("A version tag name is required") }
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job>") }
+    guard !name.isEmpty else { return call.failWithUsage("A version tag name is required") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error tagging job version") {
       try match.client.delete("\(match.path)/versions/\(name.percentEncoded())/tag", [])
@@ -76,7 +76,7 @@ enum JobVersionCommands {
   }
 
   private static func scalingEvents(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <job_id>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job_id>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     let isVerbose = call.flags.bool(.verbose)
     return call.attempt("Error listing scaling events") {

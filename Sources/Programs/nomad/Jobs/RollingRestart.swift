@@ -10,7 +10,8 @@ enum RollingRestart {
 
   static func run(_ call: Invocation) -> Int32 {
     if let option = excluded.first(where: { call.flags.isGiven($0) }) {
-      return call.misuse("The -\(option) option cannot be used with -rolling, which follows the job's update block")
+      return call.failWithUsage(
+        "The -\(option) option cannot be used with -rolling, which follows the job's update block")
     }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     let path = match.path + "/rolling-restart"
@@ -28,7 +29,7 @@ enum RollingRestart {
       call.console.error("Error restarting job: \(error.text)")
       // An agent without the route treats the suffix as part of the job ID (404); a server without the RPC returns 501.
       if error.status == 404 || error.status == 501 {
-        call.console.advise("Nomad's agents and older ones of nomadd have no rolling restart. Leave out -rolling.")
+        call.console.printHint("Nomad's agents and older ones of nomadd have no rolling restart. Leave out -rolling.")
       }
       return 1
     }
@@ -43,7 +44,7 @@ enum RollingRestart {
     }
     guard own?.status == "successful" else {
       call.console.error("The restart has not finished: \(own?.statusDescription ?? "it has no deployment")")
-      call.console.advise("'nomad status' says why. Instances that it has not reached keep running.")
+      call.console.printHint("'nomad status' says why. Instances that it has not reached keep running.")
       return 1
     }
     call.console.print("\nJob restarted successfully!")

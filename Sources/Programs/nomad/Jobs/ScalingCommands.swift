@@ -20,19 +20,19 @@ enum ScalingCommands {
   }
 
   private static func list(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error listing scaling policies") {
       let query = Paging.parameters([(.job, "job"), (.type, "type")], call)
       let found = try client.list("/v1/scaling/policies", query, of: ScalingPolicyView.self)
-      if call.wantsData { return call.printData(found.json) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(found.json) }
       call.console.print(found.isEmpty ? "No policies found" : overview(found, call))
       return 0
     }
   }
 
   private static func info(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <policy_id>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <policy_id>") }
     let prefix = call.arguments[0]
     if prefix.count == 1 { return call.fail("Identifier must contain at least two characters.") }
     guard let client = call.client() else { return 1 }
@@ -42,7 +42,7 @@ enum ScalingCommands {
       if found.isEmpty { throw ClientError(text: "no scaling policies with prefix or ID \(prefix.goQuoted) found") }
       if found.count > 1 { return call.fail("Prefix matched multiple scaling policies\n\n" + overview(found, call)) }
       let policy = try client.get("/v1/scaling/policy/" + found[0].id.percentEncoded(), as: ScalingPolicyView.self)
-      if call.wantsData { return call.printData(policy) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(policy) }
       let id = IDLength(isVerbose: call.flags.bool(.verbose))
       call.console.print(
         keyValues([
@@ -50,7 +50,7 @@ enum ScalingCommands {
           ("Min", policy.min), ("Max", policy.max),
         ]))
       call.console.print("\nPolicy:")
-      return call.printData(policy.policy)
+      return call.printJSONOrTemplate(policy.policy)
     }
   }
 

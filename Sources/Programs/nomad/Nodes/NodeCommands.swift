@@ -16,7 +16,7 @@ enum NodeCommands {
           Option(.enable, help: "Mark the node as eligible."), Option(.disable, help: "Mark the node as ineligible."),
           Option(.localNode, help: "Use the local node."),
         ], run: eligibility),
-      config, config.formerly("client-config"), NodeMetaCommands.read, NodeMetaCommands.apply,
+      config, config.deprecatedAlias("client-config"), NodeMetaCommands.read, NodeMetaCommands.apply,
     ] + NodeIdentityCommands.all
   }
 
@@ -25,11 +25,11 @@ enum NodeCommands {
   private static func eligibility(_ call: inout Invocation) -> Int32 {
     let enable = call.flags.bool(.enable)
     guard enable != call.flags.bool(.disable) else {
-      return call.misuse("Either the '-enable' or '-disable' flag must be set")
+      return call.failWithUsage("Either the '-enable' or '-disable' flag must be set")
     }
     let isSelf = call.flags.bool(.localNode)
     guard call.arguments.count == (isSelf ? 0 : 1) else {
-      return call.misuse(
+      return call.failWithUsage(
         call.arguments.isEmpty
           ? "Node ID must be specified if -self isn't being used" : "This command takes one argument: <node>")
     }
@@ -74,12 +74,12 @@ enum NodeCommands {
   private static func configure(_ call: inout Invocation) -> Int32 {
     let updates = call.flags.bool(.updateServers)
     guard updates || call.flags.bool(.servers) else {
-      return call.misuse("The '-servers' or '-update-servers' flag(s) must be set")
+      return call.failWithUsage("The '-servers' or '-update-servers' flag(s) must be set")
     }
     guard let client = call.client() else { return 1 }
     if updates {
       guard !call.arguments.isEmpty else {
-        return call.misuse("If the '-update-servers' flag is set, at least one server argument must be provided")
+        return call.failWithUsage("If the '-update-servers' flag is set, at least one server argument must be provided")
       }
       do throws(ClientError) {
         try client.put("/v1/agent/servers", call.arguments.map { ("address", $0) })
@@ -139,21 +139,21 @@ enum NodeCommands {
     let enable = flags.bool(.enable)
     let onlyMonitors = flags.bool(.monitor) && !enable && !flags.bool(.disable)
     guard onlyMonitors || enable != flags.bool(.disable) else {
-      return call.misuse("Either the '-enable' or '-disable' flag must be set, unless using '-monitor'")
+      return call.failWithUsage("Either the '-enable' or '-disable' flag must be set, unless using '-monitor'")
     }
     let hasDeadline = flags.isGiven(.deadline)
     let isForced = flags.bool(.force)
-    if isForced, flags.bool(.noDeadline) { return call.misuse("-force and -no-deadline are mutually exclusive") }
+    if isForced, flags.bool(.noDeadline) { return call.failWithUsage("-force and -no-deadline are mutually exclusive") }
     if hasDeadline, isForced || flags.bool(.noDeadline) {
-      return call.misuse("-deadline can't be combined with -force or -no-deadline")
+      return call.failWithUsage("-deadline can't be combined with -force or -no-deadline")
     }
     if flags.bool(.disable), hasDeadline || isForced || flags.bool(.noDeadline) || flags.bool(.ignoreSystem) {
-      return call.misuse("-disable can't be combined with flags configuring drain strategy")
+      return call.failWithUsage("-disable can't be combined with flags configuring drain strategy")
     }
     guard let deadline = deadline(call) else { return 1 }
     let isSelf = flags.bool(.localNode)
     guard call.arguments.count == (isSelf ? 0 : 1) else {
-      return call.misuse(
+      return call.failWithUsage(
         call.arguments.isEmpty && !isSelf
           ? "Node ID must be specified if -self isn't being used" : "This command takes one argument: <node>")
     }
@@ -175,13 +175,13 @@ enum NodeCommands {
       enable && ImpactWarnings(client, call).warn { check throws(ClientError) in try check.ofDraining(node) }
     let isUnsure = (!isSelf && call.arguments[0] != id) || (hasWarned && call.system.terminalSize() != nil)
     let shown = call.arguments.first == node.name ? node.name : id
-    if isUnsure, !flags.bool(.yes), let code = declines(shown, verb, call) { return code }
+    if isUnsure, !flags.bool(.yes), let code = exitCodeIfDeclined(shown, verb, call) { return code }
     return change(node, enable: enable, deadline: deadline, client, call)
   }
 
   /// Asks for confirmation, after a warning or since a prefix may match the wrong node. Returns the exit code if
   /// declined.
-  private static func declines(_ id: String, _ verb: String, _ call: Invocation) -> Int32? {
+  private static func exitCodeIfDeclined(_ id: String, _ verb: String, _ call: Invocation) -> Int32? {
     call.console.print("Are you sure you want to \(verb) drain mode for node \"\(id)\"? [y/N] ", terminator: "")
     guard let answer = call.console.input() else { return call.fail("Failed to parse answer: EOF") }
     if answer == "y" { return nil }

@@ -30,7 +30,7 @@ enum NodeIdentityCommands {
   private static func withNode(
     _ call: inout Invocation, failure: String, _ body: (APIClient, String, Invocation) throws(ClientError) -> Int32
   ) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <node_id>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <node_id>") }
     guard let client = call.client(),
       case .found(let id) = NodeLookup.find(
         call.arguments[0], noun: "prefix or id", length: 36, failure: "Error querying node", client, call)
@@ -41,7 +41,7 @@ enum NodeIdentityCommands {
   private static func show(_ call: inout Invocation) -> Int32 {
     withNode(&call, failure: "Error requesting node identity") { (client, id, call) throws(ClientError) in
       let claims = try client.get("/v1/client/identity", [("node_id", id)], as: NodeIdentityView.self).claims
-      if call.wantsData { return call.printData(claims) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(claims) }
       let rows = (claims.object?.members ?? []).map { claim in
         let time = claim.value.number.flatMap { Int64(exactly: $0) }.map {
           CalendarTime(clamping: $0).text + "Z"
@@ -65,7 +65,7 @@ enum NodeIdentityCommands {
   }
 
   private static func introduce(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     let lifetime = call.flags.string(.ttl)
     guard lifetime.isEmpty || GoDuration.parse(lifetime) != nil else {
       return call.fail("Error parsing TTL: time: invalid duration \(lifetime.quoted)")
@@ -78,7 +78,7 @@ enum NodeIdentityCommands {
     return call.attempt("Error generating introduction token") {
       let answer = try client.json(client.put("/v1/acl/identity/client-introduction-token", [], body)).as(
         IntroductionTokenView.self)
-      if call.wantsData { return call.printData(answer) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(answer) }
       call.console.print("Successfully generated client introduction token:\n\n\(answer.jwt)")
       return 0
     }

@@ -32,11 +32,11 @@ enum NodeMetaCommands {
   }
 
   private static func show(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client(), let query = target(client, call) else { return 1 }
     return call.attempt("Error reading dynamic node metadata") {
       let answer = try client.get("/v1/client/metadata", query, as: NodeMetadataView.self)
-      if call.wantsData { return call.printData(answer) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(answer) }
       for (title, meta) in [
         ("All Meta", answer.meta), ("\nDynamic Meta", answer.dynamicMeta), ("\nStatic Meta", answer.staticMeta),
       ] {
@@ -54,7 +54,7 @@ enum NodeMetaCommands {
       meta[String(key)] = .string(String(pair[key.endIndex...].dropFirst()))
     }
     for key in call.flags.string(.unset).split(separator: ",") { meta[String(key)] = JSONValue.null }
-    guard !meta.members.isEmpty else { return call.misuse("Must specify -unset or at least 1 key=value pair") }
+    guard !meta.members.isEmpty else { return call.failWithUsage("Must specify -unset or at least 1 key=value pair") }
     guard let client = call.client(), let query = target(client, call) else { return 1 }
     return call.attempt("Error applying dynamic node metadata") {
       let body: JSONValue = ["Meta": .object(meta)]

@@ -31,12 +31,12 @@ enum NodePoolCommands {
   }
 
   private static func pools(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying node pools") {
       let response = try client.send("GET", "/v1/node/pools", Paging.query(call))
       let found = try client.json(response).list(of: NodePoolView.self)
-      if call.wantsData { return call.printData(.array(found.map(shownPool))) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(.array(found.map(shownPool))) }
       call.console.print(ObjectCommands.names(found))
       Paging.printNext(response, call)
       return 0
@@ -68,9 +68,9 @@ enum NodePoolCommands {
   }
 
   private static func pool(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <node-pool>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <node-pool>") }
     guard let client = call.client(), let pool = find(client, call) else { return 1 }
-    if call.wantsData { return call.printData(shownPool(pool)) }
+    if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(shownPool(pool)) }
     call.console.print(
       keyValues([
         ("Name", pool.name), ("Description", pool.description), ("Node Identity TTL", lifetime(pool)),
@@ -102,13 +102,13 @@ enum NodePoolCommands {
   private static func show<Row: APIView>(
     _ kind: String, _ call: inout Invocation, _ text: ([Row], Invocation) -> String
   ) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <node-pool>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <node-pool>") }
     guard let client = call.client(), let pool = find(client, call) else { return 1 }
     return call.attempt("Error querying \(kind) in node pool") {
       let path = "/v1/node/pool/\(pool.name.percentEncoded())/\(kind)"
       let response = try client.send("GET", path, Paging.query(call))
       let found = try client.json(response)
-      if call.wantsData { return call.printData(found.without("HostVolumes")) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(found.without("HostVolumes")) }
       call.console.print(text(found.list(of: Row.self), call))
       Paging.printNext(response, call, margin: call.command.words.last == "jobs" ? " " : "")
       return 0
@@ -116,7 +116,7 @@ enum NodePoolCommands {
   }
 
   private static func apply(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <input>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <input>") }
     guard let client = call.client() else { return 1 }
     let pool: JSONValue
     do throws(SpecificationFile.Failure) { pool = try readPool(call) } catch { return call.fail(error.text) }
@@ -146,7 +146,7 @@ enum NodePoolCommands {
   }
 
   private static func delete(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <node-pool>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <node-pool>") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error deleting node pool") {
       try client.delete("/v1/node/pool/\(call.arguments[0].percentEncoded())", [])

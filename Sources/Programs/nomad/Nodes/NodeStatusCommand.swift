@@ -24,7 +24,7 @@ enum NodeStatusCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.misuse("This command takes either one or no arguments")
+      return call.failWithUsage("This command takes either one or no arguments")
     }
     guard let client = call.client() else { return 1 }
     let length = call.flags.bool(.verbose) ? 36 : shortID
@@ -55,8 +55,8 @@ enum NodeStatusCommand {
     } catch {
       return call.fail("Error querying node status: \(error.text)")
     }
-    if call.wantsData {
-      return call.printData(nodes.json.without("HostVolumes"))
+    if call.wantsJSONOrTemplate {
+      return call.printJSONOrTemplate(nodes.json.without("HostVolumes"))
     }
     guard !nodes.isEmpty else {
       if !call.flags.bool(.quiet) { call.console.print("No nodes registered") }
@@ -84,7 +84,7 @@ enum NodeStatusCommand {
     }
     call.console.print(table(rows))
     Paging.printNext(response, call)
-    call.hint("View and manage Nomad clients", page: "clients", client)
+    call.printUILink("View and manage Nomad clients", page: "clients", client)
     return 0
   }
 
@@ -102,8 +102,8 @@ enum NodeStatusCommand {
     } catch {
       return call.fail("Error querying node info: \(error.text)")
     }
-    if call.wantsData {
-      return call.printData(
+    if call.wantsJSONOrTemplate {
+      return call.printJSONOrTemplate(
         node.json.without(
           "ComputedClass", "LastAllocUpdateIndex", "IdentitySigningKeyID", "HostVolumes.*.Name",
           "NodeResources.NodeNetworks", "NodeResources.Processors"))
@@ -152,7 +152,7 @@ enum NodeStatusCommand {
       section("Attributes", node.attributes, call)
       section("Meta", node.meta, call)
     }
-    call.hint("View client details and metrics", page: "clients/" + id, client)
+    call.printUILink("View client details and metrics", page: "clients/" + id, client)
     return 0
   }
 

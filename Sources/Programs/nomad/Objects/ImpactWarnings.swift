@@ -27,7 +27,7 @@ struct ImpactWarnings {
       }
       return !sentences.isEmpty
     } catch {
-      call.console.advise("What this does to jobs and their data could not be checked: \(error.text)")
+      call.console.printHint("What this does to jobs and their data could not be checked: \(error.text)")
       return false
     }
   }

@@ -63,11 +63,11 @@ enum ObjectCommands {
   // MARK: Namespaces
 
   private static func namespaces(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error retrieving namespaces") {
       let found = try client.list("/v1/namespaces", of: NamespaceView.self)
-      if call.wantsData { return call.printData(.array(found.newestFirst.map { shown($0.json) })) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(.array(found.newestFirst.map { shown($0.json) })) }
       call.console.print(names(found))
       return 0
     }
@@ -84,17 +84,17 @@ enum ObjectCommands {
   }
 
   private static func inspectNamespace(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <namespace>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <namespace>") }
     return call.attempt("Error retrieving namespaces") {
-      try findNamespace(call).map(call.printData) ?? 1
+      try findNamespace(call).map(call.printJSONOrTemplate) ?? 1
     }
   }
 
   private static func namespace(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <namespace>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <namespace>") }
     return call.attempt("Error retrieving namespaces") {
       guard let namespace = try findNamespace(call) else { return 1 }
-      if call.wantsData { return call.printData(namespace) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(namespace) }
       let capabilities = namespace.capabilities
       func list(_ texts: [String], none: String = "") -> String {
         texts.isEmpty ? none : texts.joined(separator: ",")
@@ -116,7 +116,7 @@ enum ObjectCommands {
   }
 
   private static func applyNamespace(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <input>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <input>") }
     guard let client = call.client() else { return 1 }
     var name = call.arguments[0]
     var namespace = JSONObject()
@@ -195,7 +195,7 @@ enum ObjectCommands {
   }
 
   private static func deleteNamespace(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <namespace>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <namespace>") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error deleting namespace") {
       try client.delete("/v1/namespace/\(call.arguments[0].percentEncoded())", [])
@@ -209,11 +209,11 @@ enum ObjectCommands {
   private static func tags(_ service: ServiceRegistrationView) -> String { "[\(service.tags.joined(separator: ","))]" }
 
   private static func services(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error listing service registrations") {
       let namespaces = try client.get("/v1/services")
-      if call.wantsData { return call.printData(namespaces) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(namespaces) }
       let withNamespace = client.namespace == "*"
       var rows: [[String]] = []
       for namespace in namespaces.list(of: ServiceListView.self) {
@@ -230,7 +230,9 @@ enum ObjectCommands {
   }
 
   private static func service(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <service_name>") }
+    guard call.arguments.count == 1 else {
+      return call.failWithUsage("This command takes one argument: <service_name>")
+    }
     guard var client = call.client() else { return 1 }
     let name = call.arguments[0]
     let filter = Paging.parameters([(.filter, "filter")], call)
@@ -240,7 +242,7 @@ enum ObjectCommands {
       client.namespace = namespace?.namespace ?? client.namespace
       let response = try client.send("GET", "/v1/service/\(name.percentEncoded())", Paging.query(call))
       let registrations = try client.json(response)
-      if call.wantsData { return call.printData(registrations) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(registrations) }
       let rows = registrations.list(of: ServiceRegistrationView.self)
       if rows.isEmpty {
         call.console.print("No service registrations found")
@@ -262,7 +264,7 @@ enum ObjectCommands {
 
   private static func deleteService(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 2 else {
-      return call.misuse("This command takes two arguments: <service_name> and <service_id>")
+      return call.failWithUsage("This command takes two arguments: <service_name> and <service_id>")
     }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error deleting service registration") {

@@ -15,7 +15,7 @@ enum AlertCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error sending a test") {
       let reply = try client.json(client.put("/v1/agent/test-alert")).as(AlertTestView.self)

@@ -15,11 +15,11 @@ enum BackupCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error taking a backup") {
       let reply = try client.json(client.put("/v1/operator/backup")).as(BackupView.self)
-      if call.wantsData { return call.printData(reply) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(reply) }
       call.console.print("Backup written to \(reply.path) on \(reply.server)".withoutControls())
       return 0
     }

@@ -12,7 +12,7 @@ enum BootstrapCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
       try client.put("/v1/agent/bootstrap", [])

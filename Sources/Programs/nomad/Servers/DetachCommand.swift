@@ -18,7 +18,7 @@ enum DetachCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <region>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <region>") }
     guard let client = call.client() else { return 1 }
     let region = call.arguments[0]
     let isDryRun = call.flags.bool(.dryRun)

@@ -207,8 +207,8 @@ enum OperatorCommands {
           text: "Unexpected response code: \(response.status) (\(String(decoding: response.body, as: UTF8.self)))")
       }
       let health = try client.json(response).as(AutopilotHealthView.self)
-      if call.wantsData {
-        let code = call.printData(health)
+      if call.wantsJSONOrTemplate {
+        let code = call.printJSONOrTemplate(health)
         if code != 0 { return code }
       } else {
         printHealth(health, call)
@@ -237,8 +237,8 @@ enum OperatorCommands {
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying scheduler configuration") {
       let answer = try client.get("/v1/operator/scheduler/configuration", as: SchedulerReplyView.self)
-      if call.wantsData {
-        return call.printData(answer)
+      if call.wantsJSONOrTemplate {
+        return call.printJSONOrTemplate(answer)
       }
       let settings = answer.schedulerConfig
       let preemption = settings.preemptionConfig
@@ -262,11 +262,11 @@ enum OperatorCommands {
   // MARK: Quorum report
 
   private static func quorum(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying the quorum report") {
       let report = try QuorumReportLookup.find(client)
-      if call.wantsData { return call.printData(report) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(report) }
       call.console.print(QuorumOutput.text(report.json))
       return 0
     }
@@ -276,10 +276,11 @@ enum OperatorCommands {
 
   private static func api(_ call: inout Invocation) -> Int32 {
     guard let argument = call.arguments.first, !argument.isEmpty else {
-      return call.misuse("A path or URL is required")
+      return call.failWithUsage("A path or URL is required")
     }
     guard call.arguments.count == 1 else {
-      return call.misuse("operator api accepts exactly 1 argument, but \(call.arguments.count) arguments were found")
+      return call.failWithUsage(
+        "operator api accepts exactly 1 argument, but \(call.arguments.count) arguments were found")
     }
     guard var client = call.client() else { return 1 }
     var path = argument

@@ -15,7 +15,7 @@ enum RegionsCommand {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying regions") {
       let members = try client.get("/v1/agent/members", as: MembersView.self).members
@@ -23,8 +23,8 @@ enum RegionsCommand {
       let present = members.filter { $0.status != "left" }.map { $0.tags.region }
       let regions = Set(listed + present)
       let rows = regions.sorted().map { region in self.region(region, members, client) }
-      if call.wantsData {
-        let code = call.printData(.array(rows.map { .object($0) }))
+      if call.wantsJSONOrTemplate {
+        let code = call.printJSONOrTemplate(.array(rows.map { .object($0) }))
         if code != 0 { return code }
       } else {
         let fields = ["Region", "State", "Leader", "Servers", "Alive", "Nodes", "Age"]

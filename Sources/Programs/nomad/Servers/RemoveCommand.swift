@@ -21,7 +21,7 @@ enum RemoveCommand {
   private static let attemptsMax = 50
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <server>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <server>") }
     guard let client = call.client() else { return 1 }
     let name = call.arguments[0]
     return call.attempt("Error removing server \(name)") {

@@ -40,7 +40,7 @@ enum RestartCheck {
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 2 }
     let wait = call.flags.duration(.wait)
     // Use a deadline rather than a retry count, because one check takes seconds when there is no leader.
@@ -50,8 +50,8 @@ enum RestartCheck {
       sleepBriefly()
       decision = check(client)
     }
-    if call.wantsData {
-      let code = call.printData(decision.json)
+    if call.wantsJSONOrTemplate {
+      let code = call.printJSONOrTemplate(decision.json)
       return code == 0 ? decision.status : code
     }
     if decision.status == 0 { call.console.print(decision.text) } else { call.console.error(decision.text) }

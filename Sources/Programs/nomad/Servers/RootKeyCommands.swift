@@ -27,7 +27,7 @@ enum RootKeyCommands {
   }
 
   private static func list(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("error") {
       show(try client.list("/v1/operator/keyring/keys", of: RootKeyView.self), call)
@@ -36,10 +36,10 @@ enum RootKeyCommands {
   }
 
   private static func rotate(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     let delay = call.flags.duration(.prepublish)
     guard call.flags.bool(.now) != (delay > .zero) else {
-      return call.misuse("One of \"-now\" or \"-prepublish\" must be used")
+      return call.failWithUsage("One of \"-now\" or \"-prepublish\" must be used")
     }
     guard let client = call.client() else { return 1 }
     var query = call.flags.bool(.full) ? [("full", "true")] : []
@@ -51,7 +51,7 @@ enum RootKeyCommands {
   }
 
   private static func remove(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <key ID>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <key ID>") }
     guard let client = call.client() else { return 1 }
     let id = call.arguments[0]
     return call.attempt("error") {

@@ -44,7 +44,7 @@ enum SchedulerCommands {
   }
 
   private static func configure(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client(), let old = current(client, call) else { return 1 }
     let flags = call.flags
     var settings = old.json.object ?? JSONObject()

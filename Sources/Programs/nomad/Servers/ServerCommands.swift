@@ -30,13 +30,14 @@ enum ServerCommands {
         + "It refuses if the remaining servers would lose quorum.\nNot in HashiCorp's nomad command.",
       options: [Option(.force, help: "Leave even if the remaining servers would lose quorum.")], run: leave)
     let old = [
-      members.formerly("server-members"), join.also("server-join"), forceLeave.formerly("server-force-leave"),
+      members.deprecatedAlias("server-members"), join.alias("server-join"),
+      forceLeave.deprecatedAlias("server-force-leave"),
     ]
     return [members, join, forceLeave, leave, RemoveCommand.make(), BootstrapCommand.make(), DetachCommand.make()] + old
   }
 
   private static func members(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     let answer: MembersView
     do throws(ClientError) {
@@ -46,8 +47,8 @@ enum ServerCommands {
     }
     let members = answer.members.sorted { sortKey($0).lexicographicallyPrecedes(sortKey($1)) }
     let (leaders, failures) = leaders(members, client)
-    if call.wantsData {
-      let code = call.printData(.array(members.map { withLeaderTag($0, leaders) }))
+    if call.wantsJSONOrTemplate {
+      let code = call.printJSONOrTemplate(.array(members.map { withLeaderTag($0, leaders) }))
       if code != 0 { return code }
     } else if call.flags.bool(.verbose) {
       call.console.print(verboseTable(members, leaders))
@@ -56,7 +57,7 @@ enum ServerCommands {
     } else {
       call.console.print(standardTable(members, leaders))
     }
-    if !call.wantsData { call.hint("View and manage Nomad servers", page: "servers", client) }
+    if !call.wantsJSONOrTemplate { call.printUILink("View and manage Nomad servers", page: "servers", client) }
     guard !failures.isEmpty else { return 0 }
     call.console.print("")
     let list = failures.map { "\t* \($0)\n" }.joined()
@@ -137,7 +138,7 @@ enum ServerCommands {
 
   private static func join(_ call: inout Invocation) -> Int32 {
     guard !call.arguments.isEmpty else {
-      return call.misuse("One or more node addresses must be given as arguments")
+      return call.failWithUsage("One or more node addresses must be given as arguments")
     }
     guard let client = call.client() else { return 1 }
     do throws(ClientError) {
@@ -153,7 +154,7 @@ enum ServerCommands {
   }
 
   private static func leave(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error leaving") {
       try client.put("/v1/agent/leave", call.flags.bool(.force) ? [("force", "true")] : [])
@@ -163,7 +164,7 @@ enum ServerCommands {
   }
 
   private static func forceLeave(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <node>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <node>") }
     guard let client = call.client() else { return 1 }
     let name = call.arguments[0]
     var query: [Parameter] = [("node", name)]

@@ -29,9 +29,9 @@ enum SnapshotCommands {
         help: "Verifies a snapshot file and prints all its records as JSON, by table.\nSecrets are omitted. "
           + "Needs no agent.",
         usesAPI: false, run: state),
-      keygen(["operator", "keygen"]), keygen(["operator", "keygen"]).formerly("keygen"),
+      keygen(["operator", "keygen"]), keygen(["operator", "keygen"]).deprecatedAlias("keygen"),
       keygen(["operator", "gossip", "keyring", "generate"]),
-      keyring, keyring.formerly("keyring"),
+      keyring, keyring.deprecatedAlias("keyring"),
       gossipCommand("list", "Lists the installed encryption keys"),
       gossipCommand("install", "Installs a new encryption key"),
       gossipCommand("use", "Changes the primary encryption key"),
@@ -50,7 +50,7 @@ enum SnapshotCommands {
 
   private static func save(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.misuse("This command takes either no arguments or one: <filename>")
+      return call.failWithUsage("This command takes either no arguments or one: <filename>")
     }
     let day = localTime(unixNow()).prefix(10).filter { $0 != "-" }
     let file = call.arguments.first ?? "nomad-state-\(day)-\(unixNow()).snap"
@@ -88,7 +88,7 @@ enum SnapshotCommands {
   /// Opens and checks the archive or the server's backup that the only argument names; `nil` after printing an error.
   private static func checkedArchive(_ call: inout Invocation) -> (Spool, SnapshotArchiveMetadata)? {
     guard call.arguments.count == 1 else {
-      _ = call.misuse("This command takes one argument: <filename>")
+      _ = call.failWithUsage("This command takes one argument: <filename>")
       return nil
     }
     do {
@@ -114,8 +114,8 @@ enum SnapshotCommands {
 
   private static func inspect(_ call: inout Invocation) -> Int32 {
     guard let (_, metadata) = checkedArchive(&call) else { return 1 }
-    if call.wantsData {
-      return call.printData([
+    if call.wantsJSONOrTemplate {
+      return call.printJSONOrTemplate([
         "ID": .string(metadata.id), "Size": .integer(Int64(metadata.size)), "Index": .unsigned(metadata.index.value),
         "Term": .unsigned(metadata.term.value), "Version": .integer(metadata.version),
       ])
@@ -130,7 +130,7 @@ enum SnapshotCommands {
   }
 
   private static func restore(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <filename>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <filename>") }
     let archive: Spool
     var manifest: ClusterBackup.Manifest?
     do {
@@ -219,7 +219,7 @@ enum SnapshotCommands {
   }
 
   private static func generateKey(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     call.console.print(Base64.encode(randomBytes(32).bytes))
     return 0
   }
@@ -241,7 +241,7 @@ enum SnapshotCommands {
       usage: "[options]" + (action == "list" ? "" : " <key>"), help: synopsis + "."
     ) { call in
       if action == "list" { return change("list", nil, call) }
-      guard call.arguments.count == 1 else { return call.misuse("This command requires one argument: <key>") }
+      guard call.arguments.count == 1 else { return call.failWithUsage("This command requires one argument: <key>") }
       return change(action, call.arguments[0], call)
     }
   }
@@ -253,9 +253,9 @@ enum SnapshotCommands {
     }
     guard let action = actions.first else {
       call.console.error("No actionable argument was passed")
-      return call.misuse("Either the '-install', '-use', '-remove' or '-list' flag must be set")
+      return call.failWithUsage("Either the '-install', '-use', '-remove' or '-list' flag must be set")
     }
-    guard actions.count == 1 else { return call.misuse("Only a single action is allowed") }
+    guard actions.count == 1 else { return call.failWithUsage("Only a single action is allowed") }
     return change(action.0, action.1, call)
   }
 
@@ -281,11 +281,11 @@ enum SnapshotCommands {
   // MARK: Metrics
 
   private static func metrics(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.misuse("This command takes no arguments") }
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error getting metrics") {
-      if call.wantsData {
-        return call.printData(try client.get("/v1/metrics"))
+      if call.wantsJSONOrTemplate {
+        return call.printJSONOrTemplate(try client.get("/v1/metrics"))
       }
       var query: [Parameter] = []
       if call.flags.bool(.pretty) { query.append(("pretty", "true")) }

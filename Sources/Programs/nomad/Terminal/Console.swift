@@ -26,7 +26,7 @@ final class Console {
   }
 
   /// Prints what to do about an error. It gets a line of its own, so that the error itself stays as Nomad words it.
-  func advise(_ text: String) { print(bytes: Array("Hint: \(text)\n".utf8), to: .error) }
+  func printHint(_ text: String) { print(bytes: Array("Hint: \(text)\n".utf8), to: .error) }
 
   /// Prints text, much of which comes from jobs and nodes. For a terminal, control characters other than line ends,
   /// tabs and the CLI's own styles are replaced. A pipe or a file gets the bytes unchanged.

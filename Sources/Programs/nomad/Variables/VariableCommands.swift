@@ -45,11 +45,11 @@ enum VariableCommands {
     let format = call.flags.ifGiven(.out, call.flags.string) ?? (hasTerminal ? "table" : "json")
     let hasTemplate = call.flags.isGiven(.template)
     if !formats.contains(format) {
-      _ = call.misuse("Invalid value for \"-out\"; valid values are [\(formats.joined(separator: ", "))]")
+      _ = call.failWithUsage("Invalid value for \"-out\"; valid values are [\(formats.joined(separator: ", "))]")
     } else if format == "go-template", !hasTemplate {
-      _ = call.misuse("A template must be supplied using '-template' when using go-template formatting")
+      _ = call.failWithUsage("A template must be supplied using '-template' when using go-template formatting")
     } else if format != "go-template", hasTemplate {
-      _ = call.misuse("The '-template' flag is only valid when using 'go-template' formatting")
+      _ = call.failWithUsage("The '-template' flag is only valid when using 'go-template' formatting")
     } else {
       return format
     }
@@ -62,7 +62,7 @@ enum VariableCommands {
 
   private static func list(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.misuse("This command takes flags and either no arguments or one: <prefix>")
+      return call.failWithUsage("This command takes flags and either no arguments or one: <prefix>")
     }
     guard let format = format(call, of: ["go-template", "json", "table", "terse"]), let client = call.client()
     else { return 1 }
@@ -97,7 +97,7 @@ enum VariableCommands {
   }
 
   private static func get(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <path>") }
     guard let format = format(call, of: formats), let client = call.client() else { return 1 }
     return call.attempt("Error retrieving variable") {
       let response = try client.sendAny("GET", path(call.arguments[0]))
@@ -187,7 +187,9 @@ enum VariableCommands {
   // MARK: Change
 
   private static func put(_ call: inout Invocation) -> Int32 {
-    guard let first = call.arguments.first else { return call.misuse("Not enough arguments (expected >1, got 0)") }
+    guard let first = call.arguments.first else {
+      return call.failWithUsage("Not enough arguments (expected >1, got 0)")
+    }
     guard let format = format(call, of: formats) else { return 1 }
     var variable = VariableInput()
     var rest = call.arguments[...]
@@ -195,7 +197,7 @@ enum VariableCommands {
       if first != "-", !first.hasPrefix("@") {
         variable.path = first
         rest.removeFirst()
-        guard !rest.isEmpty else { return call.misuse("Must supply data") }
+        guard !rest.isEmpty else { return call.failWithUsage("Must supply data") }
       }
       if let source = rest.first, source == "-" || source.hasPrefix("@") {
         rest.removeFirst()
@@ -224,7 +226,7 @@ enum VariableCommands {
   }
 
   private static func purge(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <path>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <path>") }
     let index = call.flags.ifGiven(.checkIndex, call.flags.string)
     if let index, UInt64(index) == nil { return invalidIndex(index, call) }
     guard let client = call.client() else { return 1 }

@@ -36,7 +36,9 @@ enum VolumeClaimCommands {
   }
 
   private static func list(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count <= 1 else { return call.misuse("This command takes either no arguments or one: <id>") }
+    guard call.arguments.count <= 1 else {
+      return call.failWithUsage("This command takes either no arguments or one: <id>")
+    }
     guard let client = call.client() else { return 1 }
     let query: [Parameter] = [
       ("job_id", call.flags.string(.job)), ("prefix", call.arguments.first ?? ""),
@@ -44,14 +46,14 @@ enum VolumeClaimCommands {
     ]
     return call.attempt("Error listing task group host volume claims") {
       let found = try claims(query, client)
-      if call.wantsData { return call.printData(found.json) }
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(found.json) }
       call.console.print(found.isEmpty ? "No task group host volume claims found" : rows(found, call))
       return 0
     }
   }
 
   private static func delete(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <claim_id>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <claim_id>") }
     guard var client = call.client() else { return 1 }
     return call.attempt("Error deleting claim") {
       let found = try claims([("prefix", call.arguments[0])], client)

@@ -42,7 +42,7 @@ enum VolumeCommands {
   private static let unsupportedType = "This command only supports volumes of type \"host\""
 
   private static func submit(isNew: Bool, _ call: Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes one argument: <input>") }
+    guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <input>") }
     var wanted: JSONObject
     do throws(SpecificationFile.Failure) {
       let file = try SpecificationFile.content(call.arguments[0], call, guessesJSON: true)
@@ -103,7 +103,9 @@ enum VolumeCommands {
   }
 
   private static func delete(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 1 else { return call.misuse("This command takes at least one argument: <vol id>") }
+    guard call.arguments.count == 1 else {
+      return call.failWithUsage("This command takes at least one argument: <vol id>")
+    }
     guard let client = call.client(), let kind = VolumeKind(rawValue: call.flags.string(.type)) else { return 1 }
     var failure = "Could not find existing \(kind.adjective) volume to delete"
     do throws(ClientError) {

@@ -19,7 +19,9 @@ struct VolumeStatusCommand {
         JobCommands.verbose,
       ]
     ) { call in
-      guard call.arguments.count <= 1 else { return call.misuse("This command takes either no arguments or one: <id>") }
+      guard call.arguments.count <= 1 else {
+        return call.failWithUsage("This command takes either no arguments or one: <id>")
+      }
       let type = call.flags.string(.type)
       let kinds = VolumeKind.allCases.filter { type.isEmpty || $0.rawValue == type }
       guard !kinds.isEmpty else { return call.fail("No such volume type \(type.goQuoted)") }
@@ -33,7 +35,7 @@ struct VolumeStatusCommand {
     guard let node = NodeLookup.fullID(call.flags.string(.node), client, call) else { return 1 }
     var code: Int32 = 0
     for kind in kinds {
-      if !call.wantsData {
+      if !call.wantsJSONOrTemplate {
         let title = kind == .host ? "Dynamic Host Volumes" : "Container Storage Interface"
         call.console.print((kind == kinds.first ? "" : "\n") + call.console.styled(title, .bold))
       }
@@ -42,8 +44,8 @@ struct VolumeStatusCommand {
         let volumes = try kind.list(client, place.filter { kind == .host && !$0.1.isEmpty })
         if volumes.isEmpty {
           call.console.error(kind == .host ? "No dynamic host volumes" : "No CSI volumes")
-        } else if call.wantsData {
-          code = max(code, call.printData(volumes.json))
+        } else if call.wantsJSONOrTemplate {
+          code = max(code, call.printJSONOrTemplate(volumes.json))
         } else {
           call.console.print(table(kind.rows(volumes, call)))
         }
@@ -60,7 +62,7 @@ struct VolumeStatusCommand {
       do throws(ClientError) {
         guard let (id, client) = try kind.find(prefix, client, call) else { return 1 }
         let volume = try client.get(kind.path(id), as: VolumeView.self)
-        if call.wantsData { return call.printData(volume) }
+        if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(volume) }
         print(volume, kind)
         return 0
       } catch {

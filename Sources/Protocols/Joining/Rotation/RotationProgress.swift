@@ -37,10 +37,10 @@ public struct RotationProgress: Sendable {
   private let shutOut: Set<[UInt8]>
   private let patience: Interval
   /// Whether all servers were seen to have taken the step in the last round.
-  private var haveServersMoved = false
-  /// The keys of the clients that have taken the step. `complaints` holds the errors that other clients have reported.
-  private var moved: Set<[UInt8]> = []
-  private var complaints: [[UInt8]: String] = [:]
+  private var haveServersTakenStep = false
+  /// The keys of the clients that have taken the step. `clientErrors` holds the errors that other clients have reported.
+  private var clientsDoneWithStep: Set<[UInt8]> = []
+  private var clientErrors: [[UInt8]: String] = [:]
   /// Hosts that are not on the list, and may have joined with a token of the new CA. They too trust the former CA.
   private var lateServers: [(machine: Machine, address: SocketAddress)] = []
   private var lateClients: [Machine] = []
@@ -73,7 +73,7 @@ public struct RotationProgress: Sendable {
     order.authorityKey = step == .issue ? successor.key.pem : ""
     order.serverKeys = servers.map(\.machine.key)
     order.clientKeys = clients.map(\.key)
-    if haveServersMoved {
+    if haveServersTakenStep {
       // The window moves on, so that clients which are stuck do not keep the others waiting.
       let waiting = waitingClients.map(\.key)
       let first = waiting.isEmpty ? 0 : round * Self.promptsPerRound % waiting.count
@@ -111,7 +111,7 @@ public struct RotationProgress: Sendable {
       if !machine.reason.isEmpty { waiting.append(machine) }
     }
     if step != .drop, let newcomer = newRaftMember(in: reports) { throw .serverJoined(newcomer) }
-    haveServersMoved = waiting.isEmpty
+    haveServersTakenStep = waiting.isEmpty
     let asked = step == .drop ? lateServers : []
     for (server, answer) in zip(asked, answers.dropFirst(servers.count)) {
       if case .done(let report, let peer) = answer, report.trusted == [pin], !shutOut.contains(peer.keyFingerprint) {
@@ -130,7 +130,7 @@ public struct RotationProgress: Sendable {
     if waiting.count < best.count { best = (waiting.count, now) }
     guard now - best.since >= patience else { return }
     // Clients wait for the servers, so they are not to blame while a server is missing.
-    throw .stalled(step, haveServersMoved ? waiting : waiting.filter { $0.role == .server })
+    throw .stalled(step, haveServersTakenStep ? waiting : waiting.filter { $0.role == .server })
   }
 
   // MARK: Steps
@@ -138,9 +138,9 @@ public struct RotationProgress: Sendable {
   private var pin: [UInt8] { successor.certificate.pin }
 
   private var waitingClients: [Machine] {
-    (clients + (step == .drop ? lateClients : [])).filter { !moved.contains($0.key) }.map { client in
+    (clients + (step == .drop ? lateClients : [])).filter { !clientsDoneWithStep.contains($0.key) }.map { client in
       var machine = client
-      machine.reason = complaints[client.key] ?? "it has not answered"
+      machine.reason = clientErrors[client.key] ?? "it has not answered"
       return machine
     }
   }
@@ -166,18 +166,20 @@ public struct RotationProgress: Sendable {
   private mutating func read(_ reports: [ServerReport], in step: RotationStep) {
     for checkIn in reports.flatMap(\.checkIns) {
       if isTaken(step, issuer: checkIn.issuer, trusted: checkIn.trusted) {
-        moved.insert(checkIn.key)
+        clientsDoneWithStep.insert(checkIn.key)
       } else if !checkIn.failure.isEmpty {
-        complaints[checkIn.key] = checkIn.failure
+        clientErrors[checkIn.key] = checkIn.failure
       }
     }
-    for client in lateClients where step == .drop && moved.contains(client.key) { include(client, key: client.key) }
+    for client in lateClients where step == .drop && clientsDoneWithStep.contains(client.key) {
+      include(client, key: client.key)
+    }
     lateClients = []
     for report in reports {
       for session in report.sessions where !session.isServer && !session.isBanned && !shutOut.contains(session.key) {
         let client = Machine(session, in: report.region)
         if session.authority == pin { lateClients.append(client) }
-        mention(client)
+        recordUnlisted(client)
       }
       for row in report.servers where row.isAlive {
         let server = Machine(row)
@@ -185,13 +187,13 @@ public struct RotationProgress: Sendable {
           !(servers + lateServers).contains(where: { $0.machine.isSame(as: server) })
         else { continue }
         lateServers.append((server, address))
-        mention(server)
+        recordUnlisted(server)
       }
     }
   }
 
   /// A host that is not on the list counts as left out, until it is seen to trust the new CA alone.
-  private mutating func mention(_ machine: Machine) {
+  private mutating func recordUnlisted(_ machine: Machine) {
     guard !(list.included + list.leftOut).contains(where: machine.isSame) else { return }
     list.add(machine, leftOutBecause: "it has appeared after the list was made")
   }
@@ -206,9 +208,9 @@ public struct RotationProgress: Sendable {
 
   private mutating func advance(from finished: RotationStep, at now: Instant) {
     step = finished == .trust ? .issue : finished == .issue ? .drop : nil
-    haveServersMoved = false
-    moved = []
-    complaints = [:]
+    haveServersTakenStep = false
+    clientsDoneWithStep = []
+    clientErrors = [:]
     best = (.max, now)
   }
 }

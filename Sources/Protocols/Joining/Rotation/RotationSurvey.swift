@@ -13,7 +13,7 @@ public struct RotationSurvey: Sendable {
   private let ownKey: [UInt8]
   private let excluded: [String]
   private let excludedBefore: [String]
-  private let givesUp: Instant
+  private let retryDeadline: Instant
   /// The other servers that the local server has listed; nil until it has responded.
   private var others: [ServerReport.Server]?
 
@@ -28,7 +28,7 @@ public struct RotationSurvey: Sendable {
     self.ownKey = ownKey.fingerprint
     self.excluded = excluded
     self.excludedBefore = excludedBefore
-    givesUp = now + Self.patience
+    retryDeadline = now + Self.patience
   }
 
   /// The orders of the next round.
@@ -59,18 +59,20 @@ public struct RotationSurvey: Sendable {
     var findings = Findings(excluded: excluded + excludedBefore)
     findings.addServers(Array(zip([ownRow] + asked, answers)))
     findings.addClients()
-    if named.map(\.address) != asked.map(\.address) { findings.passing.append("the list of servers keeps changing") }
+    if named.map(\.address) != asked.map(\.address) {
+      findings.temporaryBlockers.append("the list of servers keeps changing")
+    }
     let everyone = findings.list.included + findings.list.leftOut
     for word in excluded where !excludedBefore.contains(word) && !everyone.contains(where: { $0.isNamed(by: word) }) {
-      findings.obstacles.append(
+      findings.blockers.append(
         "--without \(word.quoted) names no machine; a server that `nomad server remove` has removed needs no option")
     }
     if !findings.list.included.contains(where: { $0.key == ownKey }) {
-      findings.obstacles.append("this server would be left out itself; run the command on another one")
+      findings.blockers.append("this server would be left out itself; run the command on another one")
     }
-    let isUnsettled = !findings.passing.isEmpty || findings.awaitsClients
-    if findings.obstacles.isEmpty, isUnsettled, now < givesUp { return nil }
-    let all = findings.obstacles + findings.passing
+    let isUnsettled = !findings.temporaryBlockers.isEmpty || findings.awaitsClients
+    if findings.blockers.isEmpty, isUnsettled, now < retryDeadline { return nil }
+    let all = findings.blockers + findings.temporaryBlockers
     guard all.isEmpty else { throw JoinFailure(all.joined(separator: "\n")) }
     return findings.list
   }
@@ -82,9 +84,9 @@ private struct Findings {
 
   let excluded: [String]
   var list = RotationList()
-  /// The reasons why a rotation cannot work. `passing` holds the reasons that may be temporary.
-  var obstacles: [String] = []
-  var passing: [String] = []
+  /// The reasons why a rotation cannot work. `temporaryBlockers` holds the reasons that may be temporary.
+  var blockers: [String] = []
+  var temporaryBlockers: [String] = []
   /// A node is ready, but is connected to no server on the list.
   var awaitsClients = false
   /// The reports of the servers on the list. Reports of other servers are not trusted.
@@ -125,27 +127,27 @@ private struct Findings {
           if member?.isVoter == true { votes += 1 }
         } else {
           let clause = row.isNomad ? "it is a Nomad server, which cannot be given a new CA" : answer.clause
-          obstruct(machine, clause)
+          addBlocker(machine, clause)
         }
       }
       guard !excluded.contains(region) else { continue }
       let voters = members.count(where: \.isVoter)
       if witness == nil {
-        obstacles.append(
+        blockers.append(
           "no server of the region \(region.quoted) takes part, so that region would be cut off; bring its servers "
             + "back, or accept that with --without \(region)")
       } else if voters > 0, votes * 2 <= voters {
-        obstacles.append(
+        blockers.append(
           "only \(votes) of the \(voters) voters of the region \(region.quoted) would take part, which is no quorum; "
             + "start the others, or remove them with `nomad server remove` or `nomadd operator raft recover`")
         let barred = ofRegion.filter { $0.answer.report != nil && isExcluded($0.machine) }.map(\.machine.name)
         if !barred.isEmpty {
-          obstacles.append(
+          blockers.append(
             "running, but left out by --without or by the interrupted run: \(barred.joined(separator: ", ")). If that "
               + "is not wanted, recover nothing, and run the command there")
         }
       } else if !hasLeader(region, isPartlyRotated: issuers.count > 1) || voters == 0 {
-        passing.append("the region \(region.quoted) has no leader; `nomad operator quorum` says why")
+        temporaryBlockers.append("the region \(region.quoted) has no leader; `nomad operator quorum` says why")
       }
     }
   }
@@ -194,14 +196,14 @@ private struct Findings {
       } else if session.isBanned {
         list.add(machine, leftOutBecause: "its key is banned")
       } else if !node.canRotate {
-        obstruct(machine, "it runs Nomad or an older nomadd, or has a certificate of your own")
+        addBlocker(machine, "it runs Nomad or an older nomadd, or has a certificate of your own")
       } else {
         list.add(machine)
         keys.append("\(machine.keyName) from \(machine.address)")
       }
     }
     guard keys.count > 1 else { return }
-    passing.append(
+    temporaryBlockers.append(
       "the node \(JoinAcceptor.printable(node.name)) is connected with the keys \(keys.joined(separator: " and ")), "
         + "so one machine passes for the other; name the wrong key with --without")
   }
@@ -217,9 +219,9 @@ private struct Findings {
         ? "it is away: its node is down" : "it is away: no server on the list is connected to it")
   }
 
-  private mutating func obstruct(_ machine: Machine, _ clause: String) {
+  private mutating func addBlocker(_ machine: Machine, _ clause: String) {
     list.add(machine, leftOutBecause: clause)
-    obstacles.append(
+    blockers.append(
       "the \(machine.role.rawValue) \(machine.name) (\(machine.address)) cannot take part: \(clause). To shut it out, "
         + "add --without \(machine.name)")
   }

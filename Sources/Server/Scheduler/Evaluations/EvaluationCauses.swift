@@ -48,7 +48,7 @@ public enum EvaluationCauses {
     if old.clientStatus == .unknown, new.clientStatus != .unknown { return Trigger.reconnect }
     // The client killed the allocation on its own: no server was reachable, or a snapshot restore undid its stop.
     if new.clientStatus == .complete, !old.clientStatus.hasEnded, new.desiredStatus == .run,
-      new.job?.type.ends == false, new.group?.exitsOnItsOwn == false,
+      new.job?.type.runsToCompletion == false, new.group?.exitsOnItsOwn == false,
       new.taskStates().values.contains(where: { $0.decodedEvents().contains { $0.type == TaskEventType.killing } })
     {
       return Trigger.nodeUpdate

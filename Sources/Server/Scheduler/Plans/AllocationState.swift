@@ -84,7 +84,7 @@ struct AllocationClassifier {
     switch allocation.clientStatus {
     // An operator gives up on an `unknown` allocation that is not replaced automatically by stopping it.
     case .unknown: return state(ofMarked: allocation) ?? state(ofUnknown: allocation)
-    case .complete: return job.type.ends ? (runsCurrentVersion(allocation) ? .done : .gone) : .gone
+    case .complete: return job.type.runsToCompletion ? (runsCurrentVersion(allocation) ? .done : .gone) : .gone
     case .failed: return state(ofFailed: allocation)
     case .lost: return .gone
     case .pending, .running: break
@@ -162,7 +162,7 @@ struct AllocationClassifier {
 
   private func state(ofFailed allocation: Allocation) -> AllocationState {
     if allocation.nextAllocation != nil || replacedIDs.contains(allocation.id) { return .gone }
-    if !runsCurrentVersion(allocation), job.type.ends { return .gone }
+    if !runsCurrentVersion(allocation), job.type.runsToCompletion { return .gone }
     guard let policy = allocation.group?.reschedulePolicy, policy.isEnabled else { return .failed }
     if allocation.transition.forcesReschedule == true { return .rescheduleNow(delay: .zero) }
     if awaitsDeployment(allocation), allocation.transition.reschedules != true { return .failed }
@@ -188,7 +188,7 @@ extension AllocationClassifier {
   /// How many allocations of a group may be replaced now. `present` are the live ones and the failed ones without a
   /// replacement, and `placing` is the number that this pass adds.
   func updateLimit(of group: JobGroup, _ present: [Allocation], placing: Int) -> Int {
-    guard !job.type.ends, var limit = group.update?.maxParallel, limit > 0 else { return .max }
+    guard !job.type.runsToCompletion, var limit = group.update?.maxParallel, limit > 0 else { return .max }
     // A rolling restart leaves one instance to serve.
     if job.type == .service, job.isRestart { limit = min(limit, max(1, group.count - 1)) }
     guard let deployment, deployment.status != .successful else { return max(0, limit - placing) }

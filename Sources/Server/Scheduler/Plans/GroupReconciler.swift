@@ -146,7 +146,7 @@ struct GroupReconciler {
         continue
       }
       switch state {
-      case .gone: if job.type.ends { updates.ignore += 1 }
+      case .gone: if job.type.runsToCompletion { updates.ignore += 1 }
       case .lostWhileStopping:
         actions.append((allocation, .lose(followUp: nil)))
         let remaining = classifier.state(ofStopped: allocation)
@@ -248,7 +248,7 @@ struct GroupReconciler {
         !classifier.runsCurrentVersion(holders[$0].allocation) && names.contains(holders[$0].allocation.name)
       })
     // A batch allocation that finished while it was disconnected makes its replacement needless, whatever the count.
-    if job.type.ends, holders.contains(where: { !$0.allocation.statusChanges.isEmpty }) {
+    if job.type.runsToCompletion, holders.contains(where: { !$0.allocation.statusChanges.isEmpty }) {
       let priorities = keepPriorities()
       scaleDown(priorities.indices.filter { priorities[$0] == .leavingDuplicate || priorities[$0] == .duplicate })
     }
@@ -383,7 +383,7 @@ struct GroupReconciler {
 
   /// A disconnected batch allocation is probably still working, so it is replaced only once it is lost, as in Nomad.
   private func isReplacedWhileDisconnected(_ allocation: Allocation) -> Bool {
-    !job.type.ends && allocation.group?.disconnect?.replaces == true
+    !job.type.runsToCompletion && allocation.group?.disconnect?.replaces == true
   }
 
   private mutating func disconnect(_ allocation: Allocation) {

@@ -83,7 +83,7 @@ extension ServerCore {
     // The entries after the snapshot may have deleted the token, and this server may have applied them before.
     if lacksState, !token.isEmpty, region.raft.snapshotIndex > 0 { throw .unknown }
     (caller.identity, caller.rights) = try authenticator.identify(token, in: replica.state, at: now.wall)
-    if case .token = caller.identity, suspension(ofToken: token) != nil { throw .suspended }
+    if case .token = caller.identity, suspensionDenial(ofToken: token) != nil { throw .suspended }
     return caller
   }
 
@@ -92,7 +92,7 @@ extension ServerCore {
     _ method: RPCMethod, _ options: QueryOptions, _ body: RawSpan, from origin: Origin
   ) throws(RequestError) -> Caller {
     let permission = method.permission
-    if method == .aclResolveToken, let denial = suspension(ofToken: body.text(at: "SecretID")) {
+    if method == .aclResolveToken, let denial = suspensionDenial(ofToken: body.text(at: "SecretID")) {
       throw .forbidden(denial)
     }
     switch permission {
@@ -112,12 +112,12 @@ extension ServerCore {
     }
     try Self.requireUnambiguous(body)
     if let caller, try isAllowed(caller, method, options, body) {
-      try requireCurrentTokens(for: method, from: origin)
+      try requireLeaderOrLocalCaller(for: method, from: origin)
       return caller
     }
     // A caller who may not read an allocation does not learn that it exists.
     if method == .allocationGetAllocation, caller != nil { throw .unknownAllocation(body.text(at: .allocationID)) }
-    guard let caller else { throw .forbidden(suspension(ofToken: options.authToken) ?? .invalidToken) }
+    guard let caller else { throw .forbidden(suspensionDenial(ofToken: options.authToken) ?? .invalidToken) }
     var named = Caller.Target(namespace: options.namespace)
     if permission.object == .namespace { named.namespace = body.text(at: .name) }
     if permission.object == .nodePool { named.name = body.text(at: .name) }
@@ -126,7 +126,7 @@ extension ServerCore {
 
   /// The ACL replication failure that currently suspends global tokens and logins; nil while they are accepted.
   var replicationSuspension: ReplicationStop? {
-    guard !ACLAuthority.isHere(self) || ACLService.hasLostAuthoritativeRegion(self) else { return nil }
+    guard !ACLAuthority.isLocalRegion(self) || ACLService.hasLostAuthoritativeRegion(self) else { return nil }
     // A Nomad leader replicates without ever removing the record.
     if case .leader(let address) = route, let leader = region.directory.server(address: address),
       isVerifiedNomad(leader)
@@ -140,7 +140,7 @@ extension ServerCore {
   }
 
   /// The denial for `secret` if it belongs to a suspended global token; otherwise nil.
-  func suspension(ofToken secret: String) -> Denial? {
+  func suspensionDenial(ofToken secret: String) -> Denial? {
     guard let stop = replicationSuspension, replica.state.access.token(secret: secret)?.isGlobal == true else {
       return nil
     }
@@ -156,14 +156,14 @@ extension ServerCore {
     .aclGetAuthMethod, .aclGetAuthMethods, .keyringList,
   ]
 
-  private func requireCurrentTokens(for method: RPCMethod, from origin: Origin) throws(RequestError) {
+  private func requireLeaderOrLocalCaller(for method: RPCMethod, from origin: Origin) throws(RequestError) {
     guard leaderlessSince != nil, Self.methodsWithSecrets.contains(method) else { return }
-    try requireCurrentTokens(for: method.name, from: origin.host)
+    try requireLeaderOrLocalCaller(for: method.name, from: origin.host)
   }
 
   /// A server that is cut off from the others does not learn that a token was deleted. It goes on answering operators
   /// who investigate the outage, but hands out secrets and runs commands only for callers on its own host.
-  func requireCurrentTokens(for action: String, from host: IPAddress) throws(RequestError) {
+  func requireLeaderOrLocalCaller(for action: String, from host: IPAddress) throws(RequestError) {
     guard configuration.acl.isEnabled, let since = leaderlessSince, now.instant - since >= Self.leaderlessGrace,
       !route.isOpen, !host.isLoopback, host != region.configuration.gossipAdvertise.host
     else { return }
@@ -284,14 +284,14 @@ extension ServerMachine {
   }
 
   /// Why `caller(presenting:from:at:)` has found `token` not valid.
-  public func denial(ofToken token: String) -> Denial { core.suspension(ofToken: token) ?? .invalidToken }
+  public func denial(ofToken token: String) -> Denial { core.suspensionDenial(ofToken: token) ?? .invalidToken }
 
   /// Throws if this server has been without a leader for too long to trust a token from `host` with a secret. The agent
   /// calls this for endpoints that it serves without an RPC; the error names `action`.
-  public mutating func requireCurrentTokens(for action: String, from host: IPAddress, at now: Moment)
+  public mutating func requireLeaderOrLocalCaller(for action: String, from host: IPAddress, at now: Moment)
     throws(RequestError)
   {
     core.advance(to: now)
-    try core.requireCurrentTokens(for: action, from: host)
+    try core.requireLeaderOrLocalCaller(for: action, from: host)
   }
 }

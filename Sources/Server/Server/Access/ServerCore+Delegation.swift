@@ -54,7 +54,7 @@ extension ServerCore {
 
   /// Answers a node that asks what a delegation token allows, and refuses every other use of such a token. `isInUse`
   /// says that this server still relays a stream with it, which keeps it from expiring.
-  mutating func explainDelegation(
+  mutating func resolveDelegationToken(
     _ text: String, to request: borrowing Request, isInUse: () -> Bool, _ effects: inout Effects
   )
     throws(RequestError)

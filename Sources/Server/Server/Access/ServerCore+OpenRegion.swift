@@ -54,11 +54,13 @@ extension ServerCore {
   {
     // Another region would trust the forwarded report as coming from a server.
     guard options.region == configuration.region.name else { throw .denied }
-    for id in try nodes(spokenForIn: body, besides: own) where !proves(options.authToken, node: id) { throw .denied }
+    for id in try nodes(spokenForIn: body, besides: own) where !acceptsToken(options.authToken, node: id) {
+      throw .denied
+    }
   }
 
   /// Accepts a token that this server cannot verify: rejecting heartbeats by mistake would cost a node its tasks.
-  private mutating func proves(_ token: String, node id: NodeID) -> Bool {
+  private mutating func acceptsToken(_ token: String, node id: NodeID) -> Bool {
     guard let node = replica.state.node(id) else { return true }
     if let version = BuildNumber(node.version), let first = Self.firstWithTokens, version < first { return true }
     if replica.state.foreignTables.contains(.variables), JWT(token) != nil { return true }

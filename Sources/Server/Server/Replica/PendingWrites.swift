@@ -37,11 +37,11 @@ struct PendingWrites {
   }
 
   private struct Line {
-    var requests: ArraySlice<RequestTable.Kept> = []
+    var requests: ArraySlice<RequestTable.RetainedRequest> = []
     var weight = 0
   }
 
-  /// Limits in units of `RequestTable.Kept.weight`, about 1 KiB. One subject's queue cannot use up the whole budget.
+  /// Limits in units of `RequestTable.RetainedRequest.weight`, about 1 KiB. One subject's queue cannot use up the whole budget.
   private static let lineWeightMax = 32 << 10
   private static let weightMax = 128 << 10
 
@@ -70,7 +70,7 @@ struct PendingWrites {
   }
 
   /// False if there is no room. Precondition: `contains(subject)`.
-  mutating func wait(for subject: Subject, _ request: RequestTable.Kept) -> Bool {
+  mutating func wait(for subject: Subject, _ request: RequestTable.RetainedRequest) -> Bool {
     guard lines[subject]?.weight ?? 0 < Self.lineWeightMax, weight < Self.weightMax else { return false }
     lines[subject, default: Line()].requests.append(request)
     lines[subject]?.weight += request.weight
@@ -90,7 +90,7 @@ struct PendingWrites {
   }
 
   /// The next request that may be served. If that request writes to the same subject, the later requests stay queued.
-  mutating func next() -> RequestTable.Kept? {
+  mutating func next() -> RequestTable.RetainedRequest? {
     while let subject = released.first {
       if !contains(subject), let request = lines[subject]?.requests.popFirst() {
         lines[subject]?.weight -= request.weight
@@ -107,7 +107,7 @@ struct PendingWrites {
 
 extension ServerCore {
   /// True if the request cannot be decided yet. It is then served again later, or has been refused.
-  mutating func defers(
+  mutating func deferIfWritePending(
     _ request: borrowing AuthorizedRequest, until subjects: [PendingWrites.Subject], _ effects: inout Effects
   ) -> Bool {
     guard let subject = pending.first(of: subjects), !hasFlaw(.writesDoNotWait) else { return false }

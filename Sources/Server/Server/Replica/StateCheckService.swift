@@ -17,7 +17,7 @@ struct StateCheckService: Service {
   /// The last entry that changed the state, and the last mark whose comparison has finished. No check is needed while
   /// the mark is the later one.
   private var changedAt: LogIndex = 0
-  private var settledAt: LogIndex = 0
+  private var lastDecidedMark: LogIndex = 0
   /// The newest mark and the digests at that mark: this server's, the majority's, and each server's (on the leader
   /// only, by Raft ID).
   private var mark: LogIndex = 0
@@ -35,12 +35,12 @@ struct StateCheckService: Service {
     if core.region.isEstablished, core.isDue(markAt) { markState(&core, &effects) }
     guard core.isDue(askAt) else { return }
     askAt = core.now.instant + Self.askInterval
-    tellLeader(StateReport(id: core.configuration.region.raftID, wantsState: true), &core, &effects)
+    reportToLeader(StateReport(id: core.configuration.region.raftID, wantsState: true), &core, &effects)
   }
 
   /// Compares once after each election, even if nothing has changed: a restarted server may have restored an incomplete
   /// state.
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     changedAt = core.replica.appliedIndex
     markAt = core.now.instant + core.configuration.stateCheckInterval
   }
@@ -86,7 +86,7 @@ struct StateCheckService: Service {
         server.checks.stateDigested(digest, at: index, &server.core, &effects)
       }
     case .agreed(let settled, let digest):
-      settledAt = max(settledAt, settled)
+      lastDecidedMark = max(lastDecidedMark, settled)
       guard settled == mark else { return }
       agreed = digest
       compareStates(&core, &effects)
@@ -106,9 +106,9 @@ struct StateCheckService: Service {
     own = digest
     if core.region.raft.role == .leader {
       reports[id] = digest
-      judgeStates(&core, &effects)
+      checkDigestQuorum(&core, &effects)
     } else {
-      tellLeader(StateReport(id: id, mark: index.value, digest: digest), &core, &effects)
+      reportToLeader(StateReport(id: id, mark: index.value, digest: digest), &core, &effects)
     }
     compareStates(&core, &effects)
   }
@@ -138,25 +138,25 @@ struct StateCheckService: Service {
   /// server, or has servers of another program or version.
   private mutating func markState(_ core: inout ServerCore, _ effects: inout Effects) {
     markAt = core.now.instant + core.configuration.stateCheckInterval
-    guard changedAt > settledAt, core.region.raft.configuration.voterCount > 1,
+    guard changedAt > lastDecidedMark, core.region.raft.configuration.voterCount > 1,
       !core.replica.state.hasForeignData, !core.replica.hasDiverged, areStatesComparable(core)
     else { return }
     core.proposeOwn(StateCheck(.mark).encoded, &effects)
   }
 
-  private mutating func judgeStates(_ core: inout ServerCore, _ effects: inout Effects) {
-    guard core.region.isEstablished, settledAt < mark, let own
+  private mutating func checkDigestQuorum(_ core: inout ServerCore, _ effects: inout Effects) {
+    guard core.region.isEstablished, lastDecidedMark < mark, let own
     else { return }
     let configuration = core.region.raft.configuration
     let voters = configuration.servers.filter(\.isVoter).map(\.id)
     switch result(of: voters, quorum: configuration.quorum) {
     case .open: break
     case .agreed(own):
-      settledAt = mark
+      lastDecidedMark = mark
       core.proposeOwn(StateCheck(.agreed(at: mark, digest: own)).encoded, &effects)
     case .agreed: markStateDiverged(&core, &effects)
     case .disagreement:
-      settledAt = mark
+      lastDecidedMark = mark
       effects.log.log(
         .error, "nomad.fsm", "the servers' states differ, and no majority agrees: compare them",
         ["index": "\(mark)"])
@@ -178,13 +178,13 @@ struct StateCheckService: Service {
       }
     } else if report.mark == mark.value {
       reports[report.id] = report.digest
-      judgeStates(&core, &effects)
+      checkDigestQuorum(&core, &effects)
     }
   }
 
   // MARK: A server whose state has diverged
 
-  private mutating func tellLeader(_ report: StateReport, _ core: inout ServerCore, _ effects: inout Effects) {
+  private mutating func reportToLeader(_ report: StateReport, _ core: inout ServerCore, _ effects: inout Effects) {
     guard core.region.raft.role != .leader, let leader = core.region.raft.leader,
       let address = SocketAddress(leader.address)
     else { return }

@@ -15,7 +15,7 @@ struct Backlog {
   }
 
   var budget = TurnBudget.unlimited
-  private var queue = FairQueue<Lane, (RequestTable.Kept, Stage)>(capacity: 128 << 20)
+  private var queue = FairQueue<Lane, (RequestTable.RetainedRequest, Stage)>(capacity: 128 << 20)
   /// The queued local calls whose callers still wait.
   var localCalls: Set<LocalCallID> = []
 
@@ -25,11 +25,13 @@ struct Backlog {
   mutating func admits() -> Bool { queue.isEmpty && budget.admits() }
 
   /// False if there is no room.
-  mutating func append(_ request: RequestTable.Kept, _ stage: Stage) -> Bool {
+  mutating func append(_ request: RequestTable.RetainedRequest, _ stage: Stage) -> Bool {
     queue.append(
       (request, stage), bytes: request.weight << 10 + request.name.utf8.count,
       to: Lane(network: request.host.network, isWrite: request.method.row.isWrite))
   }
 
-  mutating func next() -> (RequestTable.Kept, Stage)? { !queue.isEmpty && budget.admits() ? queue.popFirst() : nil }
+  mutating func next() -> (RequestTable.RetainedRequest, Stage)? {
+    !queue.isEmpty && budget.admits() ? queue.popFirst() : nil
+  }
 }

@@ -66,7 +66,7 @@ struct ClientSessions: Sendable {
   }
 
   /// Records whether a registration or a heartbeat over this session was accepted. O(1).
-  mutating func noted(_ session: SessionID, _ trust: SessionTrust) {
+  mutating func setTrust(_ session: SessionID, _ trust: SessionTrust) {
     guard let client = clients[session], client.trust != trust else { return }
     clients[session]?.trust = trust
   }
@@ -106,8 +106,8 @@ struct ClientSessions: Sendable {
     guard relay.method == .nodeRegister || relay.method == .nodeUpdateStatus,
       case .remote(_, let session) = relay.caller
     else { return }
-    guard let error else { return noted(session, .accepted) }
-    if RPCErrorCode(parsing: error) == .nodeIDTaken { noted(session, .refused) }
+    guard let error else { return setTrust(session, .accepted) }
+    if RPCErrorCode(parsing: error) == .nodeIDTaken { setTrust(session, .refused) }
   }
 
   mutating func nextListIndex() -> UInt64 {

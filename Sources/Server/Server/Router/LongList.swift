@@ -204,13 +204,14 @@ extension ServerMachine {
       core.offLoop("list") { [limit = core.configuration.rpc.messageBytesMax - 1024] in
         Result { try list.read(messageBytes: limit) }
       } then: { server, result, effects in
-        server.listed(list, result, &effects)
+        server.longListFinished(list, result, &effects)
       }
     }
   }
 
-  private mutating func listed(_ list: LongList, _ result: Result<LongList.Answer, any Error>, _ effects: inout Effects)
-  {
+  private mutating func longListFinished(
+    _ list: LongList, _ result: Result<LongList.Answer, any Error>, _ effects: inout Effects
+  ) {
     core.longLists.running -= 1
     do {
       switch (try result.get(), list.requester) {

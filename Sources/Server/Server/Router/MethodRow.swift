@@ -45,11 +45,11 @@ struct ReadRow {
     /// An empty answer from a lagging state would be harmful. Implied by `foreignTables`.
     static let needsCurrentState = Traits(rawValue: 1)
     /// A client stops tasks or renders templates based on the answer.
-    static let steersTasks = Traits(rawValue: 2)
+    static let affectsRunningTasks = Traits(rawValue: 2)
     /// The leader first makes the region's root key, if there is none yet.
     static let needsRootKey = Traits(rawValue: 4)
     /// A server that `lacksState` cannot resolve tokens, so it treats the caller as anonymous.
-    static let explainsOutage = Traits(rawValue: 8)
+    static let ignoresTokenWithoutState = Traits(rawValue: 8)
     /// The read helps to diagnose an outage, so even a server that `lacksState` answers it.
     static let isDiagnostic = Traits(rawValue: 16)
   }
@@ -191,7 +191,7 @@ extension MethodRow {
   static func write(_ prepare: @escaping (StateQuery) throws -> PreparedWrite) -> MethodRow {
     .leader { server, request, effects in
       let writing = try prepare(StateQuery(request, server.core))
-      if server.core.defers(request, until: writing.needs, &effects) { return }
+      if server.core.deferIfWritePending(request, until: writing.needs, &effects) { return }
       let before = server.core.region.raft.lastLogIndex
       let entry = try server.core.entry(writing.type, writing.message())
       server.core.propose(entry, writing.answer, request.caller, &effects)

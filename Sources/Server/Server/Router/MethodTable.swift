@@ -24,7 +24,7 @@ extension RPCMethod {
       .everyServer { server, request, effects in try server.checks.serve(request, &server.core, &effects) }
     case .nomaddUseJoinToken: .leader(needsRootKey: true, JoinService.record)
     case .nomaddOverview:
-      .anyReplica(ReadRow(traits: [.isDiagnostic, .explainsOutage], prepare: OverviewReads.overview))
+      .anyReplica(ReadRow(traits: [.isDiagnostic, .ignoresTokenWithoutState], prepare: OverviewReads.overview))
     case .agentHost: .agent { server, request, effects in try server.describeHost(request, &effects) }
     case .agentMonitor:
       .stream(.pieces) { streams, request, core, effects in streams.monitor(request, &core, &effects) }
@@ -78,7 +78,8 @@ extension RPCMethod {
     case .nodeList: .anyReplica(ReadRow(prepare: NodeReads.list))
     case .nodeGetNode: .anyReplica(ReadRow(prepare: NodeReads.node))
     case .nodeGetClientAllocations:
-      .anyReplica(ReadRow(foreignTables: .allocations, traits: .steersTasks, prepare: NodeReads.allocationIndexes))
+      .anyReplica(
+        ReadRow(foreignTables: .allocations, traits: .affectsRunningTasks, prepare: NodeReads.allocationIndexes))
     case .nodeMetaRead, .nodeMetaApply, .nodeIdentityGet, .nodeIdentityRenew, .clientStatsStats: .client(as: self)
     case .clientAllocationsCollectAll: .client(as: .allocationsCollectAll)
 
@@ -126,7 +127,7 @@ extension RPCMethod {
     // MARK: Allocations
     case .allocationList: .read(of: .allocations, AllocationReads.list)
     case .allocationGetAllocation: .read(of: .allocations, AllocationReads.allocation)
-    case .allocationGetAllocations: .read(of: .allocations, with: .steersTasks, AllocationReads.forClient)
+    case .allocationGetAllocations: .read(of: .allocations, with: .affectsRunningTasks, AllocationReads.forClient)
     case .nodeGetAllocations: .read(of: .allocations, AllocationReads.ofNode)
     case .nodeUpdateAllocation: .leader(AllocationService.report)
     case .allocationStop: .leader(AllocationService.stop)
@@ -162,7 +163,7 @@ extension RPCMethod {
 
     // MARK: Namespaces and search
     case .namespaceListNamespaces: .read(.namespaces) { try NamespaceService(query: $0).list() }
-    case .namespaceGetNamespaces: .read(NamespaceService.several)
+    case .namespaceGetNamespaces: .read(NamespaceService.batchRead)
     case .namespaceGetNamespace: .read(NamespaceService.namespace)
     case .namespaceUpsertNamespaces: .write(NamespaceService.upsert)
     case .namespaceDeleteNamespaces: .write(NamespaceService.delete)
@@ -171,11 +172,11 @@ extension RPCMethod {
 
     // MARK: Services
     case .serviceRegistrationList:
-      .read(.services, of: .allocations, with: .steersTasks, isLong: { $0.isLong(reading: .services) }) {
+      .read(.services, of: .allocations, with: .affectsRunningTasks, isLong: { $0.isLong(reading: .services) }) {
         try DiscoveryService(query: $0).list()
       }
     case .serviceRegistrationGetService:
-      .read(.services, of: .allocations, with: .steersTasks, isLong: DiscoveryService.hasManyInstances) {
+      .read(.services, of: .allocations, with: .affectsRunningTasks, isLong: DiscoveryService.hasManyInstances) {
         try DiscoveryService(query: $0).instances()
       }
     case .jobGetServiceRegistrations:
@@ -186,8 +187,8 @@ extension RPCMethod {
     case .serviceRegistrationDeleteByID: .write(DiscoveryService.delete)
 
     // MARK: Variables and root keys
-    case .variablesList: .read(of: .secrets, with: .steersTasks, VariableService.list)
-    case .variablesRead: .read(of: .secrets, with: .steersTasks, VariableService.read)
+    case .variablesList: .read(of: .secrets, with: .affectsRunningTasks, VariableService.list)
+    case .variablesRead: .read(of: .secrets, with: .affectsRunningTasks, VariableService.read)
     case .variablesApply:
       .leader(needsRootKey: true) { server, request, effects in
         try VariableService(query: StateQuery(request, server.core)).apply(for: request.caller, &server.core, &effects)
@@ -218,27 +219,27 @@ extension RPCMethod {
     case .aclDeleteTokens: ACLWrites<ACLToken>.delete
     case .aclListTokens: .read(with: .needsCurrentState, ACLReads<ACLToken>.list)
     case .aclGetToken: .read(ACLReads<ACLToken>.one)
-    case .aclGetTokens: .read(ACLReads<ACLToken>.several)
+    case .aclGetTokens: .read(ACLReads<ACLToken>.batchRead)
     case .aclUpsertPolicies: ACLWrites.upsert(ACLAdmitter.policy)
     case .aclDeletePolicies: ACLWrites<ACLPolicy>.delete
     case .aclListPolicies: .read(with: .needsCurrentState, ACLReads<ACLPolicy>.list)
     case .aclGetPolicy: .read(ACLReads<ACLPolicy>.one)
-    case .aclGetPolicies: .read(ACLReads<ACLPolicy>.several)
+    case .aclGetPolicies: .read(ACLReads<ACLPolicy>.batchRead)
     case .aclUpsertRoles: ACLWrites.upsert(ACLAdmitter.role)
     case .aclDeleteRolesByID: ACLWrites<ACLRole>.delete
     case .aclListRoles: .read(with: .needsCurrentState, ACLReads<ACLRole>.list)
     case .aclGetRoleByID, .aclGetRoleByName: .read(ACLReads<ACLRole>.one)
-    case .aclGetRolesByID: .read(ACLReads<ACLRole>.several)
+    case .aclGetRolesByID: .read(ACLReads<ACLRole>.batchRead)
     case .aclUpsertAuthMethods: ACLWrites.upsert(ACLAdmitter.authMethod)
     case .aclDeleteAuthMethods: ACLWrites<AuthMethod>.delete
     case .aclListAuthMethods: .read(with: .needsCurrentState, ACLReads<AuthMethod>.list)
     case .aclGetAuthMethod: .read(ACLReads<AuthMethod>.one)
-    case .aclGetAuthMethods: .read(ACLReads<AuthMethod>.several)
+    case .aclGetAuthMethods: .read(ACLReads<AuthMethod>.batchRead)
     case .aclUpsertBindingRules: ACLWrites.upsert(ACLAdmitter.bindingRule)
     case .aclDeleteBindingRules: ACLWrites<BindingRule>.delete
     case .aclListBindingRules: .read(with: .needsCurrentState, ACLReads<BindingRule>.list)
     case .aclGetBindingRule: .read(ACLReads<BindingRule>.one)
-    case .aclGetBindingRules: .read(ACLReads<BindingRule>.several)
+    case .aclGetBindingRules: .read(ACLReads<BindingRule>.batchRead)
 
     // MARK: Volumes
     case .hostVolumeList: .read(of: .allocations, VolumeReads.list)

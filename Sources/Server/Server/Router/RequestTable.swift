@@ -10,7 +10,7 @@ import Workload
 /// low; the RPC machine's limits bound the rest.
 struct RequestTable: Sendable {
   /// A request retained in full for a retry.
-  struct Kept: Sendable {
+  struct RetainedRequest: Sendable {
     var caller: CallerID
     /// The address whose share of the budget is charged for the request.
     var host: IPAddress
@@ -41,9 +41,9 @@ struct RequestTable: Sendable {
   }
 
   /// Waiting for a leader, or for our own leadership to be established.
-  private(set) var held: [Kept] = []
+  private(set) var held: [RetainedRequest] = []
   /// Waiting for an index to pass: blocking queries.
-  private(set) var blocked: [WaiterID: Kept] = [:]
+  private(set) var blocked: [WaiterID: RetainedRequest] = [:]
   /// Waiting for a log entry to be applied.
   var proposals: [LogIndex: Proposal] = [:]
   /// Indexes `blocked` by request, so that no scan is needed when many clients disconnect at once.
@@ -60,7 +60,7 @@ struct RequestTable: Sendable {
   private var nextBatchAt: Instant?
   static let batchSize = 128
 
-  mutating func takeWokenBatch(at now: Instant) -> [Kept] {
+  mutating func takeWokenBatch(at now: Instant) -> [RetainedRequest] {
     if let nextBatchAt, nextBatchAt > now { return [] }
     let batch = woken.prefix(Self.batchSize)
     woken = woken.count > batch.count ? woken.dropFirst(batch.count) : []
@@ -80,11 +80,11 @@ struct RequestTable: Sendable {
 
   /// Whether another request fits. Any address is admitted while a quarter of the budget is free; after that each is
   /// limited to its share, so heavy callers cannot starve others.
-  func hasRoom(for request: Kept) -> Bool { hasRoom(for: request.weight, of: request.host) }
+  func hasRoom(for request: RetainedRequest) -> Bool { hasRoom(for: request.weight, of: request.host) }
 
   /// Charges the body of a forwarded request until `release`. False when there is no room. Bodies below 1 KiB are free,
   /// so heartbeats always pass.
-  mutating func charge(_ relay: Relay) -> Bool {
+  mutating func reserveRoom(_ relay: Relay) -> Bool {
     guard relay.weight > 0 else { return true }
     guard hasRoom(for: relay.weight, of: relay.host) else { return false }
     kept.add(relay.weight, to: relay.host)
@@ -103,14 +103,14 @@ struct RequestTable: Sendable {
   }
 
   /// Keeps a request until a leader is known. False when there is no room.
-  mutating func hold(_ request: Kept) -> Bool {
+  mutating func hold(_ request: RetainedRequest) -> Bool {
     guard hasRoom(for: request) else { return false }
     kept.add(request.weight, to: request.host)
     held.append(request)
     return true
   }
 
-  mutating func takeHeld(where isWanted: (Kept) -> Bool = { _ in true }) -> [Kept] {
+  mutating func takeHeld(where isWanted: (RetainedRequest) -> Bool = { _ in true }) -> [RetainedRequest] {
     let taken = held.filter(isWanted)
     held.removeAll(where: isWanted)
     for request in taken { kept.add(-request.weight, to: request.host) }
@@ -118,7 +118,7 @@ struct RequestTable: Sendable {
   }
 
   /// Keeps a query until it times out or is woken. Precondition: `hasRoom`.
-  mutating func block(_ waiter: WaiterID, _ request: Kept) {
+  mutating func block(_ waiter: WaiterID, _ request: RetainedRequest) {
     var request = request
     request.until = Self.nextStep(request.until)
     if request.isDelayed { delayed += 1 } else { kept.add(request.weight, to: request.host) }
@@ -131,7 +131,7 @@ struct RequestTable: Sendable {
   }
 
   /// Delays an over-budget query by a second or two to slow its caller down. False if too many are delayed.
-  mutating func delay(_ request: Kept, until: Instant) -> Bool {
+  mutating func delay(_ request: RetainedRequest, until: Instant) -> Bool {
     guard delayed < Self.delayedMax, request.weight < 4 else { return false }
     var request = request
     request.isDelayed = true
@@ -140,7 +140,7 @@ struct RequestTable: Sendable {
     return true
   }
 
-  mutating func unblock(_ waiter: WaiterID) -> Kept? {
+  mutating func unblock(_ waiter: WaiterID) -> RetainedRequest? {
     guard let request = blocked.removeValue(forKey: waiter) else { return nil }
     if request.isDelayed { delayed -= 1 } else { kept.add(-request.weight, to: request.host) }
     switch request.caller {
@@ -161,7 +161,7 @@ struct RequestTable: Sendable {
   }
 
   /// Removes and returns the blocked requests whose time is up, in the order in which they came.
-  mutating func takeExpiredBlocked(at now: Instant) -> [(WaiterID, Kept)] {
+  mutating func takeExpiredBlocked(at now: Instant) -> [(WaiterID, RetainedRequest)] {
     guard let due = blockedDeadline, due <= now else { return [] }
     let expired = blocked.filter { $0.value.until <= now }.sorted { $0.key < $1.key }
     for (waiter, _) in expired { _ = unblock(waiter) }
@@ -202,7 +202,8 @@ enum ProposalAnswer: Sendable {
   case then(Continuation<AppliedEntry>)
 
   /// A reply that depends on the outcome, or on the state right after the entry.
-  static func made(_ reply: @escaping @Sendable (AppliedEntry, StateStore) -> any WireValue) -> ProposalAnswer {
+  static func computedReply(_ reply: @escaping @Sendable (AppliedEntry, StateStore) -> any WireValue) -> ProposalAnswer
+  {
     .then { server, applied, effects in
       server.core.respond(applied.caller, &effects, with: reply(applied, server.core.replica.state))
     }

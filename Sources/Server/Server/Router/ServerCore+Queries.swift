@@ -25,7 +25,8 @@ extension ServerCore {
     var meta = queryMeta
     meta.index = reading.index
     guard reading.unsigned.isEmpty else {
-      return try keyringRequests.deliveries.add(Delivery(allocations: reading.unsigned, meta: meta, caller: caller))
+      return try keyringRequests.deliveries.add(
+        UnsignedReply(allocations: reading.unsigned, meta: meta, caller: caller))
     }
     if reading.isLong() {
       let requester = LongList.Requester.call(caller, takesPieces: try request.body.field(ChunkedList.flag, or: false))
@@ -51,12 +52,12 @@ extension ServerCore {
 
   private static func blockingTime(_ options: QueryOptions, _ random: inout RandomSource) -> Interval {
     let asked = options.maxQueryTime
-    let limit = asked > .zero ? min(asked, blockingDefault) : blockingDefault
+    let limit = asked > .zero ? min(asked, defaultMaxQueryTime) : defaultMaxQueryTime
     return limit + random.interval(.zero, limit / Self.blockingJitterDivisor)
   }
 
   /// A blocking query timed out: reply with the current state.
-  mutating func answerNow(_ kept: RequestTable.Kept, _ effects: inout Effects) {
+  mutating func answerNow(_ kept: RequestTable.RetainedRequest, _ effects: inout Effects) {
     guard case .anyReplica(let row) = kept.method.row else { return }
     var request = Request(kept.caller, kept.method, kept.name, kept.body.bytes)
     do {

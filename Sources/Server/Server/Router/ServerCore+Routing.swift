@@ -10,10 +10,10 @@ import Workload
 /// Where a request can be answered, and how it gets there.
 extension ServerCore {
   /// How long a request waits for a leader before it fails with "No cluster leader".
-  static let leaderHold = Interval.seconds(5)
+  static let rpcHoldTimeout = Interval.seconds(5)
   /// The timeout of a forwarded request, not counting a blocking query's wait.
   private static let forwardTimeout = Interval.seconds(30)
-  static let blockingDefault = Interval.seconds(300)
+  static let defaultMaxQueryTime = Interval.seconds(300)
   /// A blocking query waits longer by a random part of its wait time: at most that time divided by this.
   static let blockingJitterDivisor = 16
   /// The most attempts to forward one request.
@@ -61,7 +61,7 @@ extension ServerCore {
   /// a new one. The check is usually a comparison of two instants. A leader that has not heard from a majority for half
   /// a second holds the read until it does, or until it learns that it no longer leads.
   func isConfirmedLeader(since until: Instant?) -> Bool {
-    let asked = until.map { min($0 - Self.leaderHold, now.instant) } ?? now.instant
+    let asked = until.map { min($0 - Self.rpcHoldTimeout, now.instant) } ?? now.instant
     // The answer must include every committed entry, so all of them have to be applied first.
     return replica.appliedIndex >= region.raft.commitIndex
       && region.raft.readReadiness(at: now.instant, since: asked) == .ready
@@ -93,13 +93,14 @@ extension ServerCore {
       }
       // This server may be cut off from a majority that has moved on. That is good enough for operators who investigate
       // an outage, but not for clients that run tasks, and not for a caller who has seen something newer.
-      return !lacksState && !steersTasks(row, request) && request.options.minQueryIndex <= replica.state.lastIndex
+      return !lacksState && !affectsRunningTasks(row, request)
+        && request.options.minQueryIndex <= replica.state.lastIndex
     }
   }
 
   /// Whether a client stops tasks or renders templates based on the answer. Templates ask with their task's identity.
-  func steersTasks(_ row: ReadRow, _ request: borrowing Request) -> Bool {
-    row.traits.contains(.steersTasks)
+  func affectsRunningTasks(_ row: ReadRow, _ request: borrowing Request) -> Bool {
+    row.traits.contains(.affectsRunningTasks)
       && (request.method.permission == .node || JWT(request.options.authToken) != nil)
   }
 
@@ -118,18 +119,18 @@ extension ServerCore {
 
   /// Keeps a request until some server can serve it.
   mutating func hold(_ request: borrowing Request, _ effects: inout Effects) {
-    let kept = keep(request, until: request.until ?? (now.instant + Self.leaderHold))
+    let kept = keep(request, until: request.until ?? (now.instant + Self.rpcHoldTimeout))
     if kept.until <= now.instant || !requests.hold(kept) { fail(request.caller, noLeaderText, &effects) }
   }
 
-  func keep(_ request: borrowing Request, until: Instant) -> RequestTable.Kept {
-    RequestTable.Kept(
+  func keep(_ request: borrowing Request, until: Instant) -> RequestTable.RetainedRequest {
+    RequestTable.RetainedRequest(
       caller: request.caller, host: host(of: request.caller), method: request.method, name: request.name,
       body: request.body.copy(), until: until)
   }
 
   /// Queues retained requests to be routed and served again.
-  mutating func resume(_ requests: some Sequence<RequestTable.Kept>) { resumed += requests }
+  mutating func resume(_ requests: some Sequence<RequestTable.RetainedRequest>) { resumed += requests }
 
   /// Calls another server on this server's own behalf.
   @discardableResult
@@ -185,7 +186,7 @@ extension ServerCore {
     }
     var wait = Self.forwardTimeout + request.method.extraTime
     if request.options.minQueryIndex > 0 {
-      let longest = Self.blockingDefault
+      let longest = Self.defaultMaxQueryTime
       let asked = request.options.maxQueryTime > .zero ? min(request.options.maxQueryTime, longest) : longest
       wait = wait + asked + asked / Self.blockingJitterDivisor
     }
@@ -194,7 +195,7 @@ extension ServerCore {
     relay.region = region
     relay.host = host(of: request.caller)
     relay.deadline = now.instant + wait
-    relay.holdUntil = now.instant + Self.leaderHold
+    relay.holdUntil = now.instant + Self.rpcHoldTimeout
     send(relay, to: address, &effects)
     rememberClient(request)
   }
@@ -204,7 +205,7 @@ extension ServerCore {
     guard isWrite || forwardedReads.hasRoom(for: relay) else {
       return fail(relay.caller, "too many reads are being forwarded; try again, or allow stale answers", &effects)
     }
-    guard requests.charge(relay) else {
+    guard requests.reserveRoom(relay) else {
       return fail(relay.caller, "too many large requests are being forwarded; try again", &effects)
     }
     var relay = relay
@@ -217,7 +218,9 @@ extension ServerCore {
   }
 
   /// Retries, holds or fails a forwarded request that got no response. Returns the request if it must be routed again.
-  mutating func relayFailed(_ relay: Relay, _ failure: RPCFailure, _ effects: inout Effects) -> RequestTable.Kept? {
+  mutating func relayFailed(_ relay: Relay, _ failure: RPCFailure, _ effects: inout Effects) -> RequestTable
+    .RetainedRequest?
+  {
     if mayRepeat(relay, after: failure), relay.tried.count < Self.triesMax {
       if relay.region.isEmpty, case .leader(let address) = route {
         send(relay, to: address, &effects)
@@ -238,7 +241,7 @@ extension ServerCore {
     if relay.region.isEmpty {
       // The leader is unreachable, but Raft may not have noticed yet. Wait for the next leader until `holdUntil`.
       if now.instant < relay.holdUntil {
-        let kept = RequestTable.Kept(
+        let kept = RequestTable.RetainedRequest(
           caller: relay.caller, host: host(of: relay.caller), method: relay.method, name: relay.name, body: relay.body,
           until: relay.holdUntil)
         if route.isOpen, route != relay.tried.last.map({ Route.leader($0) }) { return kept }

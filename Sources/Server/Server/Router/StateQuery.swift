@@ -27,7 +27,7 @@ final class StateQuery: Sendable {
   }
 
   /// A write that the server has composed itself, and makes with management rights.
-  init(ownWrite body: [UInt8], _ core: borrowing ServerCore) {
+  init(leaderWriteOptions body: [UInt8], _ core: borrowing ServerCore) {
     state = core.replica.state
     configuration = core.configuration
     now = core.now.wall

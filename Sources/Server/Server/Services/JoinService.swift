@@ -26,7 +26,7 @@ public enum JoinService {
     let use = try request.decoded(as: UseJoinTokenRequest.self).use
     guard (1...255).contains(use.uses) else { throw RequestError.invalid("a join token has 1 to 255 uses") }
     if let region = use.newRegion {
-      if core.defers(request, until: [.accessRules], &effects) { return }
+      if core.deferIfWritePending(request, until: [.accessRules], &effects) { return }
       try makeReplicationToken(for: region, &core, &effects)
     }
     // Hosts that join at the same time start their search at different slots, so that they rarely conflict.
@@ -51,7 +51,7 @@ public enum JoinService {
         field.derived("Path", free.name)
       }
     }
-    let write = StateQuery(ownWrite: body, core)
+    let write = StateQuery(leaderWriteOptions: body, core)
     try VariableService(query: write).apply(for: request.caller, &core, &effects)
   }
 
@@ -60,7 +60,7 @@ public enum JoinService {
   private static func makeReplicationToken(for region: NewRegion, _ core: inout ServerCore, _ effects: inout Effects)
     throws(RequestError)
   {
-    guard ACLAuthority.isHere(core), RecordID<ACLToken>(region.replicationToken) != nil else {
+    guard ACLAuthority.isLocalRegion(core), RecordID<ACLToken>(region.replicationToken) != nil else {
       throw .invalid("only the authoritative region makes replication tokens, and their secrets are UUIDs")
     }
     guard core.replica.state.access.token(secret: region.replicationToken) == nil else { return }
@@ -180,7 +180,7 @@ extension ServerMachine {
     }
     details.expectedServers = core.region.expectedServers
     details.clientsAwaitedUntil = core.configuration.clientsAwaitedUntil?.unixSeconds ?? 0
-    if !ACLAuthority.isHere(core) {
+    if !ACLAuthority.isLocalRegion(core) {
       details.authoritativeRegion = core.configuration.acl.authoritativeRegion
       details.replicationToken = core.configuration.acl.replicationToken
     }

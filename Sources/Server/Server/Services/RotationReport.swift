@@ -82,7 +82,7 @@ extension ServerMachine {
 
   /// Whether this server replicates the ACLs of another region when it leads.
   public var hasReplicationToken: Bool {
-    !core.configuration.acl.replicationToken.isEmpty && !ACLAuthority.isHere(core)
+    !core.configuration.acl.replicationToken.isEmpty && !ACLAuthority.isLocalRegion(core)
   }
 
   /// The server has taken the last step of a CA rotation, and so needs a new backup.
@@ -113,7 +113,7 @@ extension ServerMachine {
 extension ServerReport.Node {
   fileprivate init(_ node: Workload.Node) {
     self.init()
-    id = node.spelledID.lowercased()
+    id = node.idAsRegistered.lowercased()
     name = node.name
     address = node.address
     isDown = node.status == Workload.Node.down || node.status == Workload.Node.disconnected

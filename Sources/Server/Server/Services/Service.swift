@@ -10,7 +10,7 @@ protocol Service {
   func deadline(_ core: borrowing ServerCore) -> Instant?
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects)
   /// This server has begun to lead, or its state was replaced while it leads.
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects)
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects)
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects)
   /// The log is applied up to `index`. Called on every server.
   mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects)
@@ -19,14 +19,14 @@ protocol Service {
 extension Service {
   func deadline(_ core: borrowing ServerCore) -> Instant? { nil }
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {}
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {}
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {}
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {}
   mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {}
 
   fileprivate mutating func handle(_ event: ServiceEvent, _ core: inout ServerCore, _ effects: inout Effects) {
     switch event {
     case .timeout: if core.isDue(deadline(core)) { handleTimeout(&core, &effects) }
-    case .takeOver: takeOver(&core, &effects)
+    case .didBecomeLeader: didBecomeLeader(&core, &effects)
     case .leadershipLost: leadershipLost(&core, &effects)
     case .applied(let index): applied(through: index, &core, &effects)
     }
@@ -35,7 +35,7 @@ extension Service {
 
 /// Stands for one of the methods of `Service`.
 enum ServiceEvent {
-  case timeout, takeOver, leadershipLost
+  case timeout, didBecomeLeader, leadershipLost
   case applied(through: LogIndex)
 }
 
@@ -86,7 +86,7 @@ extension ServerMachine {
       { server, event, effects in server.alerts.handle(event, &server.core, &effects) })
   }
 
-  mutating func tellServices(_ event: ServiceEvent, _ effects: inout Effects) {
+  mutating func notifyServices(_ event: ServiceEvent, _ effects: inout Effects) {
     Self.forEachService { _, handle in handle(&self, event, &effects) }
   }
 

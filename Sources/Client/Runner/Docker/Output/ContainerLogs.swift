@@ -25,7 +25,7 @@ final class LogFileFollower: ContainerLogs {
   /// After this pause, a container that keeps writing has a batch worth the system calls.
   private static let batchPause = Interval.milliseconds(10)
   /// The polling interval on a host that has no inotify watches left.
-  private static let pollPause = Interval.milliseconds(200)
+  private static let pollInterval = Interval.milliseconds(200)
 
   init(_ files: EngineLogFiles, _ changes: DirectoryChanges, on loop: Loop) {
     self.files = files
@@ -63,7 +63,7 @@ final class LogFileFollower: ContainerLogs {
     if watch != nil {
       copy()
     } else if FileTree.isDirectory(files.directory) {
-      copy(after: Self.pollPause)
+      copy(after: Self.pollInterval)
     }
   }
 
@@ -145,14 +145,14 @@ final class LogAPIFollower: ContainerLogs {
     output.write(ContainerOutput.Batch(output: bytes), upTo: EngineLogFrames.position(after: now))
   }
 
-  private func ended(_ failure: EngineFailure?, follows: Bool) {
+  private func ended(_ failure: HTTPRequestFailure?, follows: Bool) {
     request = nil
     timer?.cancel()
     if let failure, !failure.isUnanswered {
       isRefused = true
       // These statuses mean that the container has been removed or is being removed.
       if ![404, 409].contains(failure.status) {
-        output.note("the engine does not give this container's output: \(failure.text)", upTo: output.position)
+        output.writeNotice("the engine does not give this container's output: \(failure.text)", upTo: output.position)
       }
       return finish()
     }
@@ -160,7 +160,7 @@ final class LogAPIFollower: ContainerLogs {
       if failure == nil { return follows ? ask(follows: false) : finish() }
       failureCount += 1
       guard failureCount < Self.failuresMax else {
-        output.note("output may be missing here: the engine did not answer", upTo: output.position)
+        output.writeNotice("output may be missing here: the engine did not answer", upTo: output.position)
         return finish()
       }
     }
@@ -176,7 +176,7 @@ final class LogAPIFollower: ContainerLogs {
       if hasReceived { return watchSilence(follows: follows) }
       request?.cancel()
       if !follows { failureCount = Self.failuresMax }
-      ended(follows ? nil : EngineFailure(status: 0, text: "context deadline exceeded"), follows: follows)
+      ended(follows ? nil : HTTPRequestFailure(status: 0, text: "context deadline exceeded"), follows: follows)
     }
   }
 

@@ -66,7 +66,7 @@ final class ContainerOutput {
   }
 
   /// Writes a notice from nomadd, such as a warning about lost output, to both of the task's logs.
-  func note(_ text: String, upTo next: [Int64]) {
+  func writeNotice(_ text: String, upTo next: [Int64]) {
     let line = Array("\n[nomadd: \(text)]\n".utf8)
     write(Batch(output: line, errors: line), upTo: next)
   }
@@ -82,19 +82,19 @@ final class ContainerOutput {
 /// One of a task's two logs, and how far it has grown.
 private final class GrowingLog {
   private let log: TaskLog
-  private let directory: FoundFile?
+  private let directory: OpenedFile?
   private let prefix: String
   /// The number of the newest log file, as of the last lookup.
   private var newest: Int64
   /// How many of the next bytes to skip because they are already in the files.
   private var skipCount: Int64 = 0
 
-  init(_ stream: String, of task: TaskSpecification, in directory: FoundFile?) {
+  init(_ stream: String, of task: TaskSpecification, in directory: OpenedFile?) {
     let prefix = "\(task.id.task).\(stream)."
     self.prefix = prefix
     self.directory = directory
     log = TaskLog(task.logLayout(stream), in: directory?.descriptor ?? -1)
-    newest = Int64(directory?.withLink { FileTree.numbers(in: $0, after: prefix).last } ?? 0)
+    newest = Int64(directory?.withDescriptorPath { FileTree.numbers(in: $0, after: prefix).last } ?? 0)
   }
 
   /// For a checkpoint: the bytes to be skipped, those to be written, and the number and size of the newest file.
@@ -104,7 +104,7 @@ private final class GrowingLog {
     // With `max_files = 1`, two rotations leave neither the known file nor its successor. After a deletion, the
     // log goes on with a higher number than any that is left.
     if size(of: newest) == nil {
-      newest = max(newest, Int64(directory?.withLink { FileTree.numbers(in: $0, after: prefix).last } ?? 0))
+      newest = max(newest, Int64(directory?.withDescriptorPath { FileTree.numbers(in: $0, after: prefix).last } ?? 0))
     }
     while size(of: newest + 1) != nil { newest += 1 }
     return [skipCount, fresh, newest, size(of: newest) ?? 0]
@@ -138,6 +138,6 @@ private final class GrowingLog {
   }
 
   private func size(of number: Int64) -> Int64? {
-    directory?.withLink { FileTree.status("\($0)/\(prefix)\(number)") }.map { Int64($0.st_size) }
+    directory?.withDescriptorPath { FileTree.status("\($0)/\(prefix)\(number)") }.map { Int64($0.st_size) }
   }
 }

@@ -21,7 +21,7 @@ struct DockerStore {
   var directory: String? { FileBytes.read(record) }
 
   /// Updates the cached values from the response to `GET /info`.
-  func note(_ info: JSONValue) {
+  func updateCache(_ info: JSONValue) {
     recordOutput(info)
     guard let found = info["DockerRootDir"]?.string.map({ $0 + "/containers" }), unsafe access(found, W_OK) == 0 else {
       unsafe unlink(record)

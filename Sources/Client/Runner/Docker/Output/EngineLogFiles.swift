@@ -18,19 +18,19 @@ final class EngineLogFiles {
   private let output: ContainerOutput
   private var position: Position
   /// The numbers of the files that have a hard link. A number is left out where files may have been missed.
-  private var kept: [Int]
+  private var linkedNumbers: [Int]
   /// The file that `position` is in.
-  private var file: FoundFile?
+  private var file: OpenedFile?
 
   private struct Position {
     var number: Int64 = 0
     var offset: Int64 = 0
     /// A hash of the bytes before `offset`, which shows whether the file has been truncated and rewritten.
-    var seal: Int64 = 0
+    var tailHash: Int64 = 0
     /// Lines up to this time were copied by a version of nomadd that knew no offsets; 0 once they are past.
     var copiedUntil: Int64 = 0
 
-    var numbers: [Int64] { [number, offset, seal, copiedUntil] }
+    var numbers: [Int64] { [number, offset, tailHash, copiedUntil] }
   }
 
   private static let prefix = ".nomadd-log."
@@ -38,7 +38,7 @@ final class EngineLogFiles {
   static let keptMax = 8
   /// Larger than any record: the engines split lines at 16 KB, and an escape takes six bytes.
   private static let batchBytes = 256 << 10
-  private static let sealBytes: Int64 = 64
+  private static let tailHashBytes: Int64 = 64
   /// File timestamps come from a clock that lags by a tick of the kernel.
   private static let tickNanos: Int64 = 20_000_000
   private static let gapNote = "output may be missing here: the engine rotated its log before it was copied"
@@ -65,37 +65,37 @@ final class EngineLogFiles {
     isLocal = path.hasSuffix(LocalLogRecord.pathSuffix)
     self.output = output
     directory = Self.directory(of: path)
-    kept = FileTree.numbers(in: directory, after: Self.prefix)
+    linkedNumbers = FileTree.numbers(in: directory, after: Self.prefix)
     let stored = output.position
     if copiedUntil == nil, stored.count == 4, stored[1] >= 0 {
-      position = Position(number: stored[0], offset: stored[1], seal: stored[2], copiedUntil: stored[3])
+      position = Position(number: stored[0], offset: stored[1], tailHash: stored[2], copiedUntil: stored[3])
     } else {
-      position = Position(number: Int64(kept.first ?? 0), copiedUntil: copiedUntil ?? 0)
+      position = Position(number: Int64(linkedNumbers.first ?? 0), copiedUntil: copiedUntil ?? 0)
       output.write(ContainerOutput.Batch(), upTo: position.numbers)
     }
-    while let first = kept.first, first < position.number, kept.count > 1 { releaseOldest() }
+    while let first = linkedNumbers.first, first < position.number, linkedNumbers.count > 1 { releaseOldest() }
   }
 
   /// Copies one batch. Returns false if there was nothing to copy.
   func copy() -> Bool {
     // A file is complete once its successor exists, so look for new files before reading.
-    keepNewFiles()
-    if file == nil, kept.contains(where: { $0 == position.number }) {
-      file = FoundFile(name(Int(position.number)), in: AT_FDCWD)?.readable()
+    linkNewFiles()
+    if file == nil, linkedNumbers.contains(where: { $0 == position.number }) {
+      file = OpenedFile(name(Int(position.number)), in: AT_FDCWD)?.readable()
     }
     if let file, copy(from: file) { return true }
-    guard let next = kept.first(where: { $0 > position.number }) else { return false }
+    guard let next = linkedNumbers.first(where: { $0 > position.number }) else { return false }
     let isSuccessor = file != nil && next == position.number + 1
     file = nil
     begin(at: Int64(next), afterGap: !isSuccessor)
-    while kept.first != next { releaseOldest() }
+    while linkedNumbers.first != next { releaseOldest() }
     return true
   }
 
-  private func copy(from file: FoundFile) -> Bool {
-    let overlap = Int(min(position.offset, Self.sealBytes))
+  private func copy(from file: OpenedFile) -> Bool {
+    let overlap = Int(min(position.offset, Self.tailHashBytes))
     let bytes = file.read(at: position.offset - Int64(overlap), overlap + Self.batchBytes)
-    guard bytes.count >= overlap, Self.seal(bytes[..<overlap]) == position.seal else {
+    guard bytes.count >= overlap, Self.tailHash(bytes[..<overlap]) == position.tailHash else {
       begin(at: position.number, afterGap: true)
       return true
     }
@@ -117,7 +117,7 @@ final class EngineLogFiles {
     if end == overlap, bytes.count == overlap + Self.batchBytes { end = bytes.count }
     guard end > overlap else { return false }
     position.offset += Int64(end - overlap)
-    position.seal = Self.seal(bytes[..<end].suffix(Int(Self.sealBytes)))
+    position.tailHash = Self.tailHash(bytes[..<end].suffix(Int(Self.tailHashBytes)))
     output.write(batch, upTo: position.numbers)
     return true
   }
@@ -130,7 +130,7 @@ final class EngineLogFiles {
   private func begin(at number: Int64, afterGap: Bool) {
     position = Position(number: number, copiedUntil: position.copiedUntil)
     if afterGap {
-      output.note(Self.gapNote, upTo: position.numbers)
+      output.writeNotice(Self.gapNote, upTo: position.numbers)
     } else {
       output.write(ContainerOutput.Batch(), upTo: position.numbers)
     }
@@ -139,15 +139,15 @@ final class EngineLogFiles {
   // MARK: Hard links
 
   /// Creates a hard link to each file that is newer than the last one kept.
-  private func keepNewFiles() {
-    let last = kept.last.flatMap { FoundFile(name($0), in: AT_FDCWD) }
+  private func linkNewFiles() {
+    let last = linkedNumbers.last.flatMap { OpenedFile(name($0), in: AT_FDCWD) }
     let lastInode = last?.status?.st_ino
     // Rotation moves files to higher numbers, so a search from the newest may meet one twice, but misses none.
-    var found: [FoundFile] = []
+    var found: [OpenedFile] = []
     var hasMetLast = false
     var absentCount = 0
     for age in 0... {
-      guard let file = FoundFile(age == 0 ? path : "\(path).\(age)", in: AT_FDCWD), let status = file.status else {
+      guard let file = OpenedFile(age == 0 ? path : "\(path).\(age)", in: AT_FDCWD), let status = file.status else {
         absentCount += 1
         if absentCount == 2 { break }
         continue
@@ -158,36 +158,37 @@ final class EngineLogFiles {
       if !found.contains(where: { $0.status?.st_ino == status.st_ino }) { found.append(file) }
     }
     guard let oldest = found.last else { return }
-    var number = kept.last.map { $0 + 1 } ?? Int(clamping: position.number)
+    var number = linkedNumbers.last.map { $0 + 1 } ?? Int(clamping: position.number)
     if let last, !hasMetLast, found.count > 1 || wasBegun(oldest, afterRemovalOf: last) { number += 1 }
     for file in found.reversed() {
       // A failure, as on a full disk, is tried again with the next batch.
-      guard file.withLink({ unsafe linkat(AT_FDCWD, $0, AT_FDCWD, name(number), AT_SYMLINK_FOLLOW) }) == 0 else {
+      guard file.withDescriptorPath({ unsafe linkat(AT_FDCWD, $0, AT_FDCWD, name(number), AT_SYMLINK_FOLLOW) }) == 0
+      else {
         break
       }
-      kept.append(number)
+      linkedNumbers.append(number)
       number += 1
     }
-    while kept.count > Self.keptMax { releaseOldest() }
+    while linkedNumbers.count > Self.keptMax { releaseOldest() }
   }
 
   /// Whether a file was missed between `old` and `new`. The first line of a direct successor is the line that triggered
   /// the rotation, so it is no newer than the removal of `old`, which is that file's ctime.
-  private func wasBegun(_ new: FoundFile, afterRemovalOf old: FoundFile) -> Bool {
+  private func wasBegun(_ new: OpenedFile, afterRemovalOf old: OpenedFile) -> Bool {
     guard let removal = old.status?.st_ctim, let head = new.readable()?.read(at: 0, Self.batchBytes),
       let line = firstRecord(in: head[...])?.record, let first = EngineLogRecord.time(of: line)
     else { return false }
     return first > Int64(removal.tv_sec) &* 1_000_000_000 &+ Int64(removal.tv_nsec) &+ Self.tickNanos
   }
 
-  private func releaseOldest() { unsafe unlink(name(kept.removeFirst())) }
+  private func releaseOldest() { unsafe unlink(name(linkedNumbers.removeFirst())) }
 
   private func name(_ number: Int) -> String { "\(directory)/\(Self.prefix)\(number)" }
 
   private static func directory(of path: String) -> String { "/" + path.pathParts.dropLast().joined(separator: "/") }
 
   /// Hashes the bytes; returns 0 if there are none.
-  private static func seal(_ bytes: ArraySlice<UInt8>) -> Int64 {
+  private static func tailHash(_ bytes: ArraySlice<UInt8>) -> Int64 {
     bytes.reduce(0) { ($0 ^ Int64($1)) &* 0x100_0000_01B3 }
   }
 }

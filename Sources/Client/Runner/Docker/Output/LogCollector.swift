@@ -98,13 +98,13 @@ final class LogCollector {
     let output = ContainerOutput(
       task, in: TaskDirectory(settings.allocations, task.id),
       source: (source.path.isEmpty ? "api:" : "file:") + source.container, checkpoint: records.logCheckpoint)
-    let copiedUntil = FileBytes.read(records.formerLogMark).flatMap(Self.time(ofFormerMark:))
+    let copiedUntil = FileBytes.read(records.legacyLogMarker).flatMap(Self.time(ofFormerMark:))
     let follower: any ContainerLogs =
       source.path.isEmpty
       ? LogAPIFollower(source, to: output, copiedUntil: copiedUntil, engine, on: loop)
       : LogFileFollower(EngineLogFiles(source.path, to: output, copiedUntil: copiedUntil), changes, on: loop)
     // The old marker file can go, because the checkpoint now holds its timestamp.
-    unsafe unlink(records.formerLogMark)
+    unsafe unlink(records.legacyLogMarker)
     logs[task.id] = (source.container, follower)
   }
 

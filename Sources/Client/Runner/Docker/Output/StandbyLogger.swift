@@ -15,7 +15,7 @@ public final class StandbyLogger {
   private let loop: Loop
   private let collector: LogCollector
   /// The standby process takes over when this socket closes. If it receives a byte first, it exits instead.
-  private var lifeline: PipeEndpoint?
+  private var standbySocket: PipeEndpoint?
   /// The tasks that have a container, whether or not its output is collected.
   private var watched: Set<TaskID> = []
   private var retry: DelayedCall?
@@ -45,13 +45,13 @@ public final class StandbyLogger {
   /// The standby process records the exit of the task's container if the agent is down by then.
   func watch(_ id: TaskID) {
     watched.insert(id)
-    if lifeline == nil { start() }
+    if standbySocket == nil { start() }
   }
 
   /// Copies the output of a task's container from now on, in the agent or in the standby process.
   func follow(_ task: TaskSpecification, _ source: LogSource) {
     collector.follow(task, source)
-    if lifeline == nil { start() }
+    if standbySocket == nil { start() }
   }
 
   func followsThroughAPI(_ id: TaskID) -> Bool { collector.followsThroughAPI(id) }
@@ -77,10 +77,10 @@ public final class StandbyLogger {
   }
 
   private func release(isNeeded: Bool) {
-    if !isNeeded { lifeline?.write([0]) }
-    lifeline?.close()
+    if !isNeeded { standbySocket?.write([0]) }
+    standbySocket?.close()
     retry?.cancel()
-    lifeline = nil
+    standbySocket = nil
   }
 
   private func start() {
@@ -90,11 +90,11 @@ public final class StandbyLogger {
       record: Self.record(settings), program: program,
       arguments: [program, Self.word, settings.docker.socket, settings.allocations, settings.records], output: other,
       errors: unsafe open("/dev/null", O_WRONLY | O_CLOEXEC))
-    lifeline = PipeEndpoint(on: loop) { _ in
+    standbySocket = PipeEndpoint(on: loop) { _ in
     } ended: { [weak self] _ in
       self?.startLater()
     }
-    let isAdopted = lifeline?.adopt(own) == true
+    let isAdopted = standbySocket?.adopt(own) == true
     do throws(LoopError) { try loop.start(request, supervisor: settings.supervisor) { _ in } } catch {
       return startLater()
     }
@@ -104,7 +104,7 @@ public final class StandbyLogger {
   private func startLater() {
     release(isNeeded: false)
     retry = DelayedCall(on: loop, after: .seconds(5)) { [weak self] in
-      if self?.lifeline == nil { self?.start() }
+      if self?.standbySocket == nil { self?.start() }
     }
   }
 
@@ -119,7 +119,7 @@ public final class StandbyLogger {
       let loop = try Loop()
       defer { _ = loop.shutDown() }
       try loop.watchSignals([.terminate])
-      StandbyCopy(settings, on: loop).run()
+      StandbyLogCopier(settings, on: loop).run()
       return 0
     } catch {
       return 1
@@ -128,7 +128,7 @@ public final class StandbyLogger {
 }
 
 /// Copies the logs of all containers until they have exited, or until SIGTERM.
-private final class StandbyCopy: LoopDelegate {
+private final class StandbyLogCopier: LoopDelegate {
   private let loop: Loop
   private let engine: DockerEngine
   private let collector: LogCollector

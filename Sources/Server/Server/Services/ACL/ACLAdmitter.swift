@@ -178,12 +178,12 @@ struct ACLAdmitter {
     let life = method.tokenTTL
     let least = settings.tokenExpirationMin
     let most = settings.tokenExpirationMax
-    let flaw = Self.flaw(of: method)
+    let validationError = Self.validationError(of: method)
     try refuse([
       invalid(name: method.name),
       (!["local", "global"].contains(method.tokenLocality), "invalid token locality '\(method.tokenLocality)'"),
       (!["JWT", "OIDC"].contains(method.type), "invalid token type '\(method.type)'"),
-      (flaw != nil, "invalid config: \(flaw ?? "")"),
+      (validationError != nil, "invalid config: \(validationError ?? "")"),
       (
         life < least || life > most,
         "invalid MaxTokenTTL value '\(GoDuration.text(life))' (should be between \(GoDuration.text(least)) and "
@@ -197,7 +197,7 @@ struct ACLAdmitter {
     return method
   }
 
-  private static func flaw(of method: AuthMethod) -> String? {
+  private static func validationError(of method: AuthMethod) -> String? {
     guard let settings = method.settings else { return "missing auth method Config" }
     if method.type == "OIDC" {
       return settings.discoveryURL.isEmpty

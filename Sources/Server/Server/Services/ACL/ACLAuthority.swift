@@ -7,18 +7,19 @@ import Wire
 enum ACLAuthority {
   private static let deletionsPerEntry = 4096
 
-  static func isHere(_ core: borrowing ServerCore) -> Bool {
+  static func isLocalRegion(_ core: borrowing ServerCore) -> Bool {
     [core.configuration.region.name, ""].contains(core.configuration.acl.authoritativeRegion)
   }
 
   /// Throws if ACLs are off. Sends a write to the authoritative region if that region owns its object, and returns
   /// true. The token is checked there. Every server runs this check, so a follower that does not know an object yet is
   /// corrected by its leader.
-  static func redirects(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws -> Bool
+  static func redirectIfNeeded(_ request: borrowing Request, _ core: inout ServerCore, _ effects: inout Effects) throws
+    -> Bool
   {
     guard request.method.needsACLs else { return false }
     guard core.configuration.acl.isEnabled else { throw RequestError.invalid(RPCErrorCode.aclDisabled.rawValue) }
-    guard !isHere(core), try isGlobalWrite(request, core.replica.state.access) else { return false }
+    guard !isLocalRegion(core), try isGlobalWrite(request, core.replica.state.access) else { return false }
     let home = core.configuration.acl.authoritativeRegion
     let earlier = try Redirection(decoding: request.body).by
     let own = core.configuration.region.name

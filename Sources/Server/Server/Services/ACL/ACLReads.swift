@@ -78,7 +78,7 @@ struct ACLReads<Object: StoredACLObject>: Sendable {
   }
 
   /// `ACL.GetPolicies` and the other batch reads. Returns a map by key that omits missing objects.
-  static func several(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> PreparedRead {
+  static func batchRead(_ asked: ACLQuery<Object>, _ query: StateQuery) throws -> PreparedRead {
     let reads = try Self(query)
     guard reads.visible?.isSuperset(of: asked.keys) != false else { throw reads.denial }
     return reads.reading(Set(asked.keys).sorted().compactMap { reads.table[$0] })

@@ -40,11 +40,11 @@ struct ACLService: Service {
     return earliest(earliest(reviewAt, recordStopAt), earliest(collectAt, replication.deadline))
   }
 
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.configuration.acl.isEnabled else { return }
     collectAt = core.now.instant + Self.collectionInterval
     recordStopAt = core.now.instant + Self.recordStopInterval
-    guard ACLAuthority.isHere(core) else { return replication.start(&core, &effects) }
+    guard ACLAuthority.isLocalRegion(core) else { return replication.start(&core, &effects) }
     guard let secret = core.configuration.initialManagementSecret, core.replica.state.bootstrapIndex == 0 else {
       return
     }
@@ -69,7 +69,8 @@ struct ACLService: Service {
 
   /// Whether this server considers its region authoritative, although the region has tokens and was never bootstrapped.
   static func hasLostAuthoritativeRegion(_ core: borrowing ServerCore) -> Bool {
-    core.configuration.acl.isEnabled && core.configuration.initialManagementSecret != nil && ACLAuthority.isHere(core)
+    core.configuration.acl.isEnabled && core.configuration.initialManagementSecret != nil
+      && ACLAuthority.isLocalRegion(core)
       && core.replica.state.hasCopiedTokens
   }
 
@@ -86,7 +87,7 @@ struct ACLService: Service {
   /// A stop is cleared only after the deletions that it has delayed, so a deleted token never becomes valid again.
   private mutating func recordReplicationStop(_ core: inout ServerCore, _ effects: inout Effects) {
     let hasLostRegion = Self.hasLostAuthoritativeRegion(core)
-    let ownsACLs = ACLAuthority.isHere(core) && !hasLostRegion
+    let ownsACLs = ACLAuthority.isLocalRegion(core) && !hasLostRegion
     recordStopAt = ownsACLs ? nil : core.now.instant + Self.recordStopInterval
     do {
       if let stop = hasLostRegion ? .interrupted : replication.stop(at: core.now.instant) {
@@ -104,7 +105,7 @@ struct ACLService: Service {
   /// Deletes the expired tokens that were made at least `age` ago, and that this region owns.
   func collect(olderThan age: Interval, _ core: inout ServerCore, _ effects: inout Effects) {
     let now = core.now.wall
-    let ownsGlobal = ACLAuthority.isHere(core)
+    let ownsGlobal = ACLAuthority.isLocalRegion(core)
     let latest = (Interval.nanoseconds(now.unixNanoseconds) - age).nanoseconds
     let accessors = core.replica.state.access.tokens.filter {
       $0.isExpired(at: now) && (ownsGlobal || !$0.isGlobal) && $0.createTime.wall.unixNanoseconds <= latest
@@ -116,8 +117,8 @@ struct ACLService: Service {
 
   /// Keeps the reply to a relayed request if that was a global write which this region does not have yet. Its caller
   /// may use a new token here at once, or rely on a deleted one being refused.
-  mutating func holds(_ reply: RawSpan, to relay: Relay, _ core: borrowing ServerCore) -> Bool {
-    guard let table = relay.method.replicatedTable, core.region.isEstablished, !ACLAuthority.isHere(core),
+  mutating func holdUntilReplicated(_ reply: RawSpan, to relay: Relay, _ core: borrowing ServerCore) -> Bool {
+    guard let table = relay.method.replicatedTable, core.region.isEstablished, !ACLAuthority.isLocalRegion(core),
       relay.region == core.configuration.acl.authoritativeRegion, heldReplies.count < Self.heldRepliesMax,
       let index = try? WriteMeta(decoding: reply).index, !replication.hasApplied(table, through: index, core)
     else { return false }
@@ -165,7 +166,7 @@ struct ACLService: Service {
   mutating func bootstrap(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
-    if core.defers(request, until: [.accessRules], &effects) { return }
+    if core.deferIfWritePending(request, until: [.accessRules], &effects) { return }
     let last = core.replica.state.bootstrapIndex
     // A federated region whose authoritative region is permanently gone becomes authoritative through the same reset.
     if last > 0 || Self.hasLostAuthoritativeRegion(core) {
@@ -199,7 +200,7 @@ struct ACLService: Service {
     guard case .token(let accessor) = request.from.identity, core.replica.state.access.tokens[accessor] != nil else {
       throw RequestError.forbidden(request.from.identity == .anonymous ? .missingToken : .unexplained)
     }
-    if core.defers(request, until: [.token(accessor)], &effects) { return }
+    if core.deferIfWritePending(request, until: [.token(accessor)], &effects) { return }
     var token = OneTimeToken()
     (token.accessorID, token.secretID) = (accessor, try ACLAdmitter.newSecret())
     token.expiresAt = GoTime(WallTime(unixNanoseconds: core.now.wall.unixNanoseconds + oneTimeLife.nanoseconds))
@@ -214,16 +215,16 @@ struct ACLService: Service {
   {
     // A request with the sign-in link of `nomadd init` may have waited for this leader, which has only just proposed
     // the link's token.
-    if core.defers(request, until: [.accessRules], &effects) { return }
+    if core.deferIfWritePending(request, until: [.accessRules], &effects) { return }
     let access = core.replica.state.access
     let now = core.now.wall
     guard let found = access.oneTimeToken(secret: try OneTimeToken(decoding: request.body).secretID),
       found.expiresAt.wall >= now, access.tokens[found.accessorID]?.isExpired(at: now) == false
     else { throw RequestError.forbidden(Denial(reason: "the one-time token is unknown, used or expired")) }
-    if let denial = core.suspension(ofToken: access.tokens[found.accessorID]?.secretID ?? "") {
+    if let denial = core.suspensionDenial(ofToken: access.tokens[found.accessorID]?.secretID ?? "") {
       throw RequestError.forbidden(denial)
     }
-    if core.defers(request, until: [.token(found.accessorID)], &effects) { return }
+    if core.deferIfWritePending(request, until: [.token(found.accessorID)], &effects) { return }
     let entry = MessageType.oneTimeTokenDelete.entry(ACLDeletion<ACLToken>([found.accessorID]))
     core.propose(entry, .access(.exchange(found.accessorID)), request.caller, &effects)
     core.recordChange(to: [.token(found.accessorID)])

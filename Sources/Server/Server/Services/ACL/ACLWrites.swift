@@ -19,7 +19,7 @@ enum ACLWrites<Object: StoredACLObject> {
       guard Set(posted.map(\.isGlobal)).count == 1 else {
         throw RequestError.invalid("cannot upsert mixed global and non-global tokens")
       }
-      if server.core.defers(request, until: subjects(posted.map(\.key)), &effects) { return }
+      if server.core.deferIfWritePending(request, until: subjects(posted.map(\.key)), &effects) { return }
       let table = server.core.replica.state.access[keyPath: Object.path]
       let objects = try posted.enumerated().map { position, object in
         let admitter = ACLAdmitter(server.core, "\(Object.storage.noun) \(position)", newID: effects.random.uuid())
@@ -46,7 +46,7 @@ enum ACLWrites<Object: StoredACLObject> {
       try RequestError.checkSize(request.body.byteCount, of: "the request", limit: entryBytesMax)
       let keys = try ACLDeletion<Object>(decoding: request.body).keys
       guard !keys.isEmpty else { throw RequestError.invalid("must specify as least one \(Object.storage.noun)") }
-      if server.core.defers(request, until: subjects(keys), &effects) { return }
+      if server.core.deferIfWritePending(request, until: subjects(keys), &effects) { return }
       if Object.table == .tokens { try checkDeletion(keys, server.core.replica.state.access.tokens) }
       if let release = Object.storage.firstRelease { try server.core.requireServers(since: release) }
       let entry = Object.storage.delete.entry(ACLDeletion<Object>(keys))
@@ -101,7 +101,9 @@ enum ACLAnswer: Hashable, Sendable {
 }
 
 extension ProposalAnswer {
-  static func access(_ answer: ACLAnswer) -> ProposalAnswer { .made { answer.reply($1.access, index: $0.index) } }
+  static func access(_ answer: ACLAnswer) -> ProposalAnswer {
+    .computedReply { answer.reply($1.access, index: $0.index) }
+  }
 }
 
 extension MessageType {

@@ -25,7 +25,7 @@ struct Lookups {
 
   private var answers: [Lookup: (answer: Lookup.Answer, at: Instant)] = [:]
   /// In the order of their start; the first ones are running.
-  private var lines: [(lookup: Lookup, requests: [RequestTable.Kept])] = []
+  private var lines: [(lookup: Lookup, requests: [RequestTable.RetainedRequest])] = []
 
   /// An answer that is at most `age` old. If there is none, the request is kept and served again when it has come.
   mutating func answer(
@@ -48,7 +48,9 @@ struct Lookups {
   }
 
   /// Returns the requests to serve again.
-  mutating func finish(_ lookup: Lookup, _ answer: Lookup.Answer, _ core: inout ServerCore) -> [RequestTable.Kept] {
+  mutating func finish(_ lookup: Lookup, _ answer: Lookup.Answer, _ core: inout ServerCore) -> [RequestTable
+    .RetainedRequest]
+  {
     let now = core.now.instant
     answers = answers.filter { now <= $0.value.at + Self.lifeMax }
     answers[lookup] = (answer, now)

@@ -33,7 +33,7 @@ struct AlertService: Service {
 
   func deadline(_ core: borrowing ServerCore) -> Instant? { core.configuration.alertReceiver == nil ? nil : checkDue }
 
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.configuration.alertReceiver != nil else { return }
     leadershipLost(&core, &effects)
     var announced: [Alert] = []
@@ -65,11 +65,11 @@ struct AlertService: Service {
     core.offLoop("alerts") {
       scan.report().diagnostics.map { Alert($0) }
     } then: { [generation] server, problems, _ in
-      server.alerts.surveyed(problems, generation: generation, &server.core)
+      server.alerts.healthScanFinished(problems, generation: generation, &server.core)
     }
   }
 
-  private mutating func surveyed(_ problems: [Alert], generation: Int, _ core: inout ServerCore) {
+  private mutating func healthScanFinished(_ problems: [Alert], generation: Int, _ core: inout ServerCore) {
     isScanning = false
     guard generation == self.generation, let news = region?.handleProblems(problems, at: core.now.instant) else {
       return
@@ -83,7 +83,7 @@ struct AlertService: Service {
     var problem: Alert?
     if core.region.raft.leader == nil {
       let cluster = core.region.cluster
-      if !machine.announced.isEmpty || Self.speaks(for: cluster, core) { problem = Alert(outageOf: cluster) }
+      if !machine.announced.isEmpty || Self.isOutageAnnouncer(for: cluster, core) { problem = Alert(outageOf: cluster) }
     }
     let news = machine.handleProblems(problem.map { [$0] } ?? [], at: now)
     outage = machine
@@ -92,7 +92,7 @@ struct AlertService: Service {
 
   /// Whether this server announces an outage: of the servers that reach each other, the first by name does. Gossip
   /// alone would take most of a minute to notice a dead server.
-  private static func speaks(for cluster: Overview.Cluster, _ core: borrowing ServerCore) -> Bool {
+  private static func isOutageAnnouncer(for cluster: Overview.Cluster, _ core: borrowing ServerCore) -> Bool {
     let own = core.configuration.region.gossipName
     let reachable = cluster.servers.filter(\.isReachable).map(\.address)
     return !core.region.directory.localAlive.contains {
@@ -134,7 +134,7 @@ struct AlertService: Service {
     }
   }
 
-  /// Stores the announced alerts in the variable. Does nothing until the root key that `takeOver` has requested exists.
+  /// Stores the announced alerts in the variable. Does nothing until the root key that `didBecomeLeader` has requested exists.
   private mutating func record(_ core: inout ServerCore, _ effects: inout Effects) {
     guard needsRecording, let announced = region?.announced, !core.replica.state.lacksRootKey else { return }
     needsRecording = false

@@ -21,7 +21,7 @@ struct HealthLedger: Sendable {
     let revision: Revision
     /// Nil until the job has been scanned.
     var scannedAt: WallTime?
-    var steadyFor: Interval?
+    var unchangedFor: Interval?
     var parent: JobKey?
     var dependsOnNodes = false
     var problems: [Metrics.Labels] = []
@@ -30,9 +30,9 @@ struct HealthLedger: Sendable {
     /// The drivers that the job's live and failed allocations may need.
     var drivers: [String] = []
 
-    func holds(at now: WallTime) -> Bool {
+    func isStillValid(at now: WallTime) -> Bool {
       guard let scannedAt, scannedAt <= now else { return false }
-      return steadyFor.map { now - scannedAt < $0 } ?? true
+      return unchangedFor.map { now - scannedAt < $0 } ?? true
     }
   }
 
@@ -52,7 +52,9 @@ struct HealthLedger: Sendable {
   mutating func update(from state: StateStore, zones: TimeZones, at now: WallTime) -> Int {
     let haveNodesChanged = updateNodes(from: state)
     var pending = alignJobs(with: state)
-    for job in jobs where !job.holds(at: now) || (haveNodesChanged && job.dependsOnNodes) { pending.append(job.key) }
+    for job in jobs where !job.isStillValid(at: now) || (haveNodesChanged && job.dependsOnNodes) {
+      pending.append(job.key)
+    }
     // A parent job's diagnostics depend on its child jobs, and a child's on whether its parent exists.
     var due: Set<JobKey> = []
     while let key = pending.popLast() {
@@ -148,7 +150,7 @@ struct HealthLedger: Sendable {
       guard let position = position(of: health.job) else { continue }
       jobs[position].problems = health.report.diagnostics.map(\.labels)
       jobs[position].runs = health.report.runs.first
-      jobs[position].steadyFor = health.steadyFor
+      jobs[position].unchangedFor = health.unchangedFor
     }
   }
 }

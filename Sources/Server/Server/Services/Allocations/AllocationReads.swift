@@ -78,7 +78,7 @@ enum AllocationReads {
       return true
     }
     var reading = PreparedRead(topic: .allocationList, index: max(1, found.map(\.modifyIndex).max() ?? 0)) {
-      Delivery.reply(sent[...], $0, query.state)
+      UnsignedReply.reply(sent[...], $0, query.state)
     }
     if sent.contains(where: \.awaitsSignatures) { reading.unsigned = sent }
     return reading

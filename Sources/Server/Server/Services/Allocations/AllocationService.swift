@@ -20,7 +20,7 @@ enum AllocationService {
       throw RequestError.invalid("an allocation is reported twice in one request")
     }
     let subjects = message.allocations.map { PendingWrites.Subject.report($0.id) }
-    if core.defers(request, until: subjects, &effects) { return }
+    if core.deferIfWritePending(request, until: subjects, &effects) { return }
     let now = core.now.wall
     let state = core.replica.state
     var reports: [Allocation] = []
@@ -52,7 +52,7 @@ enum AllocationService {
       else { continue }
       evaluations[old.jobKey] = EvaluationCauses.evaluation(of: owner, trigger, at: now, using: &effects.random)
     }
-    remind(of: unaware, &core, &effects)
+    forceRefetch(of: unaware, &core, &effects)
     guard !reports.isEmpty else {
       let index = state.lastIndex
       return core.respond(caller, &effects) { WriteMeta(index: index).pack(into: &$0) }
@@ -65,7 +65,7 @@ enum AllocationService {
 
   /// Makes a client refetch terminal allocations that it still runs, so that it stops them. The client may have
   /// restarted them after a backup was restored, while its report of their terminal status was still in flight.
-  private static func remind(of ended: [AllocationID], _ core: inout ServerCore, _ effects: inout Effects) {
+  private static func forceRefetch(of ended: [AllocationID], _ core: inout ServerCore, _ effects: inout Effects) {
     guard let first = ended.first else { return }
     effects.log.logSparingly(
       .warn, "nomad", "a node reports an allocation as running after its end; the node is told to stop it",

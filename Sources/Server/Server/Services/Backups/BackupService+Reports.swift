@@ -37,12 +37,12 @@ struct BackupPeers {
         server, answer, _ in
         // A server of an earlier version refuses the method, and keeps no backups.
         guard case .reply(let bytes) = answer, let report = try? BackupReport(decoding: bytes.bytes) else { return }
-        server.core.backupReports.note(report, of: other.gossipName, at: server.core.now.instant)
+        server.core.backupReports.storeReport(report, of: other.gossipName, at: server.core.now.instant)
       }
     }
     told = Set(others.map(\.gossipName))
     core.backupReports.keep(only: told)
-    core.backupReports.note(own, of: name, at: core.now.instant)
+    core.backupReports.storeReport(own, of: name, at: core.now.instant)
     return isRefresh
   }
 }
@@ -76,7 +76,7 @@ extension BackupService {
     else { throw RequestError.refused("only servers of the region may ask this") }
     let theirs: BackupReport = try request.decoded()
     if let sender = core.server(named: theirs.server) {
-      core.backupReports.note(theirs, of: sender.gossipName, at: core.now.instant)
+      core.backupReports.storeReport(theirs, of: sender.gossipName, at: core.now.instant)
     }
     core.respond(request.caller, &effects, with: report(core))
   }

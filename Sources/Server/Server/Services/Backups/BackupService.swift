@@ -56,7 +56,7 @@ struct BackupService: Service {
   private static let startDelay = Interval.seconds(1)
   /// The first backup of a cluster waits for the first leader's own entries, such as the management token.
   private static let firstDelay = Interval.seconds(15)
-  private static let leaderPatience = Interval.seconds(10)
+  private static let leaderCallTimeout = Interval.seconds(10)
   private static let catchUpPatience = Interval.seconds(30)
   private static let retryDelayMin = Interval.seconds(15)
   private static let retryDelayMax = Interval.hours(1)
@@ -96,7 +96,7 @@ struct BackupService: Service {
     }
     guard Self.cluster(core) != nil else { throw .refused("No cluster leader") }
     guard waiting.count < Self.callersMax else { throw .refused("too many callers wait for a backup; try again") }
-    waiting.append((request.caller, core.now.instant + Self.leaderPatience))
+    waiting.append((request.caller, core.now.instant + Self.leaderCallTimeout))
     if case .resting = stage { stage = .resting(until: core.now.instant) }
   }
 
@@ -111,10 +111,10 @@ struct BackupService: Service {
     guard let series, series.cluster == Self.cluster(core) else { return findNewest(&core, &effects) }
     if !waiting.isEmpty || isAuthorityReplaced || core.isDue(backupDue) { return askLeader(&core, &effects) }
     if needsCopy(core), core.isDue(copyDue) { return copyElsewhere(&core) }
-    rest(core)
+    scheduleNextStep(core)
   }
 
-  private mutating func rest(_ core: borrowing ServerCore) {
+  private mutating func scheduleNextStep(_ core: borrowing ServerCore) {
     let next = needsCopy(core) ? min(backupDue, copyDue) : backupDue
     stage = .resting(until: waiting.isEmpty && !isAuthorityReplaced ? next : core.now.instant)
     peers.announceChange(at: core.now.instant)
@@ -140,18 +140,18 @@ struct BackupService: Service {
     let found = BackupSeries(region: own.name, server: own.serverName, cluster: cluster, in: store)
     // A directory that hangs gives no answer, and its backups must become overdue all the same.
     if oldAt == .distantFuture {
-      oldAt = core.now.instant + Self.firstDelay + Self.grace(core)
+      oldAt = core.now.instant + Self.firstDelay + Self.overdueGracePeriod(core)
       peers.announceChange(at: core.now.instant)
     }
     stage = .busy
     core.offLoop("backup") {
       Result { try found.newest() }
     } then: { server, result, effects in
-      server.backups.adopt(found, result, &server.core, &effects)
+      server.backups.existingBackupsListed(found, result, &server.core, &effects)
     }
   }
 
-  private mutating func adopt(
+  private mutating func existingBackupsListed(
     _ found: BackupSeries, _ result: Result<(member: BackupSeries.Member?, damaged: [String]), any Error>,
     _ core: inout ServerCore, _ effects: inout Effects
   ) {
@@ -160,8 +160,8 @@ struct BackupService: Service {
     series = found
     newest = nil
     backupDue = now + min(interval, Self.firstDelay)
-    oldAt = backupDue + Self.grace(core)
-    defer { rest(core) }
+    oldAt = backupDue + Self.overdueGracePeriod(core)
+    defer { scheduleNextStep(core) }
     switch result {
     case .failure(let error): writeFailure = recordFailure(error, &effects)
     case .success(let (member, damaged)):
@@ -170,20 +170,20 @@ struct BackupService: Service {
       let age = Interval.seconds(core.now.wall.unixSeconds) - .seconds(member.manifest.unixSeconds)
       // A backup from the future means that the clock was or is wrong, so its age is unknown.
       if age < .zero { return }
-      note(member, takenAt: now - age, core)
+      setNewestBackup(member, takenAt: now - age, core)
       if member.hasFormerAuthority { backupDue = min(backupDue, now + Self.firstDelay) }
     }
   }
 
-  private mutating func note(_ member: BackupSeries.Member, takenAt: Instant, _ core: borrowing ServerCore) {
+  private mutating func setNewestBackup(_ member: BackupSeries.Member, takenAt: Instant, _ core: borrowing ServerCore) {
     newest = Newest(member: member, takenAt: takenAt)
     backupDue = takenAt + core.configuration.backup.interval
     copyDue = .start
-    oldAt = backupDue + Self.grace(core)
+    oldAt = backupDue + Self.overdueGracePeriod(core)
   }
 
   /// How long a backup may be overdue. A large one takes minutes.
-  private static func grace(_ core: borrowing ServerCore) -> Interval {
+  private static func overdueGracePeriod(_ core: borrowing ServerCore) -> Interval {
     min(max(core.configuration.backup.interval, .seconds(10)), .minutes(30))
   }
 
@@ -230,7 +230,7 @@ struct BackupService: Service {
     case .here where core.isConfirmedLeader(since: nil): write(&core, &effects)
     case .here, .notReady, .nobody: postpone("there is no leader", &core, &effects)
     case .leader(let address):
-      ask(.statusLeader, at: address, &core, &effects) { service, reply, core, effects in
+      callLeader(.statusLeader, at: address, &core, &effects) { service, reply, core, effects in
         guard let leader = SocketAddress(try String(decoding: reply.bytes)) else { throw WireError.malformed }
         service.askForLastIndex(at: leader, &core, &effects)
       }
@@ -238,20 +238,20 @@ struct BackupService: Service {
   }
 
   private mutating func askForLastIndex(at leader: SocketAddress, _ core: inout ServerCore, _ effects: inout Effects) {
-    ask(.statusRaftStats, at: leader, &core, &effects) { service, reply, core, effects in
+    callLeader(.statusRaftStats, at: leader, &core, &effects) { service, reply, core, effects in
       let last = try reply.bytes.field("LastIndex", or: UInt64.max)
       service.stage = .catchingUp(to: LogIndex(last), until: core.now.instant + Self.catchUpPatience)
       service.applied(through: core.replica.appliedIndex, &core, &effects)
     }
   }
 
-  private mutating func ask(
+  private mutating func callLeader(
     _ method: RPCMethod, at address: SocketAddress, _ core: inout ServerCore, _ effects: inout Effects,
     then proceed: @escaping @Sendable (inout BackupService, [UInt8], inout ServerCore, inout Effects) throws -> Void
   ) {
     stage = .busy
     let request = QueryOptions(region: core.configuration.region.name).packed
-    core.call(method, to: address, within: Self.leaderPatience, request, &effects) { server, answer, effects in
+    core.call(method, to: address, within: Self.leaderCallTimeout, request, &effects) { server, answer, effects in
       switch answer {
       case .reply(let reply):
         do { try proceed(&server.backups, reply, &server.core, &effects) } catch {
@@ -323,7 +323,7 @@ struct BackupService: Service {
       backupDue = core.now.instant + retryDelay(core)
       finish(failure: writeFailure.map { "no backup was made: " + $0 }, &core, &effects)
     case .success(let written):
-      note(written.member, takenAt: began, core)
+      setNewestBackup(written.member, takenAt: began, core)
       // A backup that takes longer than the interval must not keep a thread busy all the time.
       backupDue = max(backupDue, core.now.instant + (core.now.instant - began))
       writeFailure = nil
@@ -336,7 +336,7 @@ struct BackupService: Service {
   }
 
   private mutating func copyElsewhere(_ core: inout ServerCore) {
-    guard let series, let name = newest?.member.name else { return rest(core) }
+    guard let series, let name = newest?.member.name else { return scheduleNextStep(core) }
     stage = .busy
     peers.announceChange(at: core.now.instant)
     core.offLoop("backup") {
@@ -366,7 +366,7 @@ struct BackupService: Service {
       if let failure { core.fail(caller, failure, &effects) } else { core.respond(caller, &effects, with: reply) }
     }
     served = []
-    rest(core)
+    scheduleNextStep(core)
   }
 
   private mutating func recordFailure(_ error: any Error, _ effects: inout Effects) -> String {

@@ -83,7 +83,7 @@ enum DeploymentService {
     guard let deployment = DeploymentID(order.id).flatMap(state.deployment) else {
       throw JobRejection("deployment not found")
     }
-    if core.defers(request, until: [.job(deployment.jobKey)], &effects) { return }
+    if core.deferIfWritePending(request, until: [.job(deployment.jobKey)], &effects) { return }
     if deployment.status.isFinal { throw JobRejection("can't \(verb) terminal deployment") }
     var change = DeploymentChange(deployment.id)
     change.time = GoTime(now)

@@ -19,13 +19,13 @@ struct DraftQueue {
     let result: Result<JobAdmitter.Result, any Error>
   }
 
-  /// In `RequestTable.Kept.weight`, about KiB.
+  /// In `RequestTable.RetainedRequest.weight`, about KiB.
   private static let weightMax = 64 << 10
 
   private var isBusy = false
   /// The outcome of a large job's admission, set only while that job's request is served again.
   private var finished: Box<Outcome>?
-  private var waiting = FairQueue<IPAddress, RequestTable.Kept>(capacity: weightMax)
+  private var waiting = FairQueue<IPAddress, RequestTable.RetainedRequest>(capacity: weightMax)
 
   /// The result of `step`, decided from the current state. Nil if that takes time: the request is then served again
   /// later, or has been refused.
@@ -38,8 +38,8 @@ struct DraftQueue {
   ) throws -> JobAdmitter.Result? {
     let state = core.replica.state
     if let outcome = finished.take()?.value {
-      if core.defers(request, until: outcome.subjects, &effects) { return nil }
-      if outcome.admitter.agrees(with: state, about: outcome.subjects) { return try outcome.result.get() }
+      if core.deferIfWritePending(request, until: outcome.subjects, &effects) { return nil }
+      if outcome.admitter.isConsistent(with: state, about: outcome.subjects) { return try outcome.result.get() }
       return try wait(core.keep(request.received, until: core.now.instant))
     }
     var admitter = JobAdmitter(core, &effects)
@@ -48,7 +48,7 @@ struct DraftQueue {
     if !Self.isLarge(request.body) {
       let body = try JobRequest<Body>(request.body)
       let subjects = body.subjects(in: state)
-      if core.defers(request, until: subjects, &effects) { return nil }
+      if core.deferIfWritePending(request, until: subjects, &effects) { return nil }
       if !Self.hasLargeJob(subjects, in: state) { return try step(&admitter, body) }
     }
     let kept = core.keep(request.received, until: core.now.instant)
@@ -57,7 +57,7 @@ struct DraftQueue {
     core.offLoop("draft", { [admitter] in Self.carryOut(step, kept.body, admitter) }) { server, outcome, effects in
       // The request passes the router again, because leadership may have moved.
       var kept = kept
-      kept.until = server.core.now.instant + ServerCore.leaderHold
+      kept.until = server.core.now.instant + ServerCore.rpcHoldTimeout
       server.jobs.drafts.finished = Box(outcome)
       server.serve(kept, &effects)
       server.jobs.drafts.finished = nil
@@ -78,7 +78,7 @@ struct DraftQueue {
     return Outcome(admitter: admitter, subjects: subjects, result: result)
   }
 
-  private mutating func wait(_ request: RequestTable.Kept) throws(JobRejection) -> JobAdmitter.Result? {
+  private mutating func wait(_ request: RequestTable.RetainedRequest) throws(JobRejection) -> JobAdmitter.Result? {
     if waiting.append(request, bytes: request.weight, to: request.host.network) { return nil }
     throw JobRejection("too many large jobs are waiting to be checked; try again", status: 429)
   }

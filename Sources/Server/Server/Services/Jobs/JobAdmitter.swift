@@ -52,7 +52,7 @@ struct JobAdmitter: Sendable {
 
   /// Whether the records that admission may have read for these subjects are the same in `current` as in this
   /// admitter's copy of the state.
-  func agrees(with current: StateStore, about subjects: [PendingWrites.Subject]) -> Bool {
+  func isConsistent(with current: StateStore, about subjects: [PendingWrites.Subject]) -> Bool {
     SchedulerSettings(current.scheduler).allowsMemoryOversubscription == admission.settings.allowsMemoryOversubscription
       && subjects.allSatisfy { subject in
         switch subject {
@@ -102,7 +102,7 @@ struct JobAdmitter: Sendable {
 
   func validate(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
     guard let posted = request.job else { throw JobRejection("missing job for validation") }
-    let (_, errors, warnings) = try judge(posted, of: request)
+    let (_, errors, warnings) = try canonicalizeAndValidate(posted, of: request)
     return .validationResult(errors: errors, warnings: warnings)
   }
 
@@ -117,7 +117,7 @@ struct JobAdmitter: Sendable {
     reverted.version = number
     // Validate again: the job's namespace or pool may be gone, or a limit lowered. A dispatched job is exempt, since it
     // could never be submitted as it is.
-    let (_, errors, warnings) = try judge(reverted, isMerged: true)
+    let (_, errors, warnings) = try canonicalizeAndValidate(reverted, isMerged: true)
     if !errors.isEmpty, state.job(request.key)?.isDispatched != true { throw JobRejection(RequestError.list(errors)) }
     var draft = try draft(reverted, isCopy: true)
     draft.warnings = warnings
@@ -204,7 +204,7 @@ struct JobAdmitter: Sendable {
     JobDefinition, stored: JobDefinition?, warnings: String
   ) {
     guard let posted = request.job else { throw JobRejection(missing) }
-    var (job, errors, warnings) = try judge(posted, of: request)
+    var (job, errors, warnings) = try canonicalizeAndValidate(posted, of: request)
     if !errors.isEmpty { throw JobRejection(RequestError.list(errors)) }
     if request.overridesPolicies { try submitter?.requireOverride(in: job.namespace) }
     let stored = state.job(job.key)?.definition
@@ -220,14 +220,14 @@ struct JobAdmitter: Sendable {
   }
 
   /// A nomadd agent has looked for unused keys before it merged the job. Nomad's agents and other callers have not.
-  private func judge(
+  private func canonicalizeAndValidate(
     _ posted: JobDefinition, of request: JobRegisterRequest
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
     let unused = request.isMerged ? request.unusedKeyWarnings : UnusedKeys(in: posted).sentences
-    return try judge(posted, isMerged: request.isMerged, adding: unused)
+    return try canonicalizeAndValidate(posted, isMerged: request.isMerged, adding: unused)
   }
 
-  private func judge(
+  private func canonicalizeAndValidate(
     _ given: JobDefinition, isMerged: Bool, adding warnings: [String] = []
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
     var job = admission.admitted(given, isMerged: isMerged)

@@ -52,7 +52,7 @@ struct JobRemoval: Sendable {
   /// Marks the allocations in batches to skip their shutdown delay. The entry that stops the job would otherwise update
   /// all of them at once.
   private func markAllocations(for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects) {
-    var marks = AllocationMarks(job: key) { !$0.clientStatus.hasEnded }
+    var marks = DesiredTransitionWriter(job: key) { !$0.clientStatus.hasEnded }
     var rest = self
     marks.transition.skipsShutdownDelay = true
     rest.request.skipsShutdownDelay = false

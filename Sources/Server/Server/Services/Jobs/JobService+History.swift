@@ -13,7 +13,7 @@ extension JobService {
     throws
   {
     let caller = request.caller
-    guard let request = try settled(request, as: JobVersionRequest.self, &core, &effects) else { return }
+    guard let request = try decodeUnlessDeferred(request, as: JobVersionRequest.self, &core, &effects) else { return }
     let key = request.key
     let version = request.body.version
     guard core.replica.state.versions(of: key).contains(where: { $0.version == version }) else {

@@ -35,21 +35,23 @@ struct JobService {
   static func deregister(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
-    guard let wanted = try settled(request, as: JobDeregisterRequest.self, &core, &effects) else { return }
+    guard let wanted = try decodeUnlessDeferred(request, as: JobDeregisterRequest.self, &core, &effects) else { return }
     if wanted.body.purges {
       try request.from.require(.namespace([.submitJob, .purgeJob]), on: .init(namespace: wanted.key.namespace))
     }
     let removal = JobRemoval(key: wanted.key, request: wanted.body, author: core.author(request.from))
-    if removal.takesTurns(in: core.replica.state), core.defers(request, until: [.purge], &effects) { return }
+    if removal.takesTurns(in: core.replica.state), core.deferIfWritePending(request, until: [.purge], &effects) {
+      return
+    }
     removal.proceed(for: request.caller, &core, &effects)
   }
 
   /// A request about a stored job; nil while a change to that job is pending.
-  static func settled<Body>(
+  static func decodeUnlessDeferred<Body>(
     _ request: borrowing AuthorizedRequest, as _: Body.Type, _ core: inout ServerCore, _ effects: inout Effects
   ) throws -> JobRequest<Body>? {
     let wanted = try JobRequest<Body>(request.body)
-    return core.defers(request, until: wanted.subjects(in: core.replica.state), &effects) ? nil : wanted
+    return core.deferIfWritePending(request, until: wanted.subjects(in: core.replica.state), &effects) ? nil : wanted
   }
 
   // MARK: Registration
@@ -129,13 +131,13 @@ struct JobService {
     throws
   {
     let caller = request.caller
-    guard let request = try settled(request, as: JobEvaluateRequest.self, &core, &effects) else { return }
+    guard let request = try decodeUnlessDeferred(request, as: JobEvaluateRequest.self, &core, &effects) else { return }
     guard let job = core.replica.state.job(request.key) else { throw JobRejection("job not found") }
     if job.isPeriodic { throw JobRejection("can't evaluate periodic job") }
     if job.isParent { throw JobRejection("can't evaluate parameterized job") }
     let created = EvaluationCauses.evaluation(of: job, Trigger.jobRegister, at: core.now.wall, using: &effects.random)
     let answer = JobRegistrationReply(created.id, jobModifyIndex: job.jobModifyIndex)
-    var marks = AllocationMarks(job: job.key) { $0.clientStatus == .failed && $0.nextAllocation == nil }
+    var marks = DesiredTransitionWriter(job: job.key) { $0.clientStatus == .failed && $0.nextAllocation == nil }
     marks.transition.forcesReschedule = true
     if request.body.forcesReschedule { marks.rest = core.replica.state.allocationIDs(of: job.key, limit: .max)[...] }
     marks.write(last: [created], answer: .reply(answer), for: caller, &core, &effects)
@@ -144,7 +146,7 @@ struct JobService {
   mutating func scale(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
   {
     try request.from.requireOpenScheduler(core.replica.state)
-    guard let asked = try Self.settled(request, as: ScalingRequest.self, &core, &effects) else { return }
+    guard let asked = try Self.decodeUnlessDeferred(request, as: ScalingRequest.self, &core, &effects) else { return }
     guard let job = core.replica.state.job(asked.key) else {
       throw JobRejection("job \"\(asked.key.id)\" not found", status: 404)
     }
@@ -186,7 +188,7 @@ struct JobService {
     throws
   {
     try request.from.requireOpenScheduler(core.replica.state)
-    guard let asked = try Self.settled(request, as: DispatchRequest.self, &core, &effects) else { return }
+    guard let asked = try Self.decodeUnlessDeferred(request, as: DispatchRequest.self, &core, &effects) else { return }
     let token = asked.body.idempotencyToken
     if !token.isEmpty, core.replica.state.job(asked.key) != nil,
       let child = core.replica.state.children(of: asked.key).first(where: { $0.idempotencyToken == token })

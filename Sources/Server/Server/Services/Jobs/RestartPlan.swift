@@ -30,7 +30,9 @@ struct RestartPlan: Record, Sendable {
   /// Nil if the job can be restarted now.
   static func refusal(of key: JobKey, in state: StateStore) -> String? {
     guard let job = state.job(key), !job.isStopped else { return "The job is stopped." }
-    if job.type.ends { return "Only service and system jobs have a rolling restart. Restart this one in place." }
+    if job.type.runsToCompletion {
+      return "Only service and system jobs have a rolling restart. Restart this one in place."
+    }
     let groups = job.groups.filter { $0.count > 0 }
     if groups.isEmpty { return "The job has no instances." }
     if let group = groups.first(where: { ($0.update?.maxParallel ?? 0) <= 0 }) {

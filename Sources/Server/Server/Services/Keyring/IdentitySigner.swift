@@ -48,7 +48,7 @@ struct IdentitySigner: Sendable {
 
   /// A token with which new nodes may register.
   func token(for introduction: NodeIntroduction, region: String, using random: inout RandomSource) throws -> String {
-    var claims = common(
+    var claims = commonClaims(
       subject: ["node-introduction", region, introduction.pool, introduction.name, "default"],
       audience: ["nomadproject.io"], lifetime: introduction.lifetime, &random)
     claims.claim("nomad_node_pool", introduction.pool)
@@ -60,7 +60,7 @@ struct IdentitySigner: Sendable {
   func identity(of node: Node, region: String, using random: inout RandomSource) throws -> String {
     let pool = node.nodePool.isEmpty ? "default" : node.nodePool
     let lifetime = state.nodePool(pool)?.identityLifetime ?? .zero
-    var claims = common(
+    var claims = commonClaims(
       subject: ["node", region, pool, "\(node.id)", "default"], audience: ["nomadproject.io"],
       lifetime: lifetime > .zero ? lifetime : NodePool.defaultIdentityLifetime, &random)
     claims.claim("nomad_node_id", "\(node.id)")
@@ -126,7 +126,7 @@ struct IdentitySigner: Sendable {
     let variables: [String: String?] = [
       "job.region": job.region, "job.namespace": key.namespace, "job.id": key.id, "job.node_pool": job.nodePool,
       "group.name": allocation.groupName, "task.name": task.name, "alloc.id": "\(allocation.id)",
-      "node.id": node?.spelledID, "node.datacenter": node?.datacenter, "node.pool": node?.nodePool,
+      "node.id": node?.idAsRegistered, "node.datacenter": node?.datacenter, "node.pool": node?.nodePool,
       "node.class": node?.nodeClass, "vault.cluster": task.vault?.cluster, "vault.namespace": task.vault?.namespace,
       "vault.role": task.vault?.role,
     ]
@@ -150,7 +150,7 @@ struct IdentitySigner: Sendable {
     _ identity: IdentityBlock, of workload: String, in allocation: Allocation, _ job: Job, _ random: inout RandomSource
   ) -> JSONObject {
     let key = job.parentKey ?? allocation.jobKey
-    var claims = common(
+    var claims = commonClaims(
       subject: [job.region, key.namespace, key.id, allocation.groupName, workload, identity.name],
       audience: identity.audience, lifetime: identity.lifetime, &random)
     claims.claim("nomad_namespace", key.namespace)
@@ -159,7 +159,7 @@ struct IdentitySigner: Sendable {
     return claims
   }
 
-  private func common(
+  private func commonClaims(
     subject: [String], audience: [String], lifetime: Interval, _ random: inout RandomSource
   ) -> JSONObject {
     var claims: JSONObject = ["iat": .integer(now.unixSeconds), "nbf": .integer(now.unixSeconds)]

@@ -28,7 +28,7 @@ public struct KeyWork: Sendable {
   }
 
   let tasks: [Task]
-  let deliveries: [Delivery]
+  let deliveries: [UnsignedReply]
   let signer: IdentitySigner
   let region: String
   let seed: UInt64
@@ -36,7 +36,9 @@ public struct KeyWork: Sendable {
   /// Does the tasks in order on the calling thread. Failures are part of the outcome.
   public func carryOut() -> Outcome {
     var random = RandomSource(seed: seed)
-    let replies = zip(Delivery.replies(to: deliveries, signer), deliveries).map { Outcome.Item.reply($0, $1.caller) }
+    let replies = zip(UnsignedReply.replies(to: deliveries, signer), deliveries).map {
+      Outcome.Item.reply($0, $1.caller)
+    }
     return Outcome(items: tasks.map { carryOut($0, &random) } + replies)
   }
 

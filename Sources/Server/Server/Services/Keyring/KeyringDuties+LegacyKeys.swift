@@ -6,7 +6,7 @@ import Wire
 import Workload
 
 /// The secrets of legacy root keys that this server has fetched, but that are not in its state.
-struct KeyCopies {
+struct FetchedLegacyKeys {
   fileprivate var keys: [String: RootKey] = [:]
   fileprivate var deadline = Instant.start
   /// Fetch attempts since the last time that no key was missing.

@@ -12,7 +12,7 @@ struct KeyringRequests {
   fileprivate static let waitingCountMax = 4096
 
   fileprivate var tasks: [KeyWork.Task] = []
-  var deliveries = DeliveryQueue()
+  var deliveries = UnsignedReplyQueue()
   fileprivate var wantsFirstKey = false
   /// A key that plans may need for signing is about to be stored.
   fileprivate(set) var awaitsKey = false
@@ -50,7 +50,7 @@ struct KeyringDuties: Service {
   /// The number of running batches.
   private var running = 0
   private var awaitsFirstKey = false
-  private var held: [RequestTable.Kept] = []
+  private var held: [RequestTable.RetainedRequest] = []
   private var seenIndex: UInt64 = 0
   /// When to continue with a rotation.
   var deadline: Instant?
@@ -58,7 +58,7 @@ struct KeyringDuties: Service {
   var misdatedKeys: [String: Instant] = [:]
   /// When this server last requested the key of a regular rotation.
   var nextKeyRequestedAt: Instant?
-  var copies = KeyCopies()
+  var copies = FetchedLegacyKeys()
 
   /// Finding the primes of an RSA key takes a random time, which on a busy host exceeds that of an election.
   private static let firstKeyHold = Interval.seconds(30)
@@ -95,10 +95,12 @@ struct KeyringDuties: Service {
     if core.isDue(legacyKeysDeadline(core)) { copyLegacyKeys(&core, &effects) }
   }
 
-  mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) { follow(&core) }
-  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) { follow(&core) }
+  mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) {
+    observeRootKeys(&core)
+  }
+  mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) { observeRootKeys(&core) }
 
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     seenIndex = 0
     copyLegacyKeys(&core, &effects)
     let state = core.replica.state
@@ -108,7 +110,7 @@ struct KeyringDuties: Service {
     if core.configuration.issuesNodeIdentities { core.keyringRequests.wantKey(in: state) }
   }
 
-  private mutating func follow(_ core: inout ServerCore) {
+  private mutating func observeRootKeys(_ core: inout ServerCore) {
     defer { publish(&core) }
     let index = core.replica.state.index(ofCatalog: .rootKeys)
     if index > 1, index != seenIndex {
@@ -118,7 +120,7 @@ struct KeyringDuties: Service {
     if awaitsFirstKey, !core.replica.state.lacksRootKey || !core.region.isEstablished { core.resume(stopAwaitingKey()) }
   }
 
-  private mutating func stopAwaitingKey() -> [RequestTable.Kept] {
+  private mutating func stopAwaitingKey() -> [RequestTable.RetainedRequest] {
     defer {
       awaitsFirstKey = false
       held = []
@@ -129,7 +131,7 @@ struct KeyringDuties: Service {
   // MARK: Work off the loop
 
   /// Starts the next batch of key work. Returns false if none was started.
-  mutating func takeOrders(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+  mutating func startQueuedWork(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
     if core.keyringRequests.wantsFirstKey {
       core.keyringRequests.wantsFirstKey = false
       do throws(RequestError) { try requestFirstKey(&core) } catch {

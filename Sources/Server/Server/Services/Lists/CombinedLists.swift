@@ -117,7 +117,8 @@ struct CombinedLists {
       field.derived("GroupCountSum", job.groups.reduce(0) { $0 &+ Int64($1.count) })
       field.derived("ID", job.key.id)
       field.derived("IsPack", job.meta["pack.name"] != nil)
-      field.derived("LatestDeployment", query.state.latestDeployment(of: job.key).map(Self.brief(ofDeployment:)))
+      field.derived(
+        "LatestDeployment", query.state.latestDeployment(of: job.key).map(Self.deploymentSummary(ofDeployment:)))
       field.derived("ModifyIndex", job.modifyIndex)
       field.derived("Name", job.name)
       field.derived("Namespace", job.key.namespace)
@@ -148,7 +149,7 @@ struct CombinedLists {
     }
   }
 
-  private static func brief(ofDeployment deployment: Deployment) -> EncodedFields {
+  private static func deploymentSummary(ofDeployment deployment: Deployment) -> EncodedFields {
     let isRunning = deployment.status == .running
     let isAutomatic = deployment.groups.allSatisfy { $0.value.autoPromote || $0.value.desiredCanaries == 0 }
     return EncodedFields { field in

@@ -131,20 +131,22 @@ struct FilterParser {
   }
 
   mutating func take(_ text: String) -> Bool {
-    guard input[offset...].starts(with: text.utf8) else { return miss(text == "\"" ? #""\"""# : "\"\(text)\"") }
+    guard input[offset...].starts(with: text.utf8) else {
+      return recordExpected(text == "\"" ? #""\"""# : "\"\(text)\"")
+    }
     offset += text.utf8.count
     return true
   }
 
   mutating func take(_ name: String, where isWanted: (UInt8) -> Bool) -> Bool {
-    guard offset < input.count, isWanted(input[offset]) else { return miss(name) }
+    guard offset < input.count, isWanted(input[offset]) else { return recordExpected(name) }
     offset += 1
     return true
   }
 
   // MARK: Errors
 
-  private mutating func miss(_ name: String) -> Bool {
+  private mutating func recordExpected(_ name: String) -> Bool {
     if offset > farthest {
       farthest = offset
       expected = []

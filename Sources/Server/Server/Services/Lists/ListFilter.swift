@@ -40,18 +40,18 @@ struct ListFilter {
     listBytes += size
     budget += size * (listBytes > Self.longListBytes ? Self.longListPasses : Self.passes)
     // A record that cannot be read matches nothing; it must not fail the list of all others.
-    do { return try holds(expression, record.bytes) } catch is WireError { return false }
+    do { return try evaluate(expression, record.bytes) } catch is WireError { return false }
   }
 
-  private mutating func holds(_ expression: FilterExpression, _ record: RawSpan) throws -> Bool {
+  private mutating func evaluate(_ expression: FilterExpression, _ record: RawSpan) throws -> Bool {
     try spend(16)
     switch expression {
-    case .not(let inner): return try !holds(inner, record)
+    case .not(let inner): return try !evaluate(inner, record)
     case .and(let parts):
-      for part in parts where try !holds(part, record) { return false }
+      for part in parts where try !evaluate(part, record) { return false }
       return true
     case .or(let parts):
-      for part in parts where try holds(part, record) { return true }
+      for part in parts where try evaluate(part, record) { return true }
       return false
     case .test(let selector, let test):
       if let value = try find(selector, record) { return try passes(test, value, selector, record) }
@@ -69,7 +69,7 @@ struct ListFilter {
         if case .list = container, names.count == 1 { values = [value] }
         for (name, value) in zip(names, values) { bindings.append((name, value)) }
         defer { bindings.removeLast(names.count) }
-        if try holds(body, record) != isAll { return !isAll }
+        if try evaluate(body, record) != isAll { return !isAll }
       }
       return isAll
     }

@@ -24,7 +24,7 @@ struct NamespaceService {
 
   /// `Namespace.GetNamespaces`: a map by name. Nomad leaders of other regions use it to replicate the namespaces of the
   /// authoritative region.
-  static func several(_ query: StateQuery) throws -> PreparedRead {
+  static func batchRead(_ query: StateQuery) throws -> PreparedRead {
     let found = Set(try query.field(.namespaceNames)).compactMap(query.state.namespace)
     return query.reading(nil, in: .namespaces) {
       EncodedFields(reply: .namespaces, NameMap(found.map { ($0.name, $0) }), .neverNil)

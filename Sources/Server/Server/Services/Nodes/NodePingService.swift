@@ -53,8 +53,8 @@ struct NodePingService: Service {
   /// The nodes whose turn it is, and those that have just missed a ping.
   private mutating func chooseNodes(in state: StateStore) -> [NodeID] {
     if next == nil { contacts = contacts.filter { state.status(ofNode: $0.key) == Node.ready } }
-    let doubted = contacts.filter { (1..<Self.missesUntilSilent).contains($0.value.misses) }.keys
-    var chosen = Array(doubted.sorted().prefix(Self.nodesPerRound))
+    let suspectNodes = contacts.filter { (1..<Self.missesUntilSilent).contains($0.value.misses) }.keys
+    var chosen = Array(suspectNodes.sorted().prefix(Self.nodesPerRound))
     next = state.forEachNode(from: next ?? NodeID(high: 0, low: 0), limit: Self.nodesPerRound) { node in
       // Nomad's clients would log an error for each ping.
       guard node.status == Node.ready, node.attribute(ServersChanged.attribute.name) != nil, !chosen.contains(node.id)
@@ -101,7 +101,7 @@ struct NodePingService: Service {
 
   private func record(_ message: String, of id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
     let event = NodeEvent(message, at: core.now.wall)
-    core.proposeOwn(StateMessage.upsertNodeEvents([id: [event]], write: core.ownWrite), &effects)
+    core.proposeOwn(StateMessage.upsertNodeEvents([id: [event]], write: core.leaderWriteOptions), &effects)
   }
 }
 

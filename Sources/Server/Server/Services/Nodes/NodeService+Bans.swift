@@ -33,7 +33,7 @@ extension NodeService {
 
   /// A banned node is never taken for a disconnected one, because it must not come back with its allocations.
   mutating func declareBanned(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
-    watch.settle(id)
+    watch.clearOverdue(id)
     effects.log.log(.warn, "nomad.heartbeat", "node is down because its key is banned", ["node_id": "\(id)"])
     // The scheduler marks allocations with `stop_on_client_after` itself, and delays their replacements by that time.
     let allocations = core.replica.state.allocations(on: id).filter {
@@ -43,7 +43,7 @@ extension NodeService {
     var update = NodeStatusUpdate(id.description, status: Node.down)
     update.updatedAt = core.now.wall.unixSeconds
     update.event = Encoded(NodeEvent(StateStore.banEvent, at: core.now.wall))
-    core.proposeOwn(StateMessage.entry(.nodeUpdateStatus, update, core.ownWrite), &effects)
+    core.proposeOwn(StateMessage.entry(.nodeUpdateStatus, update, core.leaderWriteOptions), &effects)
     watch.proposed(Node.down, of: id, at: core.region.raft.lastLogIndex.value, applied: core.replica.state.lastIndex)
   }
 

@@ -10,7 +10,7 @@ import Workload
 struct CloneChecks: Sendable {
   struct Check: Sendable {
     /// The registration, and those of the same agent that came through other servers meanwhile.
-    var waiting: [RequestTable.Kept]
+    var waiting: [RequestTable.RetainedRequest]
     var registrant: Registrant
     var rival: Registrant
   }
@@ -65,7 +65,7 @@ extension NodeService {
     guard let rival = change.rival else {
       return accept(request.received, change, &core, &effects)
     }
-    let kept = core.keep(request.received, until: core.now.instant + ServerCore.leaderHold)
+    let kept = core.keep(request.received, until: core.now.instant + ServerCore.rpcHoldTimeout)
     if let check = clones.checks[id] {
       guard check.registrant == registrant else {
         return refuse(caller, id, check.registrant, registrant, connectedFrom: "", &core, &effects)
@@ -137,12 +137,12 @@ extension NodeService {
       "\(NodeIDTaken.prefix) \(id): \(parties); was a machine or a data directory cloned? Stop the clone, "
       + "remove client/client-state from its data directory and start it again"
     core.fail(caller, text, &effects)
-    if case .remote(_, let session) = caller { core.clients.noted(session, .refused) }
+    if case .remote(_, let session) = caller { core.clients.setTrust(session, .refused) }
     guard clones.report("\(id) \(rival.httpAddress) \(registrant.httpAddress) \(registrant.name)") else { return }
     effects.log.log(.error, "nomad.client", text)
     core.proposeOwn(
       StateMessage.upsertNodeEvents(
         [id: [NodeEvent("Registration of a clone refused: \(parties)", at: core.now.wall)]],
-        write: core.ownWrite), &effects)
+        write: core.leaderWriteOptions), &effects)
   }
 }

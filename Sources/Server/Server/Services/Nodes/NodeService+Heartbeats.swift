@@ -26,7 +26,7 @@ extension NodeService {
     let longest = Self.baseTTL(nodes: nodes, configuration) * 2 + configuration.heartbeatGrace + Self.retryMargin
     let wait = max(configuration.heartbeatFailoverTTL ?? longest, Self.waitForRestoredClients(core))
     watch.timers.reserve(nodes)
-    watch.pendingTimers = NodeWatch.PendingTimers(
+    watch.pendingTimers = NodeLivenessTracker.PendingTimers(
       next: NodeID(high: 0, low: 0), until: core.now.instant + wait, at: core.now.instant)
     armSomeAfterFailover(core)
   }
@@ -49,7 +49,8 @@ extension NodeService {
   /// meanwhile have their timers already.
   mutating func armSomeAfterFailover(_ core: borrowing ServerCore) {
     guard var pendingTimers = watch.pendingTimers, pendingTimers.at <= core.now.instant else { return }
-    let next = core.replica.state.forEachNode(from: pendingTimers.next, limit: NodeWatch.armedPerTurn) { node in
+    let next = core.replica.state.forEachNode(from: pendingTimers.next, limit: NodeLivenessTracker.armedPerTurn) {
+      node in
       guard node.status != Node.down, watch.timers.deadline(of: node.id) == nil else { return }
       watch.timers.arm(node.id, at: pendingTimers.until)
     }
@@ -58,7 +59,7 @@ extension NodeService {
       return
     }
     pendingTimers.next = next
-    pendingTimers.at = core.now.instant + NodeWatch.expiryPause
+    pendingTimers.at = core.now.instant + NodeLivenessTracker.expiryPause
     watch.pendingTimers = pendingTimers
   }
 
@@ -66,10 +67,10 @@ extension NodeService {
     let now = core.now.instant
     if let pause = watch.expiresAgainAt, pause > now { return }
     watch.expiresAgainAt = nil
-    var budget = NodeWatch.expiriesPerTurn
+    var budget = NodeLivenessTracker.expiriesPerTurn
     while let due = watch.timers.deadline, due <= now {
-      guard budget > 0, core.region.raft.uncommittedCount < NodeWatch.uncommittedExpiries else {
-        watch.expiresAgainAt = now + NodeWatch.expiryPause
+      guard budget > 0, core.region.raft.uncommittedCount < NodeLivenessTracker.uncommittedExpiries else {
+        watch.expiresAgainAt = now + NodeLivenessTracker.expiryPause
         return
       }
       guard let id = watch.timers.popExpired(at: now) else { return }
@@ -80,24 +81,24 @@ extension NodeService {
 
   private mutating func expireHeartbeat(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
     let now = core.now.instant
-    guard let node = core.replica.state.node(id) else { return watch.settle(id) }
+    guard let node = core.replica.state.node(id) else { return watch.clearOverdue(id) }
     if core.replica.state.awaitsBanEvent(node) { return declareBanned(id, &core, &effects) }
-    guard node.status != Node.down else { return watch.settle(id) }
+    guard node.status != Node.down else { return watch.clearOverdue(id) }
     let since = watch.overdueNodes[id]?.since ?? now
     guard now - since < Self.connectedGrace else { return declareDown(id, &core, &effects) }
     if core.connection(of: id) != nil { return keepConnected(id, since: since, at: now) }
-    guard core.connectionLookups.count < NodeWatch.overdueNodesMax else {
+    guard core.connectionLookups.count < NodeLivenessTracker.overdueNodesMax else {
       return watch.timers.arm(id, at: now + .seconds(1))
     }
     let isAsking = core.connectionLookup(id, for: .any, &effects) { server, connection, effects in
       server.nodes.heartbeatLookupFinished(id, isConnected: connection != nil, &server.core, &effects)
     }
     guard isAsking else { return declareDown(id, &core, &effects) }
-    watch.overdueNodes[id] = NodeWatch.OverdueNode(since: since, isAsked: true)
+    watch.overdueNodes[id] = NodeLivenessTracker.OverdueNode(since: since, isAsked: true)
   }
 
   private mutating func keepConnected(_ id: NodeID, since: Instant, at now: Instant) {
-    watch.overdueNodes[id] = NodeWatch.OverdueNode(since: since)
+    watch.overdueNodes[id] = NodeLivenessTracker.OverdueNode(since: since)
     watch.timers.arm(id, at: min(now + Self.connectedRecheck, since + Self.connectedGrace))
   }
 
@@ -114,7 +115,7 @@ extension NodeService {
   }
 
   private mutating func declareDown(_ id: NodeID, _ core: inout ServerCore, _ effects: inout Effects) {
-    watch.settle(id)
+    watch.clearOverdue(id)
     let wall = core.now.wall
     let mayReturn = core.replica.state.allocations(on: id).contains { $0.awaitsItsNode(at: wall) }
     if mayReturn {
@@ -125,7 +126,7 @@ extension NodeService {
     let status = mayReturn ? Node.disconnected : Node.down
     core.proposeOwn(
       StateMessage.heartbeatMissed(
-        nodeID: id, status: status, at: wall, write: core.ownWrite), &effects)
+        nodeID: id, status: status, at: wall, write: core.leaderWriteOptions), &effects)
     watch.proposed(status, of: id, at: core.region.raft.lastLogIndex.value, applied: core.replica.state.lastIndex)
   }
 
@@ -158,7 +159,7 @@ extension NodeService {
     effects.log.log(.info, "core.sched", "node GC found eligible nodes", ["nodes": "\(due.count)"])
     for id in due { watch.timers.disarm(id) }
     core.proposeOwn(
-      StateMessage.nodeBatchDeregister(nodeIDs: due, write: core.ownWrite),
+      StateMessage.nodeBatchDeregister(nodeIDs: due, write: core.leaderWriteOptions),
       &effects)
   }
 }

@@ -12,7 +12,7 @@ struct NodeService: Service {
   /// Every server keeps a registration for as long as the node exists.
   private static let registrationBytesMax = 256 << 10
 
-  var watch = NodeWatch()
+  var watch = NodeLivenessTracker()
   var clones = CloneChecks()
   /// When each node was last issued an identity. This rate-limits signing for a node that keeps presenting its secret.
   var identityTimes: [NodeID: Instant] = [:]
@@ -34,7 +34,7 @@ struct NodeService: Service {
     let signedPool = core.authenticator.claims(of: request.options.authToken, in: core.replica.state)?.nodePool
     try Self.requireIntroduction(of: change, by: request.from, signedPool: signedPool, core, &effects)
     if let refusal = refusal(of: change, bytes: request.body.byteCount, core) { throw RequestError.refused(refusal) }
-    if core.defers(request, until: [.nodePool(change.nodePool)], &effects) { return }
+    if core.deferIfWritePending(request, until: [.nodePool(change.nodePool)], &effects) { return }
     if change.rival != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
       return checkForClone(change, request, &core, &effects)
     }
@@ -229,7 +229,7 @@ struct NodeService: Service {
       }
       response.heartbeatTTL = renewTTL(nodeID, core, &effects.random)
       response.schedulingEligibility = core.replica.state.eligibility(ofNode: nodeID) ?? ""
-      if case .remote(_, let session) = caller { core.clients.noted(session, .accepted) }
+      if case .remote(_, let session) = caller { core.clients.setTrust(session, .accepted) }
     }
     send(response, to: caller, node: nodeID, credential, &core, &effects)
   }
@@ -242,7 +242,7 @@ struct NodeService: Service {
     // The entry of a registration or a heartbeat may have followed that of the ban.
     let patience = core.replica.state.isBanned(id) ? .zero : ttl + core.configuration.heartbeatGrace
     watch.timers.arm(id, at: core.now.instant + patience)
-    watch.settle(id)
+    watch.clearOverdue(id)
     return ttl
   }
 
@@ -255,15 +255,15 @@ struct NodeService: Service {
   // MARK: Leadership
 
   /// Restarts all timers, when this server becomes the leader or its state is replaced.
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
-    watch = NodeWatch(growing: core.hasFlaw(.heartbeatTimersGrow), collectAt: core.now.instant)
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
+    watch = NodeLivenessTracker(growing: core.hasFlaw(.heartbeatTimersGrow), collectAt: core.now.instant)
     clones.takeover = (core.now.instant, core.region.raft.lastLogIndex.value)
     armAllAfterFailover(core)
     expireBannedNodes(&core, &effects)
   }
 
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
-    watch = NodeWatch()
+    watch = NodeLivenessTracker()
     clones.forgetRegistrations()
     identityTimes = [:]
   }
@@ -273,7 +273,7 @@ struct NodeService: Service {
     expireHeartbeats(&core, &effects)
     if let due = watch.collectAt, due <= core.now.instant {
       identityTimes = [:]
-      watch.collectAt = core.now.instant + NodeWatch.collectInterval
+      watch.collectAt = core.now.instant + NodeLivenessTracker.collectInterval
       collect(downFor: core.configuration.nodeGCThreshold, atOnce: false, &core, &effects)
     }
   }

@@ -24,13 +24,13 @@ struct OperatorService: Service {
     throws
   {
     let entry = try core.replica.state.prepareAutopilot(request.body)
-    core.propose(entry, .made { entry, _ in entry.isChecked }, request.caller, &effects)
+    core.propose(entry, .computedReply { entry, _ in entry.isChecked }, request.caller, &effects)
   }
 
   static func setScheduler(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
-    let answer = ProposalAnswer.made { entry, _ in
+    let answer = ProposalAnswer.computedReply { entry, _ in
       EncodedFields { field in
         field.derived("Index", entry.index)
         field.derived("Updated", entry.isChecked)
@@ -98,7 +98,8 @@ struct OperatorService: Service {
     do throws(RaftError) {
       let index = try core.region.raft.changeConfiguration(
         .remove(id: known.id), at: core.now.instant, effects: &effects)
-      core.requests.proposals[index] = RequestTable.Proposal(caller: caller, answer: .made { _, _ in EncodedFields() })
+      core.requests.proposals[index] = RequestTable.Proposal(
+        caller: caller, answer: .computedReply { _, _ in EncodedFields() })
       effects.log.log(.warn, "nomad", "removed Raft peer", ["peer-id": known.id, "peer-address": known.address])
     } catch {
       core.fail(caller, error.text, &effects)
@@ -145,7 +146,7 @@ struct OperatorService: Service {
       effects.log.log(.warn, "nomad.raft", "leadership transfer timed out")
       failTransfers(&core, &effects)
     } else if !transfers.isEmpty {
-      transferDue = core.now.instant + ServerCore.leaderHold
+      transferDue = core.now.instant + ServerCore.rpcHoldTimeout
       leaderChanged(&core, &effects)
     }
   }

@@ -45,7 +45,9 @@ public struct Garbage: Sendable {
     func isOld(_ time: WallTime, _ age: Interval) -> Bool {
       age == .zero || time + age <= now || (time.isAhead(of: now) && steadyTime >= age)
     }
-    func age(_ type: JobType?) -> Interval { type?.ends == true ? retention.batchEvaluations : retention.evaluations }
+    func age(_ type: JobType?) -> Interval {
+      type?.runsToCompletion == true ? retention.batchEvaluations : retention.evaluations
+    }
 
     let volumeUsers = Self.firstUsersOfTwinVolumes(in: state)
     var busyJobs: Set<JobKey> = []
@@ -55,7 +57,7 @@ public struct Garbage: Sendable {
     state.forEachAllocation { allocation in
       let job = state.job(allocation.jobKey)
       let hasEnded = allocation.clientStatus.hasEnded
-      if allocation.nextAllocation == nil, allocation.clientStatus == .failed || allocation.wasCutShort {
+      if allocation.nextAllocation == nil, allocation.clientStatus == .failed || allocation.wasStoppedByDeadline {
         failedJobs.insert(allocation.jobKey)
       }
       if !hasEnded { usedDeployments.insert(allocation.deploymentID) }
@@ -75,7 +77,8 @@ public struct Garbage: Sendable {
     // Without its last run, a periodic job whose runs fail would look healthy until the next one.
     if !failedJobs.isEmpty { busyJobs.formUnion(failedJobs.intersection(Self.lastRuns(in: state))) }
     state.forEachJob { job in
-      guard job.status == JobStatus.dead.rawValue, job.isStopped || job.type.ends, !busyJobs.contains(job.key),
+      guard job.status == JobStatus.dead.rawValue, job.isStopped || job.type.runsToCompletion,
+        !busyJobs.contains(job.key),
         isOld(job.submitTime, retention.jobs), jobs.count < Self.limit,
         state.versions(of: job.key).allSatisfy({ $0.tagName == nil })
       else { return }
@@ -153,7 +156,7 @@ public struct Garbage: Sendable {
   /// Without a finished batch allocation the work would run again, and a failed one tracks reschedule attempts.
   private static func isNeeded(_ allocation: Allocation, by job: Job?) -> Bool {
     guard let job, !job.isStopped, allocation.nextAllocation == nil else { return false }
-    if job.type.ends { return allocation.job?.version == job.version }
+    if job.type.runsToCompletion { return allocation.job?.version == job.version }
     return allocation.clientStatus == .failed && allocation.desiredStatus == .run
   }
 }

@@ -21,7 +21,7 @@ struct GarbageCollector {
   }
 
   /// Asks for a scan, whose result goes to `beginDeleting` and then to `deleteDeploymentsAndJobs`.
-  mutating func step(_ clock: ClockWatch, _ core: borrowing ServerCore) -> DutyOutcome {
+  mutating func step(_ clock: ClockJumpDetector, _ core: borrowing ServerCore) -> DutyOutcome {
     guard let due = deadline, due <= core.now.instant else { return .notDue }
     schedule(core)
     let retention = isForced ? .nothing : core.configuration.retention

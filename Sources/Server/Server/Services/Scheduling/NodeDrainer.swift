@@ -68,7 +68,7 @@ struct NodeDrainer {
       core.writeOwn(.allocationTransition, TransitionUpdate(marks, evaluations), &effects)
     }
     if !done.isEmpty {
-      core.proposeOwn(StateMessage.drainsComplete(nodeIDs: done, at: now, write: core.ownWrite), &effects)
+      core.proposeOwn(StateMessage.drainsComplete(nodeIDs: done, at: now, write: core.leaderWriteOptions), &effects)
     }
     return .awaitsWrites
   }

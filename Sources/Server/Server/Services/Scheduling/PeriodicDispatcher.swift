@@ -123,7 +123,7 @@ struct PeriodicDispatcher {
   ) -> DutyOutcome {
     let key = launch.parent.key
     let state = core.replica.state
-    if !core.isChanging(key), launch.admitter.agrees(with: state, about: [.job(key)]),
+    if !core.isChanging(key), launch.admitter.isConsistent(with: state, about: [.job(key)]),
       state.lastLaunch(of: key) == launch.admitter.state.lastLaunch(of: key)
     {
       return write(child, of: key, &core, &effects)

@@ -31,7 +31,7 @@ struct PlanningService: Service {
   /// The current step's remaining groups of log entries. Each is written when the one before it is applied.
   private var unwritten: ArraySlice<[[UInt8]]> = []
   private var nextStepAt: Instant?
-  private var clock = ClockWatch()
+  private var clock = ClockJumpDetector()
   /// A new leader has yet to scan the allocations.
   private var isRestoreDue = false
 
@@ -85,7 +85,7 @@ struct PlanningService: Service {
 
   // MARK: Leadership
 
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     // There are no launches or dry runs yet, unless a snapshot has replaced the state under this leader.
     let previousDispatcher = periodic
     for caller in dryRuns.callers { core.fail(caller, "the state was restored while planning; try again", &effects) }
@@ -207,7 +207,7 @@ struct PlanningService: Service {
 
   /// If the wall clock has been set, every wait keeps the length that it had, and schedules continue from the new time.
   private mutating func followClock(_ core: borrowing ServerCore) {
-    guard let step = clock.follow(core.now) else { return }
+    guard let step = clock.takeJump(core.now) else { return }
     broker.followClock(at: core.now.wall)
     deployments.followClock(step: step)
     drainer.followClock(step: step)
@@ -286,7 +286,7 @@ struct PlanningService: Service {
     guard broker.deadline(core) != nil, nodes.prepareForPlanning(&drainer, &core),
       let evaluations = broker.dequeueBatch(&core, &effects)
     else { return false }
-    let seed = leaveLoop(&effects.random)
+    let seed = beginOffLoopStep(&effects.random)
     let task = PlanningWork.Task.evaluations(
       evaluations, allocationsPerWrite: core.configuration.allocationsPerWrite, region: core.configuration.region.name)
     let snapshot = PlannerSnapshot(core.replica.state, nodes.fleet)
@@ -302,16 +302,16 @@ struct PlanningService: Service {
     guard scan.isSlow || counts.allocations + counts.evaluations > 4 * core.configuration.allocationsPerWrite else {
       return finishScan(scan.carryOut(on: core.replica.state, at: core.now.wall), &core, &effects)
     }
-    let seed = leaveLoop(&effects.random)
+    let seed = beginOffLoopStep(&effects.random)
     let snapshot = PlannerSnapshot(core.replica.state, nodes.fleet)
     PlanningWork(task: .scan(scan), snapshot: snapshot, now: core.now.wall, seed: seed).begin(&core)
   }
 
   private mutating func beginDraft(_ launch: DueLaunch, _ core: inout ServerCore, _ effects: inout Effects) {
-    let seed = leaveLoop(&effects.random)
+    let seed = beginOffLoopStep(&effects.random)
     let work = { @Sendable in launch.draft() }
     core.offLoop("draft", work) { server, child, effects in
-      guard server.planning.returnToLoop(seed: seed) else { return }
+      guard server.planning.endOffLoopStep(seed: seed) else { return }
       let outcome = server.planning.periodic.finish(launch, child: child, &server.core, &effects)
       server.planning.carryOut(outcome, &server.core, &effects)
       server.planning.step(&server.core, &effects)
@@ -319,14 +319,14 @@ struct PlanningService: Service {
   }
 
   /// Holds back other steps while this one runs on another thread. Returns the seed that identifies the step.
-  private mutating func leaveLoop(_ random: inout RandomSource) -> UInt64 {
+  private mutating func beginOffLoopStep(_ random: inout RandomSource) -> UInt64 {
     let seed = random.next()
     stage = .offLoop(seed: seed)
     return seed
   }
 
   /// Returns false if leadership has moved since the step with this seed began.
-  private mutating func returnToLoop(seed: UInt64) -> Bool {
+  private mutating func endOffLoopStep(seed: UInt64) -> Bool {
     guard case .offLoop(seed) = stage else { return false }
     stage = .idle
     return true
@@ -353,7 +353,7 @@ struct PlanningService: Service {
     case .dryRun(let number, let plan, let diff, let warnings):
       dryRuns.finish(number, plan, diff, warnings: warnings, &core, &effects)
     case .scan(let result, let seed):
-      guard returnToLoop(seed: seed) else { return }
+      guard endOffLoopStep(seed: seed) else { return }
       finishScan(result, &core, &effects)
       step(&core, &effects)
     case .batch(let batch, let seed):

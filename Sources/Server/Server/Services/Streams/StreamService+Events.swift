@@ -39,7 +39,9 @@ extension StreamService {
   mutating func subscribe(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     let id = request.id
     guard !core.replica.state.hasForeignData else {
-      if leads(request, &core, &effects) { failStream(id, 501, RequestError.unsupported.text, &core, &effects) }
+      if isLeaderElseForward(request, &core, &effects) {
+        failStream(id, 501, RequestError.unsupported.text, &core, &effects)
+      }
       return
     }
     guard core.replica.watches.journal.capacity > 0 else {
@@ -53,7 +55,7 @@ extension StreamService {
       do throws(RequestError) {
         // The event buffer replays past events, so a subscription reveals as much as a list.
         if filter.showsCredentials {
-          try core.requireCurrentTokens(for: "the events of tokens and auth methods", from: request.from.address)
+          try core.requireLeaderOrLocalCaller(for: "the events of tokens and auth methods", from: request.from.address)
         }
       } catch {
         return failStream(id, 500, error.text, &core, &effects)

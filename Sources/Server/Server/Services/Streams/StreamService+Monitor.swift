@@ -19,7 +19,7 @@ extension StreamService {
     }
     if !request.nodeID.isEmpty { return monitorNode(stream, request.nodeID, &core, &effects) }
     if request.serverID == "leader" {
-      if core.region.raft.role == .leader || leads(stream, &core, &effects) {
+      if core.region.raft.role == .leader || isLeaderElseForward(stream, &core, &effects) {
         monitorHere(id, request, &core, &effects)
       }
       return

@@ -120,7 +120,7 @@ extension StreamService {
     switch stage {
     case .request:
       tasks[id]?.input.append(contentsOf: bytes)
-      credit(id, bytes.byteCount, &core, &effects)
+      grantWindow(id, bytes.byteCount, &core, &effects)
       takeRequest(id, &core, &effects)
     case .held, .asking, .opening:
       // No window is given back, so this is bounded by the window.
@@ -134,7 +134,7 @@ extension StreamService {
       tasks[id]?.input.append(contentsOf: bytes)
       tasks[id]?.toNext.owed += bytes.byteCount
       collect(id, &core, &effects)
-    case .queued, .working, .sending, .monitoring, .ending: credit(id, bytes.byteCount, &core, &effects)
+    case .queued, .working, .sending, .monitoring, .ending: grantWindow(id, bytes.byteCount, &core, &effects)
     }
   }
 
@@ -255,7 +255,7 @@ extension StreamService {
   }
 
   /// Ends the streams whose tokens no longer allow them, and those to a key that is banned or no longer the node's.
-  mutating func review(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func recheckPermissions(_ core: inout ServerCore, _ effects: inout Effects) {
     let granted = tasks.filter { $0.value.grant != nil && $0.value.stage != .ending }.keys.sorted()
     reviewAt = granted.isEmpty ? nil : core.now.instant + Self.reviewInterval
     let filters = subscribers.filters
@@ -278,7 +278,9 @@ extension StreamService {
   }
 
   /// Whether this server leads; otherwise the stream is relayed to the leader, or waits for one.
-  mutating func leads(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) -> Bool {
+  mutating func isLeaderElseForward(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects)
+    -> Bool
+  {
     switch core.route {
     case .here: return true
     case .leader(let address): relay(request.id, to: address, &core, &effects)
@@ -288,7 +290,7 @@ extension StreamService {
   }
 
   mutating func hold(_ id: StreamTaskID, _ until: Instant?, _ core: inout ServerCore, _ effects: inout Effects) {
-    let until = until ?? core.now.instant + ServerCore.leaderHold
+    let until = until ?? core.now.instant + ServerCore.rpcHoldTimeout
     guard until > core.now.instant else { return failStream(id, 500, core.noLeaderText, &core, &effects) }
     tasks[id]?.stage = .held(until: until)
     deadline = earliest(deadline, until)
@@ -459,7 +461,7 @@ extension StreamService {
     finishStream(id, &core, &effects)
   }
 
-  mutating func credit(_ id: StreamTaskID, _ count: Int, _ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func grantWindow(_ id: StreamTaskID, _ count: Int, _ core: inout ServerCore, _ effects: inout Effects) {
     guard case .remote(let handle)? = tasks[id]?.caller else { return }
     core.rpc.creditStream(handle, count, at: core.now.instant, effects: &effects)
   }

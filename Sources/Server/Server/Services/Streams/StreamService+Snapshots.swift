@@ -38,10 +38,10 @@ extension StreamService {
   /// `Operator.SnapshotSave`.
   mutating func save(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
     if !request.options.allowStale || !core.mayBackUpStale {
-      guard leads(request, &core, &effects) else { return }
+      guard isLeaderElseForward(request, &core, &effects) else { return }
       // A leader that was deposed without knowing it lacks what its successor has acknowledged.
       guard core.isConfirmedLeader(since: request.until) else {
-        backupsHeldUntil = request.until ?? core.now.instant + ServerCore.leaderHold
+        backupsHeldUntil = request.until ?? core.now.instant + ServerCore.rpcHoldTimeout
         return hold(request.id, request.until, &core, &effects)
       }
     }
@@ -147,7 +147,7 @@ extension StreamService {
 
   /// `Operator.SnapshotRestore`.
   mutating func restore(_ request: StreamRequest, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard leads(request, &core, &effects), hasRoom(request.id, &core, &effects) else { return }
+    guard isLeaderElseForward(request, &core, &effects), hasRoom(request.id, &core, &effects) else { return }
     tasks[request.id]?.stage = .collecting
     tasks[request.id]?.archive = effects.makeSpool()
     collect(request.id, &core, &effects)
@@ -191,7 +191,7 @@ extension StreamService {
     guard !task.isBusy else { return }
     guard task.archive.file?.waitingBytes ?? 0 >= Self.spillBytes else {
       tasks[id]?.toNext.owed = 0
-      return credit(id, task.toNext.owed, &core, &effects)
+      return grantWindow(id, task.toNext.owed, &core, &effects)
     }
     tasks[id]?.isBusy = true
     core.offLoop("spill") { [archive = task.archive] in
@@ -215,7 +215,7 @@ extension StreamService {
     isArchiving = true
     let empty = effects.makeSpool()
     let spare = effects.makeSpool()
-    let followsOtherRegion = core.configuration.acl.isEnabled && !ACLAuthority.isHere(core)
+    let followsOtherRegion = core.configuration.acl.isEnabled && !ACLAuthority.isLocalRegion(core)
     core.offLoop("unpack") { [former = core.replica.state, now = core.now.wall] in
       Result {
         try UnpackedSnapshot(archive, into: empty, spare: spare) { state in

@@ -73,7 +73,7 @@ extension StreamService {
     guard let task = tasks[stream.id], case .anyReplica(let row) = task.method.row else { return }
     do {
       if !stream.options.allowStale || !stream.asRead({ core.mayAnswerStale(row, $0.received) }) {
-        guard leads(stream, &core, &effects) else { return }
+        guard isLeaderElseForward(stream, &core, &effects) else { return }
         guard core.isConfirmedLeader(since: nil) else { throw RequestError.refused(core.noLeaderText) }
       }
       guard core.replica.state.foreignTables.isDisjoint(with: row.foreignTables) else { throw RequestError.unsupported }

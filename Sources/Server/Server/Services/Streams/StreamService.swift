@@ -187,7 +187,7 @@ struct StreamService: Service {
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
     expire(&core, &effects)
     if core.isDue(subscribers.heartbeatAt) { sendEventHeartbeats(&core, &effects) }
-    if core.isDue(reviewAt) { review(&core, &effects) }
+    if core.isDue(reviewAt) { recheckPermissions(&core, &effects) }
   }
 
   /// The results of a backup's two threads: the checksum of the verified state, and the compressed state.

@@ -85,7 +85,7 @@ struct VariableLocks: Service {
     timers.set(key, at: core.now.instant + min(lock.lifetime + lock.lifetime + lock.delay, .hours(365 * 24)))
   }
 
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) {
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     timers = DeadlineQueue()
     for variable in core.replica.state.variables where variable.heldLock != nil { restart(variable.key, core) }
   }

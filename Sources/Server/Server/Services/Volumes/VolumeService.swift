@@ -48,8 +48,8 @@ struct VolumeService: Service {
     let isNew = query.state.hostVolume(volume.key) == nil
     if volume.site.nodeID.isEmpty {
       volume.site.nodeID = try place(volume, in: planning.currentFleet(query.state), query.state)
-    } else if isNew, let node = volume.node, let obstacle = obstacle(to: volume, on: node, query.state) {
-      throw RequestError.refused("\(request.method.name) error: \(obstacle)")
+    } else if isNew, let node = volume.node, let nameConflict = nameConflict(to: volume, on: node, query.state) {
+      throw RequestError.refused("\(request.method.name) error: \(nameConflict)")
     }
     if let node = volume.node.flatMap(query.state.node) {
       volume.site.nodeID = "\(node.id)"
@@ -66,7 +66,9 @@ struct VolumeService: Service {
   ) throws {
     let query = StateQuery(request, core)
     let wanted = try request.decoded(as: VolumeDeletion.self)
-    guard let volume = query.state.hostVolume(ScopedName(wanted.volumeID, in: query.namespace)) ?? stray(wanted, query)
+    guard
+      let volume = query.state.hostVolume(ScopedName(wanted.volumeID, in: query.namespace))
+        ?? orphanedVolume(wanted, query)
     else { throw RequestError.refused("no such volume: \(wanted.volumeID)") }
     let operation = Operation(caller: request.caller, method: request.method, volume: volume, isForced: wanted.isForced)
     try begin(operation, &planning, &core, &effects)
@@ -86,7 +88,7 @@ struct VolumeService: Service {
 
   /// A volume that only its node knows: it was deleted by force while the node was away, or a leader died while it was
   /// created. Nobody knows its namespace or its plugin, so an operator can free its name, and its data stays.
-  private func stray(_ wanted: VolumeDeletion, _ query: StateQuery) -> HostVolume? {
+  private func orphanedVolume(_ wanted: VolumeDeletion, _ query: StateQuery) -> HostVolume? {
     guard query.caller.rights.isManagement, !query.state.hostVolumes.contains(where: { $0.site.id == wanted.volumeID })
     else { return nil }
     var volume = HostVolume()
@@ -101,21 +103,21 @@ struct VolumeService: Service {
 
   private func place(_ volume: HostVolume, in fleet: Fleet, _ state: StateStore) throws(RequestError) -> String {
     let (fit, taken, unfit) = fleet.nodes(for: volume)
-    if let node = fit.first(where: { obstacle(to: volume, on: NodeID($0), state) == nil }) { return "\(node)" }
-    var stray = ""
+    if let node = fit.first(where: { nameConflict(to: volume, on: NodeID($0), state) == nil }) { return "\(node)" }
+    var orphanedVolume = ""
     state.forEachNode { node in
       guard let id = node.volumeIDs[volume.site.name], !state.hostVolumes.contains(where: { $0.site.id == id })
       else { return }
-      stray = ". The servers do not know the volume on \(node.id), as after a restore; "
-      stray += "'nomad volume delete -type host \(id)' frees its name and keeps its data"
+      orphanedVolume = ". The servers do not know the volume on \(node.id), as after a restore; "
+      orphanedVolume += "'nomad volume delete -type host \(id)' frees its name and keeps its data"
     }
     throw .refused(
       "could not place volume \(volume.site.name.quoted): no node meets constraints: \(taken + fit.count) nodes had "
-        + "existing volume, 0 nodes filtered by node pool governance, \(unfit) nodes were infeasible" + stray)
+        + "existing volume, 0 nodes filtered by node pool governance, \(unfit) nodes were infeasible" + orphanedVolume)
   }
 
   /// Why the node cannot have a new volume of this name. Nomad's clients would let it hide a static one.
-  private func obstacle(to volume: HostVolume, on node: NodeID, _ state: StateStore) -> String? {
+  private func nameConflict(to volume: HostVolume, on node: NodeID, _ state: StateStore) -> String? {
     let name = volume.site.name
     let known = state.hostVolumes(on: node) + operations.values.map(\.volume).filter { $0.node == node }
     if known.contains(where: { $0.site.name == name }) { return VolumeSite.nameTaken }
@@ -172,7 +174,7 @@ struct VolumeService: Service {
     }
     for (number, operation) in due.sorted(by: { $0.key < $1.key }) {
       if case .waiting = operation.stage {
-        ask(number, operation, &core, &effects)
+        callNode(number, operation, &core, &effects)
       } else {
         operations[number] = nil
         if !operation.isNew { planning.withhold(operation.volume, false, &core, &effects) }
@@ -181,7 +183,7 @@ struct VolumeService: Service {
     return !due.isEmpty
   }
 
-  private mutating func ask(
+  private mutating func callNode(
     _ number: UInt64, _ operation: Operation, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     if let text = Self.refusal(of: operation, core.replica.state) { return fail(number, text, &core, &effects) }
@@ -255,7 +257,7 @@ struct VolumeService: Service {
   }
 
   /// The planner starts anew, and forgets what was withheld.
-  mutating func takeOver(_ core: inout ServerCore, _ effects: inout Effects) { leadershipLost(&core, &effects) }
+  mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) { leadershipLost(&core, &effects) }
 
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
     for (_, operation) in operations.sorted(by: { $0.key < $1.key }) {

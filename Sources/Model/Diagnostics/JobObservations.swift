@@ -4,7 +4,7 @@ import Wire
 import Workload
 
 /// The data that a scan has gathered about one job. Its size does not grow with the number of healthy allocations.
-final class JobTally {
+final class JobObservations {
   /// The instances of one group.
   struct Group {
     let name: String
@@ -16,9 +16,9 @@ final class JobTally {
     /// The number of non-terminal allocations with a failing task.
     var crashing = 0
     /// The allocations that run, but whose checks fail or whose services Consul refuses: the newest, and how many.
-    var unserved: (newest: Allocation, count: Int)?
+    var notServing: (newest: Allocation, count: Int)?
     /// An allocation that was restarted or replaces another, and whose checks have not passed yet.
-    var awaited: Allocation?
+    var awaitingChecks: Allocation?
     /// An allocation whose checks have not passed in the time that a start usually takes.
     var overdue: Allocation?
     /// The allocations on disconnected nodes that were not replaced: one of them, and how many.
@@ -26,7 +26,7 @@ final class JobTally {
     /// An allocation that runs although a template names something absent or forbidden.
     var incomplete: Allocation?
     /// How many of `running` have the job's current version, not counting those whose health is unknown.
-    var proven = 0
+    var healthyAtCurrentVersion = 0
     /// The most recent OOM kill of a task that is running again.
     var memoryKill: TaskProblem?
     /// Nil unless the group has a volume and may move.
@@ -40,14 +40,14 @@ final class JobTally {
     /// For a system or sysbatch job: the index of each node's newest allocation, and that allocation if it has failed.
     var byNode: [RecordID<NodeProfile>?: (createIndex: UInt64, failed: Allocation?)] = [:]
 
-    var live: Int { running + starting + crashing + (unserved?.count ?? 0) }
+    var live: Int { running + starting + crashing + (notServing?.count ?? 0) }
 
     /// How many instances are lacking because their nodes are disconnected.
-    var outOfReach: Int { max(0, min(unknown?.count ?? 0, count.map { $0 - live - complete } ?? .max)) }
+    var disconnectedInstances: Int { max(0, min(unknown?.count ?? 0, count.map { $0 - live - complete } ?? .max)) }
 
     /// The failed allocations that leave the group below its count. Older failures may have been replaced without a
     /// `nextAllocation` link.
-    var gap: (newest: Allocation, count: Int)? {
+    var unreplacedFailures: (newest: Allocation, count: Int)? {
       let onNodes = byNode.values.compactMap(\.failed)
       if let newest = onNodes.max(by: { ($0.modifyIndex, $0.id) < ($1.modifyIndex, $1.id) }) {
         return (newest, onNodes.count)
@@ -61,9 +61,9 @@ final class JobTally {
   let job: JobOutline
   let now: ScanClock
   private(set) var groups: [Group] = []
-  private(set) var held = Overview.Amounts()
+  private(set) var reservedResources = Overview.Amounts()
   private(set) var index: UInt64
-  var children: [JobTally] = []
+  var children: [JobObservations] = []
   var claims: [VolumeClaim] = []
   /// One of the job's instances is on an unresponsive node. The diagnostic for that belongs to the node.
   var isOnSilentNode = false
@@ -73,12 +73,12 @@ final class JobTally {
   /// A canary of the current deployment crashes or fails its checks.
   private(set) var hasFailingCanary = false
   /// An instance that was once healthy crashes or fails its checks, which no failed deployment explains.
-  private(set) var hasRelapse = false
+  private(set) var hasFailedAfterHealthy = false
 
   /// The job's two latest deployments, newest first.
   private(set) var deployments: [Deployment] = []
   /// The allocation that best shows why the `watched` deployment has not succeeded.
-  private(set) var culprit: Allocation?
+  private(set) var blockingAllocation: Allocation?
   private var blocked: Evaluation?
   private var lastPlanned: Evaluation?
   /// When the next failed allocation is replaced.
@@ -86,12 +86,12 @@ final class JobTally {
   /// The allocations that changed last, newest first.
   private(set) var recent: [Allocation] = []
 
-  private static let startPatience = Interval.seconds(30)
-  private static let placementPatience = Interval.seconds(5)
+  private static let startGracePeriod = Interval.seconds(30)
+  private static let placementGracePeriod = Interval.seconds(5)
   private static let recentMax = 4
   private static let servicesMax = 4, addressesMax = 3
   /// How long a rollback is reported.
-  private static let rollbackMemory = Interval.hours(1)
+  private static let rollbackReportPeriod = Interval.hours(1)
 
   init(_ job: JobOutline, at now: WallTime) {
     self.job = job
@@ -114,14 +114,17 @@ final class JobTally {
   var rolledBack: Deployment? {
     deployments.first {
       $0.status == .failed && $0.jobVersion &+ 1 == version && $0.rollbackVersion != nil
-        && now - $0.modifyTime < Self.rollbackMemory
+        && now - $0.modifyTime < Self.rollbackReportPeriod
     }
   }
 
   /// Whether all instances that are wanted run the current version and are healthy, whatever became of its deployment.
   var hasRecovered: Bool {
-    unplaced == nil && groups.contains { $0.proven > 0 }
-      && groups.allSatisfy { $0.proven == $0.live && $0.proven >= $0.count ?? 0 && $0.gap == nil }
+    unplaced == nil && groups.contains { $0.healthyAtCurrentVersion > 0 }
+      && groups.allSatisfy {
+        $0.healthyAtCurrentVersion == $0.live && $0.healthyAtCurrentVersion >= $0.count ?? 0
+          && $0.unreplacedFailures == nil
+      }
   }
 
   /// The deployment that a diagnostic may be about.
@@ -202,11 +205,11 @@ final class JobTally {
     index = max(index, allocation.modifyIndex)
     let status = allocation.clientStatus
     let isLive = !allocation.isTerminal
-    if isLive { held.add(allocation.claim) }
+    if isLive { reservedResources.add(allocation.claim) }
     // Skip the allocations of an earlier job with the same ID.
     guard allocation.createIndex >= job.createIndex else { return }
-    remember(allocation)
-    if let watchedID, allocation.deploymentID == watchedID { suspect(allocation) }
+    addToRecent(allocation)
+    if let watchedID, allocation.deploymentID == watchedID { updateBlockingAllocation(allocation) }
     let name = allocation.groupName
     if job.details == nil, !groups.contains(where: { $0.name == name }) { groups.append(Group(name: name)) }
     guard let position = groups.indices.first(where: { groups[$0].name == name }) else { return }
@@ -216,17 +219,19 @@ final class JobTally {
       if status == .unknown, allocation.nextAllocation == nil {
         groups[position].unknown = (allocation, (groups[position].unknown?.count ?? 0) + 1)
       }
-    } else if status == .complete, allocation.desiredStatus == .run, isCurrent(allocation), !allocation.wasCutShort {
+    } else if status == .complete, allocation.desiredStatus == .run, isCurrent(allocation),
+      !allocation.wasStoppedByDeadline
+    {
       groups[position].complete += 1
     }
-    let hasFailed = (status == .failed && allocation.desiredStatus == .run) || allocation.wasCutShort
+    let hasFailed = (status == .failed && allocation.desiredStatus == .run) || allocation.wasStoppedByDeadline
     let isFailure = hasFailed && allocation.nextAllocation == nil
-    if isFailure, allocation.health?.isHealthy == true { hasRelapse = true }
+    if isFailure, allocation.health?.isHealthy == true { hasFailedAfterHealthy = true }
     if job.type.runsEverywhere {
       guard allocation.createIndex >= groups[position].byNode[allocation.nodeID]?.createIndex ?? 0 else { return }
       let failed = isFailure && isCurrent(allocation) ? allocation : nil
       groups[position].byNode[allocation.nodeID] = (allocation.createIndex, failed)
-    } else if isFailure, !job.type.ends || isCurrent(allocation) {
+    } else if isFailure, !job.type.runsToCompletion || isCurrent(allocation) {
       let earlier = groups[position].failed
       let newest = earlier.flatMap { $0.newest.modifyIndex > allocation.modifyIndex ? $0.newest : nil } ?? allocation
       groups[position].failed = (newest, (earlier?.count ?? 0) + 1)
@@ -242,18 +247,19 @@ final class JobTally {
   private func count(_ allocation: Allocation, isHealthUnknown: Bool, in group: inout Group) {
     let isRunning = allocation.clientStatus == .running
     // Most allocations of a large cluster end here, without their task states being decoded.
-    let isSettled =
+    let isPastProbation =
       isRunning && group.hasOneTask && now - allocation.modifyTime > TaskProblem.longestProbation
-    let taskProblems = isSettled ? [] : TaskProblem.all(in: allocation, at: now)
+    let taskProblems = isPastProbation ? [] : TaskProblem.all(in: allocation, at: now)
     for taskProblem in taskProblems {
       Self.count(taskProblem, in: &group.taskProblems[taskProblem.task, default: (taskProblem, 0)])
     }
     let isCrashing = taskProblems.contains { !$0.isWaiting }
     if isCrashing || allocation.serviceProblem != nil {
       if allocation.health?.isCanary == true { hasFailingCanary = true }
-      if allocation.health?.isHealthy == true { hasRelapse = true }
+      if allocation.health?.isHealthy == true { hasFailedAfterHealthy = true }
     }
-    if isRunning, !isSettled, taskProblems.isEmpty, let kill = TaskProblem.recentMemoryKill(in: allocation, at: now),
+    if isRunning, !isPastProbation, taskProblems.isEmpty,
+      let kill = TaskProblem.recentMemoryKill(in: allocation, at: now),
       group.memoryKill.map({ $0.lastAt < kill.lastAt }) ?? true
     {
       group.memoryKill = kill
@@ -262,19 +268,19 @@ final class JobTally {
     if isCrashing {
       group.crashing += 1
     } else if isRunning, allocation.serviceProblem != nil {
-      let earlier = group.unserved
+      let earlier = group.notServing
       let newest = earlier.flatMap { $0.newest.createIndex > allocation.createIndex ? $0.newest : nil } ?? allocation
-      group.unserved = (newest, (earlier?.count ?? 0) + 1)
+      group.notServing = (newest, (earlier?.count ?? 0) + 1)
     } else if isRunning, taskProblems.isEmpty, allocation.failingChecks.first?.kind != .starting,
-      group.hasOneTask || job.type.ends || allocation.unstartedMainTasks(allocation.taskStates()).isEmpty
+      group.hasOneTask || job.type.runsToCompletion || allocation.unstartedMainTasks(allocation.taskStates()).isEmpty
     {
       group.running += 1
-      if !isHealthUnknown, isCurrent(allocation) { group.proven += 1 }
+      if !isHealthUnknown, isCurrent(allocation) { group.healthyAtCurrentVersion += 1 }
     } else {
       group.starting += 1
       guard isRunning, taskProblems.isEmpty, let check = allocation.failingChecks.first else { return }
-      if group.awaited == nil, allocation.followsEarlierRun { group.awaited = allocation }
-      if group.overdue == nil, check.kind == .starting, now - check.since > Self.startPatience {
+      if group.awaitingChecks == nil, allocation.followsEarlierRun { group.awaitingChecks = allocation }
+      if group.overdue == nil, check.kind == .starting, now - check.since > Self.startGracePeriod {
         group.overdue = allocation
       }
     }
@@ -282,10 +288,10 @@ final class JobTally {
 
   private static func count(_ taskProblem: TaskProblem, in alike: inout (newest: TaskProblem, count: Int)) {
     alike.count += 1
-    if !alike.newest.outranks(taskProblem) { alike.newest = taskProblem }
+    if !alike.newest.isBetterExample(taskProblem) { alike.newest = taskProblem }
   }
 
-  private func suspect(_ allocation: Allocation) {
+  private func updateBlockingAllocation(_ allocation: Allocation) {
     guard allocation.health?.isHealthy != true else { return }
     // While the deployment goes on, a failure that has been replaced holds nothing up.
     let isOver = hasWatchedFailed
@@ -293,11 +299,15 @@ final class JobTally {
       if one.clientStatus == .failed, isOver || one.nextAllocation == nil { return 3 }
       return one.isTerminal && !isOver ? 0 : one.health?.isHealthy == false ? 2 : 1
     }
-    if let culprit, (weight(culprit), allocation.createIndex) >= (weight(allocation), culprit.createIndex) { return }
-    culprit = allocation
+    if let blockingAllocation,
+      (weight(blockingAllocation), allocation.createIndex) >= (weight(allocation), blockingAllocation.createIndex)
+    {
+      return
+    }
+    blockingAllocation = allocation
   }
 
-  private func remember(_ allocation: Allocation) {
+  private func addToRecent(_ allocation: Allocation) {
     let time = allocation.modifyTime
     if recent.count == Self.recentMax {
       guard recent[Self.recentMax - 1].modifyTime < time else { return }
@@ -318,8 +328,8 @@ final class JobTally {
     row.version = version
     row.isPeriodic = job.isPeriodic
     row.isParameterized = job.isParameterized
-    row.cpu = held.cpu
-    row.memoryMB = held.memoryMB
+    row.cpu = reservedResources.cpu
+    row.memoryMB = reservedResources.memoryMB
     row.index = index
     row.services = services
     row.services.sort { $0.name < $1.name }
@@ -327,9 +337,10 @@ final class JobTally {
     for group in groups {
       row.running += group.running
       row.starting += group.starting
-      row.complete += job.type.ends ? group.complete : 0
-      row.failing += job.isStopped ? 0 : group.crashing + (group.unserved?.count ?? 0) + (group.gap?.count ?? 0)
-      row.failing += job.isStopped || job.type.ends ? 0 : group.outOfReach
+      row.complete += job.type.runsToCompletion ? group.complete : 0
+      row.failing +=
+        job.isStopped ? 0 : group.crashing + (group.notServing?.count ?? 0) + (group.unreplacedFailures?.count ?? 0)
+      row.failing += job.isStopped || job.type.runsToCompletion ? 0 : group.disconnectedInstances
     }
     row.unplaced = unplaced?.groups.values.reduce(0) { $0 + $1.unplacedCount(of: job.type) } ?? 0
     let present = row.running + row.starting + row.complete + row.failing + row.unplaced
@@ -343,22 +354,22 @@ final class JobTally {
   private func state(of row: Overview.JobRow) -> Overview.JobRow.State {
     if job.isStopped { return .stopped }
     if row.failing + row.unplaced > 0 { return row.running + row.complete > 0 ? .degraded : .failing }
-    if nowhereSince != nil { return .failing }
-    if isOnSilentNode, !job.type.ends { return .degraded }
+    if withoutInstancesSince != nil { return .failing }
+    if isOnSilentNode, !job.type.runsToCompletion { return .degraded }
     if let deployment, !deployment.status.isFinal { return .deploying }
     if row.starting > 0 { return .starting }
     if row.running > 0 { return deployment?.status == .failed && !hasRecovered ? .degraded : .running }
-    if job.type.ends, row.complete > 0 || (lastPlanned != nil && nextAttempt == nil) { return .complete }
+    if job.type.runsToCompletion, row.complete > 0 || (lastPlanned != nil && nextAttempt == nil) { return .complete }
     return row.wanted == 0 && lastPlanned != nil && !job.type.runsEverywhere ? .stopped : .starting
   }
 
   /// Since when a system job has had no instance on any node, unless that may be the moment between two of them.
-  var nowhereSince: WallTime? {
+  var withoutInstancesSince: WallTime? {
     guard job.type == .system, !isLive, job.details?.job.groups.contains(where: { $0.count > 0 }) == true else {
       return nil
     }
     let since = max(job.submitTime, recent.first?.modifyTime ?? job.submitTime)
-    return now - since > Self.placementPatience ? since : nil
+    return now - since > Self.placementGracePeriod ? since : nil
   }
 
   /// A run without a finished allocation reads as complete too, but has done no work.
@@ -368,13 +379,13 @@ final class JobTally {
   private(set) lazy var runs = children.sorted { $0.job.createIndex > $1.job.createIndex }
 
   /// The newest runs that have failed, back to the last that succeeded. Runs without an outcome are skipped.
-  var failedRuns: [JobTally] {
+  var failedRuns: [JobObservations] {
     Array(runs.lazy.filter { $0.row.failing > 0 || $0.hasSucceeded }.prefix { $0.row.failing > 0 })
   }
 
   /// The oldest run that goes on for unusually long, and how many launches have come due meanwhile, up to
   /// `launchesMax`. With `prohibit_overlap` the leader has skipped them.
-  private(set) lazy var overdueRun: (run: JobTally, launches: Int)? = {
+  private(set) lazy var overdueRun: (run: JobObservations, launches: Int)? = {
     guard let schedule = job.details?.schedule, let run = runs.last(where: \.isLive) else { return nil }
     // Some jobs are meant to outlast a launch now and then.
     let usual = runs.filter { $0.row.state == .complete }.compactMap { earlier in
@@ -391,8 +402,8 @@ final class JobTally {
       launches += 1
     }
     // Where runs may overlap, a long one holds nothing up, and a forced one may begin just before a launch.
-    let patience: Interval = job.prohibitsOverlap ? .zero : launches > 1 ? .seconds(30) : .hours(1)
-    return launches > 0 && age > patience ? (run, launches) : nil
+    let gracePeriod: Interval = job.prohibitsOverlap ? .zero : launches > 1 ? .seconds(30) : .hours(1)
+    return launches > 0 && age > gracePeriod ? (run, launches) : nil
   }()
 
   static let launchesMax = 100
@@ -430,7 +441,7 @@ final class JobTally {
 extension TaskProblem {
   /// Whether this problem is a better example than `other`. The choice is stable, so that a diagnostic does not jump
   /// between instances that crash in turn.
-  fileprivate func outranks(_ other: TaskProblem) -> Bool {
+  fileprivate func isBetterExample(_ other: TaskProblem) -> Bool {
     isWaiting != other.isWaiting ? other.isWaiting : allocation.createIndex >= other.allocation.createIndex
   }
 }

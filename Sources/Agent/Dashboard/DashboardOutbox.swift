@@ -77,17 +77,17 @@ protocol DashboardSession: AnyObject {
   /// Whether the session's streams are paused for a slow viewer.
   var isPaused: Bool { get }
 
-  func remove(_ viewer: HTTPRequestID, _ port: inout DashboardPort)
-  func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardPort)
-  func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardPort)
-  func received(_ ticket: DashboardTicket, _ news: StreamUpdate, _ port: inout DashboardPort)
-  func finished(_ product: DashboardWork.Product, _ port: inout DashboardPort)
+  func remove(_ viewer: HTTPRequestID, _ port: inout DashboardOutbox)
+  func pause(_ viewer: HTTPRequestID, _ isPaused: Bool, _ port: inout DashboardOutbox)
+  func answered(_ ticket: DashboardTicket, _ result: Result<[UInt8], APIFailure>, _ port: inout DashboardOutbox)
+  func received(_ ticket: DashboardTicket, _ update: StreamUpdate, _ port: inout DashboardOutbox)
+  func finished(_ product: DashboardWork.Product, _ port: inout DashboardOutbox)
   /// Runs the work that is due, and registers the deadlines of later work through `port.isDue`.
-  func advance(_ port: inout DashboardPort)
+  func advance(_ port: inout DashboardOutbox)
 }
 
 /// The clock and the outgoing directives that all sessions share.
-struct DashboardPort {
+struct DashboardOutbox {
   let settings: APISettings
   var now = Moment(instant: .start, wall: WallTime(unixNanoseconds: 0))
   var directives: [DashboardDirective] = []

@@ -2,14 +2,14 @@ import Base
 import Workload
 
 /// Notices when the wall clock is set, by comparing it with the monotonic clock.
-struct ClockWatch {
+struct ClockJumpDetector {
   /// When the clock was last set, or when watching began.
   private var reference: Moment?
 
   /// Smaller corrections add up until they are this large.
   private static let stepMin = Interval.seconds(2)
 
-  /// By how much the clock has been set since the last `follow` that returned a step; nil if hardly at all.
+  /// By how much the clock has been set since the last `takeJump` that returned a step; nil if hardly at all.
   func step(at now: Moment) -> Interval? {
     guard let reference else { return nil }
     let step = (now.wall - reference.wall) - (now.instant - reference.instant)
@@ -17,7 +17,7 @@ struct ClockWatch {
   }
 
   /// Returns `step(at:)`, and counts from here if there is one.
-  mutating func follow(_ now: Moment) -> Interval? {
+  mutating func takeJump(_ now: Moment) -> Interval? {
     let step = step(at: now)
     if step != nil || reference == nil { reference = now }
     return step

@@ -12,25 +12,25 @@ import Reactor
 /// the barrier before the task's program is looked for.
 ///
 /// Linux before 5.14 cannot do that. There the task starts without a barrier.
-enum LinkBarrier {
-  /// The flag that selects the hook. It comes after `HostViews.word` and before the task's root.
-  static let liftingWord = "--follow-links"
+enum SymlinkBarrier {
+  /// The flag that selects the hook. It comes after `HostBindMounts.word` and before the task's root.
+  static let liftFlag = "--follow-links"
 
-  /// The hooks of the runtime's specification. `directory` is that of the `HostViews`.
+  /// The hooks of the runtime's specification. `directory` is that of the `HostBindMounts`.
   static func hooks(root: String, in directory: String) -> JSONValue {
-    let words = ["nomadd", HostViews.word, liftingWord, root]
+    let words = ["nomadd", HostBindMounts.word, liftFlag, root]
     return ["createRuntime": [["args": .array(words.map { .string($0) }), "path": .string(program(in: directory))]]]
   }
 
   private static func program(in directory: String) -> String { "\(directory)/program" }
 
-  /// Raises the barrier on `paths` and on the `HostViews` in `directory`, and provides the hook's program. Call it in a
+  /// Raises the barrier on `paths` and on the `HostBindMounts` in `directory`, and provides the hook's program. Call it in a
   /// mount namespace of the runtime's own.
   static func raise(on paths: [String], views directory: String) throws(TaskFailure) {
     // The agent's file may have been replaced by an upgrade, but the supervisor still runs the same program.
     let parent = "/proc/\(getppid())/exe"
-    guard let own = FoundFile(onHost: "/proc/self/exe")?.place,
-      unsafe symlink(FoundFile(onHost: parent)?.place == own ? parent : own, program(in: directory)) == 0
+    guard let own = OpenedFile(onHost: "/proc/self/exe")?.place,
+      unsafe symlink(OpenedFile(onHost: parent)?.place == own ? parent : own, program(in: directory)) == 0
     else { throw TaskDirectory.failure("provide the hook of the runtime") }
     // Only the top of a mount can be changed.
     for path in paths where unsafe mount(path, path, nil, UInt(MS_BIND | MS_REC), nil) != 0 {

@@ -3,7 +3,7 @@ import Wire
 
 /// The entries of requests that have not been answered yet. Each entry that has begun comes out of `takeFinished`,
 /// with the outcome `unknown` if no answer arrives.
-public struct AuditLedger<Key: Hashable & Sendable>: Sendable {
+public struct PendingAuditEntries<Key: Hashable & Sendable>: Sendable {
   private struct Pending {
     var entry: AuditEntry
     /// Orders entries that end at the same time.
@@ -46,15 +46,15 @@ public struct AuditLedger<Key: Hashable & Sendable>: Sendable {
     deadline = earliest(deadline, due)
   }
 
-  /// Finishes the entry of `key`, if there is one, with the outcome that `settle` gives it.
+  /// Finishes the entry of `key`, if there is one, with the outcome that `setOutcome` gives it.
   ///
   /// A session that was recorded as `open` gets a second line only if it turns out not to have started.
-  public mutating func end(_ key: Key, _ settle: (inout AuditEntry) -> Void) {
+  public mutating func end(_ key: Key, _ setOutcome: (inout AuditEntry) -> Void) {
     guard !pending.isEmpty, var one = pending.removeValue(forKey: key) else { return }
     if one.isAbandoned { abandonedCount -= 1 }
     if pending.isEmpty { deadline = nil }
     let wasRecorded = one.entry.outcome == .open
-    settle(&one.entry)
+    setOutcome(&one.entry)
     if !wasRecorded || one.entry.outcome == .refused || one.entry.outcome == .failed { finished.append(one.entry) }
   }
 
@@ -63,7 +63,7 @@ public struct AuditLedger<Key: Hashable & Sendable>: Sendable {
     guard !pending.isEmpty, var one = pending[key] else { return }
     one.head += bytes.prefix(AuditEntry.streamHeadBytesMax)
     var settled = one.entry
-    if settled.settle(streamHead: one.head) { end(key) { $0 = settled } } else { pending[key] = one }
+    if settled.setOutcome(streamHead: one.head) { end(key) { $0 = settled } } else { pending[key] = one }
   }
 
   /// Keeps waiting for the response under `newKey` after the caller has disconnected, since the write still proceeds.

@@ -3,7 +3,7 @@ import Joining
 import Reactor
 
 /// The IO shell that runs one `OrderRound` for `nomadd rotate-ca`.
-final class OrderShell: LoopDelegate {
+final class RotationShell: LoopDelegate {
   private let loop: Loop
   private let network: NetworkShell
   private var effects = Effects(seed: 0)
@@ -11,12 +11,14 @@ final class OrderShell: LoopDelegate {
 
   /// Sends the requests after the pause, and returns the responses in the same order. Connections come from `host`
   /// unless that is unspecified, because firewalls between servers know a server by the address that it listens on.
-  static func give(_ requests: [OrderRequest], after pause: Interval, from host: IPAddress) throws -> [OrderAnswer] {
+  static func sendRequests(_ requests: [OrderRequest], after pause: Interval, from host: IPAddress) throws
+    -> [OrderAnswer]
+  {
     let loop = try Loop()
     defer { loop.shutDown() }
     let network = try NetworkShell(loop: loop)
     if !host.isUnspecified { network.dialFrom = [host] }
-    let shell = OrderShell(loop, network, OrderRound(requests, startingAt: loop.now + pause))
+    let shell = RotationShell(loop, network, OrderRound(requests, startingAt: loop.now + pause))
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
     guard let answers = shell.round.answers else {

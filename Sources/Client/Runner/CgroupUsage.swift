@@ -1,5 +1,5 @@
 /// The kernel's counters for a task's cgroup, with cgroups v1 or v2.
-enum GroupUsage {
+enum CgroupUsage {
   /// Keyed by Nomad's metric names; counters that this kernel lacks are omitted. `groups` is `/proc/PID/cgroup` of one
   /// of the task's processes. Only a cgroup with `mark` in its path belongs to the task.
   ///

@@ -1,7 +1,7 @@
 import CSystem
 
 /// The kernel's conntrack table, which keeps the address translation that a flow got with its first packet.
-public enum TrackedFlows {
+public enum Conntrack {
   /// Deletes conntrack entries, so that the firewall evaluates their flows again. This affects the UDP flows from the
   /// IPv4 address `source`, unless that is 0, and those to one of `ports`. Blocks. Throws if the kernel does not list
   /// its flows.

@@ -3,7 +3,7 @@ import HTTP
 
 /// A built-in policy that the CLI writes to the cluster on first use. It is stored as an ordinary ACL policy, so
 /// Nomad's servers and clients understand it too.
-struct ReadyPolicy: Equatable {
+struct BuiltInPolicy: Equatable {
   enum Kind: String, CaseIterable {
     case viewer, deployer, admin
   }
@@ -63,7 +63,7 @@ struct ReadyPolicy: Equatable {
 }
 
 /// Turns the names after `-policy` into policies that exist.
-struct PolicyChoice {
+struct PolicyResolver {
   let call: Invocation
   let client: APIClient
 
@@ -82,16 +82,16 @@ struct PolicyChoice {
   /// any other policy that does not exist, unless `-force` is given.
   func resolve() throws(ClientError) -> [String] {
     var names: [String] = []
-    var missing: [ReadyPolicy] = []
+    var missing: [BuiltInPolicy] = []
     for name in call.flags.strings(.policy) {
       let stored = try policy(name)
-      let isOperators = stored.map { !$0.description.hasPrefix(ReadyPolicy.descriptionPrefix) } ?? false
-      guard let kind = ReadyPolicy.Kind(rawValue: name) else {
+      let isOperators = stored.map { !$0.description.hasPrefix(BuiltInPolicy.descriptionPrefix) } ?? false
+      guard let kind = BuiltInPolicy.Kind(rawValue: name) else {
         if stored == nil, !call.flags.bool(.force) { throw unknown(name) }
         names.append(name)
         continue
       }
-      let ready = ReadyPolicy(kind: kind, namespace: try Self.namespace(of: call))
+      let ready = BuiltInPolicy(kind: kind, namespace: try Self.namespace(of: call))
       if isOperators, let namespace = ready.namespace {
         throw ClientError(
           text:
@@ -107,7 +107,7 @@ struct PolicyChoice {
       }
       let existing = ready.namespace == nil ? stored : try policy(ready.name)
       if let existing, existing.rules != ready.rules, !isOperators {
-        call.console.advise("The policy \(ready.name.quoted) has other rules than the ready one, and keeps them.")
+        call.console.printHint("The policy \(ready.name.quoted) has other rules than the ready one, and keeps them.")
       }
       if existing == nil, !missing.contains(ready) { missing.append(ready) }
       names.append(ready.name)
@@ -124,7 +124,7 @@ struct PolicyChoice {
       .as(ACLPolicyView.self)
   }
 
-  private func requireNamespace(of ready: ReadyPolicy) throws(ClientError) {
+  private func requireNamespace(of ready: BuiltInPolicy) throws(ClientError) {
     guard let name = ready.namespace, !call.flags.bool(.force),
       try find("/v1/namespace/" + name.percentEncoded(), failing: "Error looking up the namespace") == nil
     else { return }
@@ -139,7 +139,7 @@ struct PolicyChoice {
     return try client.json(response)
   }
 
-  private func write(_ ready: ReadyPolicy) throws(ClientError) {
+  private func write(_ ready: BuiltInPolicy) throws(ClientError) {
     let policy: JSONValue = [
       "Name": .string(ready.name), "Description": .string(ready.description), "Rules": .string(ready.rules),
     ]
@@ -150,7 +150,7 @@ struct PolicyChoice {
   private func unknown(_ name: String) -> ClientError {
     // The list only improves the message.
     let stored = ((try? client.list("/v1/acl/policies", of: ACLPolicyView.self)) ?? []).map { $0.name }
-    let nearest = Spelling.nearest(to: name, among: stored + ReadyPolicy.Kind.allCases.map(\.rawValue))
+    let nearest = Spelling.nearest(to: name, among: stored + BuiltInPolicy.Kind.allCases.map(\.rawValue))
     return ClientError(
       text: "The policy \(name.quoted) does not exist" + (nearest.map { "; did you mean \($0.quoted)?" } ?? ".")
         + " Create it with 'nomad acl policy apply', use viewer, deployer or admin, or add -force to name it anyway.")

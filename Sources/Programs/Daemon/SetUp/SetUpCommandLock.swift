@@ -6,7 +6,7 @@ import Glibc
 ///
 /// This is a lock on a file in that directory. A command that writes nothing else leaves neither the file nor the
 /// directory behind.
-final class SetUpTurn {
+final class SetUpCommandLock {
   private let path: String
   private var descriptor: Int32 = -1
   /// The directories that were made for the file, the outermost first.

@@ -3,14 +3,14 @@ import Glibc
 import Reactor
 
 /// `nomadd task-mounts`: prepares what an `exec` task sees of the host, and then becomes the runtime. Returns only if
-/// it has failed, or if the runtime has called it as the hook of the `LinkBarrier`.
+/// it has failed, or if the runtime has called it as the hook of the `SymlinkBarrier`.
 public func runTaskMounts(arguments: [String]) -> Int32 {
   do throws(TaskFailure) {
-    if arguments.count == 2, arguments[0] == LinkBarrier.liftingWord {
-      try LinkBarrier.lift(from: arguments[1])
+    if arguments.count == 2, arguments[0] == SymlinkBarrier.liftFlag {
+      try SymlinkBarrier.lift(from: arguments[1])
       return 0
     }
-    guard let (views, command) = HostViews.parse(arguments) else {
+    guard let (views, command) = HostBindMounts.parse(arguments) else {
       throw TaskFailure(.setup, "this command is for internal use by the agent")
     }
     // The runtime makes the parents of mount points with this mask, and the task's user must get through them.
@@ -31,7 +31,7 @@ public func runTaskMounts(arguments: [String]) -> Int32 {
 /// The runtime finds the target of a mount by its path in the task's directory, where tasks can put links. So a view is
 /// completed where no task can write, and the runtime gets it as a single mount, which is safe wherever it lands. Views
 /// exist only in a mount namespace of the runtime's own, so there is nothing to clean up.
-struct HostViews {
+struct HostBindMounts {
   struct View: Hashable {
     let source: String
     let isReadOnly: Bool
@@ -81,7 +81,7 @@ struct HostViews {
   }
 
   /// The reverse of `arguments`.
-  static func parse(_ arguments: [String]) -> (views: HostViews, command: [String])? {
+  static func parse(_ arguments: [String]) -> (views: HostBindMounts, command: [String])? {
     var rest = arguments[...]
     guard let directory = rest.popFirst() else { return nil }
     var hidden: [String] = []
@@ -98,7 +98,7 @@ struct HostViews {
       default: views.append(View(source: path, isReadOnly: kind != "rw"))
       }
     }
-    var result = HostViews(in: directory, hiding: hidden)
+    var result = HostBindMounts(in: directory, hiding: hidden)
     result.views = views
     result.taskPaths = taskPaths
     return rest.isEmpty ? nil : (result, Array(rest))
@@ -107,7 +107,7 @@ struct HostViews {
   /// Moves this process into a new mount namespace, and makes the views there.
   fileprivate func make() throws(TaskFailure) {
     guard HostSystem.enterOwnMounts(), unsafe mount("tmpfs", directory, "tmpfs", 0, "mode=700") == 0,
-      let parent = FoundFile(onHost: directory)?.place, unsafe mkdir("\(parent)/scratch", 0o700) == 0
+      let parent = OpenedFile(onHost: directory)?.place, unsafe mkdir("\(parent)/scratch", 0o700) == 0
     else { throw TaskDirectory.failure("make a mount namespace for the task") }
     var readOnly: [String] = []
     var shadows = ShadowDirectories(scratch: "\(parent)/scratch")
@@ -125,15 +125,15 @@ struct HostViews {
     for point in points where point.path.utf8.starts(with: parent.utf8) {
       if readOnly.contains(where: { point.path.path(below: $0) != nil }) { try Self.makeReadOnly(point) }
     }
-    try LinkBarrier.raise(on: taskPaths, views: parent)
+    try SymlinkBarrier.raise(on: taskPaths, views: parent)
   }
 
   private func bind(_ given: String, to place: String) throws(TaskFailure) {
-    guard let file = FoundFile(onHost: given), let source = file.place else {
+    guard let file = OpenedFile(onHost: given), let source = file.place else {
       throw TaskDirectory.failure("mount \(given)")
     }
     if file.kind == S_IFDIR { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
-    guard file.withLink({ unsafe mount($0, place, nil, UInt(MS_BIND | MS_REC), nil) }) == 0 else {
+    guard file.withDescriptorPath({ unsafe mount($0, place, nil, UInt(MS_BIND | MS_REC), nil) }) == 0 else {
       throw TaskDirectory.failure("mount \(given)")
     }
     // Sorting puts parents first, and a covered parent already hides the paths below it.
@@ -144,7 +144,7 @@ struct HostViews {
 
   /// Puts an empty directory or file over `place`, which shows the host's `path`.
   private static func cover(_ place: String, as path: String) throws(TaskFailure) {
-    guard let file = FoundFile(onHost: place) else {
+    guard let file = OpenedFile(onHost: place) else {
       if errno == ENOENT { return }
       throw TaskDirectory.failure("cover \(path)")
     }

@@ -4,7 +4,7 @@ import Wire
 import Workload
 
 /// A reply to `Alloc.GetAllocs` that waits for the identities of its tasks to be signed.
-struct Delivery: Sendable {
+struct UnsignedReply: Sendable {
   let allocations: [Allocation]
   let meta: QueryMeta
   let caller: CallerID
@@ -13,7 +13,7 @@ struct Delivery: Sendable {
   var node: RecordID<NodeProfile>? { allocations.first(where: \.awaitsSignatures)?.nodeID }
 
   /// The replies, in the same order. They are signed together, because loading a key costs as much as two signatures.
-  static func replies(to deliveries: [Delivery], _ signer: IdentitySigner) -> [[UInt8]] {
+  static func replies(to deliveries: [UnsignedReply], _ signer: IdentitySigner) -> [[UInt8]] {
     var all = deliveries.flatMap(\.allocations)
     signer.sign(&all)
     var rest = all[...]
@@ -39,16 +39,16 @@ struct Delivery: Sendable {
 }
 
 /// The deliveries that wait for a thread, oldest first.
-struct DeliveryQueue {
+struct UnsignedReplyQueue {
   /// A client sends one request at a time, and retries if that takes too long.
   private static let perNodeMax = 4
   /// Allocations in one batch, unless a single delivery has more. Other work waits for at most one batch.
   private static let batchLength = 64
 
-  private var waiting: ArraySlice<Delivery> = []
+  private var waiting: ArraySlice<UnsignedReply> = []
   private var counts: [RecordID<NodeProfile>?: Int] = [:]
 
-  mutating func add(_ delivery: Delivery) throws(RequestError) {
+  mutating func add(_ delivery: UnsignedReply) throws(RequestError) {
     guard counts[delivery.node, default: 0] < Self.perNodeMax else {
       throw .refused("this node's earlier requests still wait for their identities to be signed; try again")
     }
@@ -57,8 +57,8 @@ struct DeliveryQueue {
   }
 
   /// Empty if nothing waits.
-  mutating func takeBatch() -> [Delivery] {
-    var batch = [Delivery]()
+  mutating func takeBatch() -> [UnsignedReply] {
+    var batch = [UnsignedReply]()
     var length = 0
     while length < Self.batchLength, let next = waiting.popFirst() {
       batch.append(next)

@@ -4,7 +4,7 @@ import Glibc
 /// An open file, closed when this value is destroyed.
 ///
 /// The file is first opened with `O_PATH`, because opening a named pipe can block and opening a device can do harm.
-final class FoundFile: Sendable {
+final class OpenedFile: Sendable {
   let descriptor: Int32
   /// The file's path in its allocation, with links resolved; `.root` for a host file.
   let path: AllocationPath
@@ -24,7 +24,7 @@ final class FoundFile: Sendable {
   }
 
   /// Like `init(_:in:path:)`, for a name that need not be UTF-8.
-  convenience init?(bytes name: [UInt8], in directory: FoundFile) {
+  convenience init?(bytes name: [UInt8], in directory: OpenedFile) {
     let text = name.map { CChar(truncatingIfNeeded: $0) } + [0]
     let descriptor = withExtendedLifetime(directory) {
       unsafe openat(directory.descriptor, text, Self.pathOnly | O_NOFOLLOW | O_CLOEXEC)
@@ -45,21 +45,21 @@ final class FoundFile: Sendable {
   }
 
   /// The same file, open for `read`. Nil unless it is a regular one.
-  func readable() -> FoundFile? {
+  func readable() -> OpenedFile? {
     guard kind == S_IFREG else { return nil }
-    return FoundFile(descriptor: unsafe open(link, O_RDONLY | O_NONBLOCK | O_CLOEXEC), path: path)
+    return OpenedFile(descriptor: unsafe open(link, O_RDONLY | O_NONBLOCK | O_CLOEXEC), path: path)
   }
 
   /// Returns a new descriptor, which the caller closes. Nil unless this is a regular file with a link count of 1,
   /// because a task could have hard-linked a host file.
   func openForWriting() -> Int32? {
     guard kind == S_IFREG, status?.st_nlink == 1 else { return nil }
-    let descriptor = withLink { unsafe open($0, O_WRONLY | O_NONBLOCK | O_CLOEXEC) }
+    let descriptor = withDescriptorPath { unsafe open($0, O_WRONLY | O_NONBLOCK | O_CLOEXEC) }
     return descriptor >= 0 ? descriptor : nil
   }
 
   /// Calls `body` with a path that names exactly this file, for calls that take no descriptor.
-  func withLink<Value>(_ body: (String) -> Value) -> Value {
+  func withDescriptorPath<Value>(_ body: (String) -> Value) -> Value {
     defer { withExtendedLifetime(self) {} }
     return body(link)
   }
@@ -68,7 +68,7 @@ final class FoundFile: Sendable {
   var link: String { "/proc/self/fd/\(descriptor)" }
 
   /// The resolved path on the host.
-  var place: String? { withLink { Self.readLink($0, in: AT_FDCWD) }.flatMap(Self.text) }
+  var place: String? { withDescriptorPath { Self.readLink($0, in: AT_FDCWD) }.flatMap(Self.text) }
 
   /// What a link points to.
   var target: String? { targetBytes.flatMap(Self.text) }

@@ -3,7 +3,7 @@ import State
 import Wire
 
 /// The leader's timers for its nodes, and nodes whose heartbeat is overdue.
-struct NodeWatch: Sendable {
+struct NodeLivenessTracker: Sendable {
   static let collectInterval = Interval.minutes(5)
   /// The most heartbeats that expire in one turn. Many clients may fall silent at once (a failed network switch, a
   /// change of leaders), and gossip and consensus must continue meanwhile.
@@ -75,13 +75,13 @@ struct NodeWatch: Sendable {
   }
 
   /// The node was heard from.
-  mutating func settle(_ id: NodeID) {
+  mutating func clearOverdue(_ id: NodeID) {
     if !overdueNodes.isEmpty { overdueNodes[id] = nil }
   }
 
   /// The node is being deregistered.
   mutating func forget(_ id: NodeID) {
     timers.disarm(id)
-    settle(id)
+    clearOverdue(id)
   }
 }

@@ -2,7 +2,7 @@ import Base
 import Wire
 import Workload
 
-/// The signs in a node's record that `NodeTally` may produce a diagnostic for the node.
+/// The signs in a node's record that `NodeObservations` may produce a diagnostic for the node.
 public struct NodeSymptoms: Sendable {
   /// The node's name, which need not be unique.
   public let name: String
@@ -13,7 +13,7 @@ public struct NodeSymptoms: Sendable {
   /// The expiries that the node has announced, in the text form of `Expiry`.
   public let expiries: String?
 
-  /// Decodes the node's drivers and events. Each new diagnostic of `NodeTally` needs a sign here.
+  /// Decodes the node's drivers and events. Each new diagnostic of `NodeObservations` needs a sign here.
   public init(_ node: Node) {
     name = node.name
     hasProblem =
@@ -25,23 +25,23 @@ public struct NodeSymptoms: Sendable {
 }
 
 /// The data that a scan has gathered about one node.
-struct NodeTally {
+struct NodeObservations {
   let node: Node
   private(set) var row = Overview.NodeRow()
   /// Allocations that were lost with the node, or whose state is unknown.
-  private var stranded = 0
+  private var lostOrUnknownCount = 0
   /// Empty unless the node is ready, since its last report may be stale otherwise.
   let unhealthyDrivers: NameMap<DriverReport>
   /// By unhealthy driver: the jobs that need it here, and whether one of them has not been replaced elsewhere.
   private var driverUsers: NameMap<(jobs: Set<String>, isUrgent: Bool)> = [:]
 
   /// Beyond this number, diagnostics of one kind are merged into one.
-  private static let alikeMax = 5
+  private static let unmergedMax = 5
 
   init(_ outline: NodeOutline) {
     node = outline.node
     unhealthyDrivers = node.status == Node.ready ? node.unhealthyDrivers : [:]
-    row.id = node.spelledID
+    row.id = node.idAsRegistered
     row.name = node.name
     row.address = outline.address
     row.version = outline.version
@@ -64,14 +64,14 @@ struct NodeTally {
   mutating func add(_ allocation: Allocation) {
     row.index = max(row.index, allocation.modifyIndex)
     let status = allocation.clientStatus
-    if status == .unknown || (status == .lost && allocation.modifyIndex >= node.modifyIndex) { stranded += 1 }
+    if status == .unknown || (status == .lost && allocation.modifyIndex >= node.modifyIndex) { lostOrUnknownCount += 1 }
     guard !allocation.isTerminal else { return }
     if row.allocations == 0 { row.isSilent = node.silentSince != nil }
     row.allocations += 1
     row.reserved.add(allocation.claim)
   }
 
-  var takesWork: Bool { row.status == Node.ready && row.isEligible && !row.isDraining }
+  var isSchedulable: Bool { row.status == Node.ready && row.isEligible && !row.isDraining }
 
   /// Records which of the unhealthy drivers the allocation needs, or needed until it failed. `job` is the name to
   /// display.
@@ -89,7 +89,7 @@ struct NodeTally {
   }
 
   /// The diagnostics on all nodes of a region, which are sorted by name.
-  static func diagnostics(on nodes: [NodeTally], merging: Bool = true) -> [Diagnostic] {
+  static func diagnostics(on nodes: [NodeObservations], merging: Bool = true) -> [Diagnostic] {
     guard !nodes.isEmpty else {
       var diagnostic = Diagnostic(.noNodes, .warning, "Cluster", "There is no node yet, so no job can run.")
       diagnostic.remedy =
@@ -109,7 +109,7 @@ struct NodeTally {
     ]
     return kinds.flatMap { kind, predicate in
       let alike = all.filter { $0.kind == kind }
-      guard merging, alike.count > alikeMax else { return alike }
+      guard merging, alike.count > unmergedMax else { return alike }
       let severity = alike.map(\.severity).min { $0.rank < $1.rank } ?? .warning
       var diagnostic = Diagnostic(kind, severity, "Nodes", "\(alike.count) of \(nodes.count) nodes \(predicate).")
       diagnostic.cause = "They are \(listed(alike.map(\.subject)))."
@@ -163,7 +163,7 @@ struct NodeTally {
     !row.isEligible && row.allocations == 0 && (try? node.lastDrain.decoded())?.status == "complete"
   }
 
-  private var isAwaited: Bool {
+  private var isMissingAfterRestore: Bool {
     row.status == Node.initializing
       && (try? node.events.decoded())?.contains { $0.message == NodeEvent.awaitedAfterRestore } == true
   }
@@ -175,12 +175,12 @@ struct NodeTally {
     if row.status == Node.down || row.status == Node.disconnected {
       let isDown = row.status == Node.down
       // A node that was drained first was most likely switched off on purpose.
-      let severity: Diagnostic.Severity = stranded > 0 ? .error : isDrained ? .notice : .warning
+      let severity: Diagnostic.Severity = lostOrUnknownCount > 0 ? .error : isDrained ? .notice : .warning
       diagnostic = Diagnostic(.nodeDown, severity, row.name, isDown ? "The node is down." : "The node is disconnected.")
-      let were = "\(counted(stranded, "instance")) \(stranded == 1 ? "was" : "were")"
+      let were = "\(counted(lostOrUnknownCount, "instance")) \(lostOrUnknownCount == 1 ? "was" : "were")"
       diagnostic.cause = sentences(
         "Its agent has stopped sending heartbeats.",
-        stranded == 0 ? "" : isDown ? "\(were) lost with it." : "\(were) on it, and may still be running.")
+        lostOrUnknownCount == 0 ? "" : isDown ? "\(were) lost with it." : "\(were) on it, and may still be running.")
       diagnostic.remedy = revival
       diagnostic.since = Interval.seconds(max(0, node.statusUpdatedAt)).nanoseconds / 1_000_000
     } else if row.isSilent {
@@ -191,7 +191,7 @@ struct NodeTally {
         + "expires."
       diagnostic.remedy = revival
       diagnostic.since = node.silentSince?.unixMilliseconds ?? 0
-    } else if isAwaited {
+    } else if isMissingAfterRestore {
       diagnostic = Diagnostic(.nodeAwaited, .warning, row.name, "The node has not found the restored cluster.")
       diagnostic.cause = "It gets no new work, and its instances count as lost if it stays away."
       diagnostic.remedy =
@@ -205,7 +205,7 @@ struct NodeTally {
         + "which stops it even if no other serves."
       if let drain = try? node.drainStrategy.decoded() {
         diagnostic.since = drain.startedAt.isZero ? 0 : drain.startedAt.wall.unixMilliseconds
-        diagnostic.expect("Deadline", at: drain.forceDeadline.isZero ? nil : drain.forceDeadline.wall)
+        diagnostic.setNextEvent("Deadline", at: drain.forceDeadline.isZero ? nil : drain.forceDeadline.wall)
       }
       diagnostic.actions = [Diagnostic.Action(.stopDrain, "Stop drain", "nomad node drain -disable \(id)")]
     } else if !row.isEligible {

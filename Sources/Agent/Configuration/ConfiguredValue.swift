@@ -1,7 +1,7 @@
 import Base
 
 /// What a file or an option says for one setting, converted to the kind of its key, with its source location.
-struct GivenValue: Sendable {
+struct ConfiguredValue: Sendable {
   enum Content: Sendable {
     case text(String)
     case integer(Int)
@@ -101,7 +101,7 @@ struct GivenValue: Sendable {
 
   /// Merges with the setting `later` from the next file. `isIgnored` means that `later` unexpectedly has no effect: a
   /// false after a true.
-  func merged(with later: GivenValue) -> (GivenValue, isIgnored: Bool) {
+  func merged(with later: ConfiguredValue) -> (ConfiguredValue, isIgnored: Bool) {
     switch (kind, content, later.content) {
     case (_, _, .text(let new)):
       return (new.isEmpty ? self : later, false)

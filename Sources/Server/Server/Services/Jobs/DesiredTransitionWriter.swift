@@ -5,7 +5,7 @@ import Workload
 
 /// Gives many allocations of a job the same transition. Each entry covers a part of them and follows when the one
 /// before it is applied, so that no server's turn grows with the job. Other changes to the job wait meanwhile.
-struct AllocationMarks: Sendable {
+struct DesiredTransitionWriter: Sendable {
   let job: JobKey
   var transition = DesiredTransition()
   /// The allocations that have not been processed yet.
