@@ -19,7 +19,9 @@ extension ServerCore {
   /// Whether the operator has banned the key of this session's certificate. The session may be older than the ban.
   mutating func isBanned(_ session: SessionID) -> Bool {
     if bans[session] == nil { bans[session] = keyName(of: session).map(JoinService.ban) }
-    return bans[session].flatMap(replica.state.variable) != nil
+    // This runs for each request. Passing `replica.state.variable` to `flatMap` would copy the whole state store.
+    guard let ban = bans[session] else { return false }
+    return replica.state.variable(ban) != nil
   }
 
   /// Whether the node's current key is neither `key` nor the key of `session`.

@@ -67,10 +67,12 @@ struct NodeService: Service {
   {
     try Self.requireOwnCluster(request.body, core)
     core.rememberClient(request.received)
+    // If the closure captured `core`, the compiler would copy the whole state store for each heartbeat.
+    let appliedIndex = core.replica.state.lastIndex
     let change: PreparedChange
     do throws(RequestError) {
       change = try core.replica.state.prepareUpdateStatus(request.body, at: core.now.wall) { id in
-        watch.proposedStatus(of: id, applied: core.replica.state.lastIndex)
+        watch.proposedStatus(of: id, applied: appliedIndex)
       }
     } catch {
       throw error == .nodeNotFound ? RequestError.refused(Self.notFoundText(for: request.body)) : error
