@@ -18,6 +18,11 @@ import Wire
       ]), status: status)
   }
 
+  @Test func `a member whose ID Raft could not read back is no server`() throws {
+    _ = try member("a", String(repeating: "a", count: RaftWire.nameBytesMax), at: 1)
+    #expect(throws: (any Error).self) { try member("a", String(repeating: "\u{FFFD}", count: 400), at: 1) }
+  }
+
   private func server(_ id: String, at host: Int, isVoter: Bool = true) -> RaftServer {
     RaftServer(
       id: id, address: "\(SocketAddress(.v4(UInt32(host)), port: 4647))", suffrage: isVoter ? .voter : .nonvoter)

@@ -184,7 +184,9 @@ extension RegionMachine {
       case .none: nil
       }
     let lastContact = raft.peers(at: now.instant).first { $0.id == claim.id }?.lastContact
-    if identity == nil, verifiesServers, claim.isUndecidedBySilence(lastContact: lastContact) {
+    // An answer from a server at another address was redirected, and says as little as none.
+    let isUnanswered = identity.map { !$0.id.isEmpty && $0.id != claim.id && $0.address != claim.address } ?? true
+    if isUnanswered, verifiesServers, claim.isUndecidedBySilence(lastContact: lastContact) {
       duties?.configurationQuery = nil
       duties?.reconcileAt = now.instant + ConfigurationQuery.timeout / 4
       return

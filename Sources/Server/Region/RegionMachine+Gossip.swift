@@ -63,7 +63,9 @@ extension RegionMachine {
     do throws(ServerEntry.Refusal) {
       entry = try ServerEntry(name: member.name, gossipAddress: member.address, tags: member.tags, status: status)
     } catch {
-      if throttledWarnings.refusedMembers.insert(member.name).inserted {
+      if throttledWarnings.refusedMembers.count < ThrottledWarnings.refusedMembersMax,
+        throttledWarnings.refusedMembers.insert(member.name).inserted
+      {
         effects.log.log(.warn, "nomad", "non-server in gossip pool", ["member": member.name, "reason": "\(error)"])
       }
       return directory.remove(member.name)

@@ -278,4 +278,6 @@ struct ThrottledWarnings: Sendable {
   /// Conflicts of identity that were logged, and members that were refused.
   var identities: Set<String> = []
   var refusedMembers: Set<String> = []
+
+  static let refusedMembersMax = 256
 }

@@ -1,5 +1,6 @@
 import Base
 import Membership
+import Raft
 import Wire
 
 /// What the gossip tags of one member say, if it is a Nomad server.
@@ -72,6 +73,8 @@ public struct ServerEntry: Hashable, Sendable {
       return value
     }
     guard tags["role"] == "nomad" else { throw .role }
+    // Raft could not read its configuration back with a longer ID. Repairing invalid UTF-8 can triple a tag's size.
+    guard (tags["id"] ?? "").utf8.count <= RaftWire.nameBytesMax else { throw .tag("id") }
     guard let port = UInt16(exactly: try integer("port", absent: nil)) else { throw .tag("port") }
     guard let build = tags["build"], Self.isVersion(build) else { throw .tag("build") }
     self.gossipName = name
