@@ -2,13 +2,11 @@
 #include "EnginePipe.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/time.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -46,12 +44,7 @@ static int receive(int mailbox) {
   return file;
 }
 
-static void interrupt(int number) { (void)number; }
-
 int supervisor_take_engine_pipe(int mailbox) {
-  // Closing a descriptor that a container has chosen could wait, and all tasks with it. A signal ends such a wait.
-  sigaction(SIGALRM, &(struct sigaction){.sa_handler = interrupt}, NULL);
-  setitimer(ITIMER_REAL, &(struct itimerval){.it_interval.tv_usec = 1000, .it_value.tv_usec = 1000}, NULL);
   shutdown(mailbox, SHUT_RD);
   int file = receive(mailbox);
   if (file >= 0 && !is_unnamed_pipe(file)) {
@@ -60,6 +53,5 @@ int supervisor_take_engine_pipe(int mailbox) {
   }
   // The usual limit of the queue is 10 messages, and 512 under systemd.
   for (int count = 0; count < 4096 && recv(mailbox, NULL, 0, MSG_DONTWAIT) >= 0; count++) {}
-  setitimer(ITIMER_REAL, &(struct itimerval){0}, NULL);
   return file;
 }

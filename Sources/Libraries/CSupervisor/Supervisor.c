@@ -237,7 +237,7 @@ static void serve(int signals, int copies, int listener, int milliseconds) {
     if (files[count].fd >= 0) owners[count++] = task;
   }
   if (poll(files, count, milliseconds) < 0) return;
-  supervisor_copies_serve();
+  if (files[1].revents) supervisor_copies_acknowledge();
   // The oldest is last.
   while (count-- > fixed) {
     if (files[count].revents) (owners[count]->process ? read_gate : take_request)(owners[count]);
@@ -274,7 +274,7 @@ int supervisor_main(const char *path) {
       is_listening = 0;
     }
     if (is_idle()) return 0;
-    int milliseconds = is_full ? 250 : supervisor_copies_wait() ? 1000 : -1;
+    int milliseconds = is_full ? 250 : -1;
     serve(signals, copies, is_listening && !is_full ? STDIN_FILENO : -1, milliseconds);
   }
 }

@@ -38,6 +38,8 @@ static void offer(int stream, const char *pipe_path) {
 
 /// Returns 0 or an errno. The pipe is opened for reading too, so that writes do not fail while it has no supervisor.
 static int redirect(int stream, const char *pipe_path) {
+  // Nobody reads the pipe of a container that was started by hand. Its output then stays with the engine.
+  if (open(pipe_path, O_WRONLY | O_NONBLOCK | O_CLOEXEC) < 0 && errno == ENXIO) return 0;
   int pipe = open(pipe_path, O_RDWR | O_CLOEXEC);
   if (pipe < 0) return errno;
   offer(stream, pipe_path);

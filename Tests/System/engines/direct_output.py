@@ -1,4 +1,5 @@
 """On Docker, a container's output is taken before it reaches the engine."""
+import ctypes
 import errno
 import os
 import pathlib
@@ -124,7 +125,47 @@ def the_output_outlives_its_supervisor(site):
     expect_numbers(job.finish().bytes(), 50_000)
 
 
+def an_exit_without_agent_and_supervisor_is_marked_in_the_log(site):
+    job = site.start(f"echo 1; {after('go')}; echo 2").await_start()
+    eventually(lambda: expect(job.output(), "1\n"))
+    process = job.inspect()["State"]["Pid"]
+    job.agent.kill()
+    for number in supervisors(job.agent):
+        os.kill(number, signal.SIGKILL)
+        wait("the end of the supervisor", lambda: has_ended(number))
+    job.signal("go")
+    wait("the exit", lambda: has_ended(process), 120)
+    wait("the end of the container", lambda: not job.inspect()["State"]["Running"], 120)
+    job.agent.start()
+    site.await_driver(job.agent)
+    expect_in(job.end().output(), "1\n", "[nomadd: output may be missing")
+
+
+def a_copy_that_waits_holds_up_no_other_task(site):
+    """Stops the threads that copy the output of one task, as a debugger would."""
+    def ptrace(request, thread):
+        expect(ctypes.CDLL(None).ptrace(request, thread, None, None), 0)
+
+    seize, interrupt, detach, any_child = 0x4206, 0x4207, 17, 0x40000000
+    job = site.start(f"echo out; echo err >&2; {HOLD}").reach()
+    eventually(lambda: expect([job.output(), job.output("stderr")], ["out\n", "err\n"]))
+    threads = [int(name) for number in supervisors(job.agent) for name in os.listdir(f"/proc/{number}/task")
+               if int(name) != number]
+    expect(len(threads) >= 2, True)
+    for thread in threads:
+        ptrace(seize, thread)
+        ptrace(interrupt, thread)
+        os.waitpid(thread, any_child)
+    try:
+        expect(site.run("echo other"), "other")
+    finally:
+        for thread in threads:
+            ptrace(detach, thread)
+    job.finish()
+
+
 SIDE_BY_SIDE = [the_program_and_the_engine_notice_no_difference, a_program_that_is_missing_fails_the_start,
                 a_running_container_cannot_reach_the_supervisor]
 LONG = [the_command_is_put_together_as_by_docker]
-ALONE = [a_fast_writer_loses_nothing_when_dockerd_stops, the_output_outlives_its_supervisor]
+ALONE = [a_fast_writer_loses_nothing_when_dockerd_stops, the_output_outlives_its_supervisor,
+         an_exit_without_agent_and_supervisor_is_marked_in_the_log, a_copy_that_waits_holds_up_no_other_task]

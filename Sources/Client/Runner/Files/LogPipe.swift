@@ -57,15 +57,20 @@ final class LogPipe {
     }
     let writer = unsafe Glibc.open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC)
     guard writer >= 0 else { throw TaskDirectory.failure("open \(path)") }
-    resume()
+    attach(mode: O_RDONLY | O_NONBLOCK)
     guard reader < 0 else { return writer }
     defer { Glibc.close(writer) }
     throw TaskDirectory.failure("open \(path)")
   }
 
   /// Makes sure that a supervisor copies the pipe, if the pipe exists. The supervisors of earlier versions did not.
+  /// The pipe is not opened for reading, because a running task could make that wait.
   func resume() {
-    reader = unsafe Glibc.open(path, O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC)
+    if reader < 0 { attach(mode: OpenedFile.pathOnly) }
+  }
+
+  private func attach(mode: Int32) {
+    reader = unsafe Glibc.open(path, mode | O_NOFOLLOW | O_CLOEXEC)
     if reader >= 0 { handOver() }
   }
 

@@ -10,7 +10,7 @@ final class OpenedFile: Sendable {
   let path: AllocationPath
 
   /// `O_PATH`: opens even unreadable files, without side effects.
-  private static let pathOnly: Int32 = 0o10_000_000
+  static let pathOnly: Int32 = 0o10_000_000
 
   private init?(descriptor: Int32, path: AllocationPath) {
     guard descriptor >= 0 else { return nil }

@@ -17,8 +17,6 @@ final class DirectOutput {
   private let directory: String
   private let pipes: [LogPipe]
   private let loop: Loop
-  /// Write ends that keep the pipes from reaching EOF before the container has opened them.
-  private var writers: [Int32] = []
   /// Reads the pipe in which `nomadd-entrypoint` says why it has failed.
   private var status: Int32?
   private var statusEndpoint: PipeEndpoint?
@@ -72,6 +70,8 @@ final class DirectOutput {
     let finish = { [weak self] (reason: String?) in
       guard let self, statusEndpoint != nil else { return }
       endStart()
+      // If the supervisor was killed during the start, its successor has taken the unopened pipes for ended ones.
+      for pipe in pipes { pipe.resume() }
       next(reason)
     }
     statusEndpoint = PipeEndpoint(on: loop) {
@@ -106,8 +106,6 @@ final class DirectOutput {
     limit?.cancel()
     statusEndpoint.take()?.close()
     if let descriptor = status.take() { Glibc.close(descriptor) }
-    for writer in writers { Glibc.close(writer) }
-    writers = []
   }
 
   /// The program is copied, because the engine need not see the directory in which the agent is installed.
@@ -124,7 +122,8 @@ final class DirectOutput {
     let reader = unsafe open(statusPath, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
     guard reader >= 0 else { throw TaskDirectory.failure("open \(statusPath)") }
     status = reader
-    for pipe in pipes { writers.append(try pipe.open()) }
+    // The supervisor keeps each pipe open until the container has it.
+    for pipe in pipes { Glibc.close(try pipe.open()) }
   }
 
   /// The entrypoint and command that Docker 20.10.24 would run. An entrypoint in the job also drops the image's
