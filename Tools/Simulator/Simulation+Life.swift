@@ -229,7 +229,7 @@ extension Simulation {
 
   // MARK: Operator commands
 
-  /// `nomad server join`; the answer appears in `joinAnswers`.
+  /// `nomad server join`; `VirtualAgent.joinAnswer` returns the answer.
   public func join(_ agent: VirtualAgent, to addresses: [SocketAddress]) -> VirtualRequest {
     note("\(agent.plan.name) is told to join \(addresses)")
     let query = addresses.map { "address=\($0)" }.joined(separator: "&")

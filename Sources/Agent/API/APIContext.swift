@@ -34,7 +34,7 @@ enum MetaHeaders: Sendable {
 enum Projection: Sendable {
   /// 200 without a body.
   case nothing(MetaHeaders)
-  /// The whole RPC reply.
+  /// The whole RPC reply, as JSON of this shape and with these `X-Nomad-...` headers.
   case whole(Shape, MetaHeaders)
   /// One member of the RPC reply. When it is missing or nil: the zero value of the shape, or 404 with this text.
   case member(ReplyField, Shape, MetaHeaders, missing: String?)

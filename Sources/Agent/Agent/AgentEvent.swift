@@ -10,8 +10,8 @@ import State
 import Wire
 import Workload
 
-/// Work that the agent asks of its I/O shell, other than networking, logging and Raft storage. The cases' comments name
-/// the `AgentMachine` method through which the shell reports the result.
+/// Work that the agent asks of its I/O layer, other than networking, logging and Raft storage. The cases' comments name
+/// the `AgentMachine` method through which the I/O layer reports the result.
 public indirect enum AgentEvent: Sendable {
   // MARK: Files
 

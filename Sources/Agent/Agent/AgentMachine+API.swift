@@ -45,8 +45,8 @@ extension AgentMachine {
     http.end(id.connection, effects: &effects)
   }
 
-  /// Returns false if no request is queued, or if the turn has no time left. The shell must first handle the events of
-  /// the previous request, which counts against the same budget.
+  /// Returns false if no request is queued, or if the turn has no time left. The I/O layer must first handle the events
+  /// of the previous request, which counts against the same budget.
   mutating func serveNextRequest() -> Bool {
     guard !requests.isEmpty, events.isEmpty, budget.admits(), let (id, request) = requests.popFirst() else {
       return false

@@ -125,7 +125,7 @@ extension AgentMachine {
     }
   }
 
-  // MARK: For the shell
+  // MARK: For the I/O layer
 
   /// The lines to write off the loop, after which `auditWritten` must be called; nil if there is nothing to do now.
   public mutating func takeAuditBatch(at now: Moment) -> AuditBatch? { audit.queue.takeBatch(at: now) }

@@ -101,13 +101,13 @@ extension AgentMachine {
     client?.endFile(id, failure, at: now.instant, effects: &effects)
   }
 
-  /// The shell has found Consul or Vault.
+  /// The I/O layer has found Consul or Vault.
   public mutating func setAttributes(_ attributes: [NodeAttribute], of neighbour: AttributeSource, at now: Moment) {
     self.now = now
     client?.setAttributes(attributes, of: neighbour, at: now.instant)
   }
 
-  /// The shell has found that the host's name or addresses have changed.
+  /// The I/O layer has found that the host's name or addresses have changed.
   public mutating func setHost(_ node: NodeDescription, at now: Moment) {
     self.now = now
     client?.setHost(node, at: now.instant, effects: &effects)

@@ -27,7 +27,7 @@ struct ExpiryWatch: Sendable {
 
 /// Reports expiring credentials in the log, the overview, the metrics and the agent's health check.
 extension AgentMachine {
-  /// Starts monitoring the certificates that the shell has loaded or reloaded. Both are nil without TLS.
+  /// Starts monitoring the certificates that the I/O layer has loaded or reloaded. Both are nil without TLS.
   public mutating func watchExpiry(of certificate: Certificate?, authority: Certificate?, at now: Moment) {
     self.now = now
     membership.expiries.certificate = certificate

@@ -80,7 +80,7 @@ extension AgentMachine {
     events.append(.metricsWanted(query))
   }
 
-  /// The answer to `.metricsWanted`: what the shell has measured.
+  /// The answer to `.metricsWanted`: what the I/O layer has measured.
   public mutating func answerMetrics(_ query: MetricsQuery, _ measured: Metrics? = nil, at now: Moment) {
     self.now = now
     let options = settings.metrics

@@ -38,7 +38,7 @@ extension AgentMachine {
     updateLogLevel()
   }
 
-  /// Sets the minimum level of the log lines that the shell prints.
+  /// Sets the minimum level of the log lines that the I/O layer prints.
   public mutating func setLogLevel(_ level: LogLevel) {
     settings.logLevel = level
     updateLogLevel()

@@ -281,7 +281,7 @@ extension AgentMachine {
   /// The largest piece of a stream, which is one line of events or one element of a list.
   private static let pieceMax = 512 << 20
 
-  /// Whether the shell must report backlogs.
+  /// Whether the I/O layer must report backlogs.
   public var needsBacklogReports: Bool { !logSubscribers.isEmpty || exchanges.hasStreams || dashboard.hasViewers }
 
   /// Connections that streams have written to since the last call, or whose backlog may have shrunk: `recordBacklog`

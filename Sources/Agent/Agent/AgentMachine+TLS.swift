@@ -2,7 +2,7 @@ import Base
 import HTTP
 import RPC
 
-/// The shell terminates TLS; the state machines only learn the peer's identity.
+/// The I/O layer terminates TLS; the state machines only learn the peer's identity.
 extension AgentMachine {
   /// A handshake has succeeded.
   public mutating func handleSecured(_ id: ConnectionID, _ peer: TLSPeer, at now: Moment) {

@@ -6,9 +6,9 @@ import HTTP
 import Region
 import Server
 
-/// One agent without IO: a server, a client or both, and the HTTP API. The daemon and the simulator drive this same
+/// One agent without I/O: a server, a client or both, and the HTTP API. The daemon and the simulator drive this same
 /// state machine, so what is simulated is what ships. The code that drives it and does its I/O is called
-/// the shell, and a turn is one iteration of the shell's event loop.
+/// the I/O layer, and a turn is one iteration of the I/O layer's event loop.
 ///
 /// Calling order: pass what happened to the `handle...` methods. At the end of a turn call `endTurn` and carry out
 /// `takeEvents()`, again until there are none. Then carry out `effects.outbox`, give the disk `takeStorage()` when it
@@ -26,7 +26,7 @@ public struct AgentMachine: ~Copyable {
   var dashboardLinks = DashboardLinks()
   var now: Moment
   let startedAt: Instant
-  /// The work for the shell, which takes it with `takeEvents`.
+  /// The work for the I/O layer, which takes it with `takeEvents`.
   var events: [AgentEvent] = []
 
   /// HTTP requests that wait to be routed.
@@ -72,7 +72,7 @@ public struct AgentMachine: ~Copyable {
   var http: HTTPMachine
   var dashboard: DashboardMachine
   public var settings: AgentSettings
-  /// Set by the shell before the first turn.
+  /// Set by the I/O layer before the first turn.
   public var membership = ClusterMembership()
   /// Nil on an agent that is only a server.
   public internal(set) var client: ClientMachine?
@@ -216,7 +216,7 @@ public struct AgentMachine: ~Copyable {
     }
   }
 
-  /// The shell is about to look for new input.
+  /// The I/O layer is about to look for new input.
   public mutating func beginTurn() {
     budget.renew()
     server?.budget.renew()
@@ -225,7 +225,7 @@ public struct AgentMachine: ~Copyable {
   /// Connections of the HTTP API.
   public var httpConnections: [ConnectionID] { http.openConnections }
 
-  /// Removes and returns the events that the shell has to carry out, oldest first.
+  /// Removes and returns the events that the I/O layer has to carry out, oldest first.
   public mutating func takeEvents() -> [AgentEvent] {
     if events.isEmpty { return [] }
     defer { events = [] }

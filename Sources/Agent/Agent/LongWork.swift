@@ -29,7 +29,7 @@ public indirect enum LongWork: Sendable {
   case library(LibraryFile, LibraryFile.Reader)
   case dashboard(DashboardWork)
 
-  /// The result of `carryOut`, which the shell passes to `AgentMachine.finished` on the event loop.
+  /// The result of `carryOut`, which the I/O layer passes to `AgentMachine.finished` on the event loop.
   public indirect enum Outcome: Sendable {
     case server(ServerWork.Outcome)
     case routed(HTTPRequest, HTTPRequestID, Sender, APIOutcome)

@@ -3,7 +3,7 @@ import Metrics
 import Region
 import Server
 
-/// The resources that the shell must measure for requests to `/v1/metrics`, besides its own process.
+/// The resources that the I/O layer must measure for requests to `/v1/metrics`, besides its own process.
 public struct MetricsQuery: Sendable {
   let scrapes: [(call: LocalCallID, format: ScrapeQueue.Format)]
   /// The labels of the host's metrics; nil if they are not published.

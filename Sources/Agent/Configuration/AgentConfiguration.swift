@@ -10,17 +10,17 @@ import Workload
 
 /// The agent's complete configuration from files, options and defaults: checked, with addresses parsed but not
 /// resolved. The table of settings (`SettingBlock.agent`) says which key goes where. Values for a state machine are
-/// stored directly in its settings; the rest is for the shell.
+/// stored directly in its settings; the rest is for the I/O layer.
 public struct AgentConfiguration: Sendable {
   /// The settings of `AgentMachine`: names, roles and limits.
   public var agent = AgentSettings(
     name: "", region: "global", datacenter: "dc1", api: APISettings(region: "", isServer: false, isClient: false))
-  /// Used only if `isServer`. The shell adds the ID, the resolved addresses and the persisted state.
+  /// Used only if `isServer`. The I/O layer adds the ID, the resolved addresses and the persisted state.
   public var server = ServerConfiguration(
     region: RegionConfiguration(
       name: "", serverName: "", datacenter: "", id: "", build: "", gossipAdvertise: SocketAddress(.any4, port: 0),
       rpcAdvertise: SocketAddress(.any4, port: 0)))
-  /// Used only if `isClient`. The shell adds the ID, the servers and the host's fingerprint.
+  /// Used only if `isClient`. The I/O layer adds the ID, the servers and the host's fingerprint.
   public var client = ClientConfiguration(
     node: NodeDescription(id: "", secretID: "", name: "", datacenter: "", httpAddress: ""))
 

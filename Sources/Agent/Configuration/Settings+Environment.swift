@@ -28,7 +28,8 @@ extension Settings {
     guard boolean("client.enabled") == true else { return }
     let usesVault = boolean("vault.enabled") == true
     let given = environment.filter { !$0.value.isEmpty && (usesVault || !$0.key.hasPrefix("VAULT_")) }
-    // A variable must not override a configured alternative: `ca_file` beats `ca_path`, and `token` beats `token_file`.
+    // Skip the variable for `ca_file` if `ca_path` is configured, because `ca_file` would override it. The same holds
+    // for `token` and `token_file`.
     let rivals = [
       "vault.ca_file": "vault.ca_path", "consul.ca_file": "consul.ca_path", "consul.token": "consul.token_file",
     ]

@@ -5,7 +5,7 @@ import Wire
 import Workload
 
 /// A client agent. It registers its node, sends heartbeats, keeps its server list current, also from lists that servers
-/// push, and decides which tasks run on its host. Does no IO.
+/// push, and decides which tasks run on its host. Does no I/O.
 ///
 /// Calling order: the I/O layer passes each input to the matching `handle...` method and calls `handleTimeout` when
 /// `deadline` has passed; after each call it takes `takeEvents()`. To start, call `handleTimeout` once after `init`.

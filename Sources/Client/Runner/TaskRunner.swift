@@ -80,7 +80,7 @@ protocol DriverTask: AnyObject {
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand
 }
 
-/// The IO layer for tasks: carries out the client's decisions with processes, containers and files. Decides nothing.
+/// The I/O layer for tasks: carries out the client's decisions with processes, containers and files. Decides nothing.
 public final class TaskRunner {
   private let loop: Loop
   private let settings: RunnerSettings

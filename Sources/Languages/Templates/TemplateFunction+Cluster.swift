@@ -137,6 +137,8 @@ extension TemplateRun {
     return .string(answer.string ?? "")
   }
 
+  /// Records the query as a dependency and returns its result, or null if there is none yet. The template always waits
+  /// for the first result; with `waits`, it also waits while the result is null or an empty list.
   mutating func ask(_ query: TemplateQuery, waits: Bool) throws(TemplateError) -> JSONValue {
     let inputs = try task()
     guard queries.contains(query) || queries.count < TemplateQuery.countMax else {

@@ -54,6 +54,7 @@ extension TemplateValue {
       self = .map(Dictionary(object.members.map { ($0.name, Self(fromVault: $0.value)) }) { $1 })
     case .integer, .unsigned, .number:
       let text = json.text()
+      // Go's `json.Number`: the fields stand for its methods, and the label is the text that a template prints.
       self = .record(["String": .string(text), "Int64": Self(json), "Float64": .number(json.number ?? 0)], label: text)
     }
   }
@@ -79,6 +80,7 @@ extension TemplateRun {
       guard parts.count == 2 else { throw TemplateError("not k=v pair") }
       body[String(bytes: parts[0]).trimmed()] = .string(String(bytes: parts[1]).trimmed())
     }
+    // For a write, `choice` holds the request body.
     query.choice = JSONValue.object(JSONObject(members: body.map { .init(name: $0.key, value: $0.value) }).sorted)
       .text()
     // The arguments may stand for data that is still missing, and a write cannot be taken back.

@@ -141,7 +141,7 @@ static bool open_log(struct copy *copy) {
   return copy->log != NULL;
 }
 
-/// The pipe's sticky bit says that a supervisor copies it, and so stays if that one is killed. Returns the former state.
+/// The pipe's sticky bit says that a supervisor copies it, and so stays if that one is killed. Returns the old bit.
 static bool mark_as_copied(struct copy *copy, bool is_copied) {
   struct stat facts;
   if (fstat(copy->pipe, &facts) != 0) return false;

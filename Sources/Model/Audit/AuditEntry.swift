@@ -40,7 +40,7 @@ public struct AuditEntry: Hashable, Sendable {
   public var actor = AuditActor(.unknown)
   /// What the request is about, such as `job` and `namespace`.
   public private(set) var object = JSONObject()
-  /// Stays `unknown` until one of the `settle` methods is called.
+  /// Stays `unknown` until one of the `setOutcome` methods is called.
   public internal(set) var outcome = Outcome.unknown
   /// The status code of the HTTP response.
   public internal(set) var status: Int?

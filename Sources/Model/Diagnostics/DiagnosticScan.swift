@@ -161,8 +161,8 @@ public struct DiagnosticScan {
   }
 
   /// An alternative to `finish` that returns the part of `healthReport` for each job, which is empty for a run that has
-  /// a parent. Without a write, its kinds and severities stay the same for `unchangedFor` of the job and of its runs; nil
-  /// means for ever.
+  /// a parent. Without a write, its kinds and severities stay the same for `unchangedFor` of the job and of its runs;
+  /// nil means for ever.
   ///
   /// Kinds and severities depend only on the nodes of allocations that are unhealthy or whose job has a volume, and on
   /// no service or claim. `HealthLedger` relies on that.

@@ -10,7 +10,7 @@ struct SpoolTransfers {
   fileprivate var storing: [ConnectionID: Bool] = [:]
 }
 
-/// Executes `Outbox.transfers`. Disk IO runs on the thread pool.
+/// Executes `Outbox.transfers`. Disk I/O runs on the thread pool.
 extension AgentShell {
   /// Received bytes are written in batches of this size. Reading pauses if another batch fills up during a write.
   private static let spillBytes = 8 << 20

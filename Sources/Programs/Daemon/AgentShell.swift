@@ -13,8 +13,8 @@ import Server
 import Wire
 import Workload
 
-/// The IO shell of an agent: passes the loop's events to the state machine, and executes the state machine's effects on
-/// the network, the disk and the log. Everything runs on the loop's thread, except for blocking work.
+/// The I/O layer of an agent: passes the loop's events to the state machine, and executes the state machine's effects
+/// on the network, the disk and the log. Everything runs on the loop's thread, except for blocking work.
 final class AgentShell: LoopDelegate {
   var configuration: AgentConfiguration
   /// Resolves the same command line again, with the current content of the configuration files.

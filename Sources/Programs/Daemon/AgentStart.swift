@@ -168,7 +168,7 @@ struct AgentStart {
     }
     let watch = watchAddresses(shell)
     let waiting = DelayedCall(on: loop, after: Self.clientReadyTimeout) { [unowned shell] in shell.reportWaiting() }
-    // Work on other threads may still report to the shell while the loop winds down.
+    // Work on other threads may still report to the I/O layer while the loop winds down.
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
     backups?.close()

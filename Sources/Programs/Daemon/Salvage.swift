@@ -21,10 +21,10 @@ struct Salvage {
   let formerTerm: Term
   /// The IDs that this server has had.
   let ids: Set<String>
-  /// Whether the high-water mark has a log index. Without one, the former end of the log is unknown.
+  /// Whether the `HighWaterMark` has a log index. Without one, the former end of the log is unknown.
   private let hasMark: Bool
 
-  /// `directory` is that of the server, and `mark` its high-water mark. A backup counts if it lists this server.
+  /// `directory` is that of the server, and `mark` its `HighWaterMark`. A backup counts if it lists this server.
   init(directory: String, id: String?, mark: HighWaterMark.Content?, backups: String?) throws(StartFailure) {
     hasMark = mark?.log.index ?? 0 > 0
     do {
@@ -72,11 +72,11 @@ struct Salvage {
     }
   }
 
-  /// Where `nomadd operator raft recover` notes the last index of the state that the operator has agreed to. That
+  /// Where `nomadd operator raft recover` notes the last index of the state that the operator has confirmed. That
   /// command may see backups which the server cannot, since it runs as another user and without the configuration.
   static func agreementFile(in directory: String) -> SmallFile { SmallFile(directory + "/raft/peers.index") }
 
-  /// Throws if the salvaged state ends at a lower index than the operator has agreed to.
+  /// Throws if the salvaged state ends at a lower index than the operator has confirmed.
   func requireAgreedState(in directory: String, backups: String?) throws {
     let file = Self.agreementFile(in: directory)
     guard let text = try file.text(), let agreed = UInt64(text), summary.lastIndex.value < agreed else { return }

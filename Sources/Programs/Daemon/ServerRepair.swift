@@ -101,7 +101,7 @@ struct ServerRepair {
     return Opened(storage: storage, id: id, restored: restored, isRejoining: isRejoining, warnings: skipped)
   }
 
-  /// Reconciles `node-id` and the high-water mark with the log's Raft configuration. Another server's mark is dropped.
+  /// Reconciles `node-id` and the `HighWaterMark` with the log's Raft configuration. Another server's mark is dropped.
   private mutating func reconcileIdentity() throws {
     let stored = try ServerStorage.storedID(in: directory)
     guard stored == nil || stored != mark?.owner, SmallFile.exists(directory + "/raft") else {

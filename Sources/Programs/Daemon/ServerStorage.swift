@@ -80,8 +80,8 @@ final class ServerStorage {
 
   static func markPath(in directory: String) -> String { directory + "/high-water" }
 
-  /// The high-water mark; nil if there is none. It does not count once both the ID and the store are gone, which is how
-  /// an operator makes a new server.
+  /// The high-water mark, which records how far the log was written; nil if there is none. It does not count once both
+  /// the ID and the store are gone, which is how an operator makes a new server.
   static func mark(in directory: String) throws(DurableError) -> HighWaterMark.Content? {
     let mark = try HighWaterMark.read(markPath(in: directory))
     let isInUse = ["node-id", "raft/data.mdb", "raft/journal"].contains { SmallFile.exists(directory + "/" + $0) }

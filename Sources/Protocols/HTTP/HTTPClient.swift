@@ -1,6 +1,6 @@
 import Base
 
-/// The client side of HTTP/1.1, without IO: it writes requests and turns the bytes of a connection into responses. The
+/// The client side of HTTP/1.1, without I/O: it writes requests and turns the bytes of a connection into responses. The
 /// `nomad` CLI, the Docker driver, the simulator and the test harness each supply only the connection.
 public struct HTTPClient {
   private var parser: HTTPMessageParser

@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// All RPC connections of an agent: accepted and dialed, requests served and calls made. Does no IO.
+/// All RPC connections of an agent: accepted and dialed, requests served and calls made. Does no I/O.
 ///
 /// The I/O layer passes external events to the `handle...` methods and calls `handleTimeout` when `deadline` has
 /// passed. After any of them, and after commands, the owner takes the events with `takeEvents` and reacts with commands

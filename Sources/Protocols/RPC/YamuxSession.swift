@@ -1,7 +1,7 @@
 import Base
 import Wire
 
-/// One end of a yamux session: streams, their windows, pings and the end of the session. A value that does no IO:
+/// One end of a yamux session: streams, their windows, pings and the end of the session. A value that does no I/O:
 /// received bytes go in chunk by chunk and come out as events; frames to send are appended to `output`.
 ///
 /// For each chunk, call `receive` until it returns nil. Call `open`, `beginData`/`endData`, `finish`, `reset` and

@@ -1,7 +1,7 @@
 import Base
 import MessagePack
 
-/// One server's part in the consensus: the Raft machine combined with its connections. Does no IO.
+/// One server's part in the consensus: the Raft machine combined with its connections. Does no I/O.
 ///
 /// After every call, the owner carries out `effects.outbox`, drains `events` in order, and takes `storage` whenever its
 /// disk is idle. Directives left in place can be merged with later writes, which gives group commit. Call

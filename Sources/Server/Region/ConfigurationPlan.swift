@@ -27,7 +27,7 @@ struct ConfigurationPlan {
   var configurationIndex = LogIndex.none
   /// Steps whose claims were refuted.
   var refused: Set<Step> = []
-  /// A planted flaw: addresses count as identities, so one step undoes another.
+  /// A bug that only tests inject: addresses count as identities, so one step undoes another.
   var trustsAddresses = false
 
   /// What to change next, if anything.

@@ -13,7 +13,7 @@ import Membership
 public struct JoinLoop: Sendable {
   /// The settings for joining, and the members that the previous run knew.
   public struct Configuration: Hashable, Sendable {
-    /// Whether there is anything to resolve: `retry_join` or `start_join` entries, kept by the shell.
+    /// Whether there is anything to resolve: `retry_join` or `start_join` entries, kept by the I/O layer.
     public var hasEntries = false
     /// `start_join`: the first round decides, and failing it ends the agent.
     public var firstRoundIsFatal = false

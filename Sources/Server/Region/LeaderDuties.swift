@@ -65,7 +65,7 @@ extension RegionMachine {
     updateLeaderFitness()
   }
 
-  /// True between `leadershipEstablished` and the loss of leadership.
+  /// Whether this server is the leader and has applied its barrier: from `leadershipEstablished` until it steps down.
   public var isEstablished: Bool { duties != nil }
 
   /// Does what is due, if this server leads.
@@ -131,7 +131,7 @@ extension RegionMachine {
       + "others agree without this one, set its data directory aside and let it join again"
   }
 
-  /// The replicated state has changed.
+  /// Updates the region's copy of the replicated settings that decide which servers vote and lead.
   public mutating func follow(_ facts: RegionFacts, _ effects: inout Effects) {
     guard facts != self.facts else { return }
     self.facts = facts

@@ -4,7 +4,8 @@ import Metrics
 import Raft
 import Wire
 
-/// What a server is told about itself and its region, once, at start. Addresses are resolved and checked by the shell.
+/// What a server is told about itself and its region, once, at start. Addresses are resolved and checked by the I/O
+/// layer.
 public struct RegionConfiguration: Sendable {
   /// Name of the region.
   public var name: String

@@ -33,7 +33,7 @@ public struct RegionFacts: Hashable, Sendable {
   }
 }
 
-/// Identifies a request that the shell makes of its own server, for HTTP or for the client in the same process.
+/// Identifies a request that the I/O layer makes of its own server, for HTTP or for the client in the same process.
 public struct LocalCallID: Hashable, Sendable {
   /// An opaque value that only distinguishes this identifier from others.
   public var number: UInt64

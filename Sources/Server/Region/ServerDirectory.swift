@@ -5,7 +5,7 @@ import Base
 public struct ServerDirectory: Sendable {
   /// All entries, sorted by gossip name.
   public private(set) var all: [ServerEntry] = []
-  /// Servers of our own region, whatever their status, except `foreign` ones.
+  /// Servers of our own region, whatever their status, except those of another cluster.
   public private(set) var local: [ServerEntry] = []
   /// Alive servers of our own region.
   public private(set) var localAlive: [ServerEntry] = []
@@ -49,7 +49,7 @@ public struct ServerDirectory: Sendable {
     return true
   }
 
-  /// Sets which servers are `foreign`, by gossip name.
+  /// Sets which servers belong to another cluster, by gossip name.
   mutating func exclude(_ names: Set<String>) {
     guard names != foreignNames else { return }
     foreignNames = names

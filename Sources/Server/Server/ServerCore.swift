@@ -7,12 +7,12 @@ import State
 import Wire
 import Workload
 
-/// A service's callback for an event that it waits for: a call is answered, an entry is applied, or work off the event
-/// loop has finished. Continuations keep the core independent of the services.
+/// A subsystem's callback for an event that it waits for: a call is answered, an entry is applied, or work off the
+/// event loop has finished. Continuations keep the core independent of the subsystems.
 typealias Continuation<Result> = @Sendable (inout ServerMachine, Result, inout Effects) -> Void
 
-/// What every service builds on: the region, the replicated state, the connections, and the pending requests. Its own
-/// parts are in `Router`, `Access` and `Replica`. A service neither extends it nor keeps state here.
+/// What every subsystem builds on: the region, the replicated state, the connections, and the pending requests. Its own
+/// parts are in `Router`, `Access` and `Replica`. A subsystem neither extends it nor keeps state here.
 ///
 /// The large properties come last. For every use of a property of a noncopyable value, the compiler counts all fields
 /// before it, at any depth; in another order that is half of the time that this module takes to compile.
@@ -21,7 +21,7 @@ struct ServerCore: ~Copyable {
   var events: [ServerEvent] = []
   /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.
   var calls: [CallID: CallPurpose] = [:]
-  /// Requests that waited for a service, and are to be served again.
+  /// Requests that waited for a subsystem, and are to be served again.
   var resumed: ArraySlice<RequestTable.RetainedRequest> = []
   var longLists = LongLists()
   /// For the sessions of clients: the variable that would ban their key.
@@ -43,6 +43,7 @@ struct ServerCore: ~Copyable {
   var clients = ClientSessions()
   var connectionLookups = ConnectionLookups()
   var forwardedReads = ForwardedReads()
+  /// The writes that are proposed but not yet applied.
   var pending = PendingWrites()
   var requests = RequestTable()
   var authenticator = Authenticator()
@@ -82,6 +83,7 @@ struct ServerCore: ~Copyable {
     replica.state.hasForeignData && !nomadServers.isEmpty
   }
 
+  /// Whether a test has injected this bug. Always false unless planted bugs are compiled in.
   func hasFlaw(_ flaw: PlantedFlaw) -> Bool {
     PlantedBugs.areCompiledIn && configuration.region.deviations.flaw == flaw
   }

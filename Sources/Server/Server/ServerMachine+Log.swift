@@ -36,6 +36,7 @@ extension ServerMachine {
       }
     }
     if core.region.isEstablished || core.region.raft.hasCaughtUp { core.replica.hasCaughtUp = true }
+    // Foreign tables hold Nomad data that nomadd does not model.
     keyring.warnAboutForeignTables(&core, &effects)
     core.warnAboutUnreadableRecords(&effects)
     core.region.follow(RegionFacts(core.replica.state), &effects)
@@ -43,7 +44,7 @@ extension ServerMachine {
     return true
   }
 
-  /// Replaces the state in the log and in memory in one step, so that no service runs in between. Precondition:
+  /// Replaces the state in the log and in memory in one step, so that no subsystem runs in between. Precondition:
   /// `drainRaft` has nothing to do.
   mutating func installRestore(_ effects: inout Effects) -> Bool {
     guard streams.installRestore(&core, &effects) else { return false }
@@ -84,6 +85,7 @@ extension ServerMachine {
     _ proposal: RequestTable.Proposal, _ result: ApplyResult, index: UInt64, _ effects: inout Effects
   ) {
     let caller = proposal.caller
+    // False if the entry was a check-and-set whose index did not match.
     var isChecked = true
     switch result {
     case .failed(let error): return core.fail(caller, error.text, &effects)
@@ -119,6 +121,7 @@ extension ServerMachine {
   /// acknowledged. That entry is already in the log, so unlike a new proposal it cannot be rejected.
   private mutating func awaitBarrier(_ first: LogIndex, _ effects: inout Effects) {
     core.barrier = first
+    // The rest is a bug that only tests inject: it proposes a separate barrier, which Raft may reject.
     guard core.hasFlaw(.barrierRefused) else { return }
     core.barrier = nil
     do throws(RaftError) {

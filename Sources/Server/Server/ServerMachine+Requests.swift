@@ -274,7 +274,7 @@ extension ServerMachine {
     return true
   }
 
-  /// Serves a request that waited for an earlier write or for a service. False if there is none, or if the turn's
+  /// Serves a request that waited for an earlier write or for a subsystem. False if there is none, or if the turn's
   /// budget is spent.
   mutating func serveDeferred(_ effects: inout Effects) -> Bool {
     guard core.pending.hasReleased || !core.resumed.isEmpty, backlog.budget.admits(),

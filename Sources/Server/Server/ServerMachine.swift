@@ -7,7 +7,8 @@ import Region
 import State
 import Wire
 
-/// A Nomad server without IO: the region, the replicated state, the connections, and the services that answer requests.
+/// A Nomad server without I/O: the region, the replicated state, the connections, and the subsystems that answer
+/// requests.
 ///
 /// Calling order: the I/O layer passes what happened to the `handle...` methods, and calls `handleTimeout` when
 /// `deadline` has passed. After every call it carries out `effects.outbox`, takes `takeStorage()` when the disk is

@@ -1,4 +1,4 @@
-/// Data in a region that `StateStore` does not model, grouped by how it affects responses.
+/// Data that Nomad servers wrote in this region and `StateStore` does not model, grouped by how it affects responses.
 public struct ForeignTables: OptionSet, Hashable, Sendable {
   public let rawValue: UInt8
   public init(rawValue: UInt8) { self.rawValue = rawValue }

@@ -15,10 +15,11 @@ public struct StateStore: Hashable, Sendable {
   var nodes = NodeTable()
   /// Node IDs by their secrets, for the secrets that are UUIDs.
   var nodesBySecret = GroupIndex<NodeID, NodeID>()
-  /// The `keyLink` of the nodes that have one.
+  /// The name of the client key that last registered each node, copied from the `keyLink` entry of the node's `Links`.
   var keyNames = SortedMap<NodeID, String>()
   var work = WorkTables()
   var indexes = TableIndexes()
+  /// Namespaces, node pools, variables, root keys, scaling events, job submissions, volumes and service registrations.
   var catalog = CatalogTables()
   /// Tokens, policies, roles, auth methods and binding rules.
   public internal(set) var access = AccessTables()
@@ -145,7 +146,7 @@ public struct StateStore: Hashable, Sendable {
     case .noEffect:
       return .done
     case .shrinks:
-      // A root key that cannot be used is modelled all the same.
+      // An unusable root key sets `.variables`, but its records are modelled, so that flag alone does not count here.
       if !foreignTables.isSubset(of: .variables) { foreignEntries &+= 1 }
       return .done
     case .grows(let table):

@@ -1,7 +1,7 @@
 /// Counts how much of a scarce resource each address holds, so that the largest holders are evicted first.
 ///
 /// An IPv6 /64 counts as one address, because one party usually controls the whole prefix. A /64 may also be a whole
-/// data centre, so the tally only picks whom to evict once the resource runs out; it is not a limit before that.
+/// data centre, so the count only picks whom to evict once the resource runs out; it is not a limit before that.
 public struct AddressTally: Sendable {
   private var amounts: [IPAddress: Int] = [:]
   /// The sum over all addresses.

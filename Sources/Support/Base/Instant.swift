@@ -1,6 +1,6 @@
 /// A point on the agent's monotonic clock, in nanoseconds since an arbitrary start.
 ///
-/// State machines never read a clock: the shell (or the simulator) passes the current instant to every `handle...`
+/// State machines never read a clock: the I/O layer (or the simulator) passes the current instant to every `handle...`
 /// call.
 public struct Instant: Comparable, Hashable, Sendable {
   /// Since the clock's arbitrary start, so only differences mean something.

@@ -22,14 +22,14 @@ public struct LogLine: Hashable, Sendable {
   }
 }
 
-/// Collects the log lines of state machines; the shell drains it once per turn. Callers need not check the level first:
-/// `log` evaluates its arguments only when the level is enabled.
+/// Collects the log lines of state machines; the I/O layer drains it once per turn. Callers need not check the level
+/// first: `log` evaluates its arguments only when the level is enabled.
 public struct LogSink: Sendable {
   /// Lines below this level are not recorded.
   public var minimum: LogLevel
   /// The lines since the last `drain`, oldest first.
   public private(set) var lines: [LogLine] = []
-  /// Lines lost because one turn produced more than `linesMax`; the shell reports the number.
+  /// Lines lost because one turn produced more than `linesMax`; the I/O layer reports the number.
   public private(set) var dropped = 0
 
   static let linesMax = 4096

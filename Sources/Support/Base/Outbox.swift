@@ -1,5 +1,5 @@
-/// Identifies a byte stream (a TCP connection) between a state machine and its shell. Never reused while the process
-/// runs.
+/// Identifies a byte stream (a TCP connection) between a state machine and its I/O layer. Never reused while the
+/// process runs.
 public struct ConnectionID: Hashable, Comparable, Sendable, CustomStringConvertible {
   /// An opaque identifier.
   public let number: UInt64
@@ -8,7 +8,7 @@ public struct ConnectionID: Hashable, Comparable, Sendable, CustomStringConverti
   public var description: String { "c\(number)" }
 }
 
-/// Why a byte stream ended or could not be opened. The shell and the simulator use the same cases.
+/// Why a byte stream ended or could not be opened. The I/O layer and the simulator use the same cases.
 public enum StreamEnd: Hashable, Sendable, Error {
   /// The peer closed its side normally (end of file).
   case finished
@@ -21,10 +21,11 @@ public enum StreamEnd: Hashable, Sendable, Error {
   indirect case tls(TLSFailure, peer: SocketAddress)
 }
 
-/// The network directives a state machine gives its shell, in the order given. One outbox is reused for as long as the
-/// loop runs, so that steady traffic allocates nothing: payloads are written into one arena and referred to by range.
+/// The network directives a state machine gives its I/O layer, in the order given. One outbox is reused for as long as
+/// the loop runs, so that steady traffic allocates nothing: payloads are written into one arena and referred to by
+/// range.
 ///
-/// The state machine appends. The shell then walks `directives`, reads the payloads from `arena` and calls
+/// The state machine appends. The I/O layer then walks `directives`, reads the payloads from `arena` and calls
 /// `removeAll()`.
 public struct Outbox: Sendable {
   /// One action on the network. Ranges refer to `arena`.
@@ -33,10 +34,11 @@ public struct Outbox: Sendable {
     /// Dial; answered by `connected` or `disconnected` with this ID. `within` limits the dial, not the stream.
     case connect(ConnectionID, to: SocketAddress, within: Interval)
     /// Speak TLS from here on. `received` is the start of the handshake, which the state machine was given as plain
-    /// bytes. Answered by `secured` or `disconnected`; a dial reports `connected` only after that.
+    /// bytes. Answered by `secured` or `disconnected`; an outgoing connection reports `secured` first, then
+    /// `connected`.
     indirect case secure(ConnectionID, TLSHandshake, received: Range<Int>, within: Interval)
     case send(ConnectionID, payload: Range<Int>)
-    /// A long answer. The shell keeps the array and sends it piece by piece as the peer reads.
+    /// A long answer. The I/O layer keeps the array and sends it piece by piece as the peer reads.
     case sendLarge(ConnectionID, [UInt8])
     /// Send what is queued, then end the stream. No event follows for this ID.
     case close(ConnectionID)
@@ -47,15 +49,16 @@ public struct Outbox: Sendable {
     case resumeReading(ConnectionID)
   }
 
-  /// Bytes between a stream and a spool that has a file. The shell moves them on another thread.
+  /// A copy between a connection and a disk-backed buffer (`Spool`). The I/O layer does it on another thread.
   public enum Transfer: Sendable {
     /// Send the whole spool, after the directives. The state machine sends nothing else on this stream.
     case send(Spool)
-    /// The stream's bytes are being appended to the spool: `spill` them, and pause the stream while the disk is behind.
+    /// The stream's bytes are being appended to the spool: write them to its file (`spill`), and pause the stream while
+    /// the disk is behind.
     case store(Spool)
   }
 
-  /// The pending spool transfers, which the shell removes.
+  /// The pending spool transfers, which the I/O layer removes.
   public var transfers: [(stream: ConnectionID, transfer: Transfer)] = []
   /// The pending directives, oldest first.
   public private(set) var directives: [Directive] = []
@@ -68,7 +71,7 @@ public struct Outbox: Sendable {
   /// Whether no directive is pending. `transfers` are not considered.
   public var isEmpty: Bool { directives.isEmpty }
 
-  /// Returns a fresh ID; the shell uses it for accepted connections too.
+  /// Returns a fresh ID; the I/O layer uses it for accepted connections too.
   public mutating func makeConnectionID() -> ConnectionID {
     defer { nextConnection += 1 }
     return ConnectionID(number: nextConnection)
@@ -137,7 +140,7 @@ public struct Outbox: Sendable {
   /// Undoes `pauseReading`.
   public mutating func resumeReading(_ id: ConnectionID) { directives.append(.resumeReading(id)) }
 
-  /// Called by the shell after it has carried out the directives.
+  /// Called by the I/O layer after it has carried out the directives.
   public mutating func removeAll() {
     directives.removeAll(keepingCapacity: true)
     // One oversized turn (a snapshot, a large list) must not keep its memory forever.

@@ -1,7 +1,7 @@
 /// The agent's only source of randomness: xoshiro256**, seeded once, passed `inout` to the state machines.
 ///
-/// The shell seeds it from the operating system, a simulation from the scenario's seed. Not for secrets: key material
-/// comes from `SecureRandom`.
+/// The I/O layer seeds it from the operating system, a simulation from the scenario's seed. Not for secrets: key
+/// material comes from `SecureRandom`.
 public struct RandomSource: RandomNumberGenerator, Sendable {
   private var state: (UInt64, UInt64, UInt64, UInt64)
 

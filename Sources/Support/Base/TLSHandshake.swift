@@ -1,5 +1,5 @@
-/// The local side of a TLS handshake, and how the peer is verified. State machines choose the handshake; the shell or
-/// the simulator performs it. See docs/internals/tls.md.
+/// The local side of a TLS handshake, and how the peer is verified. State machines choose the handshake; the I/O layer
+/// or the simulator performs it. See docs/internals/tls.md.
 public enum TLSHandshake: Hashable, Sendable {
   /// Mutual TLS. With a region, the peer must be a server of that region. With `orPlain`, a peer that disconnects
   /// without sending a byte is dialed again without TLS.

@@ -1,6 +1,6 @@
 /// The time that requests may take in one turn of the loop, so that Raft and gossip never wait long.
 ///
-/// The cost of a request depends on the state and cannot be predicted. The shell therefore provides a clock, as an
+/// The cost of a request depends on the state and cannot be predicted. The I/O layer therefore provides a clock, as an
 /// exception to the rule that state machines read no clocks.
 public struct TurnBudget {
   private let length: Interval

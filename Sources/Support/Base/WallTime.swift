@@ -21,7 +21,8 @@ public struct WallTime: Comparable, Hashable, Sendable {
   @inlinable public static func < (a: WallTime, b: WallTime) -> Bool { a.unixNanoseconds < b.unixNanoseconds }
 }
 
-/// The time the shell passes to a state machine: the monotonic instant for deadlines, the wall-clock time for records.
+/// The time the I/O layer passes to a state machine: the monotonic instant for deadlines, the wall-clock time for
+/// records.
 public struct Moment: Hashable, Sendable {
   /// Monotonic: for deadlines and durations.
   public let instant: Instant

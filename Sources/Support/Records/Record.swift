@@ -97,7 +97,7 @@ public struct FieldOptions: OptionSet, Sendable {
 
   @inlinable public init(rawValue: UInt16) { self.rawValue = rawValue }
 
-  /// Left out of MessagePack when it is empty, to save space. JSON and filters show the empty value.
+  /// Left out of MessagePack when it is empty, to save space. Unlike with `omitEmpty`, JSON and filters show the value.
   @inlinable public static var sparse: Self { Self(rawValue: 1) }
   /// Left out of JSON when it is empty.
   @inlinable public static var sparseInJSON: Self { Self(rawValue: 2) }

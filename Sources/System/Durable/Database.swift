@@ -4,8 +4,8 @@ import Synchronization
 
 /// A thin, checked layer over one LMDB environment with one unnamed database.
 ///
-/// LMDB allows the map to be resized only while the process has no open transaction. Readers hold `resizeLock` while they
-/// read; the writer holds it only to resize.
+/// LMDB allows the map to be resized only while the process has no open transaction. Readers hold `resizeLock` while
+/// they read; the writer holds it only to resize.
 @safe final class Database: Sendable {
   private let opened: Environment
   private let handle: MDB_dbi
@@ -279,6 +279,7 @@ import Synchronization
   func entryCount(hasHardState: Bool, hasSequence: Bool) -> UInt64 {
     var status = MDB_stat()
     guard unsafe mdb_stat(raw, handle, &status) == 0 else { return 0 }
+    // The 1 is the record of the format version.
     let others = 1 + (hasHardState ? 1 : 0) + (hasSequence ? 1 : 0)
     return UInt64(max(status.ms_entries - others, 0))
   }

@@ -167,7 +167,7 @@ public final class LogStore: Sendable {
 
   // MARK: Writing
 
-  /// Updates the high-water mark after every write from now on. Call this after `load`.
+  /// Updates the `HighWaterMark` after every write from now on. Call this after `load`.
   public func keep(_ mark: HighWaterMark) {
     writer.withLock { state in
       state.mark = mark

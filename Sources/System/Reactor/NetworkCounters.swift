@@ -1,4 +1,4 @@
-/// Totals of a network shell since it was created.
+/// Totals of a `NetworkShell` since it was created.
 public struct NetworkCounters: Hashable, Sendable {
   public var datagramsReceived = 0
   public var datagramsSent = 0

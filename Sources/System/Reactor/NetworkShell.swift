@@ -65,7 +65,7 @@ import Glibc
   var streamsToFlush: [StreamEndpoint] = []
   var gather = GatherList()
 
-  /// The shell closes itself when the loop shuts down. Throws if its receive buffer cannot be set up.
+  /// The I/O layer closes itself when the loop shuts down. Throws if its receive buffer cannot be set up.
   public init(loop: Loop) throws(LoopError) {
     self.loop = loop
     slab = try ReceiveSlab()

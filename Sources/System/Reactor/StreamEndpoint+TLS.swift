@@ -62,7 +62,7 @@ extension StreamEndpoint {
 
   private func decrypt(_ ciphertext: RawSpan, _ tls: StreamTLSState) {
     guard let session = tls.session else { return }
-    // Take the shared buffer, because the owner may make the shell encrypt while still reading this plaintext.
+    // Take the shared buffer, because the owner may make the I/O layer encrypt while still reading this plaintext.
     var plain: [UInt8] = []
     swap(&plain, &shell.plain)
     session.receive(ciphertext, into: &plain, replying: &shell.ciphertext)

@@ -2,7 +2,7 @@ import Base
 import CLibUV
 import CSystem
 
-/// One TCP stream. Owned by libuv from `open` to the close callback, and by the shell's table while it has an ID.
+/// One TCP stream. Owned by libuv from `open` to the close callback, and by the I/O layer's table while it has an ID.
 @safe final class StreamEndpoint {
   enum State {
     /// -> open, closed
@@ -36,13 +36,13 @@ import CSystem
   private var first: SendBlock?
   private var last: SendBlock?
   private var isWriting = false
-  /// A write has completed since the shell last cleared this.
+  /// A write has completed since the I/O layer last cleared this.
   var hasSent = false
   var queuedBytes = 0 {
     didSet { shell.totalQueuedBytes += queuedBytes - oldValue }
   }
-  /// The bytes of large payloads being sent. For a dialed stream they do not count towards the shell's total, so that
-  /// they cannot evict inbound streams.
+  /// The bytes of large payloads being sent. For a dialed stream they do not count towards the I/O layer's total, so
+  /// that they cannot evict inbound streams.
   var largeBytes = 0 {
     didSet { if acceptedFrom != nil { shell.totalQueuedBytes += largeBytes - oldValue } }
   }
@@ -53,7 +53,7 @@ import CSystem
   /// for us to read before they read themselves: if both sides stopped, they would wait forever.
   private var pausesWhenCongested: Bool { listener == .http || listener == .taskAPI }
   private var wasCongested = false
-  /// Payloads of this turn in the shell's chain: index of the first and the last, -1 if there are none.
+  /// Payloads of this turn in the I/O layer's chain: index of the first and the last, -1 if there are none.
   var chainHead = -1
   var chainTail = -1
 
@@ -363,7 +363,7 @@ import CSystem
 
   private func written(_ status: Int32) {
     isWriting = false
-    // After `closeNow` the shell may be gone; only the block had to stay valid until here.
+    // After `closeNow` the I/O layer may be gone; only the block had to stay valid until here.
     if case .closed = state {
       first = nil
       return

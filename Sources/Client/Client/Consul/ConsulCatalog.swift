@@ -2,7 +2,7 @@ import Base
 import JSON
 import Wire
 
-/// Finds out whether Consul's servers list the services that the local Consul agent has. Does no IO.
+/// Finds out whether Consul's servers list the services that the local Consul agent has. Does no I/O.
 ///
 /// An agent of Consul 1.7.3 accepts a service, and runs its checks, even if it cannot pass the service on to a server.
 /// Nobody can find such a service.

@@ -3,7 +3,7 @@ import JSON
 import Wire
 import Workload
 
-/// Syncs the client's services to the local Consul agent, and reads their check results. Does no IO.
+/// Syncs the client's services to the local Consul agent, and reads their check results. Does no I/O.
 ///
 /// Each round lists Consul's services and checks, and then sends the differences. Nothing is sent that Consul has
 /// already, so a restart of the client preserves external changes: maintenance mode, additional checks, and tags under

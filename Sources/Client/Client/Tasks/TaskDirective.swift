@@ -28,10 +28,12 @@ public enum TaskDirective: Hashable, Sendable {
   case signal(TaskID, String)
   /// Creates a group's network, or confirms the existing one: `.network`, with an empty task name.
   case connect(NetworkRequest)
+  /// Destroys the group's network.
   case disconnect(AllocationID)
-  /// All services to register with the local Consul agent, if there is one: `.judged`, with an empty task name.
+  /// All services to register with the local Consul agent, if there is one. Consul's statuses come back as `.judged`,
+  /// with an empty task name.
   case announce(ConsulAnnouncement)
-  /// Runs a check once: `.checked`. A script runs in this task.
+  /// Runs a check once: `.checked`. For a script check, the ID names the task to run it in.
   case check(TaskID, number: Int, CheckRequest)
   /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
   case write(TaskID, TaskSpecification.File)

@@ -3,7 +3,7 @@ import Templates
 import Workload
 
 /// Keeps a task's secrets out of reports and logs. A driver's errors quote interpolated values, and a template may
-/// build a path from a secret. `note` passes every event through `redactedEvent`.
+/// build a path from a secret. `addEvent` passes every event through `redactedEvent`.
 extension TaskRun {
   /// Bounds the work on the event loop, since a text is searched once for each secret that it may contain.
   private static let comparedBytesMax = 256 * TemplateSecrets.longestBytes

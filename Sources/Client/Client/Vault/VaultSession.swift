@@ -4,10 +4,10 @@ import Templates
 import Wire
 import Workload
 
-/// All that one task has from Vault: its token, and the secrets of its templates. Does no IO.
+/// All that one task has from Vault: its token, and the secrets of its templates. Does no I/O.
 ///
-/// Calling order: `setWantedSecrets` whenever templates have been evaluated, `nextCalls` at `deadline`, `handle` for each reply.
-/// After the last two, `answers` may have changed.
+/// Calling order: `setWantedSecrets` whenever templates have been evaluated, `nextCalls` at `deadline`, `handle` for
+/// each reply. After the last two, `answers` may have changed.
 struct VaultSession: Hashable, Sendable {
   /// What a reply means for the task.
   struct SessionUpdate: Hashable {

@@ -4,7 +4,7 @@ import Templates
 import Workload
 
 /// The life of a task's Vault token: it logs in with the task's identity, renews, and logs in again before the token
-/// ends, or when it has been revoked. Does no IO.
+/// ends, or when it has been revoked. Does no I/O.
 ///
 /// Calling order: follow `identityQuery` and pass its answers to `handle(identity:)`; call `nextCall` at `deadline`,
 /// and `handle` with the reply to that call.

@@ -3,7 +3,7 @@ import Client
 import HTTP
 
 /// The state machine for one run of a container, from fetching its image to removing it. It decides which request goes
-/// to the engine next and interprets the responses. It does no IO; `DockerTask` carries out its directives.
+/// to the engine next and interprets the responses. It does no I/O; `DockerTask` carries out its directives.
 ///
 /// Each state waits for one response, and `deadline` says when a delayed retry is due. Any request may fail, and the
 /// engine may have executed a request to which it did not respond.

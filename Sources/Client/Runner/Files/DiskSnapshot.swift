@@ -28,6 +28,8 @@ final class DiskSnapshot {
       program: settings.supervisor.first ?? "", arguments: [DiskArchive.word, root] + tasks, directory: "/",
       environment: [:])
     do throws(TaskFailure) {
+      // `record` is the process's state file, and `number` keeps concurrent snapshots apart. The suffix `.hook` makes
+      // the next agent's `HookRunner` kill the process if it is left over.
       run = try ProgramRun(
         command, output: pipe.writer, within: settings.fetching.httpTimeout,
         record: "\(settings.records)/\(id).snapshot.\(number).hook", settings.supervisor, on: loop

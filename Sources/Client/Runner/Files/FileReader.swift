@@ -33,7 +33,7 @@ struct FileReader: Sendable {
     remaining = request.limit > 0 ? request.limit : .max
   }
 
-  /// Blocks on disk IO.
+  /// Blocks on disk I/O.
   mutating func next() -> Step {
     do throws(FileFailure) {
       if !hasBegun {

@@ -17,7 +17,7 @@ struct ExecMounts {
     self.root = root
     self.views = views
     self.views.taskPaths = [root, shared]
-    // With the `LinkBarrier`, this check only improves the error. Without it, this check alone protects the host.
+    // With the `SymlinkBarrier`, this check only improves the error. Without it, this check alone protects the host.
     if let devices = OpenedFile(bytes: Array("dev".utf8), in: try directory.open("")), devices.kind != S_IFDIR {
       throw TaskFailure(.setup, "\(directory.task)/dev is no longer a directory")
     }
@@ -41,7 +41,8 @@ struct ExecMounts {
     let path = try prepare(destination, isDirectory: file.kind == S_IFDIR)
     let view = views.add(source, isReadOnly: isReadOnly)
     tree.mount(file, at: path, view: isReadOnly ? view.number : nil)
-    // The view is read-only by itself. With `ro` or `rw` the runtime would mount it again, without the `LinkBarrier`.
+    // The view is read-only by itself. With `ro` or `rw` the runtime would mount it again, without the
+    // `SymlinkBarrier`.
     append(path, "bind", view.path, ["rbind"] + options)
   }
 

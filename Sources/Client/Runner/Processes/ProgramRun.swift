@@ -5,6 +5,7 @@ import Reactor
 
 /// A program that runs to completion in the background. Its children are killed when it exits.
 final class ProgramRun {
+  /// The path of the process's state file.
   private let record: String
   private let isRelay: Bool
   private var ended: ((Result<Int, TaskFailure>, _ errors: String) -> Void)?

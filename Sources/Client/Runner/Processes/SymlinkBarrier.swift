@@ -24,8 +24,8 @@ enum SymlinkBarrier {
 
   private static func program(in directory: String) -> String { "\(directory)/program" }
 
-  /// Raises the barrier on `paths` and on the `HostBindMounts` in `directory`, and provides the hook's program. Call it in a
-  /// mount namespace of the runtime's own.
+  /// Raises the barrier on `paths` and on the `HostBindMounts` in `directory`, and provides the hook's program. Call it
+  /// in a mount namespace of the runtime's own.
   static func raise(on paths: [String], views directory: String) throws(TaskFailure) {
     // The agent's file may have been replaced by an upgrade, but the supervisor still runs the same program.
     let parent = "/proc/\(getppid())/exe"

@@ -302,7 +302,7 @@ struct InitCommand {
     }
     let countsUses = SmallFile.exists(secrets.usesFile.path)
     let bootstrapsCluster = servers == nil && (isNewAuthority || secrets.origin == nil && !countsUses)
-    // The high-water mark of a former store would make the empty store look damaged.
+    // A record of how far a former log was written would make the empty store look damaged.
     let mark = SmallFile(ServerStorage.markPath(in: secrets.directory))
     if bootstrapsCluster, SmallFile.exists(mark.path) { try mark.remove() }
     var origin = secrets.origin ?? ServerOrigin(hasFormed: servers != nil)

@@ -4,7 +4,7 @@ import Crypto
 import Joining
 import Reactor
 
-/// The IO shell that runs a `JoinDialer` outside an agent, as `nomadd join` does.
+/// The I/O layer that runs a `JoinDialer` outside an agent, as `nomadd join` does.
 final class JoinShell: LoopDelegate {
   private let loop: Loop
   private let network: NetworkShell

@@ -2,7 +2,7 @@ import Base
 import Joining
 import Reactor
 
-/// The IO shell that runs one `OrderRound` for `nomadd rotate-ca`.
+/// The I/O layer that runs one `OrderRound` for `nomadd rotate-ca`.
 final class RotationShell: LoopDelegate {
   private let loop: Loop
   private let network: NetworkShell

@@ -25,8 +25,8 @@ extension ServerSecrets {
     let lock = try DirectoryLock(directory)
     defer { withExtendedLifetime(lock) {} }
     do {
-      // As at startup, ignore a high-water mark that is unreadable or another server's. A missing store counts as
-      // empty.
+      // The mark records how far the log was written; a store that ends earlier is damaged. As at startup, ignore a
+      // mark that is unreadable or another server's. A missing store counts as empty.
       let found = SmallFile.exists(directory + "/raft/journal") ? (try? ServerStorage.mark(in: directory)) : nil
       let mark = found?.owner == serverID ? found : nil
       let log = try LogStore(directory: directory + "/raft", reaching: mark?.log ?? LogPosition())

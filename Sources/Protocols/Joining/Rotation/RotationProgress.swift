@@ -38,7 +38,8 @@ public struct RotationProgress: Sendable {
   private let patience: Interval
   /// Whether all servers were seen to have taken the step in the last round.
   private var haveServersTakenStep = false
-  /// The keys of the clients that have taken the step. `clientErrors` holds the errors that other clients have reported.
+  /// The keys of the clients that have taken the step. `clientErrors` holds the errors that other clients have
+  /// reported.
   private var clientsDoneWithStep: Set<[UInt8]> = []
   private var clientErrors: [[UInt8]: String] = [:]
   /// Hosts that are not on the list, and may have joined with a token of the new CA. They too trust the former CA.

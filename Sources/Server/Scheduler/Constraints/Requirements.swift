@@ -13,10 +13,12 @@ struct Requirements {
   private let datacenters: [String]
   private let pool: String
   private let namespace: String
+  /// Whether native service discovery can stand in for Consul for this group's services.
   private let canLackConsul: Bool
   /// Some volumes are per allocation, so the result for one allocation does not apply to the others.
   let dependsOnNameIndex: Bool
-  /// The cost, for `WorkBudget`, of checking one node kind and of checking one node's unique attributes.
+  /// The cost, for `WorkBudget`, of checking one `NodeKind` (a refined computed node class) and of checking one node's
+  /// unique attributes.
   let cost: (kind: Int, node: Int)
 
   /// Operands that do not apply to a single node; `DistinctRules` handles them.
@@ -40,6 +42,7 @@ struct Requirements {
     namespace = job.key.namespace
     canLackConsul = ConsulSubstitute.serves(group)
     pool = job.nodePool
+    // Estimates, in roughly nanoseconds, for matching the datacenters; the drivers, volumes and ports; and the devices.
     let names: Int = datacenters.reduce(0) { $0 + 200 + 10 * $1.utf8.count }
     let parts: Int = drivers.count + volumes.count + ports.count
     let offers: Int = devices.reduce(0) { $0 + $1.cost }

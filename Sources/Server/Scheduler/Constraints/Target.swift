@@ -27,7 +27,7 @@ enum Target: Hashable {
     }
   }
 
-  /// Whether the value can differ between nodes of the same kind.
+  /// Whether the value can differ between nodes of the same `NodeKind`.
   var isUnique: Bool {
     switch self {
     case .nodeID, .nodeName: true

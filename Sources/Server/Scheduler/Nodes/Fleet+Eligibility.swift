@@ -4,8 +4,8 @@ extension Fleet {
   /// A longer list would cost more to store than it saves.
   private static let listedKindsMax = 256
 
-  /// One node of each kind, and whether that kind is feasible for any of the job's groups. Nil if feasibility depends
-  /// on more than the kind, or there are too many kinds or conditions.
+  /// One node of each `NodeKind`, and whether that kind is feasible for any of the job's groups. Nil if feasibility
+  /// depends on more than the kind, or there are too many kinds or conditions.
   public func eligibility(for job: Job) -> [(node: RecordID<NodeProfile>, isEligible: Bool)]? {
     let groups = job.groups.map { Requirements($0, of: job) }
     let cost: Int = groups.reduce(0) { $0 + $1.totalCost }

@@ -3,8 +3,9 @@ import Workload
 
 /// The placement search for one group.
 ///
-/// Feasibility is computed once: constraints are checked per node kind, and each feasible node gets an entry in flat
-/// arrays. A placement costs one scan over the scores, after which only the chosen node is rescored.
+/// Feasibility is computed once: constraints are checked per `NodeKind` (a refined computed node class), and each
+/// feasible node gets an entry in flat arrays. A placement costs one scan over the scores, after which only the chosen
+/// node is rescored.
 struct Search {
   let group: JobGroup
   let demand: Demand

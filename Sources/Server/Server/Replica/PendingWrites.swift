@@ -11,7 +11,7 @@ import Workload
 /// request waits for that entry and is then served again. Conflicting writes are thus serialized, while independent
 /// writes still share one disk write.
 struct PendingWrites {
-  /// Something that an entry changes and a decision depends on.
+  /// A record, such as a job, that an entry changes and a decision depends on.
   enum Subject: Hashable {
     /// A job with its versions and deployments.
     case job(JobKey)
@@ -32,7 +32,7 @@ struct PendingWrites {
     /// The purge of a job with many allocations. Such purges run one at a time, or a single turn of the event loop
     /// would apply all of them.
     case purge
-    /// Entries whose subjects are not known.
+    /// Entries for which it is not known which records they change.
     case anything
   }
 
@@ -41,7 +41,8 @@ struct PendingWrites {
     var weight = 0
   }
 
-  /// Limits in units of `RequestTable.RetainedRequest.weight`, about 1 KiB. One subject's queue cannot use up the whole budget.
+  /// Limits in units of `RequestTable.RetainedRequest.weight`, about 1 KiB. One subject's queue cannot use up the whole
+  /// budget.
   private static let lineWeightMax = 32 << 10
   private static let weightMax = 128 << 10
 
@@ -50,7 +51,7 @@ struct PendingWrites {
   private var entries: ArraySlice<(index: LogIndex, subject: Subject)> = []
   private var lines: [Subject: Line] = [:]
   private var weight = 0
-  /// Subjects that requests wait for, and whose entries have been applied.
+  /// Records that requests wait for, and whose entries have been applied.
   private var released: ArraySlice<Subject> = []
 
   var count: Int { entries.count + lines.count }
@@ -78,7 +79,7 @@ struct PendingWrites {
     return true
   }
 
-  /// Releases the subjects of the applied entries up to `index`. Nil releases all, for when leadership is lost.
+  /// Releases the records changed by the applied entries up to `index`. Nil releases all, for when leadership is lost.
   mutating func release(through index: LogIndex?) {
     while let first = entries.first, first.index <= index ?? first.index {
       entries.removeFirst()
@@ -119,7 +120,7 @@ extension ServerCore {
     return true
   }
 
-  /// Call right after proposing the entries that change these subjects.
+  /// Call right after proposing the entries that change these records.
   mutating func recordChange(to subjects: [PendingWrites.Subject]) {
     let index = region.raft.lastLogIndex
     guard index > replica.appliedIndex, region.raft.role == .leader else { return }

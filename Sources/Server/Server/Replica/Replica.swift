@@ -20,7 +20,7 @@ struct Replica: Sendable {
   /// After a start, stale reads of jobs and their records wait for a leader until this time. When a whole region
   /// restarts, a follower may not know yet that the last write was committed, and would deny that a job exists.
   var awaitsLeaderUntil = Instant.start
-  /// The foreign tables and the count of unreadable records that have already been logged as warnings.
+  /// The unmodelled tables and the count of unreadable records that have already been logged as warnings.
   var reportedTables = ForeignTables.none
   var reportedUnreadable = 0
 
@@ -44,7 +44,7 @@ struct Replica: Sendable {
 
 extension RegionFacts {
   init(_ state: StateStore) {
-    // Legacy root keys do not count as foreign data, because a leader adds their key material by itself.
+    // Legacy root keys do not count as unmodelled data, because a leader adds their key material by itself.
     let isMendable = state.foreignTables == .variables && state.rootKeys.allSatisfy(\.isLegacy)
     self.init(
       autopilot: state.autopilot, cluster: state.cluster?.clusterID,

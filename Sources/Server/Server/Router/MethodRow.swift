@@ -141,7 +141,7 @@ extension MethodRow {
     .everyServer { server, request, effects in server.core.respond(request.caller, &effects, with: reply(server.core)) }
   }
 
-  /// The leader answers with a function that needs no service's state.
+  /// The leader answers with a function that needs no subsystem's state.
   static func leader(
     needsRootKey: Bool = false,
     _ handle: @escaping (borrowing AuthorizedRequest, inout ServerCore, inout Effects) throws -> Void

@@ -10,7 +10,7 @@ enum CallerID: Hashable, Sendable {
   case local(LocalCallID)
 }
 
-/// One RPC request to this server. It borrows its body; `RequestTable.Kept` is the form that can wait.
+/// One RPC request to this server. It borrows its body; `RequestTable.RetainedRequest` is the form that can wait.
 struct Request: ~Escapable {
   let caller: CallerID
   let method: RPCMethod

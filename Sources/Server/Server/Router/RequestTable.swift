@@ -198,7 +198,7 @@ enum ProposalAnswer: Sendable {
   case writeMeta
   /// Like `writeMeta`, for a write that the caller may safely retry.
   case repeatable
-  /// The service answers by itself, or writes another entry.
+  /// The subsystem answers by itself, or writes another entry.
   case then(Continuation<AppliedEntry>)
 
   /// A reply that depends on the outcome, or on the state right after the entry.

@@ -1,10 +1,10 @@
 import Base
 import Raft
 
-/// A part of the server that answers some methods, and owns the state that this takes. `ServerCore` is lent to it for
-/// each call. Every requirement has a default that does nothing.
+/// A subsystem of the server, unrelated to a job's services. It answers some RPC methods and owns the state they need.
+/// `ServerCore` is lent to it for each call. Every requirement has a default that does nothing.
 ///
-/// A service that keeps nothing between requests is an `enum` of functions, and appears only in the method table.
+/// A subsystem that keeps nothing between requests is an `enum` of functions, and appears only in the method table.
 protocol Service {
   /// When `handleTimeout` is due. A leader's duty returns nil unless `core.region.isEstablished`.
   func deadline(_ core: borrowing ServerCore) -> Instant?
@@ -43,8 +43,9 @@ extension ServerMachine {
   private typealias DeadlineReader = (borrowing ServerMachine) -> Instant?
   private typealias EventHandler = (inout ServerMachine, ServiceEvent, inout Effects) -> Void
 
-  /// The list of services, in the order in which they get events. The keyring comes before the planner, which waits for
-  /// keys that the keyring is generating. The rows are closures because a key path cannot start at a noncopyable type.
+  /// The list of subsystems, in the order in which they get events. The keyring comes before the planner, which waits
+  /// for keys that the keyring is generating. The rows are closures because a key path cannot start at a noncopyable
+  /// type.
   @inline(__always)
   private static func forEachService(_ visit: (DeadlineReader, EventHandler) -> Void) {
     visit(

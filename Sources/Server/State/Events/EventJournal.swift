@@ -1,8 +1,8 @@
-/// The events of the latest log entries. Not part of the replicated state: each server has its own.
+/// The event buffer: the events of the latest log entries. Not part of the replicated state: each server has its own.
 ///
 /// It shares its records with the state and encodes nothing, so it costs little without subscribers.
 public struct EventJournal: Sendable {
-  /// Events with the same index, which a subscriber gets as one line.
+  /// Events with the same index, which a subscriber gets as one line of the event stream.
   public struct Line: Sendable {
     /// The log index of the entry that caused these events.
     public let index: UInt64
@@ -17,7 +17,7 @@ public struct EventJournal: Sendable {
   /// Maximum number of events kept for a lagging subscriber.
   public static let unreadMax = 1 << 15
 
-  /// Lines that are kept for later subscribers; 0 turns the journal off.
+  /// Lines that are kept for later subscribers; 0 turns the buffer off.
   public var capacity = 0
   /// The position of the slowest subscriber.
   public var unread: Int?

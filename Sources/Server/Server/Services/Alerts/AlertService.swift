@@ -134,7 +134,8 @@ struct AlertService: Service {
     }
   }
 
-  /// Stores the announced alerts in the variable. Does nothing until the root key that `didBecomeLeader` has requested exists.
+  /// Stores the announced alerts in the variable. Does nothing until the root key that `didBecomeLeader` has requested
+  /// exists.
   private mutating func record(_ core: inout ServerCore, _ effects: inout Effects) {
     guard needsRecording, let announced = region?.announced, !core.replica.state.lacksRootKey else { return }
     needsRecording = false

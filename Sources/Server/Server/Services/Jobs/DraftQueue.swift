@@ -12,7 +12,7 @@ import Wire
 struct DraftQueue {
   typealias Step<Body: JobOperation> = @Sendable (inout JobAdmitter, JobRequest<Body>) throws -> JobAdmitter.Result
 
-  /// A draft or a rejection, with the state and the subjects that it was decided from.
+  /// A draft or a rejection, with the state and the records that it was decided from.
   private struct Outcome: Sendable {
     let admitter: JobAdmitter
     let subjects: [PendingWrites.Subject]

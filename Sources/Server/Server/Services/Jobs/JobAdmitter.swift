@@ -50,7 +50,7 @@ struct JobAdmitter: Sendable {
     random = RandomSource(seed: effects.random.next())
   }
 
-  /// Whether the records that admission may have read for these subjects are the same in `current` as in this
+  /// Whether the records that admission may have read for `subjects` are the same in `current` as in this
   /// admitter's copy of the state.
   func isConsistent(with current: StateStore, about subjects: [PendingWrites.Subject]) -> Bool {
     SchedulerSettings(current.scheduler).allowsMemoryOversubscription == admission.settings.allowsMemoryOversubscription

@@ -6,8 +6,8 @@ import State
 import Wire
 import Workload
 
-/// The services' requests to the keyring, which `KeyringDuties` picks up in the same turn, and the keyring status that
-/// the planner needs.
+/// Other subsystems' requests to the keyring, which `KeyringDuties` picks up in the same turn, and the keyring status
+/// that the planner needs.
 struct KeyringRequests {
   fileprivate static let waitingCountMax = 4096
 

@@ -378,7 +378,7 @@ struct PlanningService: Service {
     if last > core.replica.appliedIndex || core.hasPostponed { stage = .writing(last) } else { finishStep() }
   }
 
-  /// A leadership transfer has failed, and the entries that waited for it are in the log now.
+  /// Called after a failed leadership transfer, once the entries that were postponed during it have been proposed.
   mutating func postponedWritten(_ core: borrowing ServerCore) {
     if case .writing = stage { awaitWrites(core) }
   }

@@ -68,8 +68,8 @@ struct EventFilter: Sendable {
   }
 }
 
-/// Events to be selected and encoded for some subscribers, off the loop. A line is encoded once for all subscribers
-/// that want the same events of it.
+/// Events to be selected and encoded for some subscribers, off the loop. A line of the event stream is encoded once for
+/// all subscribers that want the same events of it.
 public struct EventWork: Sendable {
   /// Encoded frames, keyed by the position of their event buffer entry and by the events selected from it.
   struct Cache: Sendable {

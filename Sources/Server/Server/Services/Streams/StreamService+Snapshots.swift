@@ -261,7 +261,7 @@ extension StreamService {
 
   /// Hands Raft a snapshot whose barrier is applied. False if there is none.
   ///
-  /// From here until `.restoreSnapshot` is handled, the log belongs to the new state and the services still see the
+  /// From here until `.restoreSnapshot` is handled, the log belongs to the new state and the subsystems still see the
   /// former one, so whatever they wrote would land on top of the restore. The caller therefore has no other event of
   /// Raft pending, and handles `.restoreSnapshot` next.
   mutating func installRestore(_ core: inout ServerCore, _ effects: inout Effects) -> Bool {
