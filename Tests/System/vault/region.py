@@ -120,7 +120,11 @@ class Task:
         return eventually(read, 60)
 
     def lines(self, count):
-        return self.await_output(lambda text: text.count("\n") >= count).splitlines()
+        """The task's own lines, without the note that a killed supervisor causes."""
+        def own(text):
+            return [line for line in text.split("\n")[:-1] if not line.startswith("[nomadd: output may be missing")]
+
+        return own(self.await_output(lambda text: len(own(text)) >= count))
 
     def read(self, path):
         return (self.folder / "t" / path).read_text()
