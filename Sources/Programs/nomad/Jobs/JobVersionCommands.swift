@@ -55,7 +55,7 @@ enum JobVersionCommands {
     return call.attempt("Error tagging job version") {
       var version = call.flags.ifGiven(.version, call.flags.integer).map(Int64.init)
       if version == nil { version = try match.client.get(match.path, as: JobView.self).version }
-      try match.client.put(
+      try (client.namespace == "*" ? match.client : client).put(
         "\(match.path)/versions/\(name.percentEncoded())/tag", [],
         ["Version": .integer(version ?? 0), "Description": .string(call.flags.string(.description))])
       call.console.print("Job version \(version ?? 0) tagged with name \"\(name)\"")
@@ -69,7 +69,8 @@ enum JobVersionCommands {
     guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     return call.attempt("Error tagging job version") {
-      try match.client.delete("\(match.path)/versions/\(name.percentEncoded())/tag", [])
+      try (client.namespace == "*" ? match.client : client).delete(
+        "\(match.path)/versions/\(name.percentEncoded())/tag", [])
       call.console.print("Tag \"\(name)\" removed from job \"\(match.id)\"")
       return 0
     }
