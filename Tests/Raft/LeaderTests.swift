@@ -209,6 +209,19 @@ import Testing
     #expect(node.machine.events.contains(.proposalsFailed(1...2)))
   }
 
+  @Test(arguments: [(Interval.milliseconds(800), true), (.seconds(2), false)])
+  func `a leader that was busy for a moment asks once more before it steps down`(stall: Interval, stays: Bool) throws {
+    var node = try MachineFixture(voters: 3)
+    node.lead()
+    let answer = AppendEntriesResponse(header: MachineFixture.header(3), term: 2, lastIndex: 0, success: true)
+    node.machine.handleReply(
+      RaftReply(.appendEntries(answer)), from: "n3", to: .heartbeat(2), at: node.now, effects: &node.effects)
+    node.timeout(after: stall)
+    #expect((node.machine.role == .leader) == stays)
+    node.timeout(after: .milliseconds(501))
+    #expect(node.machine.role == .follower)
+  }
+
   @Test func `any answer keeps the lease`() throws {
     var node = try MachineFixture(voters: 3)
     node.lead()

@@ -27,8 +27,12 @@ extension RaftMachine {
   // MARK: Time
 
   /// When leadership ends because no majority has answered for the length of the lease.
+  ///
+  /// Followers cannot answer a leader that was too busy to ask. Such a leader asks once more, unless they must have
+  /// given up on it. Reads do not depend on this, since they have a lease of their own.
   private var leaseEnd: Instant {
-    quorumValue(own: .distantFuture, none: .start) { $0.lastContact } + adaptiveTiming.quorumTimeout
+    let contact: Instant = quorumValue(own: .distantFuture, none: .start) { $0.lastContact }
+    return max(contact, min(leadership.resumedAt, contact + timings.heartbeatTimeout)) + adaptiveTiming.quorumTimeout
   }
 
   var leaderDeadline: Instant {
@@ -50,6 +54,11 @@ extension RaftMachine {
   }
 
   mutating func leaderTimeout(at now: Instant, effects: inout Effects) {
+    let overdue = timings.leaderLeaseTimeout / 4
+    let wasStalled = leadership.peers.contains {
+      !$0.isHeartbeatInFlight && $0.removalDeadline == nil && now >= $0.heartbeatAt + overdue
+    }
+    if wasStalled { leadership.resumedAt = now }
     if now >= leaseEnd {
       effects.log.log(.warn, "nomad.raft", "failed to contact quorum of nodes, stepping down")
       return becomeFollower(term: term, at: now, effects: &effects)

@@ -10,6 +10,8 @@ struct Replication {
   /// TimeoutNow was sent in this term. A server that obeys it, however late, gets votes even from followers that have
   /// just heard from us. So the leader lease no longer holds, and each read waits for a round of heartbeats.
   var hasSentTimeoutNow = false
+  /// When this leader last found a heartbeat long overdue, because it was busy or paused itself.
+  var resumedAt = Instant.start
 
   struct Transfer: Hashable {
     var target: String
