@@ -2,9 +2,9 @@ import Base
 import Testing
 
 @Suite struct StreamSafeTests {
-  @Test(arguments: ["\u{301}", "\u{F73}", "\u{1F1E6}"])
-  func `only overlong runs of marks or flags are broken`(scalar: String) {
-    let run = String(repeating: scalar, count: 512)
+  @Test(arguments: [("\u{301}", 64), ("\u{F73}", 64), ("\u{1F1E6}", 512)])
+  func `only overlong runs of marks or flags are broken`(scalar: String, limit: Int) {
+    let run = String(repeating: scalar, count: limit)
     let ordinary = "a" + run + "日本" + run
     #expect(ordinary.streamSafe.utf8.elementsEqual(ordinary.utf8))
     let bytes = Array((run + run + scalar + "z").utf8)

@@ -115,6 +115,8 @@ extension AuditEntry {
 extension RawSpan {
   /// The maximum number of list elements that an entry records.
   private static var listedMax: Int { 16 }
+  /// How much of a string is decoded, which is more than an entry records.
+  private static var textBytesMax: Int { 32 << 10 }
 
   /// The strings, numbers and booleans at a dotted path in this MessagePack value, without empty strings. Where the
   /// path crosses a list, it is followed into the first `listedMax` elements. An empty path selects the value itself.
@@ -155,10 +157,12 @@ extension RawSpan {
     var exact: Int?
     var similar: Int?
     for _ in 0..<(try reader.readMapHeader()) {
-      let key = try reader.readString()
+      let bytes = try reader.readRaw()
       let start = reader.offset
       if try reader.readNil() { continue }
       try reader.skip()
+      guard bytes.byteCount == name.utf8.count else { continue }
+      let key = bytes.text()
       if key == name { exact = start } else if ignoresCase, key.equalsIgnoringCase(name) { similar = start }
     }
     return exact ?? similar
@@ -167,7 +171,9 @@ extension RawSpan {
   private func scalar(at offset: Int) -> JSONValue? {
     var reader = MessagePackReader(self, at: offset)
     switch try? reader.peekKind() {
-    case .raw?: return (try? reader.readString()).map(JSONValue.string)
+    case .raw?:
+      guard let length = try? reader.readRawHeader(), length <= reader.remaining else { return nil }
+      return .string(extracting(reader.offset..<reader.offset + Swift.min(length, Self.textBytesMax)).text())
     case .bool?: return (try? reader.readBool()).map(JSONValue.bool)
     case .integer?: return (try? reader.readInt64()).map(JSONValue.integer)
     default: return nil

@@ -5,8 +5,10 @@ import Base
 public struct RPCRequestHeader: Hashable, Sendable {
   /// `Seq`: chosen by the caller, and repeated in the response.
   public var sequence: UInt64 = 0
-  /// Range of the `Service.Method` text in the decoded bytes.
+  /// Range of the `Service.Method` text in the decoded bytes, or of its first 256 bytes.
   public var method: Range<Int> = 0..<0
+  /// No method has a name of this length, so a name that is cut to it stays unknown.
+  fileprivate static let methodBytesMax = 256
 
   /// Decodes keys in any order. Unknown keys are skipped and missing ones stay zero, as in Go.
   public init(_ reader: inout MessagePackReader) throws(WireError) {
@@ -16,7 +18,7 @@ public struct RPCRequestHeader: Hashable, Sendable {
       case "Seq": sequence = try reader.readUInt64()
       case "ServiceMethod":
         let text = try reader.readRaw()
-        method = (reader.offset - text.byteCount)..<reader.offset
+        method = ((reader.offset - text.byteCount)..<reader.offset).prefix(Self.methodBytesMax)
       default: try reader.skip()
       }
     }
@@ -89,9 +91,9 @@ public enum StreamingHeader {
     bytes.pack(method)
   }
 
-  /// The range of the method's text in the reader's bytes.
+  /// The range of the method's text in the reader's bytes, or of its first 256 bytes.
   public static func decodeMethod(_ reader: inout MessagePackReader) throws(WireError) -> Range<Int> {
-    try decodeText("Method", &reader)
+    try decodeText("Method", &reader).prefix(RPCRequestHeader.methodBytesMax)
   }
 
   /// An empty error accepts the stream.

@@ -179,7 +179,8 @@ extension RPCMachine {
     var scanner = streams[stream].scanner ?? MessagePackScanner(values: streams[stream].valuesPerMessage)
     do throws(WireError) {
       let message = buffer.bytes(start..<buffer.count)
-      if try scanner.advance(over: message, limit: configuration.messageBytesMax) {
+      let limits = messageLimits(on: Int(streams[stream].connection))
+      if try scanner.advance(over: message, limit: limits.bytes, valuesMax: limits.values) {
         parsed = parse(stream, message.extracting(0..<scanner.offset))
         if case .incomplete = parsed { parsed = .malformed(position: scanner.offset, hasHeader: false) }
       }
@@ -202,6 +203,15 @@ extension RPCMachine {
     case .malformed(let position, let hasHeader):
       refuse(stream, position: position, hasHeader: hasHeader, at: now, effects: &effects)
     }
+  }
+
+  /// A complete message is read several times in one turn of the loop. Only servers have reason to send the largest
+  /// ones, which are plans and lists.
+  private func messageLimits(on slot: Int) -> (bytes: Int, values: Int) {
+    guard configuration.tls?.verifiesNames == true, let identity = connections[slot].certificate?.identity,
+      identity.region(as: .server) == nil
+    else { return (configuration.messageBytesMax, .max) }
+    return (min(configuration.messageBytesMax, 24 << 20), 3_000_000)
   }
 
   private mutating func parse(_ stream: Int, _ bytes: RawSpan) -> Parsed {

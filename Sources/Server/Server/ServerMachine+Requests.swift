@@ -18,6 +18,7 @@ extension ServerMachine {
     if request.until == nil {
       core.activity.calls.received(request.method, from: request.caller, at: core.now.instant)
       if core.configuration.isAudited { core.beginAudit(of: request) }
+      if let refusal = core.exceededLimit(of: request) { return core.fail(request.caller, refusal.text, &effects) }
     }
     do {
       // A node's registration is first rewritten to include the fingerprint of its TLS key.

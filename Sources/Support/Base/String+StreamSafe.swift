@@ -1,28 +1,42 @@
 extension String {
-  /// The longest run of combining marks, or of the regional indicators that make up flags. No real text has such a run.
-  static let scalarRunMax = 512
+  /// The weight at which a run is overlong: 64 combining marks, or 256 flags. No real text has such a run.
+  private static let overlongRunWeight = 512
+  /// The fewest bytes that an overlong run takes.
+  package static let overlongRunBytesMin = 128
 
-  /// The text with U+034F, which is invisible, inserted wherever a run exceeds `scalarRunMax`.
+  /// The text with U+034F, which is invisible, inserted wherever a run goes on after 64 combining marks or 256 flags.
   ///
   /// Comparing or hashing a string sorts its runs of marks, and finding where a flag begins counts the flags before it.
   /// So untrusted text needs a bound on both. This is the Stream-Safe Text Process of Unicode's Annex 15, section 13,
   /// with a higher limit.
   public var streamSafe: String {
-    // Each scalar of a run takes two bytes or more.
-    utf8.count <= 2 * Self.scalarRunMax || utf8Span.isKnownASCII ? self : breakingLongRuns()
+    utf8.count <= Self.overlongRunBytesMin || utf8Span.isKnownASCII ? self : breakingLongRuns()
+  }
+
+  /// Whether a run reaches the limit. That is true of all text that `streamSafe` changes, before and after the change.
+  package var hasOverlongRun: Bool {
+    var run = 0
+    for scalar in unicodeScalars {
+      let weight = scalar.runWeight
+      run = weight > 0 ? run + weight : 0
+      if run >= Self.overlongRunWeight { return true }
+    }
+    return false
   }
 
   private func breakingLongRuns() -> String {
     var result = UnicodeScalarView()
     var copied = startIndex
-    var length = 0
+    var run = 0
     for index in unicodeScalars.indices {
-      length = unicodeScalars[index].extendsRun ? length + 1 : 0
-      guard length > Self.scalarRunMax else { continue }
-      result.append(contentsOf: unicodeScalars[copied..<index])
-      result.append("\u{34F}")
-      copied = index
-      length = 1
+      let weight = unicodeScalars[index].runWeight
+      if weight > 0, run >= Self.overlongRunWeight {
+        result.append(contentsOf: unicodeScalars[copied..<index])
+        result.append("\u{34F}")
+        copied = index
+        run = 0
+      }
+      run = weight > 0 ? run + weight : 0
     }
     if result.isEmpty { return self }
     result.append(contentsOf: unicodeScalars[copied...])
@@ -31,13 +45,14 @@ extension String {
 }
 
 extension Unicode.Scalar {
-  fileprivate var extendsRun: Bool {
+  /// What the scalar adds to a run; zero if it ends the run. Sorting marks costs more than counting halves of flags.
+  fileprivate var runWeight: Int {
     switch value {
-    case ..<0x300: false
+    case ..<0x300: 0
     // These Tibetan vowels have no combining class of their own, but decompose into marks.
-    case 0xF73, 0xF75, 0xF81: true
-    case 0x1F1E6...0x1F1FF: true
-    default: properties.canonicalCombiningClass != .notReordered
+    case 0xF73, 0xF75, 0xF81: 8
+    case 0x1F1E6...0x1F1FF: 1
+    default: properties.canonicalCombiningClass == .notReordered ? 0 : 8
     }
   }
 }

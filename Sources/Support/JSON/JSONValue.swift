@@ -76,6 +76,9 @@ public struct JSONObject: Hashable, Sendable {
       self.name = name
       self.value = value
     }
+
+    /// Comparing the lengths first spares the Unicode normalisation of every other key.
+    fileprivate func isNamed(_ wanted: String) -> Bool { name.utf8.count == wanted.utf8.count && name == wanted }
   }
 
   /// In the order in which they are printed.
@@ -86,9 +89,9 @@ public struct JSONObject: Hashable, Sendable {
 
   /// The last member with this name, as in other decoders. Setting it replaces that member or appends a new one.
   public subscript(name: String) -> JSONValue? {
-    get { members.last { $0.name == name }?.value }
+    get { members.last { $0.isNamed(name) }?.value }
     set {
-      members.removeAll { $0.name == name }
+      members.removeAll { $0.isNamed(name) }
       if let newValue { members.append(Member(name: name, value: newValue)) }
     }
   }

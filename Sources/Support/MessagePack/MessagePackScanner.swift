@@ -8,6 +8,8 @@ public struct MessagePackScanner: Hashable, Sendable {
   /// Bytes of the buffer already scanned.
   public private(set) var offset = 0
   private var values: Int
+  /// The elements, keys and values that the containers so far have announced.
+  private var announced = 0
   /// Bytes of the current string still to skip; they may not have arrived yet.
   private var payload = 0
 
@@ -16,14 +18,16 @@ public struct MessagePackScanner: Hashable, Sendable {
 
   /// Scans as far as the bytes allow; `bytes` is the whole buffer from its start. Returns true at the end of the
   /// values, and `offset` is that end. Throws `.malformed` for a byte that starts no value, and `.tooLarge` as soon as
-  /// a declared length shows that the message would exceed `limit` bytes.
-  public mutating func advance(over bytes: RawSpan, limit: Int) throws(WireError) -> Bool {
+  /// a declared length shows that the message would exceed `limit` bytes, or that its containers hold more than
+  /// `valuesMax` values.
+  public mutating func advance(over bytes: RawSpan, limit: Int, valuesMax: Int = .max) throws(WireError) -> Bool {
     while true {
       let step = min(payload, bytes.byteCount - offset)
       offset += step
       payload -= step
       // Every missing value takes at least one byte.
       guard payload <= limit, offset + payload <= limit, values <= limit - offset - payload else { throw .tooLarge }
+      guard announced <= valuesMax else { throw .tooLarge }
       if payload > 0 { return false }
       if values == 0 { return true }
       guard try stepOverHeader(bytes) else { return false }
@@ -44,7 +48,9 @@ public struct MessagePackScanner: Hashable, Sendable {
     }
     offset += 1 + shape.lengthBytes
     payload = shape.payload + (shape.holdsBytes ? declared : 0)
-    values += shape.values + (shape.holdsBytes ? 0 : declared * shape.valuesPerUnit) - 1
+    let children = shape.values + (shape.holdsBytes ? 0 : declared * shape.valuesPerUnit)
+    announced += children
+    values += children - 1
     return true
   }
 }

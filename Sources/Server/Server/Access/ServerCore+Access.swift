@@ -62,7 +62,7 @@ extension ServerCore {
 
   /// Twice the size of the largest registration. Decoding runs on the event loop, so an unauthenticated caller must not
   /// control how long it takes.
-  private static let unauthenticatedBytesMax = 512 << 10
+  static let unauthenticatedBytesMax = 512 << 10
   /// The size limit of a node's request. nomadd clients send 1 MiB at a time, but Nomad clients report all allocations
   /// at once, with a few KiB for each.
   private static let nodeBytesMax = 16 << 20
@@ -237,7 +237,7 @@ extension ServerCore {
     }
   }
 
-  private static let fieldsMax = 256
+  static let fieldsMax = 256
 }
 
 extension RPCMethod {

@@ -30,7 +30,7 @@ extension ServerCore {
     // Every client removes the services of its tasks when they stop. Only an attempt on another node's services is
     // audited.
     if request.method == .serviceRegistrationDeleteByID, entry.actor.kind == .node,
-      let options = try? QueryOptions(decoding: request.body),
+      request.body.byteCount <= Self.describedBytesMax, let options = try? QueryOptions(decoding: request.body),
       (try? authorize(request.method, options, request.body, from: origin(of: session))) != nil
     {
       return
@@ -49,7 +49,7 @@ extension ServerCore {
     -> AuditEntry
   {
     // A request whose options cannot be read is refused, and has no token.
-    let options = (try? QueryOptions(decoding: body)) ?? QueryOptions()
+    let options = (try? Self.auditedOptions(in: body)) ?? QueryOptions()
     var entry = AuditEntry(
       action: name, method: method, token: options.authToken, from: origin.host, over: .rpc, at: now.wall)
     entry.isForwarded = options.forwarded && isServerOfAnyRegion(origin)
@@ -59,6 +59,26 @@ extension ServerCore {
     }
     nameJob(in: &entry)
     return entry
+  }
+
+  /// Reads only what an entry needs, since the request may yet be refused for the size of its other options.
+  private static func auditedOptions(in body: RawSpan) throws(WireError) -> QueryOptions {
+    var options = QueryOptions()
+    var token = 0..<0
+    var reader = MessagePackReader(body)
+    for _ in 0..<(try reader.readMapHeader()) {
+      let key = try reader.readRaw()
+      if try reader.readNil() { continue }
+      switch key {
+      case "AuthToken":
+        let length = try reader.readRaw().byteCount
+        token = reader.offset - length..<reader.offset
+      case "Forwarded": options.forwarded = try reader.readBool()
+      default: try reader.skip()
+      }
+    }
+    options.authToken = body.extracting(token.prefix(describedBytesMax)).text()
+    return options
   }
 
   private func isServerOfAnyRegion(_ origin: Origin) -> Bool {

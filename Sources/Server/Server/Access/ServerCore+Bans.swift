@@ -53,8 +53,9 @@ extension ServerCore {
   /// Returns a `Node.Register` body with the name of the client's TLS key in the node's `Links`, overwriting any value
   /// from the client. This must precede forwarding, since only the first server sees the key. Nil without a client
   /// certificate.
-  func registrationWithKey(_ request: borrowing Request) throws(WireError) -> [UInt8]? {
+  func registrationWithKey(_ request: borrowing Request) throws -> [UInt8]? {
     guard case .remote(_, let session) = request.caller, let key = keyName(of: session) else { return nil }
+    try RequestError.checkSize(request.body.byteCount, of: "the request", limit: Self.unauthenticatedBytesMax)
     return try Self.changingLinks(of: request) { $0[StateStore.keyLink] = key }
   }
 

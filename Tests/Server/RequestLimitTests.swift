@@ -1,0 +1,58 @@
+import Base
+import JSON
+import Testing
+import Wire
+
+@Suite struct RequestLimitTests {
+  private let server: LoneServer
+
+  init() throws { server = try LoneServer() }
+
+  @Test(arguments: [RPCMethod.jobRegister, .jobDeregister, .nodeUpdateStatus, .nodeList, .statusPing])
+  func `no method takes an overlong key, name or option`(method: RPCMethod) throws {
+    let long = String(repeating: "x", count: 300_000)
+    for (key, value) in [(long, ""), ("Namespace", long), ("AuthToken", long), ("JobID", long)] {
+      var fields: JSONObject = ["Before": ["a": [1, []]]]
+      fields[key] = .string(value)
+      #expect(try server.refusal(method, fields).contains("a name or option of the request has 300000 bytes"))
+    }
+  }
+
+  @Test func `text outside ASCII is limited at any depth`() throws {
+    let text = JSONValue.string(String(repeating: "語", count: 400_000))
+    _ = try server.call(.jobRegister, registration("web", ["Meta": ["a": text]]))
+    let refusal = try server.refusal(.jobRegister, registration("web", ["Meta": ["a": text, "b": text]]))
+    #expect(refusal.contains("the text outside ASCII has 2400000 bytes"))
+  }
+
+  @Test func `a value that would be stored with other bytes is refused`() throws {
+    func variable(_ value: String) -> JSONObject {
+      ["Op": "set", "Var": ["Path": "a", "Items": ["key": .string(value)]]]
+    }
+    _ = try server.call(.variablesApply, variable(String(repeating: "\u{301}", count: 63)))
+    let run = String(repeating: "\u{301}", count: 65)
+    for value in [run, run.streamSafe] {
+      #expect(try server.refusal(.variablesApply, variable(value)).contains("64 combining marks"))
+    }
+  }
+
+  @Test func `the name of a method is cut short`() throws {
+    let name = String(repeating: "x", count: 1000)
+    var bytes: [UInt8] = []
+    RPCRequestHeader.encode(method: name, sequence: 1, into: &bytes)
+    StreamingHeader.encode(method: name, into: &bytes)
+    var reader = MessagePackReader(bytes.bytes)
+    let lengths = [try RPCRequestHeader(&reader).method.count, try StreamingHeader.decodeMethod(&reader).count]
+    #expect(lengths == [256, 256])
+  }
+
+  @Test func `a message with too many values is refused before they arrive`() throws {
+    var bytes: [UInt8] = []
+    bytes.packArrayHeader(100)
+    var scanner = MessagePackScanner(values: 1)
+    let isComplete = try scanner.advance(over: bytes.bytes, limit: 1000, valuesMax: 100)
+    #expect(!isComplete)
+    bytes.packArrayHeader(1)
+    #expect(throws: WireError.tooLarge) { try scanner.advance(over: bytes.bytes, limit: 1000, valuesMax: 100) }
+  }
+}
