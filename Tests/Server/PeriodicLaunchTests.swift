@@ -36,6 +36,28 @@ import Workload
     #expect(server.state.children(of: web).count == 1)
   }
 
+  @Test(arguments: [false, true])
+  func `a failed or stopped run prohibits an overlap until its tasks have exited`(isStopped: Bool) throws {
+    try server.addNode()
+    let job: JSONObject = ["Periodic": ["Specs": ["*/2 * * * * * *"], "ProhibitOverlap": true]]
+    let group: JSONObject = ["ReschedulePolicy": ["Attempts": 0, "Unlimited": false]]
+    _ = try server.call(.jobRegister, registration("web", job, group: group))
+    server.pass(.seconds(3))
+    let child = try #require(server.state.children(of: web).first).key
+    let id = try #require(server.state.allocations(of: child).first).id
+    func report(_ status: JSONValue, task: JSONValue) throws {
+      let update: JSONValue = ["ID": .string("\(id)"), "ClientStatus": status, "TaskStates": ["t": ["State": task]]]
+      _ = try server.call(.nodeUpdateAllocation, ["Alloc": [update]])
+    }
+    try report(isStopped ? "running" : "failed", task: "running")
+    if isStopped { _ = try server.call(.jobDeregister, ["JobID": .string(child.id)]) }
+    server.pass(.seconds(4))
+    #expect(server.state.children(of: web).count == 1)
+    try report(isStopped ? "complete" : "failed", task: "dead")
+    server.pass(.seconds(3))
+    #expect(server.state.children(of: web).count == 2)
+  }
+
   @Test func `correcting a slow clock does not repeat a launch from before it went wrong`() throws {
     _ = try server.call(.jobRegister, registration("web", ["Periodic": ["Specs": ["*/10 * * * *"]]]))
     server.pass(.minutes(11))

@@ -160,7 +160,7 @@ struct PeerQueryReply: Record {
 }
 
 extension AllocationMachine {
-  fileprivate mutating func handle(
+  mutating func handle(
     _ reply: PeerQueryReply, about subject: PeerSubject, token: String, needsHTTPS: Bool, at now: Moment
   ) {
     guard subject == peerSubject else { return }
@@ -172,7 +172,7 @@ extension AllocationMachine {
       }
       if previous.clientStatus == .lost || previous.clientStatus == .unknown {
         finishDisk(failure: "the node of the previous allocation is down", at: now)
-      } else if previous.clientStatus.hasEnded {
+      } else if previous.clientStatus.hasEnded, !previous.isStillStopping(at: now.wall) {
         disk = .locating(node: "\(node)")
       }
     case .node:

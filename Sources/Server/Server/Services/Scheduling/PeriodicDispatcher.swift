@@ -106,9 +106,7 @@ struct PeriodicDispatcher {
     let time = isLate ? now : next.time
     launches[key] = NextLaunch(next.schedule, after: time)
     guard let job = core.replica.state.job(key) else { return .done }
-    if job.periodic?.prohibitsOverlap == true,
-      core.replica.state.children(of: key).contains(where: { $0.status != JobStatus.dead.rawValue })
-    {
+    if job.periodic?.prohibitsOverlap == true, Self.hasRunningChild(key, in: core.replica.state, at: now) {
       effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
       return .done
     }
@@ -116,6 +114,17 @@ struct PeriodicDispatcher {
     hasJustLaunched = true
     if job.byteCount > DraftQueue.smallBytesMax { return .needsDraft(launch) }
     return write(launch.draft(), of: key, &core, &effects)
+  }
+
+  /// A child is `dead` once it is stopped or has failed, which can be well before its last task has exited.
+  private static func hasRunningChild(_ parent: JobKey, in state: StateStore, at now: WallTime) -> Bool {
+    for child in state.children(of: parent) {
+      if child.status != JobStatus.dead.rawValue { return true }
+      for allocation in state.allocations(of: child.key) where allocation.isStillStopping(at: now) {
+        if let node = allocation.nodeID, state.node(NodeID(node))?.status == Node.ready { return true }
+      }
+    }
+    return false
   }
 
   /// Writes a child that was built on a worker thread. If its parent has changed meanwhile, schedules the launch again.

@@ -1,0 +1,19 @@
+import Base
+import Wire
+
+extension Allocation {
+  /// How long the last report of a terminal allocation is believed. Nothing corrects that report if the node is lost.
+  private static let stoppingTimeMax = Interval.minutes(10)
+
+  /// Whether the allocation is terminal, but some of its tasks have yet to exit. An allocation is `failed` as soon as
+  /// one task has failed, while the other tasks still shut down and the poststop tasks still run.
+  public func isStillStopping(at now: WallTime) -> Bool {
+    guard isTerminal, clientStatus != .lost, clientStatus != .unknown, !modifyTime.isAhead(of: now),
+      now < modifyTime + Self.stoppingTimeMax
+    else { return false }
+    let tasks = taskStates().values
+    if tasks.contains(where: { $0.state == .running }) { return true }
+    // If no task has ever started, the pending tasks have no work to finish.
+    return tasks.contains { $0.state == .pending } && tasks.contains { !$0.startedAt.isZero }
+  }
+}
