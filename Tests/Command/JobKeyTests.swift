@@ -105,6 +105,12 @@ import Testing
     }
   }
 
+  @Test func `a leader that ends before the main tasks start is warned about`() throws {
+    #expect(try remarks(task: #"leader = true;lifecycle { hook = "prestart" }"#).contains("remove leader"))
+    let sidecar = try remarks(task: #"leader = true;lifecycle {;hook = "prestart";sidecar = true;}"#)
+    #expect(!sidecar.contains("remove leader"))
+  }
+
   @Test func `a sticky disk is warned about only if a service has canaries`() {
     func warnings(type: JSONValue = "service", update: JSONValue = .null, isSticky: JSONValue = true) -> [String] {
       let group: JSONValue = ["Name": "g", "Update": update, "EphemeralDisk": ["Sticky": isSticky]]

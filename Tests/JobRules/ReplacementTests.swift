@@ -29,6 +29,15 @@ import Workload
     #expect(try replaces { $0.services[0].connect = JobBlock() })
   }
 
+  @Test func `a change of lifecycle replaces the allocation`() throws {
+    let once = try job { $0.tasks[1].tree["Lifecycle"] = ["Hook": "prestart"] }
+    let explicit = try job { $0.tasks[1].tree["Lifecycle"] = ["Hook": "prestart", "Sidecar": false] }
+    let sidecar = try job { $0.tasks[1].tree["Lifecycle"] = ["Hook": "prestart", "Sidecar": true] }
+    #expect(try once.change(of: "g", since: job()) == .replacement)
+    #expect(sidecar.change(of: "g", since: once) == .replacement)
+    #expect(explicit.change(of: "g", since: once) == .inPlace)
+  }
+
   @Test func `other changes are made in place`() throws {
     #expect(try !replaces { $0.count = 7 })
     #expect(try !replaces { $0.tasks.reverse() })

@@ -82,6 +82,10 @@ public struct UnusedKeys {
 
   private mutating func check(_ group: JobGroup, _ place: String) {
     if let update = group.update { check(update, place) }
+    for task in group.tasks where task.isLeader {
+      guard let lifecycle = task.lifecycle, lifecycle.hook == .prestart, !lifecycle.isSidecar else { continue }
+      reportUnused("a main task", place, "the group ends with its prestart task \(task.name.quoted), so remove leader")
+    }
     if group.has(\.legacyStopAfter) {
       reportUnused("group.stop_after_client_disconnect", place, "use disconnect { stop_on_client_after }")
     }

@@ -20,7 +20,7 @@ public final class TaskFields: BlockFields {
   /// The OS user that the task runs as.
   public let user = text("User", "user").zero
   /// When the task runs, if it is not a main task.
-  public let lifecycle = block("Lifecycle", "lifecycle", LifecycleFields.self).inPlace.hiddenInDiffs
+  public let lifecycle = block("Lifecycle", "lifecycle", LifecycleFields.self).hiddenInDiffs
   /// Opaque configuration for the task driver.
   public let config = tree("Config", "config").diff(3)
   /// Conditions on the nodes.
