@@ -41,14 +41,15 @@ import Testing
   }
 
   /// Downloads `a.tgz`, which the script has made, with a `curl` that only prints it. Returns the failure.
-  private func download(_ host: RunnerHost, options: String = "", to destination: String = "local", _ script: String)
-    throws -> String?
-  {
+  private func download(
+    _ host: RunnerHost, options: String = "", to destination: String = "local", isFile: Bool = false, _ script: String
+  ) throws -> String? {
     let curl = "#!/bin/sh\ncd \(host.directory) && mkdir -p in && cd in && \(script) && cat a.tgz\n"
     try curl.write(toFile: host.directory + "/script", atomically: true, encoding: .utf8)
     // A file that this process wrote cannot be run while the child of another test still holds it open.
     ProgramCall(["/usr/bin/install", host.directory + "/script", host.directory + "/curl"], within: .seconds(10))
-    let artifact = Artifact(source: "http://h/a.tgz" + options, destination: destination)
+    var artifact = Artifact(source: "http://h/a.tgz" + options, destination: destination)
+    if isFile { artifact.mode = "file" }
     host.perform(.hook(TaskID(allocation: RunnerHost.allocation, task: "t"), .download(artifact)))
     #expect(host.wait { !host.reports.isEmpty })
     guard case .hook(.downloaded(let failure)) = host.reports.first else { return "no outcome" }
@@ -83,6 +84,66 @@ import Testing
     defer { host.end() }
     #expect(try download(host, "\(answering(Self.encoded)); echo hi >f; bsdtar -czf a.tgz f") == nil)
     #expect(host.text("t/local/f") == "hi\n")
+  }
+
+  @Test(arguments: [202, 204, 301, 304]) func `a response that is not the file is refused`(status: Int) throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let script = answering(#"HTTP/1.1 200 OK\r\n\r\nHTTP/2 \#(status)\r\n\r\n"#) + "; echo later >a.tgz"
+    #expect(try download(host, options: "?archive=false", script)?.contains("bad response code: \(status)") == true)
+  }
+
+  @Test(arguments: [
+    ("tgz", ": >a.tgz", "is empty"), ("gz", "echo Sign in >a.tgz", "not compressed"),
+    ("xz", ": >a.tgz", "not compressed"), ("gz", "echo hi | gzip | head -c -8 >a.tgz; echo 1234567 >>a.tgz", "gzip"),
+    ("tgz", "touch f; tar -cz f | head -c -8 >a.tgz; echo 1234567 >>a.tgz", "gzip"),
+  ])
+  func `a damaged download is refused`(format: String, script: String, reason: String) throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let failure = try download(host, options: "?archive=" + format, to: "local/f", isFile: true, script)
+    #expect(failure?.contains(reason) == true, "\(failure ?? "accepted")")
+  }
+
+  @Test(arguments: [
+    ("gz", "", "gzip <f"), ("gz", encoded, "gzip <f"), ("gz", "", "(gzip <f; echo signature)"),
+    ("bz2", "", "bsdtar -cjf b --format raw f; cat b"), ("xz", "", "bsdtar -cJf b --format raw f; cat b"),
+  ])
+  func `a compressed file is unpacked`(format: String, headers: String, body: String) throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let script = "\(answering(headers)); echo hi >f; \(body) >a.tgz"
+    #expect(try download(host, options: "?archive=" + format, to: "local/f", isFile: true, script) == nil)
+    #expect(host.text("t/local/f") == "hi\n")
+  }
+
+  @Test func `an archive of a private directory does not close its destination`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    #expect(try download(host, to: "local/x", "mkdir -m 700 d; touch d/f; tar -czf a.tgz -C d .") == nil)
+    let mode = try #require(FileTree.status(host.path("t/local/x"))).st_mode
+    #expect(mode & 0o777 == 0o755)
+  }
+
+  @Test func `a directory replaces a file of an earlier release`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let script = "touch \(host.path("t/local/conf")) && mkdir conf && echo hi >conf/f && tar -czf a.tgz conf"
+    #expect(try download(host, script) == nil)
+    #expect(host.text("t/local/conf/f") == "hi\n")
+  }
+
+  @Test(arguments: [
+    ("linux/app", "WRONG  darwin/app\nWRONG  app\nRIGHT *./linux/app"), ("app", "WRONG  old/app\nRIGHT  app"),
+    ("linux/app", "MD5 (darwin/app) = WRONG\nMD5 (linux/app) = RIGHT"), ("my%20app", "WRONG  app\nRIGHT  my app"),
+    ("app", "WRONG  other\nRIGHT  dist/app"), ("app", "RIGHT"),
+  ])
+  func `a checksum is looked up by the path of its file`(path: String, listing: String) throws {
+    let right = String(repeating: "a", count: 32)
+    let text = listing.replacing("RIGHT", with: right).replacing("WRONG", with: String(repeating: "b", count: 32))
+    let source = try ArtifactSource(Artifact(source: "http://h/" + path, destination: "local"))
+    #expect(Fetcher.checksum(of: source, in: text) == right)
+    #expect(Fetcher.checksum(of: source, in: right + "  other") == nil)
   }
 
   @Test func `tools run where no template can write`() throws {

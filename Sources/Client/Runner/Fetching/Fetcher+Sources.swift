@@ -8,16 +8,18 @@ extension Fetcher {
   /// The file with the headers of the last download, and of the redirects before it.
   private static let responseHeaders = "response"
 
-  /// Downloads the source to `download`.
-  func getVerifiedFile() throws(TaskFailure) {
+  /// Downloads the source to `download`. Returns whether a `Content-Encoding` was undone.
+  func getVerifiedFile() throws(TaskFailure) -> Bool {
     let checksum = source.options["checksum"] ?? ""
     try get(source.url, to: Self.download, bytesMax: request.limits.downloadBytesMax)
-    if isResponseEncoded {
+    let isEncoded = isResponseEncoded
+    if isEncoded {
       // Some servers label every `.tar.gz` as gzip-encoded, although its checksum covers the bytes as they were sent.
-      if !checksum.isEmpty, (try? verify(checksum)) != nil { return }
+      if !checksum.isEmpty, (try? verify(checksum)) != nil { return false }
       try decode(Self.download, bytesMax: request.limits.downloadBytesMax)
     }
     if !checksum.isEmpty { try verify(checksum) }
+    return isEncoded
   }
 
   /// Object stores send `Content-Encoding: gzip` even if it was not requested. A job that asks for an encoding gets the
@@ -65,6 +67,16 @@ extension Fetcher {
       failure.text = error.text.replacing("curl: (22) The requested URL returned error", with: "bad response code")
       throw failure
     }
+    try checkResponseStatus()
+  }
+
+  /// curl fails only from status 400 on, but the body of a 202, or of a redirect without a target, is not the file.
+  private func checkResponseStatus() throws(TaskFailure) {
+    let lines = (FileBytes.read(Self.responseHeaders, maximum: 1 << 20) ?? "").split(whereSeparator: \.isNewline)
+    guard let line = lines.last(where: { $0.hasPrefix("HTTP/") }) else { return }
+    let status = String(line.drop { $0 != " " }.dropFirst().prefix(3))
+    // A proxy may answer with 203, and a job's `Range` header is answered with 206.
+    guard ["200", "203", "206"].contains(status) else { throw TaskFailure(.setup, "bad response code: \(status)") }
   }
 
   /// Downloads an ephemeral disk from another client. That node has a client's certificate or, if it is also a server,
@@ -103,18 +115,38 @@ extension Fetcher {
   /// Keyed by the length of the hex digest.
   private static let digests = [32: "md5", 40: "sha1", 64: "sha256", 128: "sha512"]
 
-  /// Lines are `hex  name`, `TYPE (name) = hex`, or the checksum alone.
   private func listedChecksum(at url: String) throws(TaskFailure) -> String {
     try get(url, to: "sums", bytesMax: 1 << 20)
     if isResponseEncoded { try decode("sums", bytesMax: 1 << 20) }
-    for line in (FileBytes.read("sums", maximum: 1 << 20) ?? "").split(whereSeparator: \.isNewline) {
-      let words = line.split { $0.isWhitespace || "()*/".contains($0) }
-      guard words.count == 1 || words.contains(source.name[...]) else { continue }
-      if let hex = words.first(where: { Self.digests[$0.count] != nil && $0.allSatisfy(\.isHexDigit) }) {
-        return String(hex)
-      }
+    guard let checksum = Self.checksum(of: source, in: FileBytes.read("sums", maximum: 1 << 20) ?? "") else {
+      throw TaskFailure(.setup, "the checksum file has no entry for \(source.name.quoted)")
     }
-    throw TaskFailure(.setup, "the checksum file has no entry for \(source.name.quoted)")
+    return checksum
+  }
+
+  /// Lines are `hex  path`, `TYPE (path) = hex`, or the checksum alone. If several directories have a file of the
+  /// source's name, the longest path with which the source's URL ends is chosen, or else the first.
+  static func checksum(of source: ArtifactSource, in listing: String) -> String? {
+    func words(_ text: Substring) -> [Substring] {
+      text.split { $0.isWhitespace || "()*/".contains($0) }.filter { $0 != "." && $0 != "=" }
+    }
+    let name = words(source.name[...])
+    let directories = words(source.url.prefix { $0 != "?" }).dropLast()
+    let location = Array(directories) + name
+    var best: String?
+    var bestLength = -1
+    for line in listing.split(whereSeparator: \.isNewline) {
+      let parts = words(line)
+      guard let index = parts.firstIndex(where: { digests[$0.count] != nil && $0.allSatisfy(\.isHexDigit) }),
+        parts.count == 1 || parts.firstRange(of: name) != nil
+      else { continue }
+      let path = index == 0 ? parts[1...] : parts[1..<index]
+      let length = location.suffix(path.count).elementsEqual(path) ? path.count : 0
+      guard length > bestLength else { continue }
+      best = String(parts[index])
+      bestLength = length
+    }
+    return best
   }
 
   /// `stage` is the absolute path of the working directory, where the secrets that git needs are written.

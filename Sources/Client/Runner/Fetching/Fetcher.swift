@@ -35,6 +35,11 @@ struct Fetcher {
   private static let diskRetrySeconds: [UInt32] = [1, 2, 4, 8, 15]
   /// The exit codes of `curl` for a connection that was refused, cut short, closed without a response, or reset.
   private static let connectionFailures: [Int32] = [7, 18, 52, 55, 56]
+  private static let gzipMagic: [UInt8] = [0x1F, 0x8B]
+  /// The first bytes of bzip2, xz, zstd, and the output of `pzstd`.
+  private static let otherMagics: [[UInt8]] = [[0x42, 0x5A], [0xFD, 0x37], [0x28, 0xB5], [0x50, 0x2A]]
+  /// gzip's exit code for intact data that is followed by other bytes, such as a signature.
+  private static let gzipWarning: Int32 = 2
   /// curl's exit code for a certificate that it cannot verify.
   static let certificateFailure: Int32 = 60
 
@@ -83,7 +88,11 @@ struct Fetcher {
   private func fetchFile() throws(TaskFailure) -> String {
     let limits = request.limits
     let isFile = request.artifact.mode == "file"
-    try getVerifiedFile()
+    let isDecoded = try getVerifiedFile()
+    guard let file = OpenedFile(Self.download, in: AT_FDCWD)?.readable() else {
+      throw TaskDirectory.failure("read the download")
+    }
+    let magic = file.read(at: 0, 2)
     switch source.packing {
     case .none:
       if isFile { return Self.download }
@@ -99,13 +108,36 @@ struct Fetcher {
       guard isFile else {
         throw TaskFailure(.setup, "compressed files can only unarchive to a single file; set mode = \"file\"")
       }
+      if magic == Self.gzipMagic {
+        try gunzip(to: "file")
+        return "file"
+      }
+      // `bsdcat` would pass on whatever it does not recognize, such as a login page.
+      guard isDecoded || Self.otherMagics.contains(magic) else {
+        throw TaskFailure(.setup, "the download is not compressed; to keep it as it is, set the option archive = false")
+      }
       try FetchTool(["bsdcat", Self.download], output: "file").run(watching: "file", bytesMax: limits.unpackedBytesMax)
       return "file"
     case .archive:
+      // `bsdtar` takes an empty file for an archive without entries.
+      guard !magic.isEmpty else { throw TaskFailure(.setup, "expected an archive, but the download is empty") }
       // File modes are preserved, except that `FileTree.inspect` clears the setuid and setgid bits.
       try unpack(["-p", "--no-same-owner"])
         .run(watching: Self.tree, bytesMax: limits.unpackedBytesMax, filesMax: limits.unpackedFilesMax)
+      if magic == Self.gzipMagic { try gunzip(to: "/dev/null") }
+      // An entry `./` has the mode of the directory that was packed, which is often a private temporary one.
+      guard let mode = FileTree.status(Self.tree)?.st_mode, unsafe chmod(Self.tree, mode & 0o1777 | 0o755) == 0 else {
+        throw TaskDirectory.failure("change the mode of the destination")
+      }
       return try selectSubpath()
+    }
+  }
+
+  /// Decompresses the download with `gzip`, which verifies the CRC of the data.
+  private func gunzip(to output: String) throws(TaskFailure) {
+    let tool = FetchTool(["gzip", "-dc", Self.download], output: output)
+    do throws(TaskFailure) { try tool.run(watching: output, bytesMax: request.limits.unpackedBytesMax) } catch {
+      guard error.exitCode == Self.gzipWarning else { throw error }
     }
   }
 

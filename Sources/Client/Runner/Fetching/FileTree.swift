@@ -113,7 +113,22 @@ enum FileTree {
       return
     }
     defer { close(existing) }
-    for inner in entries(in: path) { try move(path.appending(inner), to: inner, in: existing) }
+    for inner in entries(in: path) {
+      let source = path.appending(inner)
+      // A sticky disk may have a file of an earlier release where this release has a directory.
+      if status(source).map({ $0.st_mode & S_IFMT }) == S_IFDIR { try removeRegularFile(inner, in: existing) }
+      try move(source, to: inner, in: existing)
+    }
+  }
+
+  /// Does nothing if `name` is missing or is not a regular file.
+  private static func removeRegularFile(_ name: BytePath, in directory: Int32) throws(TaskFailure) {
+    var found = stat()
+    guard unsafe fstatat(directory, name.cString, &found, AT_SYMLINK_NOFOLLOW) == 0, found.st_mode & S_IFMT == S_IFREG
+    else { return }
+    guard unsafe unlinkat(directory, name.cString, 0) == 0 else {
+      throw TaskDirectory.failure("replace \(name.text.quoted)")
+    }
   }
 
   /// Copies what cannot be renamed because the destination is on another file system, as `secrets/` is.
