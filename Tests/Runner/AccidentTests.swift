@@ -81,6 +81,16 @@ import Workload
       FileBytes.read(host.directory + "/t.3") == "\n[nomadd: 5 bytes of output were dropped: File exists]\nkept\n")
   }
 
+  @Test func `a rotation deletes all files beyond a limit that was lowered`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    for number in 0...4 { FileBytes.replace("\(host.directory)/t.\(number)", with: []) }
+    let directory = try #require(OpenedFile(onHost: host.directory))
+    let log = TaskLog(.init(name: "t", filesMax: 2, megabytesMax: 1), in: directory.descriptor)
+    log.append([UInt8](repeating: 0x0A, count: 1 << 20) + Array("next\n".utf8))
+    #expect(FileTree.numbers(in: host.directory, after: "t.") == [4, 5])
+  }
+
   @Test func `an allocation's record is overwritten if it cannot be replaced, and damage is noticed`() throws {
     let host = try RunnerHost()
     defer { host.end() }

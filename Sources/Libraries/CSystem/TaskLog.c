@@ -69,9 +69,14 @@ static void next_number(struct csystem_log *log) {
   log->size = 0;
   log_times_close(&log->times);
   if (++log->number < log->files_max) return;
-  file_name name;
-  unlinkat(log->directory, name_of(log, log->number - log->files_max, name), 0);
-  log_times_remove(log->directory, name);
+  // More than one file is surplus after an update has lowered `max_files`.
+  uint64_t surplus = log->number - log->files_max;
+  for (uint64_t count = 0; count <= surplus && count < listed_max; count++) {
+    file_name name;
+    bool is_removed = unlinkat(log->directory, name_of(log, surplus - count, name), 0) == 0;
+    log_times_remove(log->directory, name);
+    if (!is_removed) break;
+  }
 }
 
 /// A task can put anything at this path, so it is opened for writing only once it is known to be a regular file.
