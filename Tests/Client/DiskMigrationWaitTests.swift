@@ -18,7 +18,7 @@ import Workload
     failed.startedAt = GoTime(now.wall)
     let tasks: NameMap<TaskState> = ["main": failed, "other": TaskState(other)]
     var previous = player.machine.allocation
-    previous.nodeID = .init("aaaaaaaa-2222-4333-8444-555555555555")
+    previous.nodeID = RecordID<NodeProfile>(high: 1, low: 2)
     previous.clientStatus = .failed
     previous.modifyTime = now.wall + Interval.minutes(-silentMinutes)
     previous.encodedTaskStates = Encoded(tasks)

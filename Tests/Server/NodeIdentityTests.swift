@@ -245,6 +245,21 @@ import Workload
     }
   }
 
+  @Test func `another node sees a failed allocation as running while a task may write to its migrating disk`() throws {
+    let server = try LoneServer.withACLs()
+    try server.addNode()
+    let id = try server.run(group: ["EphemeralDisk": ["Migrate": true, "SizeMB": 300]])
+    _ = try server.call(.nodeRegister, newNode(), as: "")
+    for (task, shown) in [("running", "running"), ("dead", "failed")] {
+      let report: JSONValue = [
+        "ID": id, "NodeID": LoneServer.nodeID, "ClientStatus": "failed", "TaskStates": ["t": ["State": .string(task)]],
+      ]
+      _ = try server.call(.nodeUpdateAllocation, ["Alloc": [report], "AuthToken": LoneServer.secret])
+      let reply = try server.call(.allocationGetAllocation, ["AllocID": id], as: Self.thief)
+      #expect(reply["Alloc"]?["ClientStatus"]?.string == shown)
+    }
+  }
+
   @Test func `a registration creates no pool with an invalid name`() throws {
     let server = try LoneServer()
     #expect(try server.refusal(.nodeRegister, newNode(pool: "../bad pool")).contains("invalid node pool"))

@@ -40,6 +40,8 @@ enum AllocationReads {
       else { throw RequestError.unknownAllocation(request.allocation) }
       showsJob = false
     }
+    // Without the task states, the other node would take `failed` as the signal to fetch the ephemeral disk.
+    let showsAsRunning = !showsJob && found.map { isWritingMigratingDisk($0, query) } == true
     let topic = id.map(WatchTopic.allocation) ?? .allocationList
     return PreparedRead(topic, index: max(1, found?.modifyIndex ?? state.allocationsIndex)) { [showsJob] in
       var record = found
@@ -49,8 +51,14 @@ enum AllocationReads {
         record?.failingChecks = []
         record?.clientDescription = ""
       }
+      if showsAsRunning { record?.clientStatus = .running }
       return EncodedFields(reply: .alloc, record?.forAPIResponse)
     }
+  }
+
+  private static func isWritingMigratingDisk(_ allocation: Allocation, _ query: StateQuery) -> Bool {
+    guard allocation.group?.disk.migrates == true, let node = allocation.nodeID else { return false }
+    return query.state.node(NodeID(node))?.status == Node.ready && allocation.isStillStopping(at: query.now)
   }
 
   struct GetAllocsRequest: Record {
