@@ -63,6 +63,29 @@ extension AuditEntry {
     }
   }
 
+  @Test(arguments: [
+    "1 error occurred:\n\t* Failed to signal task: a", "the token lacks x: Permission denied", "rpc error: EOF",
+    "RPC Error:: 403,", "the check ", "session interrupted: ",
+  ])
+  func `a name that an error repeats does not decide the outcome`(name: String) {
+    let methods: [RPCMethod] = [.clientAllocationsSignal, .clientAllocationsRestart, .allocationsExec]
+    for method in methods {
+      for opening in ["No path to region \"", "RPC Error:: 500,Could not find task runner for task: "] {
+        var failed = entry(method)
+        failed.setOutcome(error: opening + name)
+        #expect(failed.outcome == .failed && failed.reason.isEmpty)
+      }
+    }
+  }
+
+  @Test func `a blank body does not pass for a lost connection`() {
+    var one = entry()
+    one.setOutcome(status: 400, body: Array("EOF".utf8))
+    #expect(one.outcome == .failed)
+    one.setOutcome(status: 500, body: Array("rpc error: EOF".utf8))
+    #expect(one.outcome == .unknown)
+  }
+
   @Test func `an action is not recorded with a program that the caller has made up`() {
     #expect(entry(.allocationsExec, ["Action": "wipe", "Cmd": ["ls"]]).object["program"] == nil)
   }

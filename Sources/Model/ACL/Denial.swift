@@ -6,7 +6,7 @@ import Wire
 /// The text ends in `Permission denied`, because Nomad's agents choose the status 403 by that ending. A reason names
 /// only what the caller has sent or may read, and so never says where an object is or whether it exists.
 public struct Denial: Hashable, Sendable {
-  /// A clause without a full stop; empty if there is nothing to add.
+  /// A clause without a full stop; empty if there is nothing to add. It must begin with one of `openings`.
   public let reason: String
 
   public init(reason: String) { self.reason = reason }
@@ -27,6 +27,18 @@ public struct Denial: Hashable, Sendable {
   public static func isDenial(_ errorText: String) -> Bool {
     RPCErrorCode(parsingDenial: errorText) == .permissionDenied
   }
+
+  /// Whether the text also begins as a denial does. Another error can end like one by repeating a caller's words.
+  public static func isEntireDenial(_ errorText: String) -> Bool {
+    isDenial(errorText) && openings.contains { errorText.hasPrefix($0) }
+  }
+
+  /// How the reasons of denials begin. The audit log records a denial with another beginning as a failure.
+  private static let openings: [String] = [
+    Permission.denied, "no token was sent", "the token lacks ", invalidToken.reason, revoked.reason,
+    "the node's identity lacks ", "the task's identity lacks ", "the one-time token is ", "the key of this client is ",
+    "this node has disable_remote_exec", "the agent does not have enable_debug", TokenSuspension.reason,
+  ]
 
   /// `name` in quotes, for a reason. Peers search errors for phrases such as "No cluster leader", so a name is only
   /// repeated if it is one short word.

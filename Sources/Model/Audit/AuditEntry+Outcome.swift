@@ -46,7 +46,10 @@ extension AuditEntry {
   public mutating func setOutcome(status: Int, body: [UInt8]) {
     self.status = status
     guard status >= 300 else { return setOutcome(.done) }
-    setOutcome(error: String(decoding: body.prefix(1024), as: UTF8.self))
+    let text = String(decoding: body.prefix(1024), as: UTF8.self)
+    // The JSON reader's error for a blank body is "EOF". That of a lost connection has the prefix "rpc error: ".
+    if text == JSONError.empty.text, method != .allocationsExec { return setOutcome(.failed) }
+    setOutcome(error: text)
     if outcome == .failed, status == 401 || status == 403 { outcome = .refused }
   }
 
@@ -91,22 +94,28 @@ extension AuditEntry {
     case other
   }
 
-  /// Classifies an error. It may have crossed the wire, which carries only its text.
+  /// Classifies an error. It may have crossed the wire, which carries only its text. That text may repeat what the
+  /// caller has sent, but does not begin with it, so every test is anchored at the beginning.
   private func code(ofError text: String) -> ErrorCode {
     let unprefixed = Self.withoutPrefixes(text)
-    // Errors that follow an effect come first, because a job can make their text end like a denial.
+    let coded = CodedError(parsing: unprefixed)
+    // A server puts the method's name before the error of its call to the node of a volume.
+    let cause = Self.withoutPrefixes(String(unprefixed.trimmingPrefix("\(action) error: ")))
+    let message = Self.withoutPrefixes(CodedError(parsing: cause)?.message ?? cause)
     switch method {
     case .allocationsExec?: if unprefixed.hasPrefix(Self.interruptionPrefix) { return .sessionInterrupted }
     case .clientAllocationsRestart?, .allocationsRestart?:
       if unprefixed.hasPrefix(Self.failedCheckPrefix) { return .checkFailedAfterRestart }
     case .clientAllocationsSignal?, .allocationsSignal?:
-      if text.drop(while: { $0 != "\n" }).hasPrefix("\n\t* Failed to signal task: ") { return .signalMissedTasks }
+      let list = message.drop(while: { $0.isNumber })
+      let headings = [" error occurred:", " errors occurred:"]
+      if headings.contains(where: { list.hasPrefix($0 + "\n\t* Failed to signal task: ") }) {
+        return .signalMissedTasks
+      }
     default: break
     }
-    if Denial.isDenial(text) { return .denied(reason: printable(unprefixed)) }
-    if CodedError(parsing: text)?.status == 403 { return .denied(reason: "") }
-    // A server puts the method's name before the error of its call to the node of a volume.
-    let cause = Self.withoutPrefixes(String(unprefixed.trimmingPrefix("\(action) error: ")))
+    if Denial.isEntireDenial(message) { return .denied(reason: printable(unprefixed)) }
+    if coded?.status == 403 { return .denied(reason: "") }
     return Self.unknownOutcomePrefixes.contains { cause.hasPrefix($0) } ? .responseLost : .other
   }
 
