@@ -223,6 +223,26 @@ import Workload
     #expect(host.wait { !isRunning() })
   }
 
+  @Test func `a shutdown kills the children of a change script, also in another process group`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let script = "setsid sh -c 'printf $$ >child; exec sleep 600' & wait"
+    let command = ProcessCommand(
+      program: "/bin/sh", arguments: ["-c", script], directory: host.directory, environment: ["PATH": "/usr/bin:/bin"])
+    let record = host.directory + "/tasks/1.hook"
+    let run = try ProgramRun(
+      command, within: .minutes(10), record: record, [RunnerHost.program, "task-supervisor"], on: host.loop
+    ) { _, _ in }
+    let files = [record, host.directory + "/child"]
+    let hasStarted = host.wait { files.allSatisfy { FileBytes.read($0)?.isEmpty == false } }
+    #expect(hasStarted)
+    let child = try #require(FileBytes.read(files[1]))
+    let isRunning = { FileBytes.read("/proc/\(child)/cmdline")?.hasPrefix("sleep") == true }
+    #expect(host.wait { isRunning() })
+    run.cancelAtShutdown()
+    #expect(host.wait { !isRunning() })
+  }
+
   @Test func `a task without cores leaves those of another, and gets them back`() throws {
     let host = try RunnerHost()
     defer { host.end() }

@@ -31,7 +31,11 @@ final class HookRunner {
     self.settings = settings
     self.report = report
     renderer = TemplateRenderer(on: loop, report: report)
-    // Kill the hooks, checks and `alloc exec` sessions that a killed agent left running. Hooks and checks run again.
+    killRecordedPrograms()
+  }
+
+  /// Kills the hooks, checks and `alloc exec` sessions that an agent leaves running. Hooks and checks run again.
+  private func killRecordedPrograms() {
     for name in FileTree.names(in: settings.records) {
       let fields = name.fields(separatedBy: ".")
       guard fields[0] == "exec" || fields.last == "hook" || fields.last?.hasPrefix("check") == true else { continue }
@@ -87,7 +91,9 @@ final class HookRunner {
 
   func close() {
     renderer.close()
-    for run in Array(fetches.values) + scripts.values { run.cancel() }
+    for run in Array(fetches.values) + scripts.values { run.cancelAtShutdown() }
+    // A cancelled script check is killed on the thread pool, whose waiting work a shutdown drops.
+    killRecordedPrograms()
     fetches = [:]
     scripts = [:]
     queue = []

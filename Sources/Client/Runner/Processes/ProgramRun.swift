@@ -106,6 +106,12 @@ final class ProgramRun {
     abandon()
   }
 
+  /// Like `cancel`, but also kills the program's descendants in other process groups. Blocks.
+  func cancelAtShutdown() {
+    if !isRelay { Self.killWithChildren(record) }
+    cancel()
+  }
+
   private func abandon() {
     if isRelay { unsafe unlink(record) } else { Self.kill(record) }
   }
