@@ -92,6 +92,19 @@ import Workload
       try !isRefused(["DisabledTaskDrivers": ["podman"], "EnabledTaskDrivers": ["docker"]], "docker", block: nil))
   }
 
+  @Test func `a network that is not allowed cannot be named by its ID`() throws {
+    let byID: JSONObject = ["network_mode": "0123abcd"]
+    #expect(try isRefused(["DisabledNetworkModes": ["backend"]], "docker", block: nil, byID))
+    #expect(try isRefused(["EnabledNetworkModes": ["host"]], "docker", block: nil, byID))
+    #expect(try !isRefused(["EnabledNetworkModes": ["db"]], "docker", block: nil, ["network_mode": "db"]))
+  }
+
+  @Test func `a podman task may join another task where only bridge is enabled`() throws {
+    let joining: JSONObject = ["network_mode": "task:vpn"]
+    #expect(try !isRefused(["EnabledNetworkModes": ["bridge"]], "podman", block: "bridge", joining))
+    #expect(try isRefused(["EnabledNetworkModes": ["bridge"]], "docker", block: "bridge", joining))
+  }
+
   @Test func `an engine's network counts by its name`() throws {
     #expect(try isRefused(["EnabledNetworkModes": ["cni/a"]], "docker", block: nil))
     #expect(try isRefused(["EnabledNetworkModes": ["cni/a"]], "docker", block: "cni/a", ["network_mode": "backend"]))

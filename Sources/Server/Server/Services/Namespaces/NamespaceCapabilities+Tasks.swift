@@ -15,7 +15,9 @@ extension NamespaceCapabilities {
           let isContainer = ["docker", "podman"].contains(task.driver)
           var config: NameMap<DriverValue> = [:]
           if isContainer, case .map(let given) = DriverValue(task.config) { config = given }
-          let reason = refusal(ofConfig: config) ?? refusal(ofDefault: group, config, isContainer: isContainer)
+          let reason =
+            refusal(ofConfig: config, driver: task.driver)
+            ?? refusal(ofDefault: group, config, isContainer: isContainer)
           return reason.map {
             "the network of task \(task.name.quoted) in group \(group.name.quoted) is not allowed in namespace "
               + "\(namespace.quoted): \($0)"
@@ -107,7 +109,7 @@ extension NamespaceCapabilities {
     return "a group without a network block has the mode \"host\"; add a block with a mode that is allowed"
   }
 
-  private func refusal(ofConfig config: NameMap<DriverValue>) -> String? {
+  private func refusal(ofConfig config: NameMap<DriverValue>, driver: String) -> String? {
     // The client interpolates keys and values, so one that contains a variable can evaluate to anything.
     let isTemplate = { (text: String) in text.utf8.contains(UInt8(ascii: "{")) }
     if let key = config.names.first(where: isTemplate) {
@@ -117,10 +119,15 @@ extension NamespaceCapabilities {
     guard case .text(let mode) = value else { return "its network_mode must be a string" }
     // The other container is either a task that is checked separately, or one that the client's operator has allowed.
     if mode == "none" || mode.utf8.starts(with: "container:".utf8) { return nil }
+    // The client turns this into `container:`, with a task of the same allocation.
+    if driver == "podman", mode.hasPrefix("task:") { return nil }
     if isTemplate(mode) { return "its network_mode has a variable, which could stand for any mode; write the mode out" }
-    // The engine also finds a network by the beginning of its ID, and that may be the host's.
-    let mayBeHost = mode.allSatisfy(\.isHexDigit) && !enabledModes.contains(mode)
-    let effectiveMode = mayBeHost ? "host" : mode == "default" ? "bridge" : mode
+    // The engine also finds a network by the beginning of its ID, which the servers do not know.
+    if mode.allSatisfy(\.isHexDigit), !enabledModes.contains(mode) {
+      return "its network_mode \(mode.quoted) could be the ID of any network; use the network's name, or list this one "
+        + "in enabled_network_modes"
+    }
+    let effectiveMode = mode == "default" ? "bridge" : mode
     return allows(effectiveMode)
       ? nil : "its network_mode \(mode.quoted) counts as the mode \(effectiveMode.quoted); remove that key"
   }
