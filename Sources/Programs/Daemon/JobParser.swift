@@ -2,15 +2,22 @@ import API
 import Agent
 import Base
 import Reactor
+import Synchronization
 
 /// The queue of job files for `/v1/jobs/parse`, and the process that evaluates them.
 struct JobParser {
+  /// Tells the worker thread that the agent shuts down.
+  fileprivate final class Cancellation: Sendable {
+    let isSet = Atomic(false)
+  }
+
   /// What a waiting request counts as besides its file, so that small files cannot make the queue long.
   fileprivate static let requestOverheadBytes = 64 << 10
   /// Starting the process costs many times as much as a usual file, so it is kept for this long after the last one.
   fileprivate static let idleTime = Interval.minutes(1)
 
   fileprivate var waiting = FairQueue<IPAddress, JobParseRequest>(capacity: 64 << 20)
+  fileprivate let cancellation = Cancellation()
   fileprivate var isBusy = false
   fileprivate var idle: (process: JobParserProcess, until: Instant)?
 
@@ -35,16 +42,21 @@ extension AgentShell {
     loop.submitWork({ process.stop() }, completion: { _ in })
   }
 
-  /// An agent that executes itself again would otherwise keep the idle process as a zombie.
-  func closeJobParser() { jobParser.idle.take()?.process.stop() }
+  /// Ends the process. A busy one would delay the shutdown, and an agent that executes itself again would keep an idle
+  /// one as a zombie.
+  func closeJobParser() {
+    jobParser.cancellation.isSet.store(true, ordering: .relaxed)
+    jobParser.idle.take()?.process.stop()
+  }
 
   private func parseNextJob() {
     guard !jobParser.isBusy, exitStatus == nil, let request = jobParser.waiting.popFirst() else { return }
     jobParser.isBusy = true
     let kept = jobParser.idle.take()?.process
+    let cancellation = jobParser.cancellation
     loop.submitWork {
       var process = kept
-      let result = JobParserProcess.parse(request.file, in: &process)
+      let result = JobParserProcess.parse(request.file, in: &process) { cancellation.isSet.load(ordering: .relaxed) }
       return (outcome: request.outcome(of: result), process: process)
     } completion: { [unowned self] parsed in
       jobParser.isBusy = false

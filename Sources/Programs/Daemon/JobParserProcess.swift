@@ -16,12 +16,16 @@ struct JobParserProcess: Sendable {
   fileprivate static let outputBytesMax = 16 << 20
   /// Ends the wait for a child that uses no processor time, such as a stopped one.
   private static let waitSecondsMax = 120
+  private static let noAnswer = APIFailure("the parser's process does not answer; try again", status: 500)
 
   private let child: Subprocess
   private let channel: ParserChannel
 
   /// Evaluates the file in `kept`, or in a new process. Afterwards `kept` is a process for the next file, or nil.
-  static func parse(_ file: APIJobFile, in kept: inout JobParserProcess?) -> Result<JSONObject, APIFailure> {
+  /// The process is killed as soon as `isCancelled` returns true.
+  static func parse(_ file: APIJobFile, in kept: inout JobParserProcess?, isCancelled: () -> Bool) -> Result<
+    JSONObject, APIFailure
+  > {
     // A process that was killed while it was idle is no fault of this file.
     if kept?.channel.send(file.source, file.variables) == false { kept.take()?.stop() }
     let process: JobParserProcess
@@ -29,6 +33,10 @@ struct JobParserProcess: Sendable {
       process = if let running = kept.take() { running } else { try JobParserProcess(sending: file) }
     } catch {
       return .failure(error)
+    }
+    guard process.channel.awaitMessage(within: .seconds(Int64(waitSecondsMax)), isCancelled: isCancelled) else {
+      process.stop()
+      return .failure(noAnswer)
     }
     guard let (job, message) = process.channel.receive(byteCountMax: outputBytesMax) else {
       return .failure(process.collectFailure())
@@ -69,7 +77,7 @@ struct JobParserProcess: Sendable {
   private func collectFailure() -> APIFailure {
     guard let code = child.wait(within: .seconds(5)) else {
       stop()
-      return APIFailure("the parser's process does not answer; try again", status: 500)
+      return Self.noAnswer
     }
     close(channel.socket)
     guard code >= 128 else { return APIFailure("the parser's process has exited with code \(code)", status: 500) }
@@ -86,11 +94,23 @@ struct JobParserProcess: Sendable {
 private struct ParserChannel {
   let socket: Int32
 
+  private static let cancellationPollMilliseconds: Int32 = 50
+
   func send(_ first: [UInt8], _ second: [UInt8]) -> Bool {
     var lengths: [UInt8] = []
     lengths.append(bigEndian: UInt32(clamping: first.count))
     lengths.append(bigEndian: UInt32(clamping: second.count))
     return Descriptor.writeAll(lengths + first + second, to: socket)
+  }
+
+  /// Waits until a message begins or the stream ends. False after `limit`, or once `isCancelled` returns true.
+  func awaitMessage(within limit: Interval, isCancelled: () -> Bool) -> Bool {
+    let end = Loop.monotonicNow() + limit
+    var entry = pollfd(fd: socket, events: Int16(POLLIN), revents: 0)
+    while !isCancelled(), Loop.monotonicNow() < end {
+      if unsafe poll(&entry, 1, Self.cancellationPollMilliseconds) > 0 { return true }
+    }
+    return false
   }
 
   /// Nil at the end of the stream, after an error, or if a part is too long.
