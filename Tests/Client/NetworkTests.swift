@@ -66,6 +66,21 @@ import Workload
     #expect(task.network?.path == expected)
   }
 
+  @Test func `a task that is recovered without its config keeps the limits of its logs`() throws {
+    var given = allocation
+    let config: Tree = ["command": "${GONE}"]
+    let logs: Tree = ["Disabled": true, "MaxFileSizeMB": 2, "MaxFiles": 30]
+    given.tasks = [("main", [("Config", config), ("LogConfig", logs)])]
+    let player = try AllocationPlayer(given)
+    var machine = player.machine
+    machine.adopt(NameMap<TaskState>(), at: player.now)
+    var directives: [TaskDirective] = []
+    machine.recover(player.context, at: player.now, into: &directives)
+    let task = try #require(recoveredTask(in: directives))
+    #expect(task.config.count == 0 && !task.keepsLogs)
+    #expect(task.logFiles == 30 && task.logFileMB == 2)
+  }
+
   @Test func `the name servers of a network are reported, and survive the agent`() throws {
     var network = GroupNetwork(path: "/ns", address: "10.53.0.2", container: "", hostname: "")
     network.resolver = ResolverSettings(file: "nameserver 10.53.0.1")

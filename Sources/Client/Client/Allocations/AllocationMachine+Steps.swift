@@ -265,6 +265,7 @@ extension AllocationMachine {
         // The node has changed, for example by losing a volume, but the task may still be running.
         var task = TaskSpecification(id: TaskID(allocation: id, task: tasks[index].task.name))
         task.driver = tasks[index].task.driver
+        task.setLogLimits(of: tasks[index].task)
         task.run = tasks[index].state.restarts
         task.runsOnce = !tasks[index].repeats(in: job.type)
         task.network = networkOfRecoveredTasks

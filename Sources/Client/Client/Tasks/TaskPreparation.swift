@@ -82,9 +82,7 @@ struct TaskPreparation {
     result.labels = labels
     result.ports = resources.ports
     result.ownPorts = Self.ports(of: allocated.networks)
-    result.keepsLogs = !task.logs.isDisabled
-    result.logFiles = max(1, task.logs.files)
-    result.logFileMB = max(1, task.logs.fileMB)
+    result.setLogLimits(of: task)
     result.environment = NameMap(
       sorted: try variables(with: rendered).map { (name: $0.key, value: $0.value) }.sorted { $0.name < $1.name })
     result.ownAccountVariables = ["HOME", "LOGNAME", "USER"].filter { name in

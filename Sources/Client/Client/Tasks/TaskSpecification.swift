@@ -140,3 +140,11 @@ public struct TaskHost: Hashable, Sendable {
     "VAULT_MFA", "VAULT_HEADERS", "AWS_SECURITY_TOKEN", "AWS_SECRET_KEY", "AWS_CONTAINER_AUTHORIZATION_TOKEN",
   ]
 }
+
+extension TaskSpecification {
+  mutating func setLogLimits(of task: JobTask) {
+    keepsLogs = !task.logs.isDisabled
+    logFiles = max(1, task.logs.files)
+    logFileMB = max(1, task.logs.fileMB)
+  }
+}
