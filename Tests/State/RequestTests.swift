@@ -92,6 +92,7 @@ import Workload
     let kept = try #require(value["Node"])
     #expect(kept["Status"]?.string == "initializing")
     #expect(kept["SchedulingEligibility"]?.string == "eligible")
+    #expect(kept["NodePool"]?.string == "default")
     #expect(kept["StatusUpdatedAt"] == .number(1_700_000_000))
     #expect(kept["ComputedClass"]?.string?.hasPrefix("v1:") == true)
     #expect(kept["FutureField"] == .number(1))
@@ -109,7 +110,7 @@ import Workload
     let prepared = try StateStore().prepareRegister(body.bytes, at: Self.now)
     var ours = try Value(Array(try #require(prepared.data).dropFirst()))
     var theirs = try Value(body)
-    for key in ["ComputedClass", "StatusUpdatedAt"] {
+    for key in ["ComputedClass", "NodePool", "StatusUpdatedAt"] {
       ours["Node"]?[key] = .null
       theirs["Node"]?[key] = .null
     }

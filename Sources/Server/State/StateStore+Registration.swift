@@ -24,10 +24,11 @@ extension StateStore {
     // A restarted agent stays ready, since its tasks kept running. A node that was down must report that it is back.
     if node.status == Node.initializing, stored?.status == Node.ready { node.status = Node.ready }
     if node.eligibility.isEmpty { node.eligibility = Node.eligible }
+    if node.nodePool.isEmpty { node.nodePool = "default" }
     node.statusUpdatedAt = now.unixSeconds
     node.computedClass = try RequestError.decoding { [node] () throws(WireError) in try ComputedClass.text(of: node) }
     request.node = Encoded(node, capacity: body.byteCount + 64)
-    if !node.nodePool.isEmpty, nodePool(node.nodePool) == nil { request.createsPool = true }
+    if nodePool(node.nodePool) == nil { request.createsPool = true }
     let registrant = Registrant(node)
     return PreparedChange(
       data: try Self.entry(.nodeRegister, request, over: body), nodeID: id, status: node.status,
