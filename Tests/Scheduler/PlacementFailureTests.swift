@@ -33,6 +33,11 @@ import Workload
     #expect(try answer(nodes, [:]) == text)
   }
 
+  @Test func `a system job is explained by a node on which it has failed`() throws {
+    let text = try answer(["big": ["mem": 64000], "pi": ["mem": 1000]], ["Count": 1], job: ["Type": "system"])
+    #expect(text?.hasSuffix("node pi has 1000 MB free") == true)
+  }
+
   @Test func `several resources can be short`() throws {
     let lacks = "needs 4096 MB of memory and 100 MHz, the emptiest node pi has 1000 MB and 50 MHz free"
     #expect(try answer(["pi": ["mem": 1000, "cpu": 50]], [:]) == "none of 3 placed; " + lacks)

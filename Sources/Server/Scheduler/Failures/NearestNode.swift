@@ -29,15 +29,17 @@ struct NearestNode {
   var cost: Int { draft.fleet.count * (requirements.totalCost + demand.cost + DistinctRules(group, of: job).cost) }
 
   /// `allocationCounts` is needed for the distinct constraints. `volumeRequirement` belongs to the allocation that
-  /// failed.
-  func reason(_ allocationCounts: AllocationCounts, _ volumeRequirement: VolumeRequirement) -> PlacementFailure.Reason {
+  /// failed. If that was bound to the node at `boundSlot`, room on other nodes explains nothing.
+  func reason(_ allocationCounts: AllocationCounts, _ volumeRequirement: VolumeRequirement, on boundSlot: Int?)
+    -> PlacementFailure.Reason
+  {
     let fleet = draft.fleet
     var distinct = DistinctRules(group, of: job)
     distinct.update(allocationCounts, in: fleet)
     var best: (distance: Distance, name: String, reason: PlacementFailure.Reason)?
     var lost: String?
     var hasNodesInScope = false
-    for slot in 0..<fleet.count {
+    for slot in 0..<fleet.count where boundSlot == nil || slot == boundSlot {
       guard let kind = fleet.kind(at: slot), requirements.isInScope(kind) else { continue }
       hasNodesInScope = true
       let node = fleet.details(at: slot)

@@ -130,9 +130,9 @@ extension PlanDraft {
       }
       // The failure is explained by the node that comes closest to fitting the group.
       let nearest = NearestNode(group, of: job, in: fleet, snapshot.settings)
+      let volumes = failedVolumeRequirements[group.name] ?? VolumeRequirement()
       reason =
-        work.admit(nearest.cost)
-        ? nearest.reason(allocationCounts, failedVolumeRequirements[group.name] ?? VolumeRequirement()) : .tooSlow
+        work.admit(nearest.cost) ? nearest.reason(allocationCounts, volumes, on: failedSlots[group.name]) : .tooSlow
     }
     plan.placementFailures.append(
       PlacementFailure(group: group.name, wanted: wanted, placed: max(0, wanted - missing), reason: reason))

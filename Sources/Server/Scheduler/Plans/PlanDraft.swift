@@ -46,6 +46,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   private(set) var failedVolumeRequirements: [String: VolumeRequirement] = [:]
   /// By group: the allocation that the first failed placement was to replace.
   private(set) var unreplaced: [String: Allocation] = [:]
+  /// By group: the node of the first failed placement, if it was bound to one, as those of system jobs are.
+  private(set) var failedSlots: [String: Int] = [:]
 
   /// Identifies a cached search. It includes the job version because a replacement may run an older one.
   private struct SearchKey: Hashable {
@@ -255,6 +257,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       if failedVolumeRequirements[group.name] == nil {
         failedVolumeRequirements[group.name] = volumeRequirement
         unreplaced[group.name] = replaced
+        failedSlots[group.name] = request.slot
       }
       if request.slot == nil { failedSearches.insert(key) }
       return false
