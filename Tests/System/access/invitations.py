@@ -50,6 +50,10 @@ def an_invitation_gives_no_more_than_its_policy(programs):
     expect(len(json.loads(server.nomad("acl", "token", "list", "-json"))), 1)
     expect_in(server.nomad("acl", "token", "create", "-policy", "later", "-force"), "[later]")
 
+    for port, fails in ((4646, False), (4647, True)):
+        output = server.nomad("acl", "invite", "-policy", "viewer", "-url", f"https://10.0.0.1:{port}", "x")
+        expect("does not work from this host" in output, fails)
+
     deployer, accessor = invite("-policy", "deployer", "-namespace", "shop", "ada")
     expect_in(nomad("acl", "accept", deployer[:-9], status=1), "incomplete")
     expect(kept.exists(), False)

@@ -55,6 +55,7 @@ enum InvitationCommands {
     // Create the token last, so that a failure leaves no unused token behind.
     let namespace = try PolicyResolver.namespace(of: call)
     var invitation = try invitationWithoutToken(call, client)
+    if !call.flags.string(.url).isEmpty { try warnIfUnreachable(invitation, call, client) }
     var token = try TokenCommands.newToken(call)
     token[.name] = .string(call.arguments[0])
     let policies = try PolicyResolver(call: call, client: client).resolve()
@@ -123,6 +124,20 @@ enum InvitationCommands {
       invitation.serverName = probe.tls.serverName
     }
     return invitation
+  }
+
+  /// Connects as the recipient will, but sends no token. A failure is only a warning, because the address may be
+  /// reachable from the recipient's network alone.
+  private static func warnIfUnreachable(_ invitation: Invitation, _ call: Invocation, _ client: APIClient)
+    throws(ClientError)
+  {
+    var probe = APIClient(address: try address(invitation.address), transport: client.transport).withShortTimeouts
+    probe.tls = client.tls
+    probe.tls.serverName = invitation.serverName
+    do throws(ClientError) { _ = try probe.get("/v1/status/leader", [("stale", "")]) } catch {
+      call.console.printHint(
+        "The invitation does not work from this host. Check that -url leads to a server of this region: \(error.text)")
+    }
   }
 
   private static func isLocal(_ address: Address) -> Bool {
