@@ -29,6 +29,18 @@ import Testing
     #expect(player.take() == ["stop main 5s"])
   }
 
+  @Test(arguments: [60, 70]) func `the name of a check's header counts once for each value`(count: Int) throws {
+    let values = Tree.list([Tree](repeating: "v", count: count))
+    let headers: Tree = [String(repeating: "k", count: 1000): values]
+    let check: Tree = ["Name": "up", "Type": "http", "Path": "/", "Header": headers]
+    let service: Tree = ["Name": "web", "Provider": "nomad", "PortLabel": "http", "Checks": [check]]
+    var allocation = allocation()
+    allocation.tasks = [("main", [("Services", [service])])]
+    let player = try AllocationPlayer(allocation)
+    let failure = player.machine.services.failure?.text ?? ""
+    #expect(count == 60 ? failure.isEmpty : failure.contains("the headers exceed 65536 bytes"))
+  }
+
   @Test func `a task's service sees its template variables, but a group's service does not`() throws {
     let services: Tree = [["Name": "web", "Provider": "nomad", "Tags": ["${WORD}", "${NOMAD_META_owner}"]]]
     let templates: Tree = [["DestPath": "e", "EmbeddedTmpl": "WORD=w", "Envvars": true]]

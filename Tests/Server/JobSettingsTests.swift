@@ -18,6 +18,21 @@ import Workload
     #expect(server.state.versions(of: web).count == count)
   }
 
+  @Test func `the diffs of a job's versions are limited in total`() throws {
+    let server = try LoneServer()
+    // Each of the five diffs repeats two keys 900 times, which takes 14 MB.
+    let values = JSONValue.array([JSONValue](repeating: "v", count: 900))
+    for number in 0..<6 {
+      let config: JSONValue = [String(repeating: "\(number)", count: 8000): values]
+      _ = try server.call(.jobRegister, registration(task: ["Driver": "other", "Config": config]))
+    }
+    let error = #expect(throws: RPCErrorMessage.self) {
+      _ = try server.call(.jobGetJobVersions, ["JobID": "web", "Diffs": true])
+    }
+    #expect(error?.text.contains("the diffs exceed 64 MiB") == true)
+    #expect(try server.call(.jobGetJobVersions, ["JobID": "web"])["Versions"]?.array?.count == 6)
+  }
+
   @Test func `only a job without a priority gets job_default_priority`() throws {
     let server = try LoneServer { $0.admission.defaultPriority = 70 }
     let group: JSONValue = ["Name": "g", "Tasks": [["Name": "t", "Driver": "exec"]]]
