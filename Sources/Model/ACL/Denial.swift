@@ -37,7 +37,8 @@ public struct Denial: Hashable, Sendable {
   private static let openings: [String] = [
     Permission.denied, "no token was sent", "the token lacks ", invalidToken.reason, revoked.reason,
     "the node's identity lacks ", "the task's identity lacks ", "the one-time token is ", "the key of this client is ",
-    "this node has disable_remote_exec", "the agent does not have enable_debug", TokenSuspension.reason,
+    "this node has disable_remote_exec", "the agent does not have enable_debug",
+    "global tokens and logins are suspended",
   ]
 
   /// `name` in quotes, for a reason. Peers search errors for phrases such as "No cluster leader", so a name is only
