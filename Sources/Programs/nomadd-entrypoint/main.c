@@ -117,6 +117,10 @@ int main(int count, char **words) {
   }
   char path[PATH_MAX];
   const char *reason = find_program(words[1], path);
+  // The file may be executable for other users only, or lie on a `noexec` mount.
+  if (reason == NULL && faccessat(AT_FDCWD, path, X_OK, AT_EACCESS) != 0 && errno == EACCES) {
+    reason = "permission denied";
+  }
   if (reason != NULL) {
     dprintf(status, "exec: \"%.256s\": %s\n", words[1], reason);
     fprintf(stderr, "exec: \"%s\": %s\n", words[1], reason);

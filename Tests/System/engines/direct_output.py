@@ -65,8 +65,11 @@ def a_running_container_cannot_reach_the_supervisor(site):
 
 
 def a_program_that_is_missing_fails_the_start(site):
+    # Only the file's group may execute it, and the task's user is either its owner or not in that group.
+    private = {"User": "1000:1000", "Templates": [{"DestPath": "local/a", "EmbeddedTmpl": "#!/bin/sh", "Perms": "654"}]}
     cases = [({"command": "absent"}, "executable file not found in $PATH"), ({"command": "/etc"}, "permission denied"),
-             ({"task": {"User": "absent"}}, "unable to find user")]
+             ({"task": {"User": "absent"}}, "unable to find user"),
+             ({"command": "/local/a", "task": private}, "permission denied")]
     for more, reason in cases:
         job = site.start("true", **more).end("failed")
         expect_in(job.events(), "Failed to start container", reason)
