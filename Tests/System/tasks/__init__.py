@@ -9,10 +9,11 @@ import os
 
 from harness import sandbox
 
-from . import files, keys, networks, shutdown
+from . import files, keys, networks, server_unit, shutdown
 from .site import Site
 
-PARTS = {"networks": networks.run, "files": files.run, "keys": keys.run, "shutdown": shutdown.run}
+PARTS = {"networks": networks.run, "files": files.run, "keys": keys.run, "shutdown": shutdown.run,
+         "server-unit": server_unit.run}
 
 
 def main():

@@ -26,6 +26,7 @@ BOOT = """echo $$ >{group}/cgroup.procs
       mount -t tmpfs run /run && mount -t tmpfs dev /dev && mknod -m 666 /dev/null c 1 3
       mknod -m 666 /dev/zero c 1 5 && mknod -m 666 /dev/urandom c 1 9 && touch {home}/console.log /dev/console
       mount --bind {home}/console.log /dev/console
+      mkdir /dev/pts /dev/shm && ln -s pts/ptmx /dev/ptmx
       umount -R /sys/fs/cgroup && mount -o remount,bind,ro /sys && mount -t cgroup2 none /sys/fs/cgroup
       cat /proc/sys/kernel/random/uuid >/run/boot && mount --bind /proc/sys /proc/sys
       mount -o remount,bind,ro /proc/sys && mount --bind /run/boot /proc/sys/kernel/random/boot_id
