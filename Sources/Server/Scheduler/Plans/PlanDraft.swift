@@ -47,7 +47,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   /// By group: the allocation that the first failed placement was to replace.
   private(set) var unreplaced: [String: Allocation] = [:]
   /// By group: the node of the first failed placement, if it was bound to one, as those of system jobs are.
-  private(set) var failedSlots: [String: Int] = [:]
+  private(set) var boundSlots: [String: Int] = [:]
 
   /// Identifies a cached search. It includes the job version because a replacement may run an older one.
   private struct SearchKey: Hashable {
@@ -257,7 +257,7 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
       if failedVolumeRequirements[group.name] == nil {
         failedVolumeRequirements[group.name] = volumeRequirement
         unreplaced[group.name] = replaced
-        failedSlots[group.name] = request.slot
+        boundSlots[group.name] = request.slot
       }
       if request.slot == nil { failedSearches.insert(key) }
       return false
