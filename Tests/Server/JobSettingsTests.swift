@@ -23,8 +23,8 @@ import Workload
     // Each of the five diffs repeats two keys 900 times, which takes 14 MB.
     let values = JSONValue.array([JSONValue](repeating: "v", count: 900))
     for number in 0..<6 {
-      let config: JSONValue = [String(repeating: "\(number)", count: 8000): values]
-      _ = try server.call(.jobRegister, registration(task: ["Driver": "other", "Config": config]))
+      let config: JSONValue = [String(repeating: "\(number)", count: 8000): values, "command": "a"]
+      _ = try server.call(.jobRegister, registration(task: ["Config": config]))
     }
     let error = #expect(throws: RPCErrorMessage.self) {
       _ = try server.call(.jobGetJobVersions, ["JobID": "web", "Diffs": true])
