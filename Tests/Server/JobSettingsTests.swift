@@ -19,17 +19,16 @@ import Workload
   }
 
   @Test func `the diffs of a job's versions are limited in total`() throws {
-    let server = try LoneServer()
-    // Each of the five diffs repeats two keys 900 times, which takes 14 MB.
-    let values = JSONValue.array([JSONValue](repeating: "v", count: 900))
-    for number in 0..<6 {
-      let config: JSONValue = [String(repeating: "\(number)", count: 8000): values, "command": "a"]
-      _ = try server.call(.jobRegister, registration(task: ["Config": config]))
-    }
+    let server = try LoneServer { $0.diffBytesMax = 50_000 }
+    // Each diff has the old and the new text, and so takes 20 KB.
+    let texts = (0..<6).map { String(repeating: "\($0)", count: 10_000) }
+    for text in texts.prefix(2) { try server.run(source: text) }
+    #expect(try server.call(.jobGetJobVersions, ["JobID": "web", "Diffs": true])["Diffs"]?.array?.count == 1)
+    for text in texts.dropFirst(2) { try server.run(source: text) }
     let error = #expect(throws: RPCErrorMessage.self) {
       _ = try server.call(.jobGetJobVersions, ["JobID": "web", "Diffs": true])
     }
-    #expect(error?.text.contains("the diffs exceed 64 MiB") == true)
+    #expect(error?.text.contains("the diffs exceed") == true)
     #expect(try server.call(.jobGetJobVersions, ["JobID": "web"])["Versions"]?.array?.count == 6)
   }
 

@@ -14,6 +14,8 @@ public struct ServerConfiguration: Sendable {
   public var rpc = RPCConfiguration()
   /// Answers `Agent.Host`; nil refuses it.
   public var hostReport: HostReport?
+  /// The limit on the diffs in one reply about a job's versions. Only tests lower it.
+  var diffBytesMax = 64 << 20
   /// Callers in these networks pass the same address checks as servers.
   public var trustedNetworks: [IPNetwork] = []
   /// With `isEnabled`, tokens decide who may do what, and addresses no longer do.

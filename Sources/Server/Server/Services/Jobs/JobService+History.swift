@@ -74,6 +74,7 @@ extension JobService {
       bases = versions.map { _ in base }
     }
     if bases.isEmpty { return nil }
+    let diffBytesMax = query.configuration.diffBytesMax
     var bytes = 0
     return try zip(bases, versions).map { base, version in
       // Each diff is encoded at once, because its tree takes many times as much memory.
@@ -85,6 +86,4 @@ extension JobService {
       return diff
     }
   }
-
-  private static let diffBytesMax = 64 << 20
 }
