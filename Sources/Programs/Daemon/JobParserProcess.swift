@@ -23,9 +23,9 @@ struct JobParserProcess: Sendable {
 
   /// Evaluates the file in `kept`, or in a new process. Afterwards `kept` is a process for the next file, or nil.
   /// The process is killed as soon as `isCancelled` returns true.
-  static func parse(_ file: APIJobFile, in kept: inout JobParserProcess?, isCancelled: () -> Bool) -> Result<
-    JSONObject, APIFailure
-  > {
+  static func parse(
+    _ file: APIJobFile, in kept: inout JobParserProcess?, isCancelled: () -> Bool
+  ) -> Result<JSONObject, APIFailure> {
     // A process that was killed while it was idle is no fault of this file.
     if kept?.channel.send(file.source, file.variables) == false { kept.take()?.stop() }
     let process: JobParserProcess
