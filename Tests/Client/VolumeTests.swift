@@ -54,6 +54,16 @@ import Workload
     #expect(isStarted && world.client.core.dynamicVolumes.count == 1)
   }
 
+  @Test func `a restoration and an update know where the data was, and a new volume has no such place`() {
+    world.run(.seconds(2))
+    finish(.done(volume))
+    call(.hostVolumeCreate)
+    call(.hostVolumeCreate, id: "88888888-2222-4333-8444-555555555555", name: "new")
+    var paths: [String?] = []
+    for case .volume(let directive) in world.events { paths.append(directive.formerPath) }
+    #expect(paths == ["/d", "/d", nil])
+  }
+
   @Test func `a volume in use is not deleted, whatever a server says`() {
     giveWork()
     world.run(.seconds(2))

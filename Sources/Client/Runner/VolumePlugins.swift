@@ -68,7 +68,9 @@ public final class VolumePlugins {
     case (.check, _): verify(volume, completion)
     // A volume without a plugin was only registered, so its files are left alone.
     case (.delete, ""): loop.submitWork({ VolumeOutcome.done(volume) }, completion: completion)
-    case (.create, "mkdir"): loop.submitWork({ [volumes] in Self.make(volume, in: volumes) }, completion: completion)
+    case (.create, "mkdir"):
+      loop.submitWork(
+        { [volumes] in Self.make(volume, in: volumes, formerPath: directive.formerPath) }, completion: completion)
     case (.delete, "mkdir"):
       deletions.enqueue { [self] in
         loop.submitWork { () -> VolumeOutcome in
@@ -109,8 +111,9 @@ public final class VolumePlugins {
 
   // MARK: mkdir
 
-  /// Creates the volume's directory. An existing directory is left unchanged.
-  private static func make(_ volume: HostVolumeConfig, in parent: String) -> VolumeOutcome {
+  /// Creates the volume's directory. An existing directory is left unchanged. A volume that has had a directory gets
+  /// no new one, because its tasks would start without their data, as when a disk is not mounted.
+  static func make(_ volume: HostVolumeConfig, in parent: String, formerPath: String?) -> VolumeOutcome {
     // The defaults. An ID of `.max` is -1 to `chown`, which leaves the owner or group unchanged.
     var numbers: [String: UInt32] = ["mode": 0o700, "uid": .max, "gid": .max]
     for (name, text) in volume.parameters {
@@ -127,6 +130,10 @@ public final class VolumePlugins {
     made.path = "\(parent)/\(volume.id)"
     made.bytes = 0
     if FileTree.isDirectory(made.path) { return .done(made) }
+    if let formerPath {
+      let remedy = formerPath == made.path ? "mount its disk or put it back" : "move \(formerPath) there"
+      return .failure("the volume's directory \(made.path) is missing; \(remedy), or create it to start without data")
+    }
     makeDirectories(parent)
     guard unsafe mkdir(made.path, 0o700) == 0,
       unsafe chown(made.path, numbers["uid"] ?? .max, numbers["gid"] ?? .max) == 0,

@@ -17,6 +17,8 @@ public struct VolumeDirective: Hashable, Sendable {
   public let volume: HostVolumeConfig
   /// This node's pool.
   public let pool: String
+  /// Where this node has kept the volume's data so far; nil for a new volume.
+  public let formerPath: String?
 }
 
 /// The dynamic host volumes of this node. Serves the servers' requests, one at a time for each volume, and restores
@@ -111,8 +113,10 @@ struct HostVolumes: Sendable {
       if operation.action == .delete { publish(&core) }
       var volume = operation.volume
       volume.nodeID = core.persisted.nodeID
-      core.emit(
-        .volume(VolumeDirective(action: operation.action, volume: volume, pool: core.allocations.host.nodePool)))
+      let directive = VolumeDirective(
+        action: operation.action, volume: volume, pool: core.allocations.host.nodePool,
+        formerPath: core.persisted.volumes.first(where: { $0.id == id })?.path)
+      core.emit(.volume(directive))
       if isAtRunningLimit { return }
     }
   }
