@@ -40,6 +40,16 @@ import Workload
     #expect(server.allocation != nil && server.state.hostVolumes.count == 1)
   }
 
+  @Test func `no node is chosen while one has a volume of that name that the servers do not know`() throws {
+    let request: JSONObject = ["Volume": ["Name": "data", "PluginID": "mkdir"]]
+    #expect(try server.refusal(.hostVolumeCreate, request).contains("no node meets constraints"))
+    _ = try server.call(.hostVolumeDelete, deletion)
+    #expect(try server.refusal(.hostVolumeCreate, request).contains("no node meets constraints"))
+    try server.addNode(volumes: ["data": ["Name": "data", "Path": "/d", "ID": "88888888-2222-4333-8444-555555555555"]])
+    let text = try server.refusal(.hostVolumeCreate, request)
+    #expect(text.contains("delete -type host 88888888") && !text.contains("no node meets constraints"))
+  }
+
   @Test func `the regular expressions of a volume are small`() throws {
     let constraints: JSONValue = [["LTarget": "a", "Operand": "regexp", "RTarget": "a{999}b{999}c{999}"]]
     let volume: JSONValue = ["Name": "new", "PluginID": "mkdir", "Constraints": constraints]

@@ -118,7 +118,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
 
   private static func text(_ problem: VolumeProblem) -> String {
     switch problem {
-    case .notReady: "is not ready; see 'nomad volume status'"
+    case .notReady: "is not ready, or is unknown to the servers after a restore; see 'nomad volume status'"
     case .otherNamespace: "belongs to another namespace"
     case .lacks(let wanted): "lacks the capability \(wanted.accessMode) with \(wanted.attachmentMode)"
     case .hasWriter: "already has a writer"

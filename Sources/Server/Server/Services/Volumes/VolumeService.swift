@@ -34,6 +34,8 @@ struct VolumeService: Service {
 
   private var operations: [UInt64: Operation] = [:]
   private var lastNumber: UInt64 = 0
+  /// The last `operationsMax` volumes that were deleted. Their nodes list them until they register again.
+  private var deletedIDs: [String] = []
   private static let operationsMax = 1024
 
   // MARK: Requests
@@ -47,6 +49,7 @@ struct VolumeService: Service {
     var volume = try VolumeAdmitter(query: query, method: request.method).draft(using: &effects.random)
     let isNew = query.state.hostVolume(volume.key) == nil
     if volume.config.nodeID.isEmpty {
+      try requireNoOrphan(named: volume.config.name, query.state)
       volume.config.nodeID = try place(volume, in: planning.currentFleet(query.state), query.state)
     } else if isNew, let node = volume.node, let nameConflict = nameConflict(to: volume, on: node, query.state) {
       throw RequestError.refused("\(request.method.name) error: \(nameConflict)")
@@ -109,16 +112,26 @@ struct VolumeService: Service {
   private func place(_ volume: HostVolume, in fleet: Fleet, _ state: StateStore) throws(RequestError) -> String {
     let (fit, taken, unfit) = fleet.nodes(for: volume)
     if let node = fit.first(where: { nameConflict(to: volume, on: NodeID($0), state) == nil }) { return "\(node)" }
-    var orphanHint = ""
-    state.forEachNode { node in
-      guard let id = node.volumeIDs[volume.config.name], !state.hostVolumes.contains(where: { $0.config.id == id })
-      else { return }
-      orphanHint = ". The servers do not know the volume on \(node.id), as after a restore; "
-      orphanHint += "'nomad volume delete -type host \(id)' frees its name and keeps its data"
-    }
     throw .refused(
       "could not place volume \(volume.config.name.quoted): no node meets constraints: \(taken + fit.count) nodes had "
-        + "existing volume, 0 nodes filtered by node pool governance, \(unfit) nodes were infeasible" + orphanHint)
+        + "existing volume, 0 nodes filtered by node pool governance, \(unfit) nodes were infeasible")
+  }
+
+  /// Refuses to choose a node while one has a volume of this name that the servers do not know. Jobs could use only the
+  /// new, empty volume, and no list shows the one that has their data.
+  private func requireNoOrphan(named name: String, _ state: StateStore) throws(RequestError) {
+    var found: [(node: NodeID, id: String)] = []
+    state.forEachNode { node in
+      if node.status != Node.down, let id = node.volumeIDs[name] { found.append((node.id, id)) }
+    }
+    let changing = Set(deletedIDs + operations.values.map(\.volume.config.id))
+    for (node, id) in found where !changing.contains(id) {
+      if state.hostVolumes(on: node).contains(where: { $0.config.id == id }) { continue }
+      throw .refused(
+        "could not place volume \(name.quoted): the node \(node) has one that the servers do not know, as after a "
+          + "restore; 'nomad volume delete -type host \(id)' frees its name and keeps its data, which you can then "
+          + "register. For an empty volume on another node, set node_id")
+    }
   }
 
   /// Why the node cannot have a new volume of this name. The server checks this because a Nomad client would let the
@@ -256,6 +269,8 @@ struct VolumeService: Service {
       return fail(number, error.text, &core, &effects)
     }
     core.recordChange(to: [.namespaceUse(namespace)])
+    if isDeletion { deletedIDs.append(volume.config.id) }
+    if deletedIDs.count > Self.operationsMax { deletedIDs.removeFirst() }
     operations[number]?.stage = .writing(core.region.raft.lastLogIndex)
   }
 
@@ -274,5 +289,6 @@ struct VolumeService: Service {
       core.fail(operation.caller, "leadership lost while the volume was being changed; try again", &effects)
     }
     operations = [:]
+    deletedIDs = []
   }
 }
