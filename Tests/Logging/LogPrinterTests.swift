@@ -102,6 +102,19 @@ import Testing
     #expect(names == ["agent", "agent-\(2 * day)000000000"])
   }
 
+  @Test func `a file from a clock that was ahead does not displace newer ones`() throws {
+    let place = try directory()
+    defer { try? FileManager.default.removeItem(at: place) }
+    let path = place.appending(path: "nomad.log").path
+    for seconds in [2_100_000_000, 1_700_000_000] as [Int64] {
+      try "\(seconds)".write(toFile: path, atomically: true, encoding: .utf8)
+      try LogRotation(filesKept: 1).rotateFile(path, at: WallTime(unixNanoseconds: seconds * 1_000_000_000))
+    }
+    let names = try FileManager.default.contentsOfDirectory(atPath: place.path)
+    let texts = try names.map { try String(contentsOfFile: place.appending(path: $0).path, encoding: .utf8) }
+    #expect(texts == ["1700000000"])
+  }
+
   @Test func `bytes from an earlier process count towards the size`() throws {
     let place = try directory()
     defer { try? FileManager.default.removeItem(at: place) }

@@ -46,25 +46,30 @@ public struct LogRotation: Sendable {
   /// Renames `nomad.log` to `nomad-1700000000000000000.log` in the same directory, and deletes the surplus old files.
   public func rotateFile(_ path: String, at wall: WallTime) throws(LogFileError) {
     let (stem, ending) = Self.parts(of: path)
-    let rotatedPath = "\(stem)-\(wall.unixNanoseconds)\(ending)"
+    let older = Self.rotatedFiles(stem, ending)
+    // The names order the files. After a wrong clock, the time alone would mark the newest file for deletion.
+    let time = max(wall.unixNanoseconds, (older.first?.time ?? 0) + 1)
+    let rotatedPath = "\(stem)-\(time)\(ending)"
     guard unsafe rename(path, rotatedPath) == 0 else { throw LogFileError(path: path, code: errno, action: "rotate") }
-    removeOld(stem, ending)
+    guard filesKept != 0 else { return }
+    let all = [rotatedPath] + older.map { $0.path }
+    // Files that cannot be deleted now are tried again at the next rotation.
+    for old in all.dropFirst(max(0, filesKept)) { _ = unsafe unlink(old) }
   }
 
-  private func removeOld(_ stem: String, _ ending: String) {
-    guard filesKept != 0 else { return }
+  /// The files that earlier rotations have left, the newest first.
+  private static func rotatedFiles(_ stem: String, _ ending: String) -> [(time: Int64, path: String)] {
     let slash = stem.lastIndex(of: "/")
     let directory = slash.map { String(stem[...$0]) } ?? "./"
     let prefix = "\(slash.map { String(stem[stem.index(after: $0)...]) } ?? stem)-"
-    var found: [(time: Int64, name: String)] = []
+    var found: [(time: Int64, path: String)] = []
     for name in Self.names(in: directory) where name.hasPrefix(prefix) && name.hasSuffix(ending) {
       let middle = name.dropFirst(prefix.count).dropLast(ending.count)
       // Only a number as long as a time in nanoseconds marks a file that we rotated.
-      if middle.count >= 16, middle.allSatisfy(\.isNumber), let time = Int64(middle) { found.append((time, name)) }
+      guard middle.count >= 16, middle.allSatisfy(\.isNumber), let time = Int64(middle), time < .max else { continue }
+      found.append((time, directory + name))
     }
-    found.sort { $0.time > $1.time }
-    // Files that cannot be deleted now are tried again at the next rotation.
-    for old in found.dropFirst(max(0, filesKept)) { _ = unsafe unlink("\(directory)\(old.name)") }
+    return found.sorted { $0.time > $1.time }
   }
 
   /// Splits a path before the last dot of the file name.
