@@ -150,6 +150,19 @@ import Testing
     #expect(world.status.state == .failed)
   }
 
+  @Test(arguments: [false, true])
+  func `a delay from a clock that was a year ahead holds up no order`(wasRefused: Bool) throws {
+    var world = try World()
+    world.clockError = 365 * Self.day
+    world.refusal = wasRefused ? "connection refused" : nil
+    try world.run()
+    world.clockError = 0
+    world.refusal = nil
+    try world.run(after: wasRefused ? 0 : 60 * Self.day)
+    #expect(world.orderCount == 2)
+    #expect(world.status.state == .valid)
+  }
+
   @Test func `a certificate with the wrong key is replaced only on request`() throws {
     var world = try World()
     try world.run()

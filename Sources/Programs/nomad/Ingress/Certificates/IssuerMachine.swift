@@ -20,6 +20,8 @@ struct IssuerMachine {
   /// 600 seconds, so that the previous attempt has ended before the next one starts.
   static let uncertaintyDelaySeconds: Int64 = 900
   static let delaySecondsMax: Int64 = 86400
+  /// How far the clocks of two issuers may differ.
+  private static let clockSkewSecondsMax: Int64 = 3600
 
   enum Directive: Equatable {
     case draft(CertificateRecord)
@@ -154,7 +156,15 @@ struct IssuerMachine {
 
   private func isDue(_ record: CertificateRecord, at now: Int64) -> Bool {
     record.isRenewalRequested
-      || needsCertificate(record, at: now) && (now >= record.retryAt || record.orderedFrom != settings.acmeServer)
+      || needsCertificate(record, at: now) && (!isDelayed(record, at: now) || record.orderedFrom != settings.acmeServer)
+  }
+
+  /// Whether the next order has to wait. A time beyond the longest delay comes from a clock that was ahead, and the
+  /// certificate might expire before it.
+  private func isDelayed(_ record: CertificateRecord, at now: Int64) -> Bool {
+    let life = record.attempts == 0 ? record.pair?.validity?.count : nil
+    let longest = life.map { Int64($0 / 3) } ?? Self.delaySecondsMax
+    return now < record.retryAt && record.retryAt - now <= longest + Self.clockSkewSecondsMax
   }
 
   /// Whether the name needs a new certificate. A broken one is replaced only at the operator's request, because
