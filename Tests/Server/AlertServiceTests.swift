@@ -1,9 +1,11 @@
 import Base
 import Diagnostics
 import JSON
+import RPC
 import Server
 import Synchronization
 import Testing
+import Wire
 
 @Suite struct AlertServiceTests {
   private final class Inbox: AlertReceiver {
@@ -42,6 +44,27 @@ import Testing
     let index = server.state.lastIndex
     server.pass(.minutes(2))
     #expect(server.state.lastIndex == index)
+  }
+
+  @Test func `a problem that a restore brings back is announced again`() throws {
+    let inbox = Inbox()
+    let server = try LoneServer { $0.alertReceiver = inbox }
+    func count() -> Int { inbox.texts.count { $0.hasPrefix("warning Cluster: There is no node yet") } }
+    server.pass(.minutes(1))
+    let start = server.open(.operatorSnapshotSave, [:], as: "").start
+    let saved = Array(server.streamed[start...])
+    var reader = MessagePackReader(saved.bytes)
+    try reader.skip()
+    var upload: [UInt8] = []
+    StreamChunk.encode(Array(saved[reader.offset...]), isLast: true, into: &upload)
+    try server.addNode()
+    server.pass(.minutes(3))
+    #expect(count() == 1)
+
+    let stream = server.open(.operatorSnapshotRestore, [:], as: "").stream
+    server.drive { $0.sendStream(stream, upload, at: $1, effects: &$2) }
+    server.pass(.minutes(2))
+    #expect(count() == 2)
   }
 
   @Test func `the metrics count problems, also without a receiver`() throws {

@@ -21,7 +21,7 @@ struct AlertService: Service {
   private var region: AlertMachine?
   /// Tracks the alert that there is no leader, on every server.
   private var outage: AlertMachine?
-  /// Incremented at each change of leadership, so that results of work begun before it are ignored.
+  /// Incremented at each loss of leadership, so that results of work begun before it are ignored.
   private var generation = 0
   private var checkDue = Instant.start
   private var isScanning = false
@@ -36,8 +36,6 @@ struct AlertService: Service {
 
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.configuration.alertReceiver != nil else { return }
-    // Discard whatever is left from an earlier term.
-    leadershipLost(&core, &effects)
     var announced: [Alert] = []
     do {
       if let text = try core.replica.state.decrypted(Self.variable)?.items?[Self.item] {
@@ -48,7 +46,12 @@ struct AlertService: Service {
         .warn, "nomad.alerts", "cannot read the notification history, so current problems are announced again",
         ["variable": Self.variable.name, "error": RequestError(error).text])
     }
-    region = AlertMachine(core.configuration.alerts.policy, announced: announced, at: core.now.instant)
+    if let current = region?.announced {
+      // This server was leading already, so a snapshot was restored. That takes back nothing that the receiver knows.
+      needsRecording = !current.isEmpty || !announced.isEmpty
+    } else {
+      region = AlertMachine(core.configuration.alerts.policy, announced: announced, at: core.now.instant)
+    }
     core.keyringRequests.ensureRootKey(in: core.replica.state)
   }
 
