@@ -13,6 +13,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case serverStalled = "server-stalled"
     case serverDiskFull = "server-disk-full"
     case serverCopied = "server-copied"
+    case alertsMissing = "alerts-missing"
     /// A server was started from a copy of a disk, and the server that was copied runs too.
     case originalRunning = "original-running"
     case authorityExpiring = "ca-expiring"
@@ -54,7 +55,8 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case ingressUnreachable = "ingress-unreachable"
 
     var isAboutServers: Bool {
-      [.forming, .unreachable, .noLeader, .serverDown, .serverStalled, .serverDiskFull, .serverCopied].contains(self)
+      [.forming, .unreachable, .noLeader, .serverDown, .serverStalled, .serverDiskFull, .serverCopied, .alertsMissing]
+        .contains(self)
     }
   }
 

@@ -167,7 +167,7 @@ public struct DiagnosticScan {
   public func healthReport(_ cluster: Overview.Cluster, backups: [Overview.Backup]) -> HealthReport {
     let topLevel = linkChildren().topLevel
     let directory = NodeDirectory(nodes, positions: nodePositions)
-    var diagnostics = [cluster.diagnostic, Overview.diagnostic(on: backups)].compactMap { $0 }
+    var diagnostics = cluster.allDiagnostics + [Overview.diagnostic(on: backups)].compactMap { $0 }
     diagnostics += Expiry.diagnostics(on: expiries, at: now)
     diagnostics += NodeObservations.diagnostics(on: nodesByName, merging: false)
     diagnostics += jobDiagnostics(on: topLevel, directory)

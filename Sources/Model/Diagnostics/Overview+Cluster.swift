@@ -64,6 +64,8 @@ extension Overview {
     public var stuckNonvoters: [String] = []
     /// The names of the running servers whose disks are nearly full.
     public var fullDisks: [String] = []
+    /// The names of the running servers that have no receiver for notifications, if another server has one.
+    public var serversWithoutAlerts: [String] = []
     /// The agent's own explanation of why there is no leader or no response, and the remedy. Either may be empty.
     public var cause = "", remedy = ""
     /// While `state` is `forming`: the cluster has had a leader before, and the answering server lacks its data.
@@ -88,6 +90,7 @@ extension Overview {
       field("DuplicateNames", &duplicateNames, .omitEmpty)
       field("FullDisks", &fullDisks, .omitEmpty)
       field("StuckNonvoters", &stuckNonvoters, .omitEmpty)
+      field("WithoutAlerts", &serversWithoutAlerts, .omitEmpty)
     }
 
     /// A server's name without the region that gossip appends.
@@ -106,6 +109,7 @@ extension Overview {
       copy.remedy = ""
       copy.serversWithDuplicateID = []
       copy.fullDisks = []
+      copy.serversWithoutAlerts = []
       copy.duplicateNames = []
       copy.stuckNonvoters = []
       guard state == .leaderless else { return copy }
@@ -133,16 +137,37 @@ extension Overview {
         diagnostic.cause = sentences(cause.asSentence, "Its tasks keep running.")
         diagnostic.remedy = "Start the servers, or check the network between them and this host."
         return diagnostic
-      case .ready where stalledVoters > 0: diagnostic = stalled
-      case .ready where !serversWithDuplicateID.isEmpty && present > max(voters, expected): diagnostic = idConflict
-      case .ready where reachableVoters < voters || present < expected: diagnostic = missingServers
-      case .ready where !stuckNonvoters.isEmpty: diagnostic = stuckNonvoterDiagnostic
-      case .ready where !duplicateNames.isEmpty: diagnostic = nameConflict
-      case .ready where !fullDisks.isEmpty: return nearlyFull
-      case .ready: return nil
+      case .ready:
+        guard let worst = problemsUnderLeader.first else { return nil }
+        if worst.kind == .serverDiskFull || worst.kind == .alertsMissing { return worst }
+        diagnostic = worst
+        if !fullDisks.isEmpty { diagnostic.cause = sentences(worst.cause, nearlyFull.summary) }
       }
       diagnostic.actions = [Diagnostic.Action(.servers, "Servers", "nomad operator quorum")]
       return diagnostic
+    }
+
+    /// `diagnostic`, and one of each other kind that it outranks. Notifications and metrics need those too, because a
+    /// problem that is left out counts as resolved.
+    var allDiagnostics: [Diagnostic] {
+      guard let worst = diagnostic else { return [] }
+      var all = [worst]
+      guard state == .ready else { return all }
+      for problem in problemsUnderLeader where !all.contains(where: { $0.kind == problem.kind }) { all.append(problem) }
+      return all
+    }
+
+    /// The problems of servers that have a leader, the worst first.
+    private var problemsUnderLeader: [Diagnostic] {
+      var found: [Diagnostic] = []
+      if stalledVoters > 0 { found.append(stalled) }
+      if !serversWithDuplicateID.isEmpty, present > max(voters, expected) { found.append(idConflict) }
+      if reachableVoters < voters || present < expected { found.append(missingServers) }
+      if !stuckNonvoters.isEmpty { found.append(stuckNonvoterDiagnostic) }
+      if !duplicateNames.isEmpty { found.append(nameConflict) }
+      if !fullDisks.isEmpty { found.append(nearlyFull) }
+      if !serversWithoutAlerts.isEmpty { found.append(missingAlerts) }
+      return found
     }
 
     private static let subject = "Cluster"
@@ -258,6 +283,14 @@ extension Overview {
       return diagnostic
     }
 
+    private var missingAlerts: Diagnostic {
+      let summary = "Notifications are not set up on \(listed(serversWithoutAlerts))."
+      var diagnostic = Diagnostic(.alertsMissing, .warning, Self.subject, summary)
+      diagnostic.cause = "No problem is announced while such a server leads."
+      diagnostic.remedy = "Copy the block server.alerts from another server, and restart the agent."
+      return diagnostic
+    }
+
     private var stuckNonvoterDiagnostic: Diagnostic {
       let summary = "The leader's log does not reach \(listed(stuckNonvoters))."
       var diagnostic = Diagnostic(.serverStalled, .warning, Self.subject, summary)
@@ -277,6 +310,7 @@ extension Overview {
       let isGossiping = servers.contains { !$0.isReachable && $0.status == "alive" }
       diagnostic.remedy = sentences(
         "Start the missing servers, or replace them with new ones.",
+        voters < expected ? "Never start one with its old data if 'raft recover' has removed it." : "",
         isGossiping ? "If it runs, check its RPC port, its certificate and its clock." : "")
       return diagnostic
     }

@@ -37,6 +37,8 @@ public struct RegionConfiguration: Sendable {
   public var isVoter = true
   /// A witness votes, and leads only while no other server can.
   public var isWitness = false
+  /// Whether the server has a receiver for notifications.
+  public var sendsAlerts = false
   /// The setting `raft_protocol`.
   public var raftProtocol: Int = 3
   /// The setting `raft_multiplier`, which scales Raft's timers.

@@ -34,6 +34,8 @@ public struct ServerEntry: Hashable, Sendable {
   public var isVoter: Bool
   /// Tag `witness`: the server votes but does not serve clients.
   public var isWitness: Bool
+  /// Tag `alerts`: the server has a receiver for notifications.
+  public var sendsAlerts: Bool
   /// The tag `ap_zone`: the server's redundancy zone, or empty if it has none.
   public var zone: String
   /// The gossip IP with the tag `port`: the address for Raft and for RPCs between servers.
@@ -95,6 +97,7 @@ public struct ServerEntry: Hashable, Sendable {
     bootstrapsAlone = tags["bootstrap"] != nil
     isVoter = tags["nonvoter"] == nil
     isWitness = tags["witness"] != nil
+    sendsAlerts = tags["alerts"] != nil
     zone = tags["ap_zone"] ?? ""
     address = SocketAddress(gossipAddress.host, port: port)
     clientAddress = SocketAddress(tags["rpc_addr"].flatMap { IPAddress($0) } ?? gossipAddress.host, port: port)
@@ -145,6 +148,7 @@ public struct ServerEntry: Hashable, Sendable {
     if announcement.isFounder { tags["bootstrap"] = "1" }
     if !configuration.isVoter { tags["nonvoter"] = "1" }
     if configuration.isWitness { tags["witness"] = "1" }
+    if configuration.sendsAlerts { tags["alerts"] = "1" }
     if !configuration.upgradeVersion.isEmpty { tags["ap_version"] = configuration.upgradeVersion }
     if !configuration.redundancyZone.isEmpty { tags["ap_zone"] = configuration.redundancyZone }
     return tags

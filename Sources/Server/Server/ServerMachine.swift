@@ -48,6 +48,8 @@ public struct ServerMachine: ~Copyable {
     configuration: ServerConfiguration, restoring restored: ServerRestoredState, reader: any LogReader,
     at now: Moment, effects: inout Effects
   ) throws(RaftError) {
+    var configuration = configuration
+    configuration.region.sendsAlerts = configuration.alertReceiver != nil
     // The region runs Raft and gossip. From the state it needs a few facts, such as the cluster ID and autopilot
     // settings.
     let region = try RegionMachine(

@@ -121,6 +121,10 @@ extension RegionMachine {
     cluster.stalledVoters = cluster.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
     cluster.serversWithDuplicateID = serversWithDuplicateIDs.map { Overview.Cluster.name($0, in: cluster.region) }
     cluster.fullDisks = serversWithFullDisks.map { Overview.Cluster.name($0, in: cluster.region) }
+    if directory.localAlive.contains(where: \.sendsAlerts) {
+      let lacking = directory.localAlive.filter { !$0.isNomad && !$0.sendsAlerts }
+      cluster.serversWithoutAlerts = lacking.map { Overview.Cluster.name($0.gossipName, in: configuration.name) }
+    }
     cluster.duplicateNames = duplicateNames.map { name, member, claimant in
       "\(Overview.Cluster.name(name, in: cluster.region)) (\(member) and \(claimant))"
     }

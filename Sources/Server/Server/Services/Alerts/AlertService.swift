@@ -96,13 +96,13 @@ struct AlertService: Service {
     deliver(notifications, about: .outage, &core)
   }
 
-  /// Whether this server announces an outage: of the servers that reach each other, the first by name does. Gossip
-  /// alone would take most of a minute to notice a dead server.
+  /// Whether this server announces an outage: of the servers that have a receiver and reach each other, the first by
+  /// name does. Gossip alone would take most of a minute to notice a dead server.
   private static func isOutageAnnouncer(for cluster: Overview.Cluster, _ core: borrowing ServerCore) -> Bool {
     let own = core.configuration.region.gossipName
     let reachable = cluster.servers.filter(\.isReachable).map(\.address)
     return !core.region.directory.localAlive.contains {
-      !$0.isNomad && $0.gossipName < own && reachable.contains("\($0.address)")
+      $0.sendsAlerts && $0.gossipName < own && reachable.contains("\($0.address)")
     }
   }
 
