@@ -67,6 +67,19 @@ import Wire
     #expect(count() == 2)
   }
 
+  @Test(arguments: [false, true]) func `a task that waits for its volume says so`(isMissing: Bool) throws {
+    let inbox = Inbox()
+    let server = try LoneServer { $0.alertReceiver = inbox }
+    let volumes: JSONValue = ["data": ["Name": "data", "Path": "/d"]]
+    try server.addNode(volumes: volumes)
+    try server.run(group: ["Volumes": ["v": ["Name": "v", "Type": "host", "Source": "data"]]])
+    for _ in 0..<24 {
+      try server.addNode(volumes: isMissing ? .null : volumes)
+      server.pass(.seconds(5))
+    }
+    #expect(inbox.texts.joined().contains("Its volume data is unavailable") == isMissing)
+  }
+
   @Test func `the metrics count problems, also without a receiver`() throws {
     let server = try LoneServer()
     #expect(server.metrics().contains(#"nomad_health_problems{severity="warning"} 1"#))

@@ -184,6 +184,10 @@ struct JobDiagnostics {
       diagnostic.cause = sentences("The driver \(driver) is not healthy on that node.", extent)
       diagnostic.remedy = NodeObservations.remedy(forDriver: driver)
     }
+    if let volume = missingVolume(of: taskProblem.allocation) {
+      diagnostic.cause = sentences("Its volume \(volume) is unavailable on that node.", extent)
+      diagnostic.remedy = "Bring the volume back. For a dynamic one, see 'cannot restore a volume' in the agent's log."
+    }
     switch taskProblem.phase {
     case .restarting(let time):
       diagnostic.setNextEvent("Next try", at: time)

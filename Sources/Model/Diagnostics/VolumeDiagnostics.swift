@@ -65,6 +65,17 @@ extension JobDiagnostics {
     return nil
   }
 
+  /// A host volume that a live allocation needs, and that its node no longer offers.
+  func missingVolume(of allocation: Allocation) -> String? {
+    guard !allocation.isTerminal, let node = nodes[allocation.nodeID]?.node else { return nil }
+    for request in allocation.group?.volumes.values ?? [] where request.type == "host" {
+      let name = request.sourceName(forIndex: allocation.index ?? 0)
+      // The stub of a node, as a Nomad server lists it, has neither volumes nor this attribute.
+      if node.offeredVolumes[name] == nil, node.attribute("kernel.name") != nil { return name }
+    }
+    return nil
+  }
+
   /// Replaces the scheduler's reason if a volume of the group is only on unschedulable nodes.
   func setVolumeCause(in diagnostic: inout Diagnostic) {
     let group = observed.job.details?.job.groups.first { $0.name == diagnostic.group }
