@@ -97,6 +97,11 @@ def webhook(options):
     shown = [each.log.read_text() for each in servers] + [json.dumps(last.ask("agent/self")), *receiver.command_lines]
     expect_in("".join(shown), "HTTP status 503", "curl --disable")
     expect([text for text in shown if SECRET in text], [])
+
+    expect(receiver.told("alerts-missing"), [])
+    leader.settings = leader.settings.replace(alerts, "")
+    leader.start()
+    eventually(lambda: expect_in(last.run(options.nomad, ["status"]), f"Notifications are not set up on {leader.name}"))
     for server in servers:
         server.kill()
 
