@@ -74,7 +74,8 @@ private struct Bench {
       with: credential, key: try key ?? .generate(), name: "n", region: nil, servers: [Self.address], for: purpose,
       at: now.instant, effects: &own)
     let id = try #require(own.dialed)
-    let peer = TLSPeer(identity: PeerIdentity(.server, of: "global"), sessionSecret: [1])
+    var peer = TLSPeer(identity: PeerIdentity(.server, of: "global"), sessionSecret: [1])
+    peer.authorityFingerprint = authority.pin
     dialer.handleSecured(id, peer, at: now.instant, effects: &own)
     var reply = answer(to: own.takeSent(), session: isRelayed ? 2 : 1)
     tampering(&reply)
@@ -119,6 +120,21 @@ extension JoinDialer {
     #expect(certificate.dnsNames == ["client.global.nomad", "localhost"])
     #expect(certificate.addresses.contains(Bench.joiner.host) && certificate.isRenewable)
     #expect(grant.authorityKey.isEmpty && grant.gossipKey.isEmpty)
+  }
+
+  @Test func `a server of the former CA cannot choose the connections that outlast a rotation`() throws {
+    var former = try Bench()
+    var next = try Bench()
+    let key = try PrivateKey.generate()
+    let certificate = try next.authority.certificate(for: key.publicKey, as: .client, addresses: [], at: start.wall)
+    let both = former.authority.trusted + next.authority.trusted
+    let credential = JoinDialer.Credential.prompted(certificate, trusting: both, failure: "")
+    let granted = try next.ask(credential, key: key).grant
+    var copy = try #require(granted)
+    copy.serverKeys = [[1]]
+    let forged = JoinFrame.wrapping(JoinReply(grant: copy))
+    let dialer = try former.ask(credential, key: key, tampering: { reply in reply = forged })
+    #expect(dialer.refusal.contains("it drops the CA"))
   }
 
   @Test func `a client that comes from a server's address gets no certificate for that address`() throws {

@@ -62,6 +62,8 @@ public struct JoinDialer: Sendable {
   private var failures: [String] = []
   private var isRetryable = false
   private var state: State
+  /// The fingerprint of the CA that has issued the certificate of the server that is being asked.
+  private var serverAuthority: [UInt8] = []
   private let retryDeadline: Instant
   /// Whether a request has been sent to a server of the cluster, which may therefore have counted a use of the token.
   public private(set) var hasSentRequest = false
@@ -122,6 +124,7 @@ public struct JoinDialer: Sendable {
     do throws(CryptoError) {
       effects.outbox.send(id, bytes: JoinFrame.wrapping(try request(in: session.sessionSecret)))
       hasSentRequest = true
+      serverAuthority = session.authorityFingerprint
       state = .asking(id, JoinFrame(), until: now + Self.responseTimeout)
     } catch {
       end(.failure(JoinFailure("cannot make a request: \(error)")), &effects)
@@ -259,8 +262,8 @@ public struct JoinDialer: Sendable {
     return request
   }
 
-  /// Checks the grant against the pinned CA, so that no other CA is written to disk even if a server's own key was
-  /// stolen.
+  /// Checks the grant against the pinned CA, so that no other CA becomes the host's issuer even if a server's own key
+  /// was stolen.
   private func check(_ grant: JoinGrant) throws(JoinFailure) {
     do throws(CryptoError) {
       let authority = try Certificate(der: grant.authority)
@@ -272,6 +275,12 @@ public struct JoinDialer: Sendable {
       let certificate = try Certificate(der: grant.certificate)
       guard certificate.publicKey == key.publicKey else { throw CryptoError("the certificate is for another key") }
       guard certificate.isSigned(by: authority) else { throw CryptoError("the certificate is not signed by the CA") }
+      // A client's grant holds nothing secret, so the thief of a former CA's key can make one for the new CA. If that
+      // could end the rotation, he would choose the `serverKeys` whose connections outlast it.
+      let offered = try grant.trustedAuthorities()
+      guard offered.map(\.pin).contains(serverAuthority) else {
+        throw CryptoError("it drops the CA of the server's own certificate")
+      }
     } catch {
       throw JoinFailure("its answer cannot be used: \(error)")
     }
