@@ -30,9 +30,16 @@ def sign_in(browser, secret, label="Token (its secret ID)"):
     browser.press(ENTER)
 
 
+def a_link_opens_a_shell_only_with_consent(browser, path):
+    browser.go(path)
+    browser.sees("Open the shell")
+    expect(browser.count(".xterm"), 0)
+    browser.click("Open the shell")
+
+
 def has_shell(browser, server, namespace):
     identifier = server.ask(f"job/web/allocations?namespace={namespace}")[0]["ID"]
-    browser.go(f"allocations/{identifier}/shell")
+    a_link_opens_a_shell_only_with_consent(browser, f"allocations/{identifier}/shell")
     browser.has(".xterm textarea:focus", 1)
     browser.press("exit 7", ENTER)
     browser.sees("ended with code 7")

@@ -297,6 +297,7 @@ def allocation(browser, cluster, folder):
     """A shell makes a file in a task, which is then browsed; the allocation is replaced"""
     old = wait("one instance", lambda: len(found := running(cluster.first, "shop")) == 1 and found[0]["ID"])
     browser.go(f"exec/shop/app/main?allocation={old[:8]}")
+    browser.click("Open the shell")
     browser.has(".xterm textarea:focus", 1)
     browser.press("echo $((6 * 7)) $(stty size) > local/answer; exit 4", ENTER)
     browser.sees("The shell ended with code 4")

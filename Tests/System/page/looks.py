@@ -40,6 +40,8 @@ def every_page(browser, cluster, folder):
     is_full = folder or os.environ.get("FULL")
     for number, (name, path, text) in enumerate(pages(cluster)):
         browser.go(path)
+        if name == "shell":
+            browser.click("Open the shell")
         browser.sees(text, scope="main")
         # The pages share their parts, so each part still meets both looks.
         show(browser, name, folder, None if is_full else [("dark", "phone")[number % 2]])

@@ -49,6 +49,7 @@ export const focusContent = () => document.querySelector('main').focus({preventS
 /** Shows another page. `replaces` keeps the current one out of the history. */
 export function go(address, replaces = false) {
   history[replaces ? 'replaceState' : 'pushState'](null, '', address);
+  state.isPageChosen ||= !replaces;
   state.dialog = null;
   drawNow();
   if (replaces) return;
@@ -62,6 +63,7 @@ export function setParameters(values) {
 }
 
 addEventListener('popstate', () => {
+  state.isPageChosen = false;
   state.dialog = null;
   drawNow();
 });

@@ -10,6 +10,8 @@ export const state = {
   refusal: null,
   /** Incremented on each reconnect, change of cluster state and action, which makes `load` fetch everything again. */
   epoch: 0,
+  /** Whether the user has chosen this page within the web UI. Any website can load a URL or move in the history. */
+  isPageChosen: false,
   dialog: null,
   toast: null,
   /** The progress of the in-place restart that this tab is running, if any. */

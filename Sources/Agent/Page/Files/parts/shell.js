@@ -4,7 +4,7 @@ import {h} from '../core/dom.js';
 import {fromBase64, short, toBase64} from '../core/format.js';
 import {parameter, path, setParameters} from '../core/router.js';
 import {capability, lack, obstacle} from '../core/session.js';
-import {change, keep} from '../core/store.js';
+import {change, keep, state} from '../core/store.js';
 import {nomad} from './actions.js';
 import {library} from './library.js';
 import {button, choice, command, empty, quiet, toggle} from './widgets.js';
@@ -97,6 +97,10 @@ export function shellView(allocation) {
   if (xterm === null) {
     return empty('The shell needs xterm', h('p', 'Install it on the host of this agent, and load this page again:'),
       command('apt install --no-install-recommends node-xterm'), h('p', 'Or use your own terminal:'), same);
+  }
+  // Otherwise a website could come here while its visitor types or pastes, and have that text run in the task.
+  if (!view.hasBegun && !state.isPageChosen) {
+    return empty(`A shell in ${task}`, button(() => change(view, {hasBegun: true}), 'Open the shell'), same);
   }
   view.hasBegun = true;
   const key = `shell ${allocation.ID} ${task} ${view.attempt} ${view.isSpoken}`;
