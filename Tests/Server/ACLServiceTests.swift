@@ -124,6 +124,19 @@ import Wire
     #expect(selectors.map(claims.matches) == [true, true, true, false, false, false])
   }
 
+  @Test func `a login takes no claim whose name only looks right, and no critical extension`() throws {
+    func text(header: String) -> String {
+      let claims = #"{"K":"real","\u212a":"forged"}"#
+      return [header, claims, "signature"].map { Base64.encodeForURL(Array($0.utf8)) }.joined(separator: ".")
+    }
+    var settings = AuthMethod.Settings()
+    settings.claims = ["K": "name", "/K": "pointer"]
+    let mapped = try LoginJWT(text(header: #"{"alg":"RS256"}"#), settings).mappedClaims()
+    #expect(mapped.values == ["name": "real", "pointer": "real"])
+    let critical = text(header: #"{"alg":"RS256","crit":["x"],"x":1}"#)
+    #expect(throws: RequestError.self) { _ = try LoginJWT(critical, settings) }
+  }
+
   @Test func `a filter cannot ask for a secret`() throws {
     #expect(refusal(.aclListTokens, ["Filter": #"SecretID matches "^1""#]).contains("SecretID"))
     #expect(try call(.aclListTokens, ["Filter": #"Type == "management""#])["Tokens"]?.array?.count == 1)

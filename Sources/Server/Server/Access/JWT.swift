@@ -10,6 +10,8 @@ import Workload
 struct JWT {
   /// Both are empty if the header lacks them.
   let keyID: String, algorithm: String
+  /// Whether the header names extensions that a recipient must understand (RFC 7515, 4.1.11).
+  let hasCriticalExtensions: Bool
   /// The claims must not be trusted until the signature is verified.
   let claims: JSONValue
   /// The signing input: the encoded header and payload.
@@ -28,6 +30,7 @@ struct JWT {
     else { return nil }
     keyID = header["kid"]?.string ?? ""
     algorithm = header["alg"]?.string ?? ""
+    hasCriticalExtensions = header["crit"] != nil
     self.claims = claims
     self.signature = signature
     content = Array(bytes[..<parts[1].endIndex])

@@ -28,6 +28,9 @@ struct LoginJWT {
     guard allowed.contains(token.algorithm) else {
       throw Self.refusal("it is signed with \(token.algorithm.quoted), which is not in the method's SigningAlgs")
     }
+    guard !token.hasCriticalExtensions else {
+      throw Self.refusal("its header has critical extensions (crit), which are not supported; issue it without them")
+    }
     self.token = token
     self.settings = settings
   }
@@ -113,12 +116,18 @@ struct LoginJWT {
 
   /// Finds a claim by its name, or by a JSON pointer (RFC 6901).
   private subscript(claim: String) -> JSONValue {
-    guard claim.hasPrefix("/") else { return token.claims[claim] ?? .null }
+    guard claim.hasPrefix("/") else { return Self.member(claim, of: token.claims) }
     return claim.split(separator: "/", omittingEmptySubsequences: false).dropFirst().reduce(token.claims) {
       value, part in
       if let list = value.array, let position = Int(part), list.indices.contains(position) { return list[position] }
-      return value[String(part.replacing("~1", with: "/").replacing("~0", with: "~"))] ?? .null
+      return Self.member(String(part.replacing("~1", with: "/").replacing("~0", with: "~")), of: value)
     }
+  }
+
+  /// Compares names by their bytes. Where users may add claims, one that only looks like a mapped claim must not count.
+  private static func member(_ name: String, of value: JSONValue) -> JSONValue {
+    let members = value.object?.members ?? []
+    return members.last { $0.name.utf8.elementsEqual(name.utf8) }?.value ?? .null
   }
 }
 
