@@ -51,6 +51,18 @@ import Wire
     #expect((0..<3).map { _ in answers(to: .nodeList) } == [4, 2, 0])
   }
 
+  @Test func `the scan of a stream's request resumes where it stopped`() {
+    var header: [UInt8] = [5]
+    StreamingHeader.encode(method: RPCMethod.eventStream.name, into: &header)
+    let id = ConnectionID(number: 1 << 40)
+    server.drive { $0.handleAccepted(id, from: SocketAddress(.loopback, port: 1), on: .rpc, at: $1, effects: &$2) }
+    let parts: [[UInt8]] = [header, [0x95, 1], [2]]
+    for part in parts { server.drive { $0.handleReceived(id, part.bytes, at: $1, effects: &$2) } }
+    var offsets: [Int] = []
+    server.drive { machine, _, _ in offsets = machine.streams.tasks.values.map { $0.requestScanner.offset } }
+    #expect(offsets == [3])
+  }
+
   @Test func `another host does not wait for the flood`() {
     for number in 0..<UInt64(50) { send(20, .nodeList, from: 1, over: number) }
     #expect(send(1, .statusMembers, from: 2, over: 50) + answers(to: .statusMembers) == 1)

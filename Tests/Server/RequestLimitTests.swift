@@ -36,6 +36,20 @@ import Wire
     }
   }
 
+  @Test func `a chunk of a stream is decoded only when it is complete and has few values`() {
+    func failure(_ bytes: [UInt8]) -> WireError? {
+      let reader = MessagePackReader(bytes.bytes)
+      do throws(WireError) { try reader.requireCompleteChunk() } catch { return error }
+      return nil
+    }
+    let chunk = StreamChunk(payload: [UInt8](repeating: 1, count: 1000)).packed
+    var wide: [UInt8] = []
+    wide.packMapHeader(33)
+    #expect(failure(chunk) == nil)
+    #expect(failure(Array(chunk.dropLast())) == .truncated)
+    #expect(failure(wide) == .tooLarge)
+  }
+
   @Test func `the name of a method is cut short`() throws {
     let name = String(repeating: "x", count: 1000)
     var bytes: [UInt8] = []

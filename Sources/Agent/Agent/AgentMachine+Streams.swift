@@ -161,7 +161,10 @@ extension AgentMachine {
     while offset < stream.bytes.count {
       var reader = MessagePackReader(stream.bytes.bytes, at: offset)
       let piece: StreamChunk
-      do throws(WireError) { piece = try StreamChunk(&reader) } catch {
+      do throws(WireError) {
+        try reader.requireCompleteChunk()
+        piece = try StreamChunk(&reader)
+      } catch {
         if error == .truncated, stream.bytes.count - offset <= Self.chunkBytesMax { break }
         return end(id, .init(text: "msgpack decode error: \(error)"))
       }

@@ -106,6 +106,7 @@ struct LogStream {
 
   private static func piece(in bytes: RawSpan) throws(WireError) -> (StreamChunk, length: Int) {
     var reader = MessagePackReader(bytes)
+    try reader.requireCompleteChunk()
     return (try StreamChunk(&reader), reader.offset)
   }
 

@@ -68,6 +68,7 @@ extension AuditEntry {
         let text = try SnapshotReply(&reader).errorText
         error = text.isEmpty ? nil : text
       } else {
+        try reader.requireCompleteChunk()
         error = try StreamChunk(&reader).error?.text
       }
       if let error { setOutcome(error: error) } else { setOutcome(.done) }

@@ -204,6 +204,15 @@ public struct MessagePackReader: ~Escapable {
     return (try? reader.skipValue(depthMax: MessagePack.writtenDepthMax + 1)) != nil
   }
 
+  /// Throws `.truncated` unless the next value is complete, and `.tooLarge` if it holds more than 64 values. Consumes
+  /// nothing and takes constant time, so the reader of a stream can call it again for every byte that arrives.
+  public func requireCompleteChunk() throws(WireError) {
+    var scanner = MessagePackScanner(values: 1)
+    let bytes = input.bytes
+    let isComplete = try scanner.advance(over: bytes.extracting(offset..<bytes.byteCount), limit: .max, valuesMax: 64)
+    guard isComplete else { throw .truncated }
+  }
+
   /// The kind of the next value, without consuming it.
   public func peekKind() throws(WireError) -> MessagePackKind {
     switch try peek() {

@@ -135,6 +135,7 @@ struct ServedStreams: Sendable {
     while offset < bytes.count, readers[position].stage == .serving, readers[position].method == .allocationsExec {
       var reader = MessagePackReader(bytes.bytes, at: offset)
       do throws(WireError) {
+        try reader.requireCompleteChunk()
         let input = try ExecInput(&reader)
         readers[position].unread += input.data.count
         core.emit(.files(.input(id, input)))

@@ -140,10 +140,12 @@ extension StreamService {
   }
 
   private mutating func takeRequest(_ id: StreamTaskID, _ core: inout ServerCore, _ effects: inout Effects) {
-    guard let input = tasks[id]?.input else { return }
-    var scanner = MessagePackScanner(values: 1)
+    guard let input = tasks[id]?.input, var scanner = tasks[id]?.requestScanner else { return }
     do throws(WireError) {
-      guard try scanner.advance(over: input.bytes, limit: StreamService.requestBytesMax) else { return }
+      guard try scanner.advance(over: input.bytes, limit: StreamService.requestBytesMax) else {
+        tasks[id]?.requestScanner = scanner
+        return
+      }
     } catch {
       return drop(id, &core, &effects)
     }

@@ -117,6 +117,8 @@ struct StreamTask: Sendable {
   var stage = Stage.request
   /// Received but not yet consumed.
   var input: [UInt8] = []
+  /// Remembers how much of the request has been scanned, since a caller can send it one byte at a time.
+  var requestScanner = MessagePackScanner(values: 1)
   var hasCallerEnded = false
   var request: [UInt8] = []
   /// The part of a restore's archive received so far.
