@@ -50,6 +50,12 @@ import Wire
     #expect(failure(wide) == .tooLarge)
   }
 
+  @Test(arguments: [RPCMethod.jobDispatch, .nodeEmitEvents, .nodeUpdateAllocation, .serviceRegistrationUpsert])
+  func `a request with very many small values is not decoded`(method: RPCMethod) throws {
+    let list = JSONValue.array([JSONValue](repeating: .null, count: 70_000))
+    #expect(try server.refusal(method, ["Lists": .array([list, list, list])]).contains("too many entries"))
+  }
+
   @Test func `the name of a method is cut short`() throws {
     let name = String(repeating: "x", count: 1000)
     var bytes: [UInt8] = []

@@ -1,11 +1,15 @@
 import Base
 
-/// What makes the strings of an encoded value expensive to compare or hash, measured without decoding the value.
+/// What makes an encoded value expensive to decode, compare or hash, measured without decoding the value.
 public struct MessagePackText: Hashable, Sendable {
   /// Bytes above 127 in all strings and binary values.
   public private(set) var nonASCIIBytes = 0
   /// The number of pairs in the outermost map.
   public private(set) var fieldCount = 0
+  /// The number of keys, values and list elements at any depth.
+  public private(set) var valueCount = 0
+  /// The number of list elements at any depth. An element of one byte can decode to a whole record.
+  public private(set) var elementCount = 0
   /// The longest key or string directly in the outermost map, in bytes.
   public private(set) var longestField = 0
   /// Whether a string has a run that `String.streamSafe` breaks, or has broken.
@@ -22,9 +26,13 @@ public struct MessagePackText: Hashable, Sendable {
       let isField = unread == unreadFields
       if isField { unreadFields -= 1 }
       unread -= 1
+      if !isRoot { valueCount += 1 }
       switch try reader.peekKind() {
       case .map: unread += 2 * (try reader.readMapHeader())
-      case .array: unread += try reader.readArrayHeader()
+      case .array:
+        let count = try reader.readArrayHeader()
+        unread += count
+        elementCount += count
       case .raw:
         let text = try reader.readRaw()
         if isField { longestField = max(longestField, text.byteCount) }

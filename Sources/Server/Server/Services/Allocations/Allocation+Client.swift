@@ -18,6 +18,25 @@ extension Allocation {
     out += (try? NativeDiscoveryFallback.rewriting(bytes)) ?? bytes
   }
 
+  /// Rejects a report on far more tasks than a group can have, without decoding their states.
+  func checkTaskCount() throws {
+    let tasksMax = 1024
+    let states = encodedTaskStates.bytes
+    guard states.count > tasksMax else { return }
+    var reader = MessagePackReader(states.bytes)
+    guard try reader.readMapHeader() <= tasksMax else {
+      throw RequestError.invalid("an allocation can report at most \(tasksMax) tasks")
+    }
+  }
+
+  /// Whether the report has more events than its tasks keep. Even an empty event takes hundreds of bytes as JSON.
+  private var hasTooManyEvents: Bool {
+    let eventsMax = 4096
+    let states = encodedTaskStates.bytes
+    guard states.count > eventsMax, let text = try? MessagePackText(of: states.bytes, limit: 0) else { return false }
+    return text.elementCount > eventsMax
+  }
+
   /// Rejects a report that later readers could not decode. Fields that a task can make too long are truncated instead,
   /// because a client retries a rejected report forever, together with the reports of other jobs.
   mutating func checkReport() throws(RequestError) {
@@ -25,7 +44,7 @@ extension Allocation {
     let descriptionBytesMax = 16 << 10
     let checkBytesMax = 2 << 10
     try Shape.taskStates.check(encodedTaskStates, named: "TaskStates")
-    if encodedTaskStates.bytes.count > statesBytesMax {
+    if encodedTaskStates.bytes.count > statesBytesMax || hasTooManyEvents {
       var tasks = taskStates()
       for name in tasks.names { tasks[name]?.events = Encoded() }
       encodedTaskStates = Encoded(tasks)

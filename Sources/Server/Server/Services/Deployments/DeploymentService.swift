@@ -59,8 +59,9 @@ enum DeploymentService {
   {
     let verb = "set health of allocations for a"
     try change(request, verb, .deploymentHealth, &core, &effects) { body, deployment, change, state in
-      change.healthy = body.healthy.compactMap { AllocationID($0) }
-      change.unhealthy = body.unhealthy.compactMap { AllocationID($0) }
+      // Every server rewrites an allocation each time that it is named.
+      change.healthy = Set(body.healthy.compactMap { AllocationID($0) }).sorted()
+      change.unhealthy = Set(body.unhealthy.compactMap { AllocationID($0) }).sorted()
       if change.healthy.isEmpty, change.unhealthy.isEmpty {
         throw JobRejection("must specify at least one healthy/unhealthy allocation ID")
       }
