@@ -176,6 +176,8 @@ import Testing
     }
     #expect(try describe(stream.request).contains(#""AuthToken":"secret""#) && refusal.status == 403)
     #expect(throws: APIFailure.self) { try outcome(#"{"stdin":{"close":true}}"#) }
+    let padded = #"{"version":1,"auth_token":"secret"}"# + String(repeating: " ", count: 32 << 10)
+    #expect(throws: APIFailure.self) { try outcome(padded) }
   }
 
   @Test(arguments: [

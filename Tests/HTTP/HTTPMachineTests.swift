@@ -189,7 +189,7 @@ struct HTTPBench {
       "http: request body too large: limits.http_max_body_size is 16777216 bytes"
     ),
     (
-      "GET / HTTP/1.1\r\nHost: h\r\nX: " + String(repeating: "a", count: 1 << 20) + String(repeating: "b", count: 5000),
+      "GET / HTTP/1.1\r\nHost: h\r\nX: " + String(repeating: "a", count: 128 << 10),
       "431 Request Header Fields Too Large", "431 Request Header Fields Too Large"
     ),
     (

@@ -70,6 +70,17 @@ import Testing
     #expect(bench.closed == [id.connection] && bench.machine.connectionCount == 0)
   }
 
+  @Test(arguments: [false, true])
+  func `only the input of a command may have many frames at once`(isCommand: Bool) throws {
+    var bench = HTTPBench()
+    let id = try upgraded(&bench, awaitsMessage: true)
+    if isCommand { bench.machine.expectInput(id) }
+    for _ in 0..<2 { send(Array(repeating: .pong([]), count: 128), id, &bench) }
+    #expect(bench.machine.isOpen(id.connection))
+    send(Array(repeating: .pong([]), count: 129), id, &bench)
+    #expect(bench.machine.isOpen(id.connection) == isCommand)
+  }
+
   @Test func `an awaited first message has a deadline`() throws {
     var bench = HTTPBench()
     let (silent, prompt) = (try upgraded(&bench, awaitsMessage: true), try upgraded(&bench, awaitsMessage: true))

@@ -101,7 +101,10 @@ extension AgentMachine {
     case .awaitHandshake: _ = upgrade(id, request, awaitsHandshake: true)
     case .call(.stream(let stream), let context) where stream.form == .webSocket:
       beginAudit(id, request, sender, .stream(stream))
-      if upgrade(id, request, awaitsHandshake: false) { open(stream, id, context) }
+      if upgrade(id, request, awaitsHandshake: false) {
+        http.expectInput(id)
+        open(stream, id, context)
+      }
     case .call(let call, let context):
       beginAudit(id, request, sender, call)
       carryOut(call, id, context)

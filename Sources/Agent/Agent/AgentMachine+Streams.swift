@@ -257,6 +257,8 @@ extension AgentMachine {
         return respond(id, .plain, .failure(error))
       }
     }
+    // Only a command takes input, so what arrives on the web UI's other sockets is not parsed.
+    guard exchanges.stream(of: id) != nil else { return }
     let input = ExecMessage.input(message)
     if !input.isEmpty { send(input, toSourceOf: id) }
     guard hasInputBacklog(id), !pausedWebSockets.contains(id) else { return }

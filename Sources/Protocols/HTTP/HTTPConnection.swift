@@ -480,6 +480,12 @@ struct HTTPConnection {
     }
     endInput()
     upgraded = WebSocketState(sequence: sequence, awaitsMessage: awaitsMessage)
+    // Anybody can open a WebSocket, and one read could hold ten thousand frames.
+    upgraded?.frames.framesPerReadMax = 128
+  }
+
+  mutating func expectInput() {
+    upgraded?.frames.framesPerReadMax = .max
   }
 
   mutating func closeWebSocket(_ status: WebSocket.Status, reason: String) {

@@ -231,6 +231,9 @@ public struct HTTPMachine {
     }
   }
 
+  /// Lets a WebSocket carry the input of a command. Any other is closed when more than 128 frames arrive at once.
+  public mutating func expectInput(_ id: HTTPRequestID) { connections[id.connection]?.expectInput() }
+
   /// Sends the close frame of a WebSocket, and closes its connection.
   public mutating func closeWebSocket(
     _ id: HTTPRequestID, _ status: WebSocket.Status, reason: String, at now: Instant, effects: inout Effects

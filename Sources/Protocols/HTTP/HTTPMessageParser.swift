@@ -8,8 +8,9 @@ import CHTTPParser
   var message = HTTPMessage()
   private var parser = unsafe http_parser()
 
-  /// Maximum size of a request line with its headers. Go reads 4 KiB more than its nominal limit.
-  static let headBytesMax = (1 << 20) + 4096
+  /// Maximum size of a request line with its headers. They are examined on the event loop before the sender is known,
+  /// so this is less than Go's 1 MiB. The longest filter and token fit.
+  static let headBytesMax = 128 << 10
   static let headersMax = 1024
 
   enum Step: Hashable {

@@ -40,6 +40,9 @@ public struct WebSocket: Sendable {
   /// The longest message that is accepted. Clients accept more, since they receive the output of `alloc exec`.
   public var messageBytesMax: Int { side == .server ? 1 << 20 : 16 << 20 }
 
+  /// The most frames that one `append` may complete. More are malformed.
+  var framesPerReadMax = Int.max
+
   /// The frame types of section 5.2.
   private enum Opcode {
     static let continuation: UInt8 = 0
@@ -56,6 +59,7 @@ public struct WebSocket: Sendable {
   private var offset = 0
   /// The parts of a message that is not complete yet.
   private var fragments: [UInt8] = []
+  private var framesOfRead = 0
 
   /// `side` is the end that reads.
   public init(as side: Side) { self.side = side }
@@ -66,12 +70,15 @@ public struct WebSocket: Sendable {
   public mutating func append(_ bytes: RawSpan) {
     buffer.removeFirst(offset)
     offset = 0
+    framesOfRead = 0
     buffer.append(contentsOf: bytes)
   }
 
   /// The next complete message; nil when more bytes are needed.
   public mutating func next() throws(Malformed) -> Message? {
     while let (isLast, opcode, content) = try nextFrame() {
+      framesOfRead += 1
+      guard framesOfRead <= framesPerReadMax else { throw Malformed() }
       switch opcode {
       case Opcode.continuation, Opcode.text, Opcode.binary:
         fragments += content

@@ -5,8 +5,14 @@ import Wire
 /// Decodes the messages that a caller sends on the `alloc exec` WebSocket. Output is already JSON, and is forwarded
 /// unchanged.
 public enum ExecMessage {
+  /// Twice the longest token. A handshake is parsed on the event loop, before its sender is known.
+  private static let handshakeBytesMax = 32 << 10
+
   /// The token in the first message of a browser, which cannot set headers: `{"version":1,"auth_token":"..."}`.
   public static func token(inHandshake text: [UInt8]) throws(APIFailure) -> String {
+    guard text.count <= handshakeBytesMax else {
+      throw APIFailure("the handshake has more than \(handshakeBytesMax) bytes; send only the token", status: 400)
+    }
     let message: Handshake = try PostedBody(text, type: "wsHandshakeMessage").read()
     guard message.version == 1 else { throw APIFailure("unexpected handshake value: \(message.version)", status: 400) }
     return message.token
