@@ -71,6 +71,21 @@ import Wire
     #expect(session.streamCount == 0)
   }
 
+  @Test func `finds many streams that open and end in any order`() throws {
+    var session = YamuxSession(isDialer: false, at: .start)
+    var output: [UInt8] = []
+    let ids = Array(stride(from: UInt32(1), to: 1200, by: 2))
+    for _ in 0..<2 {
+      for id in ids.reversed() { _ = try events(&session, syn(id), output: &output) }
+      for id in ids {
+        let found = try events(&session, frame(id, [], flags: 8), output: &output)
+        #expect(found == [.reset(Int32(id) + 100)])
+        #expect(!session.contains(id))
+      }
+      #expect(session.streamCount == 0)
+    }
+  }
+
   @Test func `grants half a window when it has been used`() throws {
     var session = YamuxSession(isDialer: false, at: .start)
     var output: [UInt8] = []

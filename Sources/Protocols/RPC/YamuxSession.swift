@@ -20,8 +20,12 @@ public struct YamuxSession: Sendable {
   /// Streams that may exist at once in one session, opened by either side. Further ones from the peer are reset.
   public let streamsMax: Int
 
-  /// Sorted by ID, so that a lookup is a short binary search.
+  /// Sorted by ID while `positions` is empty, so that a lookup is a short binary search.
   private var streams: [YamuxStream] = []
+  /// The index of each stream, once there have been more than `sortedMax`. Keeping so many sorted would let a peer
+  /// have all of them moved with each frame.
+  private var positions: [UInt32: Int] = [:]
+  private static let sortedMax = 256
   private var nextStream: UInt32
   private var unacknowledged = 0
   /// Bytes of all streams waiting for the peer's windows.
@@ -263,7 +267,7 @@ public struct YamuxSession: Sendable {
   /// Whether the session still tracks a stream with this ID.
   public func contains(_ stream: UInt32) -> Bool { find(stream) != nil }
 
-  /// The owner's tag of the stream at a position in `0 ..< streamCount`, in order of the IDs.
+  /// The owner's tag of the stream at a position in `0 ..< streamCount`.
   public func tag(at position: Int) -> Int { Int(streams[position].tag) }
 
   /// Ends both directions at once and forgets the stream.
@@ -316,6 +320,7 @@ public struct YamuxSession: Sendable {
   // MARK: Table
 
   private func find(_ id: UInt32) -> Int? {
+    guard positions.isEmpty else { return positions[id] }
     let index = lowerBound(id)
     return index < streams.count && streams[index].id == id ? index : nil
   }
@@ -330,14 +335,31 @@ public struct YamuxSession: Sendable {
     return low
   }
 
-  private mutating func insert(_ stream: YamuxStream) { streams.insert(stream, at: lowerBound(stream.id)) }
+  private mutating func insert(_ stream: YamuxStream) {
+    if positions.isEmpty {
+      guard streams.count >= Self.sortedMax else { return streams.insert(stream, at: lowerBound(stream.id)) }
+      for index in streams.indices { positions[streams[index].id] = index }
+    }
+    positions[stream.id] = streams.count
+    streams.append(stream)
+  }
 
   private mutating func remove(at index: Int) {
     if !streams[index].isAcknowledged { unacknowledged -= 1 }
     pendingCount -= streams[index].pendingCount
-    streams.remove(at: index)
+    if positions.isEmpty {
+      streams.remove(at: index)
+    } else {
+      streams.swapAt(index, streams.count - 1)
+      positions[streams[index].id] = index
+      let removed = streams.removeLast()
+      positions[removed.id] = nil
+    }
     // Assigning a new array frees the old one's capacity.
-    if streams.isEmpty { streams = [] }
+    if streams.isEmpty {
+      streams = []
+      positions = [:]
+    }
   }
 
   private mutating func removeIfOver(at index: Int) {
