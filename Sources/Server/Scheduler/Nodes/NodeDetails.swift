@@ -31,7 +31,8 @@ final class NodeDetails: Sendable {
     let range = resources.dynamicPorts
     dynamicPortCount = reserved.reduce(range.count) { $0 - $1.clamped(to: range).count }
     megabits = resources.megabits
-    cores = resources.cores.filter { !resources.reservedCores.contains($0) }
+    let reservedCores = Set(resources.reservedCores)
+    cores = resources.cores.filter { !reservedCores.contains($0) }
     devices = resources.devices
     volumeIDs = profile.volumeIDs
   }

@@ -137,7 +137,8 @@ struct ResourceDemand {
       if megabits > node.megabits { throw .bandwidth }
     }
     var deviceAllocator = DeviceAllocator(node, occupancy)
-    var freeCores = node.cores.filter { !occupancy.cores.contains($0) }
+    let takenCores = Set(occupancy.cores)
+    var freeCores = node.cores.filter { !takenCores.contains($0) }
     for task in tasks {
       var assigned = task.scalars
       for network in task.networks {
