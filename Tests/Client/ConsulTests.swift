@@ -259,6 +259,34 @@ private struct ConsulPlayer {
     #expect(player.machine.services.offered.isEmpty && player.take() == ["stop main 5s"])
   }
 
+  @Test(arguments: [false, true])
+  func `a new token registers each service once more, with the tags that others have set`(restarts: Bool) throws {
+    var world = try ConsulPlayer()
+    world.machine.handleNewToken()
+    world.run(seconds: 2)
+    let id = try #require(world.consul.services.members.first?.name)
+    var listed = try #require(world.consul.services[id]?.object)
+    listed["Tags"] = ["primary"]
+    world.consul.services[id] = .object(listed)
+    if restarts { world.machine = ConsulMachine(isNamed: true) }
+    world.machine.handleNewToken()
+    world.run(seconds: 40)
+    #expect(world.consul.writes == ["service register", "service register"])
+    #expect(world.consul.services[id]?["Tags"] == ["primary"])
+  }
+
+  @Test func `a new token that Consul refuses is tried again after a pause`() throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    world.consul.refusal = 403
+    world.machine.handleNewToken()
+    world.run(seconds: 3)
+    #expect(world.consul.writes.count == 2)
+    world.consul.refusal = nil
+    world.run(seconds: 30)
+    #expect(world.consul.writes.count == 3)
+  }
+
   @Test func `a restarted client sends nothing that Consul has, and an update keeps what others have set`() throws {
     var world = try ConsulPlayer()
     world.run(seconds: 2)

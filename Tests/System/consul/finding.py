@@ -2,9 +2,10 @@
 import base64
 import contextlib
 import pathlib
+import signal
 import socket
 
-from harness import Agent, Failure, eventually, expect, expect_in, sandbox, wait
+from harness import Agent, Failure, eventually, expect, expect_in, fetch, sandbox, wait
 from harness.consul import Consul
 from harness.issuer import openssl
 from harness.proxy import Proxy
@@ -21,6 +22,7 @@ def start_client(site, number, block="", **variables):
     # The tasks of all clients listen on one host.
     ports = f"min_dynamic_port = 2{number}00\nmax_dynamic_port = 2{number}99"
     settings = f"consul {{\n{block}\n}}\n" + CLIENT % f'servers = ["{site.agent.address}:4647"]\n{ports}'
+    settings += "telemetry { prometheus_metrics = true }\n"
     address = f"127.0.0.{number}"
     settings += f'advertise {{ http = "{address}"  rpc = "{address}"  serf = "{address}" }}'
     site.clients[name] = Agent(site.agent.program, name, address, settings).start(ENVIRONMENT | variables)
@@ -140,6 +142,26 @@ def a_token_that_may_not_read_nodes_can_deploy(site):
     expect(len(site.consul.instances(name)), 1)
 
 
+def a_service_leaves_the_catalog_after_its_first_token_was_deleted(site):
+    first = site.consul.ask("acl/token", {"Policies": [{"Name": "global-management"}]})
+    file = pathlib.Path(sandbox.HOME, "rotated-token")
+    file.write_text(first["SecretID"])
+    name = start_client(site, 23, f'token_file = "{file}"', **PLAIN)
+    expect_use(site, name)
+    client = site.clients[name]
+    file.write_text("root")
+    client.process.send_signal(signal.SIGHUP)
+
+    def registrations():
+        lines = fetch(f"{client.url}/v1/metrics?format=prometheus").splitlines()
+        return sum(int(line.split()[-1]) for line in lines if line.startswith("nomad_client_consul_service_reg"))
+
+    wait("the second registration", lambda: registrations() >= 2)
+    fetch(f"{site.consul.url}/v1/acl/token/{first['AccessorID']}", method="DELETE", headers={"X-Consul-Token": "root"})
+    site.ask(f"job/{name}", method="DELETE")
+    eventually(lambda: expect(site.consul.instances(name), []))
+
+
 def run(wanted):
     certificate, key = f"{sandbox.HOME}/consul.pem", f"{sandbox.HOME}/consul-key.pem"
     openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=consul",
@@ -157,4 +179,5 @@ def run(wanted):
         a_client_that_does_not_trust_its_consul_takes_no_services, a_client_with_an_unknown_token_takes_no_services,
         a_token_that_may_only_read_fails_the_deployment, through_a_proxy, a_token_that_may_not_read_nodes_can_deploy,
         through_the_tunnel_of_a_proxy_with_a_password, a_client_waits_for_consul_as_long_as_it_is_told,
+        a_service_leaves_the_catalog_after_its_first_token_was_deleted,
         a_client_whose_consul_is_silent_takes_no_services_from_the_start], site)

@@ -7,7 +7,7 @@ import Workload
 ///
 /// Each round lists Consul's services and checks, and then sends the differences. Nothing is sent that Consul has
 /// already, so a restart of the client preserves external changes: maintenance mode, additional checks, and tags under
-/// `enable_tag_override`.
+/// `enable_tag_override`. The exception is `handleNewToken`, whose registrations preserve those too.
 ///
 /// Calling order: `nextCall` after every input and at `deadline`, `handle` with the reply to that call, and
 /// `takeEvents` after either. There is one call at a time, so that a deregistration cannot overtake its registration.
@@ -38,7 +38,7 @@ public struct ConsulMachine: Sendable {
     case statuses(AllocationID, [String: ConsulStatus])
     /// Consul can be used, for the first time or again.
     case connected
-    /// A message for the log: Consul is expected but unusable, or has refused a deregistration.
+    /// A message for the log: Consul is expected but unusable, or has refused a deregistration or a new token.
     case warning(String)
     /// Consul has accepted a service, or further checks of one.
     case registered(services: Int, checks: Int)
@@ -90,6 +90,8 @@ public struct ConsulMachine: Sendable {
   /// The IDs of listed services that the client has withdrawn. A service that returns before it was deregistered is
   /// still removed first, because its check states belong to the task's previous run.
   private var withdrawn: Set<String> = []
+  /// The IDs of the services that were sent with the current ACL token; nil if the client has never had a token.
+  private var sentWithToken: Set<String>?
   /// The request that is in flight.
   private var step: Step?
   /// The next step of the round that is under way.
@@ -166,6 +168,15 @@ public struct ConsulMachine: Sendable {
     nextRoundAt = min(nextRoundAt, now + interval)
   }
 
+  /// Registers each service once more. Call it for the first token too, since the last run may have had another.
+  ///
+  /// An agent of Consul 1.7.3 syncs a service with the token that registered it. Once that token is deleted, the
+  /// catalog learns of neither failing checks nor the service's removal.
+  public mutating func handleNewToken() {
+    sentWithToken = []
+    needsFreshLists = true
+  }
+
   /// Nil if there is nothing to do before `deadline`.
   public mutating func nextCall(at now: Instant) -> Call? {
     guard step == nil else { return nil }
@@ -178,12 +189,15 @@ public struct ConsulMachine: Sendable {
       return nil
     }
     step = next
+    // This is recorded before the reply, because the token may change while the request is in flight.
+    if case .registering(let service) = next { sentWithToken?.insert(service.id) }
     return call
   }
 
   /// Handles the reply to the last call.
   public mutating func handle(_ reply: Reply, at now: Instant) {
     guard let step = step.take() else { return }
+    if case .registering(let service) = step, case .failure = reply { sentWithToken?.remove(service.id) }
     switch (step, reply) {
     case (_, .failure(0, let reason)): fail(reason, at: now)
     case (.describing, .success(let answer)):
@@ -212,6 +226,10 @@ public struct ConsulMachine: Sendable {
     case (.registering(let service), .failure(let status, let message)),
       (.addingCheck(let service, _), .failure(let status, let message)):
       guard entries[service.id]?.service.revision == service.revision else { return }
+      // The allocation is not told of this refusal, because its service is still listed.
+      if let entry = entries[service.id], isRegistered(entry) {
+        events.append(.warning("cannot register \(service.id) again: \(message)"))
+      }
       entries[service.id]?.refusal = .refused("\(message) (status \(status))", isFinal: status == 400)
       entries[service.id]?.backoffUntil = now + (status == 400 ? Self.idleInterval : Self.usualInterval)
     // After a failure, the next round shows what is left to do.
@@ -263,6 +281,7 @@ public struct ConsulMachine: Sendable {
     listing = nil
     nextRoundAt = now + interval
     withdrawn = withdrawn.filter { services[$0] != nil }
+    sentWithToken = sentWithToken?.filter { services[$0] != nil }
     sentResults = sentResults.filter { checks[$0.key] != nil && $0.value.expiresAt > now }
     results.update(from: checks, of: entries.values.map(\.service), at: now)
     retryReversedTags()
@@ -399,7 +418,8 @@ public struct ConsulMachine: Sendable {
     let listed = services[service.id]
     let isBackingOff = now < entry.backoffUntil
     if isBackingOff, entry.refusal != nil { return nil }
-    if !matches(entry), !isBackingOff {
+    let needsToken = listed != nil && sentWithToken?.contains(service.id) == false
+    if needsToken || (!matches(entry) && !isBackingOff) {
       var body = service.definition
       if !entry.hasNewTags, let former = listed ?? predecessor(of: service).flatMap({ services[$0] }),
         service.keepsTags(of: former)

@@ -17,6 +17,7 @@ public final class ConsulAgent {
   private let notify: (ConsulMachine.Event) -> Void
   private var registeredServices = Series()
   private var registeredChecks = Series()
+  private var currentToken = ""
   private var timer: DelayedCall?
 
   /// Makes the first request in the next turn of the loop. Throws if the address, or a file that the settings name, is
@@ -47,6 +48,11 @@ public final class ConsulAgent {
       token = text.split(whereSeparator: \.isWhitespace).joined()
     }
     try endpoint.readCertificates()
+    if token != currentToken {
+      currentToken = token
+      machine.handleNewToken()
+      advance(after: .zero)
+    }
     endpoint.headers = token.isEmpty ? [] : [HTTPHeader("X-Consul-Token", token)]
     // Marks the request as an agent's, in case the address leads to nomadd's own Consul-compatible API.
     endpoint.headers.append(HTTPHeader(DiscoveryMachine.agentHeader, "true"))
