@@ -54,7 +54,17 @@ struct SimulatedVault {
     case "pki/issue":
       let data: JSONValue = ["certificate": .string("cert of \(name)"), "private_key": .string("key of \(name)")]
       return VaultReply(status: 200, body: ["data": data])
-    case "sys/internal/ui/mounts/kv/a":
+    case "pki/bundle":
+      let blocks = [("EC PRIVATE KEY", "key"), ("CERTIFICATE", "leaf"), ("CERTIFICATE", "ca")]
+      let bundle = blocks.map { "-----BEGIN \($0.0)-----\n\($0.1)\n-----END \($0.0)-----" }.joined(separator: "\n")
+      return VaultReply(status: 200, body: ["data": ["certificate": .string(bundle)]])
+    case "approle/secret-id", "oidc/token":
+      grants[name] = Grant(endsAt: now + .seconds(leaseTTL), limit: now + .seconds(leaseTTL))
+      let secretID: JSONValue = ["secret_id": .string(name), "secret_id_ttl": .integer(leaseTTL)]
+      let token: JSONValue = ["token": .string(name), "client_id": "a", "ttl": .integer(leaseTTL)]
+      return VaultReply(status: 200, body: ["lease_duration": 0, "data": call.path == "oidc/token" ? token : secretID])
+    case "kv/data/metadata": return VaultReply(status: 200, body: ["data": ["data": ["k": "found"]]])
+    case "sys/internal/ui/mounts/kv/a", "sys/internal/ui/mounts/kv/metadata":
       return VaultReply(status: 200, body: ["data": ["path": "kv/", "options": ["version": "2"]]])
     case "kv/data/a": return VaultReply(status: 200, body: ["data": ["data": ["k": "it's \"a\"\n#b ", "n": 5]]])
     default: return VaultReply(status: 404, body: .null)

@@ -144,6 +144,30 @@ import Workload
     #expect(world.started.count <= world.vault.log.count { $0.path == "db/creds" })
   }
 
+  @Test(
+    arguments: ["(secret `approle/secret-id` ``).Data.secret_id", "(secret `oidc/token`).Data.token"],
+    [20, 86400] as [Int64])
+  func `a secret that expires without a lease is replaced before its end, and no sooner`(call: String, ttl: Int64)
+    throws
+  {
+    var world = try VaultPlayer([VaultPlayer.template("{{\(call)}}")], vault: SimulatedVault(leaseTTL: ttl))
+    world.run(for: .seconds(1))
+    world.run(for: .minutes(10)) { world in #expect(world.vault.isValid(world.files["f"] ?? "", at: world.now)) }
+    #expect((world.started.count == 1) == (ttl > 600))
+  }
+
+  @Test func `the certificate of a bundle comes without the private key`() throws {
+    var world = try VaultPlayer([VaultPlayer.template("{{(pkiCert `pki/bundle` `format=pem_bundle`).Cert}}")])
+    world.run(for: .seconds(1))
+    #expect(world.files["f"] == "-----BEGIN CERTIFICATE-----\nleaf\n-----END CERTIFICATE-----\n")
+  }
+
+  @Test func `a secret may be named like a segment of the KV API`() throws {
+    var world = try VaultPlayer([VaultPlayer.template("{{(secret `kv/metadata`).Data.data.k}}")])
+    world.run(for: .seconds(1))
+    #expect(world.files["f"] == "found")
+  }
+
   @Test func `files that one secret feeds are written together, whatever their modes`() throws {
     let templates = [("Cert", "restart"), ("Key", "noop")].map {
       VaultPlayer.template("{{(pkiCert `pki/issue` `common_name=a`).\($0)}}", to: $0, mode: $1)

@@ -28,12 +28,23 @@ extension TemplateFunction {
     "pkiCert": strings(1, to: .max) { given, run throws(TemplateError) in
       guard let data = try run.queryVault(.vaultCertificate, given)["data"] else { return .null }
       let pem = { (text: JSONValue?) in TemplateValue.string(text?.string.map { $0.trimmed() + "\n" } ?? "") }
-      var fields = ["Cert": pem(data["certificate"]), "Key": pem(data["private_key"]), "CA": pem(data["issuing_ca"])]
+      let leaf = data["certificate"]?.string.map { JSONValue.string(firstCertificate(in: $0)) }
+      var fields = ["Cert": pem(leaf), "Key": pem(data["private_key"]), "CA": pem(data["issuing_ca"])]
       fields["CAChain"] = .list((data["ca_chain"]?.array ?? []).map(pem))
       fields["Data"] = .map(fields)
       return .record(fields, label: nil)
     },
   ]
+
+  /// With `format=pem_bundle`, Vault puts the private key and the CA beside the certificate. Text that is not PEM is
+  /// returned unchanged.
+  private static func firstCertificate(in bundle: String) -> String {
+    let lines: [Substring] = bundle.split(whereSeparator: \.isNewline)
+    guard let first = lines.firstIndex(of: "-----BEGIN CERTIFICATE-----"),
+      let last = lines[first...].firstIndex(of: "-----END CERTIFICATE-----")
+    else { return bundle }
+    return lines[first...last].joined(separator: "\n")
+  }
 
   /// The template fields of a secret or a token: `LeaseDuration`, `Renewable`, and one for each entry of `names`, which
   /// maps a field's name to its key in Vault's JSON.

@@ -34,7 +34,18 @@ struct VaultSecret: Hashable, Sendable {
   var endsAt: WallTime? {
     let data = value?["data"]
     let expires = isLeased || value?["lease_duration"]?.integer ?? 0 > 0 || data?["expiration"]?.integer != nil
-    return expires || data?["last_vault_rotation"]?.string != nil ? lease?.endsAt ?? WallTime(unixNanoseconds: 0) : nil
+    guard expires || statedLifetime != nil || data?["last_vault_rotation"]?.string != nil else { return nil }
+    return lease?.endsAt ?? WallTime(unixNanoseconds: 0)
+  }
+
+  /// The lifetime of an AppRole secret ID or an identity token. Vault states it in the data, and grants no lease.
+  private var statedLifetime: Interval? {
+    guard let data = value?["data"] else { return nil }
+    var ttl: Int64?
+    if data["secret_id"]?.string != nil { ttl = data["secret_id_ttl"]?.integer }
+    if data["token"]?.string != nil, data["client_id"]?.string != nil { ttl = data["ttl"]?.integer }
+    guard let seconds = ttl, seconds > 0 else { return nil }
+    return Interval.seconds(min(seconds, 1 << 30))
   }
 
   /// Restores the secret after an agent restart. It is read again only if that has no side effect in Vault.
@@ -71,7 +82,9 @@ struct VaultSecret: Hashable, Sendable {
       // KV v2 needs a segment such as `data` after the mount path, which templates may leave out.
       let depth = min(mount.pathParts.count, parts.count)
       let apiSegments = query.kind == .vaultList ? ["metadata"] : ["data", "metadata", "subkeys"]
-      if !apiSegments.contains(parts.dropFirst(depth).first ?? "") { parts.insert(apiSegments[0], at: depth) }
+      // The last segment of a secret's path is its name, even if that is `data`.
+      let segments = parts.dropFirst(depth).dropLast(query.kind == .vaultList ? 0 : 1)
+      if !apiSegments.contains(segments.first ?? "") { parts.insert(apiSegments[0], at: depth) }
       if parts[depth] == "data" { body = body.map { ["data": $0] } }
     }
     var options = query.name.drop { $0 != "?" }.dropFirst().split(separator: "&").map {
@@ -130,6 +143,8 @@ struct VaultSecret: Hashable, Sendable {
     if let end = data["expiration"]?.integer, data["certificate"]?.string != nil {
       let left = Interval.seconds(end) - .nanoseconds(start.unixNanoseconds)
       if left > .zero { term = left }
+    } else if let statedLifetime {
+      term = statedLifetime
     } else if let ttl = data["ttl"]?.integer, data["last_vault_rotation"]?.string != nil {
       // A static role's password changes only at its next rotation. So a lease is made up whose renewal is due one
       // second after that rotation.
