@@ -37,6 +37,19 @@ import Testing
     #expect(agent.writes.map(\.target) == ["/v1/node/\(Self.first)/eligibility"])
   }
 
+  @Test(arguments: [("dispatch", "/v1/job/pa/dispatch"), ("periodic force", "/v1/job/pe/periodic/force")])
+  func `a job is found by its kind on a server that refuses the filter`(command: String, path: String) {
+    let jobs: JSONValue = [
+      ["ID": "pa", "Namespace": "default", "ParameterizedJob": true, "Periodic": false],
+      ["ID": "pa/dispatch-1", "Namespace": "default", "ParentID": "pa", "ParameterizedJob": true],
+      ["ID": "pe", "Namespace": "default", "ParameterizedJob": false, "Periodic": true],
+    ]
+    let agent = ScriptedAgent(["/v1/jobs?prefix=p": jobs])
+    agent.refusesFilters = true
+    agent.run("job \(command) -detach p")
+    #expect(agent.writes.map(\.target) == [path])
+  }
+
   @Test func `a name is never cut down to the prefix of another node`() {
     let agent = agent(nodeNamed: "ash")
     #expect(agent.run("node drain -enable -yes cedar") == 1 && agent.writes.isEmpty)

@@ -9,6 +9,8 @@ final class ScriptedAgent {
   var answers: [String: JSONValue]
   /// Paths that the token may not read.
   var refused: Set<String> = []
+  /// Whether every filter is a syntax error, as some are to an older Nomad.
+  var refusesFilters = false
   /// What a WebSocket sends before it is closed.
   var messages: [String] = []
   /// The requests that change something, with their bodies.
@@ -47,6 +49,7 @@ final class ScriptedAgent {
     let target = (request.target.replacing("+", with: " ").removingPercentEncoding ?? "")
       .replacing(#/[?&]namespace=default/#, with: "")
     if refused.contains(String(target.prefix { $0 != "?" })) { return response(403, "Permission denied") }
+    if refusesFilters, target.contains("filter=") { return response(400, "failed to read filter expression") }
     if request.method != "GET", !target.hasSuffix("/plan") {
       writes.append((target, (try? JSONValue(parsing: request.body ?? [])) ?? .null))
     }

@@ -13,6 +13,15 @@ struct JobLookup {
       }
     }
 
+    /// The same test as `filter`, for a job's stub.
+    func includes(_ job: JobView) -> Bool {
+      switch self {
+      case .any: true
+      case .parameterized: job.parentID.isEmpty && job.parameterizedJob.json.bool == true
+      case .periodic: job.periodic.bool == true
+      }
+    }
+
     var adjective: String {
       switch self {
       case .any: ""
@@ -36,8 +45,7 @@ struct JobLookup {
   /// Prints an error and returns `nil` unless exactly one matches.
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation, _ kind: Kind = .any) -> Match? {
     do throws(ClientError) {
-      let jobs = try client.list(
-        "/v1/jobs", [("prefix", argument), ("per_page", "20")] + kind.filter, of: JobView.self)
+      let jobs = try candidates(argument, client, kind)
       // Several namespaces may have a job with exactly this ID.
       let exact = jobs.filter { $0.id == argument }
       guard let first = exact.first ?? jobs.first else {
@@ -55,6 +63,16 @@ struct JobLookup {
     } catch {
       call.console.error("Error querying job prefix \"\(argument)\": \(error.text)")
       return nil
+    }
+  }
+
+  private static func candidates(_ prefix: String, _ client: APIClient, _ kind: Kind) throws(ClientError) -> [JobView] {
+    do throws(ClientError) {
+      return try client.list("/v1/jobs", [("prefix", prefix), ("per_page", "20")] + kind.filter, of: JobView.self)
+    } catch {
+      // The filters of Nomad 1.9.7 lack `is not nil`.
+      guard error.status == 400, kind != .any else { throw error }
+      return try client.list("/v1/jobs", [("prefix", prefix)], of: JobView.self).filter { kind.includes($0) }
     }
   }
 }
