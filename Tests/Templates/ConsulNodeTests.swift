@@ -22,6 +22,10 @@ import Testing
     #expect(try Template(text).render(inputs).result.get() == "n passing blue 2 2")
   }
 
+  @Test func `an empty filter is an error, not an empty list of instances`() {
+    #expect(throws: TemplateError.self) { try render(#"{{service "db" ""}}"#, answer: .some(.array([]))) }
+  }
+
   @Test func `an unknown node is a struct without a node`() throws {
     let text = #"{{with node "absent"}}in {{.Node}} {{len .Services}}{{if .Node}} known{{end}}{{end}}"#
     #expect(try render(text, answer: .some(.null)) == "in <nil> 0")

@@ -94,7 +94,9 @@ extension TemplateFunction {
   {
     let parts = given.joined(separator: "|").split(separator: "|", maxSplits: 1, omittingEmptySubsequences: false)
     let filter = (parts.dropFirst().first ?? "passing").split(separator: ",").map { String($0).trimmed() }
-    guard filter.allSatisfy({ $0 == "any" || states.contains($0) }) else { throw TemplateError("invalid filter") }
+    guard !filter.isEmpty, filter.allSatisfy({ $0 == "any" || states.contains($0) }) else {
+      throw TemplateError("invalid filter")
+    }
     let wanted = filter.contains("any") ? states : filter
     var name = try ConsulName(String(parts[0]))
     guard !name.text.isEmpty else { return .list([]) }
