@@ -41,6 +41,19 @@ import Testing
     #expect(count == 60 ? failure.isEmpty : failure.contains("the headers exceed 65536 bytes"))
   }
 
+  @Test(arguments: ["HTTPS", "htps"]) func `a check never falls back to plain HTTP`(scheme: String) throws {
+    let check: Tree = ["Name": "up", "Type": "http", "Protocol": .text(scheme), "Interval": .seconds(2)]
+    let service: Tree = ["Name": "web", "Provider": "nomad", "PortLabel": "80", "Checks": [check]]
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Services", [service])])]))
+    player.report("main", .started)
+    let services = player.machine.services
+    if scheme == "HTTPS" {
+      #expect(services.offered.first?.checks.first?.request.usesTLS == true)
+    } else {
+      #expect(services.failure?.text.hasSuffix("the protocol must be http or https") == true)
+    }
+  }
+
   @Test func `a task's service sees its template variables, but a group's service does not`() throws {
     let services: Tree = [["Name": "web", "Provider": "nomad", "Tags": ["${WORD}", "${NOMAD_META_owner}"]]]
     let templates: Tree = [["DestPath": "e", "EmbeddedTmpl": "WORD=w", "Envvars": true]]

@@ -51,7 +51,11 @@ struct ServiceCheck: Hashable, Sendable {
     request = CheckRequest(
       kind: kind, host: host.isEmpty || host == "localhost" ? "127.0.0.1" : host, port: port,
       timeout: max(block.timeout.bounded, .seconds(1)))
-    request.usesTLS = kind == .grpc ? block.grpcUsesTLS : kind == .http && text(block.scheme) == "https"
+    let scheme = text(block.scheme).lowercased()
+    guard kind != .http || ["", "http", "https"].contains(scheme) else {
+      throw TaskFailure(.validation, "check \(name.quoted): the protocol must be http or https")
+    }
+    request.usesTLS = kind == .grpc ? block.grpcUsesTLS : kind == .http && scheme == "https"
     request.verifiesCertificate = !block.skipsVerification
     request.serverName = text(block.serverName)
     request.body = block.body
