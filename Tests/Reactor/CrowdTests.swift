@@ -27,6 +27,30 @@ import Testing
     }
   }
 
+  @Test func `expensive bytes on many streams delay neither another address nor the end of the turn`() throws {
+    try Station.with { station in
+      let address = try station.listen()
+      station.network.dialFrom = [Self.address(2)]
+      let greedy = (0..<20).compactMap { _ in station.makeStream(to: address) }
+      station.network.dialFrom = [Self.address(3)]
+      let honest = try #require(station.makeStream(to: address))
+      var reads: [(stream: ConnectionID, turn: Int)] = []
+      station.onReceived = { id in
+        reads.append((id, station.turns))
+        let end = Loop.monotonicNow() + ReadQueue.budget
+        while Loop.monotonicNow() < end {}
+      }
+      for stream in greedy + [honest] {
+        station.outbox.send(stream.client, bytes: [1])
+        station.outbox.close(stream.client)
+      }
+      station.wait("all bytes and ends") { station.endCount == 21 }
+      #expect(reads.count == 21 && station.ends.values.allSatisfy { $0 == .finished })
+      #expect(reads.prefix(10).contains { $0.stream == honest.server })
+      #expect(Set(reads.map(\.turn)).count >= 10)
+    }
+  }
+
   @Test func `preferred hosts are never locked out`() throws {
     try Station.with { station in
       let address = try station.listen()

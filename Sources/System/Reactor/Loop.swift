@@ -23,6 +23,7 @@ import Glibc
   private var cachedNow = Instant.start
   private var cachedWall = WallTime(unixNanoseconds: 0)
   private var isClockStale = true
+  private(set) var turnCount = 0
 
   private var delegateWhileRunning: (any LoopDelegate)?
   /// The check of `run(_:within:until:)`.
@@ -117,6 +118,7 @@ import Glibc
   private func endTurn() {
     delegateWhileRunning?.turnEnded()
     afterTurn?()
+    turnCount += 1
     isClockStale = true
   }
 

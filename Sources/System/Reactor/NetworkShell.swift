@@ -38,6 +38,7 @@ import Glibc
   /// Certificates for the handshakes that begin from now on. Running streams keep theirs.
   public var tls: TLSContext?
 
+  var reads = ReadQueue()
   var handshakes = HandshakeQueue()
   var areHandshakesScheduled = false
   /// Scratch space of all TLS streams; empty between calls.

@@ -1,6 +1,7 @@
 import Base
 import CLibUV
 import CSystem
+import Glibc
 
 /// One TCP stream. Owned by libuv from `open` to the close callback, and by the I/O layer's table while it has an ID.
 @safe final class StreamEndpoint {
@@ -34,6 +35,8 @@ import CSystem
   /// After a full buffer libuv reads again, up to 2 MB in a row. This flag limits an inbound stream to one buffer per
   /// turn, unless its host is preferred.
   private var skipsRead = false
+  /// Whether reading has stopped only because the stream waits in the `ReadQueue`.
+  private var isReadQueued = false
 
   /// The head and the tail of the linked list of blocks that wait to be sent.
   private var first: SendBlock?
@@ -111,14 +114,16 @@ import CSystem
   // MARK: Receiving
 
   func startReading() {
+    isReadQueued = false
     unsafe uv_read_start(
       asStream,
       { handle, _, buffer in
         // Callbacks run one at a time, so all streams share one slab.
         let endpoint = unsafe StreamEndpoint.of(UnsafeMutablePointer<uv_stream_t>(OpaquePointer(handle!)))
+        let mayRead = !endpoint.skipsRead && endpoint.shell.admitsRead(of: endpoint)
         unsafe buffer!.pointee = uv_buf_init(
           endpoint.shell.slab.base.assumingMemoryBound(to: CChar.self),
-          endpoint.skipsRead ? 0 : UInt32(ReceiveSlab.streamReadBytes))
+          mayRead ? UInt32(ReceiveSlab.streamReadBytes) : 0)
       },
       { handle, count, buffer in
         let endpoint = unsafe StreamEndpoint.of(handle!)
@@ -127,6 +132,10 @@ import CSystem
         } else if endpoint.skipsRead {
           // We offered an empty buffer, so libuv reported `UV_ENOBUFS` and stopped reading for this turn.
           endpoint.skipsRead = false
+        } else if count == Int(UV_ENOBUFS.rawValue) {
+          endpoint.stopReading()
+          endpoint.isReadQueued = true
+          endpoint.shell.queueRead(of: endpoint)
         } else if count < 0 {
           endpoint.readingEnded(Int32(truncatingIfNeeded: count))
         }
@@ -144,10 +153,29 @@ import CSystem
     shell.loop.delegate?.received(id, unsafe bytes.bytes)
   }
 
-  func stopReading() { unsafe uv_read_stop(asStream) }
+  func stopReading() {
+    isReadQueued = false
+    unsafe uv_read_stop(asStream)
+  }
+
+  /// Reads one buffer of a stream that has waited in the `ReadQueue`, and leaves further ones to libuv again.
+  func performQueuedRead() {
+    var descriptor: uv_os_fd_t = -1
+    guard isReadQueued, unsafe uv_fileno(asHandle(handle), &descriptor) == 0 else { return }
+    startReading()
+    let count = unsafe read(descriptor, shell.slab.base, ReceiveSlab.streamReadBytes)
+    let failure = errno
+    if count > 0 {
+      unsafe received(UnsafeRawBufferPointer(start: shell.slab.base, count: count))
+    } else if count == 0 {
+      readingEnded(UV_EOF.rawValue)
+    } else if failure != EAGAIN, failure != EINTR {
+      readingEnded(-failure)
+    }
+  }
 
   private func readingEnded(_ code: Int32) {
-    unsafe uv_read_stop(asStream)
+    stopReading()
     isPeerFinished = code == UV_EOF.rawValue
     switch state {
     case .open:
@@ -168,7 +196,7 @@ import CSystem
     guard case .open = state, pause != isPaused else { return }
     isPaused = pause
     if pausesWhenCongested, wasCongested { return }
-    if pause { unsafe uv_read_stop(asStream) } else { startReading() }
+    if pause { stopReading() } else { startReading() }
   }
 
   // MARK: Ending
@@ -180,7 +208,7 @@ import CSystem
     case .connecting, .open: break
     case .ending, .draining, .lingering, .closed: return
     }
-    unsafe uv_read_stop(asStream)
+    stopReading()
     state = .ending(end)
     shell.loop.postpone { [self] in
       guard case .ending(let end) = state else { return }
@@ -303,7 +331,7 @@ import CSystem
     }
     if !wasCongested, heldBytes > NetworkShell.congestedBytes {
       wasCongested = true
-      if pausesWhenCongested, case .open = state { unsafe uv_read_stop(asStream) }
+      if pausesWhenCongested, case .open = state { stopReading() }
     }
     shell.enforceQueueLimit()
     if first != nil, !isWriting { submit() }
