@@ -258,6 +258,7 @@ struct JobAdmitter: Sendable {
       regularExpressionError: { patternErrors[$0] })
     var validationResult = admission.validationResult(on: job, in: validationContext)
     validationResult.warnings += warnings + NamedVolumes.warnings(for: job)
+    validationResult.warnings += SharedVolumes.warnings(for: job)
     validationResult.warnings += DiscoveryWarnings.warnings(for: job, in: state)
     var errors = validationResult.errors + PublicPorts.refusals(of: job)
     // The default identity is accepted by the API whatever its audience, and is recognised by this suffix of its `sub`

@@ -1,0 +1,34 @@
+import Base
+import Workload
+
+/// Warns if several instances of a service can write to one host volume. The default access mode allows that, and a
+/// database's lock file does not keep out a second container, in which the process has the same PID.
+enum SharedVolumes {
+  private static let warningsMax = 8
+
+  /// One sentence for each such group.
+  static func warnings(for job: JobDefinition) -> [String] {
+    guard job.typeName == "service" else { return [] }
+    var lines: [String] = []
+    for group in job.groups where lines.count < warningsMax {
+      let count = group[exact: \.count]
+      let canaries = group.update?[exact: \.canary] ?? 0
+      guard count > 1 || canaries > 0, let volume = group.volumes.values.first(where: isUnguarded) else { continue }
+      let hasStaticPort = group.networks.contains { !$0.reservedPorts.isEmpty }
+      let constraints = job.constraints + group.constraints
+      let hasDistinctHosts = constraints.contains { $0.operand == "distinct_hosts" && $0.right != "false" }
+      if hasStaticPort || hasDistinctHosts { continue }
+      let writers = count > 1 ? "several instances" : "a canary and the old instance"
+      lines.append(
+        "in group \(group.name.quoted), \(writers) can write to the volume \(volume.source.quoted) at once, which "
+          + "corrupts a database; run one instance without canaries, or use per_alloc, or declare the sharing with "
+          + "the access_mode single-node-multi-writer")
+    }
+    return lines
+  }
+
+  private static func isUnguarded(_ volume: VolumeRequest) -> Bool {
+    guard volume.type == "host", !volume.isReadOnly, !volume.isPerAllocation else { return false }
+    return ["", "single-node-writer"].contains(volume.accessMode)
+  }
+}
