@@ -128,6 +128,64 @@ import Testing
     #expect(body.integer("JobModifyIndex") == 7 && !agent.errors.contains("promote"))
   }
 
+  /// Makes `db` the only job, with these further members.
+  private func store(job members: String) throws {
+    let stubs = try json(#"[{"ID": "db"}]"#)
+    agent.answers["/v1/jobs?per_page=20&prefix=db"] = stubs
+    agent.answers["/v1/jobs?filter=Periodic is not nil&per_page=20&prefix=db"] = stubs
+    agent.answers["/v1/job/db"] = try json(#"{"ID": "db", \#(members)}"#)
+  }
+
+  @Test(arguments: [false, true])
+  func `scaling asks before a volume gets a second writer`(isReadOnly: Bool) throws {
+    let volumes = #""Volumes": {"v": {"Source": "pgdata", "ReadOnly": \#(isReadOnly)}}"#
+    try store(job: #""TaskGroups": [{"Name": "main", "Count": 1, \#(volumes)}]"#)
+    agent.answers["/v1/job/db/scale"] = ["TaskGroups": ["main": ["Desired": 1]]]
+    agent.run("job scale -detach db 2", typed: "n")
+    #expect(agent.errors.contains("all write to the volume pgdata") != isReadOnly)
+    #expect(agent.writes.isEmpty != isReadOnly)
+    #expect(agent.run("job scale -detach -yes db 2", typed: "n") == 0 && agent.writes.count == 1)
+  }
+
+  @Test(arguments: ["running", "dead"])
+  func `stopping and forcing a periodic job name the runs that go on`(status: String) throws {
+    try store(job: #""Periodic": {"ProhibitOverlap": true}"#)
+    let runs = try json(#"[{"ID": "db/periodic-1", "ParentID": "db", "Status": "\#(status)"}]"#)
+    agent.answers["/v1/jobs?prefix=db/"] = runs
+    let isLive = status == "running"
+    #expect(agent.run("job stop db") == 0)
+    #expect(agent.errors.contains("db/periodic-1") == isLive)
+    agent.run("job periodic force db", typed: "n")
+    #expect(agent.errors.contains("beside db/periodic-1") == isLive)
+    #expect(agent.writes.isEmpty == isLive)
+  }
+
+  @Test(arguments: ["job-deregister", "job-register"])
+  func `a cancelled deployment is a failure, except of a stop`(trigger: String) throws {
+    try store(job: #""Type": "service""#)
+    agent.answers["/v1/job/db/evaluate"] = ["EvalID": "e"]
+    agent.answers["/v1/evaluation/e?related=true"] = try json(
+      #"{"ID": "e", "Status": "complete", "DeploymentID": "d", "TriggeredBy": "\#(trigger)"}"#)
+    agent.answers["/v1/deployment/d?stale="] = ["ID": "d", "Status": "cancelled"]
+    #expect(agent.run("job eval db") == (trigger == "job-deregister" ? 0 : 1))
+  }
+
+  @Test(arguments: [false, true])
+  func `only an enabled schedule has a next launch`(isEnabled: Bool) {
+    let file = "job \"db\" {\n periodic {\n crons = [\"@daily\"]\n enabled = \(isEnabled)\n }\n}\n"
+    #expect(agent.run("job run -", input: file) == 0)
+    #expect(agent.output.contains("next launch") == isEnabled)
+  }
+
+  @Test(arguments: ["-force", "-check-index=7"])
+  func `overwriting a variable asks before it deletes items`(option: String) {
+    agent.answers["/v1/var/shop"] = ["Items": ["password": "horse"]]
+    #expect(agent.run("var put \(option) shop smtp=x", typed: "n") == 1 && agent.writes.isEmpty)
+    #expect(agent.errors.contains("deletes password") && !agent.errors.contains("horse"))
+    #expect(agent.run("var put \(option) shop password=x", typed: "n") == 0 && agent.errors.isEmpty)
+    #expect(agent.run("var put \(option) shop smtp=x") == 0 && agent.writes.count == 1)
+  }
+
   @Test func `a file that undoes a scaling says so`() {
     let file = "job \"web\" {\n group \"app\" {\n count = 3\n task \"t\" {}\n }\n}\n"
     agent.answers["/v1/job/web/scale"] = ["TaskGroups": ["app": ["Desired": 4, "Events": [["Count": 4]]]]]

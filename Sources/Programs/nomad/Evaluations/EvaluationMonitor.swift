@@ -138,6 +138,8 @@ struct EvaluationMonitor {
     printTitle("Monitoring deployment \"\(id(deployment))\"")
     switch DeploymentMonitor(client, call).follow(deployment) {
     case .successful: return .ended(0)
+    // Stopping a job cancels its deployment, which is no failure of the stop.
+    case .unsuccessful where evaluation.triggeredBy == "job-deregister": return .ended(0)
     case .unsuccessful: return .ended(failed.isEmpty ? 1 : 2)
     case .failed: return .ended(1)
     }

@@ -7,6 +7,7 @@ enum JobChangeCommands {
   static var all: [Subcommand] {
     let detach = JobCommands.detach
     let verbose = JobCommands.verbose
+    let yes = Option(.yes, help: "Do not ask for confirmation.")
     return [
       Subcommand(
         words: ["job", "revert"], synopsis: "Revert to a prior version of the job",
@@ -20,7 +21,7 @@ enum JobChangeCommands {
         usage: "[options] <job> [<group>] <count>", help: "Changes the count of a task group.",
         options: [
           Option(.checkIndex, .integer(), "<index>", "Scale only if the job's modify index matches."), detach,
-          Option(.policyOverride, help: ""), verbose,
+          Option(.policyOverride, help: ""), verbose, yes,
         ], run: scale),
       Subcommand(
         words: ["job", "dispatch"], synopsis: "Dispatch an instance of a parameterized job",
@@ -34,7 +35,7 @@ enum JobChangeCommands {
         ], run: dispatch),
       Subcommand(
         words: ["job", "periodic", "force"], synopsis: "Force the launch of a periodic job",
-        usage: "[options] <job id>", help: "Launches a periodic job now.", options: [detach, verbose], run: force),
+        usage: "[options] <job id>", help: "Launches a periodic job now.", options: [detach, verbose, yes], run: force),
       Subcommand(
         words: ["job", "eval"], synopsis: "Force an evaluation for the job", usage: "[options] <job>",
         help: "Creates a new evaluation for a job.",
@@ -140,6 +141,10 @@ enum JobChangeCommands {
         guard groups.count == 1 else { return call.fail("Group name required") }
         group = groups[0]
       }
+      let isConfirmed = ImpactWarnings(match.client, call).confirm { check throws(ClientError) in
+        try check.warningsForScaling(match.path, group: group, to: count)
+      }
+      guard isConfirmed else { return 1 }
       let target: RequestBody<ScaleTargetField> = [.group: .string(group), .job: .string(match.id)]
       let body: RequestBody<ScaleField> = [
         .count: .integer(count), .target: target.json,
@@ -204,6 +209,10 @@ enum JobChangeCommands {
     guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job id>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call, .periodic)
     else { return 1 }
+    let isConfirmed = ImpactWarnings(match.client, call).confirm { check throws(ClientError) in
+      try check.warningsForForcing(match.path)
+    }
+    guard isConfirmed else { return 1 }
     return call.attempt("Error forcing periodic job \"\(match.id)\"") {
       let answer = try match.client.json(match.client.put(match.path + "/periodic/force")).as(WriteReplyView.self)
       if call.flags.bool(.detach) { call.console.print("Force periodic successful") }

@@ -102,7 +102,8 @@ enum JobStopCommand {
   private static func stop(_ argument: String, _ client: APIClient, _ call: Invocation) -> Int32 {
     guard let match = JobLookup.find(argument, client, call) else { return 1 }
     return call.attempt("Error deregistering job") {
-      _ = try match.client.get(match.path)
+      let job = try match.client.get(match.path, as: JobView.self)
+      ImpactWarnings(match.client, call).warn { check throws(ClientError) in try check.warningsForStopping(job) }
       if match.id != argument, !call.flags.bool(.yes) {
         call.console.print("Are you sure you want to stop job \"\(match.id)\"? [y/N] ", terminator: "")
         guard let answer = call.console.input() else { return call.fail("Failed to parse answer: EOF") }

@@ -111,7 +111,7 @@ enum LaunchTime {
   static func next(_ periodic: JSONValue, at now: Int64) -> String? {
     // A parsed job file omits default values, so fill them in first.
     let job = try? Admission().canonicalize(["Periodic": periodic])
-    guard let stored = job?.periodic,
+    guard let stored = job?.periodic, stored.isEnabled,
       let launch = PeriodicSchedule(stored, zones: timeZones)?.next(after: WallTime(unixNanoseconds: now))
     else { return nil }
     let (nanoseconds, overflow) = launch.unixSeconds.multipliedReportingOverflow(by: 1_000_000_000)

@@ -225,6 +225,54 @@ struct ImpactWarnings {
     return name.isEmpty ? "node \(id.prefix(8))" : name
   }
 
+  /// Warns if a group that writes to a volume gets a second instance.
+  func warningsForScaling(_ path: String, group name: String, to count: Int64) throws(ClientError) -> [String] {
+    // Ignore failures: a token that may only scale should not get a hint on every call.
+    guard count > 1, let job = try? client.get(path, as: JobView.self),
+      let group = job.taskGroups.first(where: { $0.name == name }), (group.count ?? 0) <= 1
+    else { return [] }
+    let written = group.volumes.map(\.value).filter { !$0.readOnly && !$0.perAlloc }
+    return written.filter { ["", "single-node-writer"].contains($0.accessMode) }.map { volume in
+      "Instances of group \(name) on one node all write to the volume \(volume.source), which corrupts a database."
+    }
+  }
+
+  // MARK: Runs
+
+  /// Warns that stopping a periodic or parameterized job leaves its children running.
+  func warningsForStopping(_ job: JobView) throws(ClientError) -> [String] {
+    guard !job.periodic.isNull || job.isParameterized else { return [] }
+    let runs = try liveRuns(of: job)
+    return runs.isEmpty ? [] : ["Runs that have begun go on until you stop them too: \(Self.joinNames(runs, "and"))."]
+  }
+
+  /// Warns that a forced launch ignores `prohibit_overlap`.
+  func warningsForForcing(_ path: String) throws(ClientError) -> [String] {
+    let job = try client.get(path, as: JobView.self)
+    guard job.prohibitsOverlap else { return [] }
+    let runs = try liveRuns(of: job)
+    return runs.isEmpty ? [] : ["In spite of prohibit_overlap, this run begins beside \(Self.joinNames(runs, "and"))."]
+  }
+
+  private func liveRuns(of job: JobView) throws(ClientError) -> [String] {
+    let runs = try client.list("/v1/jobs", [("prefix", job.id + "/")], of: JobView.self)
+    return runs.filter { $0.parentID == job.id && $0.status != "dead" }.map { $0.id }
+  }
+
+  // MARK: Variables
+
+  /// Warns of the items that are lost when the variable at the API path `path` is replaced by one with `keys`.
+  func warningsForReplacing(_ path: String, keys: Set<String>) throws(ClientError) -> [String] {
+    // Ignore failures: the variable may be new, and a token may be allowed only to write it.
+    guard let stored = try? client.get(path, as: VariableView.self) else { return [] }
+    let lost = stored.items.map { $0.name }.filter { !keys.contains($0) }
+    guard !lost.isEmpty else { return [] }
+    return [
+      "This replaces the whole variable, and deletes \(Self.joinNames(lost, "and")) from it. To change single items, "
+        + "run 'nomad var get PATH | nomad var put - KEY=VALUE'."
+    ]
+  }
+
   // MARK: Versions
 
   /// Warns of the effects of reverting the job at the API path `path`, unless the servers will refuse the version.

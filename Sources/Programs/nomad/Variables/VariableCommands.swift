@@ -23,12 +23,12 @@ enum VariableCommands {
       Subcommand(
         words: ["var", "put"], synopsis: "Create or update a variable",
         usage: "[options] <path> <key>=<value>... | @<file> | -",
-        help: "Writes a variable. A value of the form @<file> is read from that file.",
+        help: "Writes a variable, replacing all its items. A value of the form @<file> is read from that file.",
         options: [
           Option(.in, .string, "<format>", "Format of the file: hcl or json."), index,
           Option(.force, help: "Overwrite the variable regardless of its modify index."),
           Option(.out, .string, "<format>", "json, table, hcl, none or go-template."), template,
-          JobCommands.verbose,
+          JobCommands.verbose, Option(.yes, help: "Do not ask before deleting items."),
         ], run: put),
       Subcommand(
         words: ["var", "purge"], synopsis: "Purge a variable", usage: "[options] <path>",
@@ -215,6 +215,13 @@ enum VariableCommands {
     }
     guard var client = call.client() else { return 1 }
     if !variable.namespace.isEmpty, !call.flags.isGiven(.namespace) { client.namespace = variable.namespace }
+    // A file states the whole variable, whereas items in arguments are easily taken for additions.
+    if !variable.isFromFile, call.flags.bool(.force) || variable.index > 0 {
+      let isConfirmed = ImpactWarnings(client, call).confirm { check throws(ClientError) in
+        try check.warningsForReplacing(path(variable.path), keys: variable.keys)
+      }
+      guard isConfirmed else { return 1 }
+    }
     return call.attempt("Error creating variable") {
       let query = call.flags.bool(.force) ? [] : [("cas", "\(variable.index)")]
       let body = variable.body.bytes
@@ -264,8 +271,11 @@ private struct VariableInput {
   var namespace = ""
   var index: Int64 = 0
   private var items = JSONObject()
+  private(set) var isFromFile = false
 
   init() {}
+
+  var keys: Set<String> { Set(items.members.map { $0.name }) }
 
   var body: RequestBody<VariableField> {
     [.path: .string(path), .modifyIndex: .integer(index), .items: .object(items)]
@@ -286,6 +296,7 @@ private struct VariableInput {
     } else {
       value = try SpecificationFile.read(bytes, name: name)
     }
+    isFromFile = true
     if path.isEmpty { path = value["Path"]?.string ?? value.text("path") }
     namespace = value["Namespace"]?.string ?? value.text("namespace")
     index = value["ModifyIndex"]?.integer ?? value.integer("modify_index")

@@ -32,6 +32,7 @@ struct JobView: IndexedView {
 
   /// False for a dispatched job, although such a job keeps the `parameterized` block of its parent.
   var isParameterized: Bool { !parameterizedJob.isNull && !dispatched }
+  var prohibitsOverlap: Bool { periodic.flag("ProhibitOverlap") }
 }
 
 struct VersionTagView: APIView {
@@ -163,6 +164,7 @@ struct VolumeRequestView: APIView {
   var type: String { json.text("Type") }
   var source: String { json.text("Source") }
   var readOnly: Bool { json.flag("ReadOnly") }
+  var accessMode: String { json.text("AccessMode") }
   var perAlloc: Bool { json.flag("PerAlloc") }
   var sticky: Bool { json.flag("Sticky") }
 }
