@@ -1,7 +1,7 @@
 """Steps that can cost a service or its data say so first, in the page's dialogs and in the command alike."""
 import pathlib
 
-from harness import expect, expect_in, wait
+from harness import expect, expect_in, sandbox, wait
 
 from . import looks
 from .cluster import CHECKED, HTTPD, NODE, SERVER, agent, job_file, run, running
@@ -159,6 +159,56 @@ def secrets(browser, cluster, folder):
            {"password": "correct horse", "HOST": "a#b", "KEY": "x\ny # z", "EMPTY": "", "RAW": "a\\n"})
 
 
+def second_writer(browser, cluster, folder):
+    """Scaling warns before a volume gets a second writer"""
+    browser.go("jobs/db@default")
+    browser.click("Scale")
+    browser.sees("The group now has 1 instance", scope="dialog")
+    browser.has("dialog .notice", 0)
+    browser.fill("Instances", "2")
+    browser.sees("all write to the volume pgdata", scope="dialog")
+    browser.click("Cancel")
+
+
+def schedules(browser, cluster, folder):
+    """Stop and Run now name the runs that go on, and a disabled schedule promises no run"""
+    top = 'type = "batch"\nperiodic {\n crons = ["@yearly"]\n prohibit_overlap = true\n enabled = %s\n}'
+    run(cluster.ash, job_file("dump", memory=32, top=top % "true"))
+    browser.go("jobs/dump@default")
+    browser.sees("Scheduled", scope=".heading")
+    browser.click("Run now")
+    browser.has("dialog .loading, dialog .notice", 0)
+    browser.confirm("nomad job periodic force dump")
+    child = cluster.ash.ask("jobs?prefix=dump/")[0]["ID"]
+    for label, sentence in (("Run now", "this run begins beside"), ("Stop", "go on until you stop them too:")):
+        browser.click(label)
+        browser.sees(f"{sentence} {child}", scope="dialog")
+        browser.click("Cancel")
+    nomad(cluster, f"job stop -detach {child}")
+    run(cluster.ash, job_file("dump", memory=32, top=top % "false"))
+    browser.sees("Not scheduled", "Its schedule is disabled", scope=".heading")
+
+
+def editing(browser, cluster, folder):
+    """The editor has the variables of the current version, however they were given, and marks an overtaken draft"""
+    text = 'variable "a" { type = string }\nvariable "b" { type = list(string) }\n'
+    text += job_file("tagged", count=0, top="meta {\n a = var.a\n b = var.b[0]\n}")
+    file = pathlib.Path(sandbox.HOME, "tagged.vars")
+    file.write_text('a = <<EOT\n{ b = 1\nEOT\n# (\nb = [\n  "]",\n]\n')
+    for options in ("", "-var a=[::]:80", '-var a=${HOME}%{x} -var b=["c"]'):
+        browser.go("jobs")
+        browser.sees("Jobs", scope="h1")
+        nomad(cluster, f"job run -detach -var-file {file} {options} -", text)
+        browser.go("jobs/tagged@default/edit")
+        browser.click("Plan")
+        browser.sees("Nothing differs")
+    browser.fill("One on each line, as in a -var-file", 'a = "mine"\nb = ["c"]')
+    nomad(cluster, f"job run -detach -var-file {file} -var a=theirs -", text)
+    browser.sees("You began this draft at v2")
+    browser.click("Plan")
+    browser.sees("theirs → mine")
+
+
 def search(browser, cluster, folder):
     """The search finds volumes and images, and a job's page leads to what it uses"""
     task = {"Name": "t", "Driver": "docker", "Config": {"image": "postgres:15"}}
@@ -210,4 +260,6 @@ def end(browser, cluster, folder):
         each.kill()
 
 
-CHECKS = [names, data, going_back, scaling, secrets, search, life, last_instance, end]
+CHECKS = [
+    names, data, going_back, scaling, secrets, second_writer, schedules, editing, search, life, last_instance, end,
+]

@@ -261,7 +261,8 @@ function buttons(job) {
 const running = ({Running, Wanted}) => `${number(Math.min(Running, Wanted))} of ${number(Wanted)} running` +
   (Running > Wanted ? `, and ${number(Running - Wanted)} extra` : '');
 
-function timetable({Specs, Spec, TimeZone}) {
+function timetable({Specs, Spec, TimeZone, Enabled}) {
+  if (!Enabled) return 'Its schedule is disabled';
   const crons = Specs?.length ? Specs : [Spec];
   return h('span', {title: crons.join(', ')}, `Runs ${listed(crons.map(cron => schedule(cron, TimeZone)))}`);
 }
@@ -276,7 +277,7 @@ function top(job) {
       job.Name !== job.ID && job.Name, capital(job.Type), job.Namespace !== 'default' && `Namespace ${job.Namespace}`,
       [`v${job.Version}, `, when(job.SubmitTime)],
       !isParent(job) && own?.Wanted > 0 && running(own),
-      job.Periodic && timetable(job.Periodic),
+      job.Periodic && !job.Stop && timetable(job.Periodic),
       own?.NextAt > 0 && ['Next run ', when(own.NextAt)],
     ],
   });

@@ -2,6 +2,7 @@
 import {call, load, post, within} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {capital, number} from '../core/format.js';
+import {jobRow} from '../core/live.js';
 import {go, jobLink, link, parameter, path, qualified, withQuery} from '../core/router.js';
 import {capability, has, obstacle} from '../core/session.js';
 import {change, keep, redraw, toast} from '../core/store.js';
@@ -203,6 +204,35 @@ export function run() {
   return [heading({title: 'Run a job', trail: [['Jobs', link('jobs')]]}), form('', draft)];
 }
 
+/** Matches the strings, heredocs and comments of HCL, and the brackets and line ends outside them. */
+const STRUCTURE = /"(?:[^"\\\n]|\\.)*"|<<-?(\w+)\r?\n[^]*?^[ \t]*\1$|(?:#|\/\/).*|\/\*[^]*?\*\/|[[\]{}()\n]/gm;
+
+/** Splits HCL into its top-level arguments, blocks and other lines. */
+function statements(text) {
+  const found = [];
+  let depth = 0, start = 0;
+  for (const {0: token, index} of text.matchAll(STRUCTURE)) {
+    depth += '[{('.includes(token) - ']})'.includes(token);
+    if (token !== '\n' || depth) continue;
+    found.push(text.slice(start, index));
+    start = index + 1;
+  }
+  return [...found, text.slice(start)];
+}
+
+/** Turns a submission's -var-file and -var options into one file, in which each name keeps only its last value. */
+function variablesOf({Source, Variables, VariableFlags}) {
+  // A -var is literal text unless the variable's type or default says otherwise.
+  const textual = statements(Source).filter(each => !/\b(type|default)\s*=\s*(?!string\b|["<\s])/.test(each))
+    .map(each => each.match(/^\s*variable\s+"?([\w-]+)/)?.[1]);
+  const quoted = value => JSON.stringify(value).replace(/([$%])\{/g, '$1$1{');
+  const flags = Object.entries(VariableFlags ?? {})
+    .map(([name, value]) => `${name} = ${/^[[{]/.test(value) && !textual.includes(name) ? value : quoted(value)}`);
+  const all = [...statements(Variables ?? ''), ...flags];
+  const names = all.map(each => each.match(/^\s*([\w-]+)\s*=/)?.[1]);
+  return all.filter((_, index) => !names[index] || names.lastIndexOf(names[index]) === index).join('\n').trimStart();
+}
+
 /**
  * Makes a draft from a job's stored source. Scaling creates a version without source, so earlier ones are tried too.
  */
@@ -212,25 +242,26 @@ async function stored(named) {
   for (let version = job.Version; version >= Math.max(0, job.Version - 5); version--) {
     const source = await submission(job, version);
     if (!source?.Source) continue;
-    const flags = Object.entries(source.VariableFlags ?? {})
-      .map(([name, value]) => `${name} = ${/^[[{]/.test(value) ? value : JSON.stringify(value)}`);
-    const variables = [source.Variables, ...flags].filter(Boolean).join('\n');
     const remark = version < job.Version &&
       `This is the file of v${version}. The job has changed since; the plan shows what would be undone.`;
-    return blank({...common, text: source.Source, original: source.Source, variables, remark});
+    return blank({...common, text: source.Source, variables: variablesOf(source), remark});
   }
   const text = JSON.stringify({Job: {...job, Stop: false}}, null, 2);
-  return blank({...common, text, original: text});
+  return blank({...common, text});
 }
 
 export function edit(name) {
   const job = qualified(name), key = `${job.ID}@${job.Namespace}`;
-  const result = load(`draft of ${key}`, '', () => stored(job)), old = drafts.get(key);
-  // Keep an edited draft, but replace an unedited one when the stored source changes.
-  const isUntouched = old && old.text === old.original && old.original !== result.data?.original;
-  if (result.data && (!old || isUntouched)) drafts.set(key, {...result.data});
+  const result = load(`draft of ${key}`, jobRow(job)?.Version, () => stored(job)), old = drafts.get(key);
+  // Keep an edited draft, but replace an unedited one when the job changes.
+  const isEdited = old && (old.text !== old.original.text || old.variables !== old.original.variables);
+  const isStale = old?.job.JobModifyIndex !== result.data?.job.JobModifyIndex;
+  if (result.data && isStale && !isEdited) drafts.set(key, {...result.data, original: result.data});
+  const overtaken = isStale && isEdited && `You began this draft at v${old.job.Version}, and the job has changed ` +
+    'since. The plan shows what would be undone. Reload the page to start again.';
   return [
     heading({title: `Edit ${job.ID}`, trail: [['Jobs', link('jobs')], [job.ID, jobLink(job)]]}),
-    loaded(result, found => form(key, drafts.get(key), scalingRemark(found.job) || drafts.get(key).remark)),
+    loaded(result, found =>
+      form(key, drafts.get(key), overtaken || scalingRemark(found.job) || drafts.get(key).remark)),
   ];
 }

@@ -5,7 +5,8 @@ import {h} from '../core/dom.js';
 import {capital, commandLine, instanceName, listed, plural, short, toBase64} from '../core/format.js';
 import {go, jobLink, link, path} from '../core/router.js';
 import {NODE_WRITE, capability, has} from '../core/session.js';
-import {hasCanaries, ofDraining, ofRestarting, ofRestartingInPlace, ofReverting, versionsOf} from './consequences.js';
+import {hasCanaries, ofDraining, ofForcing, ofRestarting, ofRestartingInPlace, ofReverting, ofScaling, ofStopping,
+  versionsOf} from './consequences.js';
 import {restartInTurn} from './restart.js';
 import {checkbox, field} from './widgets.js';
 
@@ -25,10 +26,13 @@ export const toReadLogs = job => capability(job, 'read-logs', 'read-fs');
 export const submission = (job, version) =>
   call(jobPath(job, '/submission', {version})).catch(error => error.status === 404 ? null : Promise.reject(error));
 
+const KEPT = 'A stopped job can be started again until the servers delete it, by default within four hours.';
+
 export const stopJob = job => ({
   label: 'Stop', title: `Stop ${job.ID}`, done: `${job.ID} is stopping.`, tone: 'danger',
   needs: submit(job, 'deregister-job'),
-  effect: () => 'All its instances are stopped. The job and its versions are kept, and it can be started again.',
+  effect: () => `All its instances are stopped. ${KEPT}`,
+  warnings: () => ofStopping(job),
   command: () => nomad(job, 'job stop', operand(job.ID)),
   run: () => remove(jobPath(job)),
 });
@@ -49,12 +53,14 @@ const forAll = (jobs, action, effect) => {
   };
 };
 
-export const stopJobs = jobs => forAll(jobs, stopJob, 'This stops all instances of');
+export const stopJobs = jobs =>
+  ({...forAll(jobs, stopJob, `${KEPT} This stops all instances of`), warnings: () => ofStopping(...jobs)});
 export const startJobs = jobs => forAll(jobs, startJob, 'These run again as they are stored:');
 
 export const purgeJob = job => ({
   label: 'Purge', title: `Purge ${job.ID}`, done: `${job.ID} is gone.`, tone: 'danger', needs: submit(job, 'purge-job'),
   effect: () => 'The job is forgotten, with all its versions. This cannot be undone.',
+  warnings: () => ofStopping(job),
   command: () => nomad(job, 'job stop', '-purge', operand(job.ID)),
   run: () => remove(jobPath(job, '', {purge: true})).then(() => go(link('jobs'))),
 });
@@ -94,6 +100,7 @@ export const scaleGroup = (job, group) => ({
   needs: submit(job, 'scale-job'), values: {count: group.Count}, asks: true,
   effect: () => `The group now has ${plural(group.Count, 'instance')}. The job's file keeps its own count, which ` +
     'returns when the file is run again.',
+  warnings: ({count}) => ofScaling(group, Number(count)),
   fields: values => field('Instances', values, 'count',
     {type: 'number', min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max, required: true, autofocus: true}),
   command: ({count}) => nomad(job, 'job scale', operand(job.ID), group.Name, count),
@@ -136,6 +143,7 @@ export const runNow = job => ({
   label: 'Run now', title: `Run ${job.ID} now`, done: `A run of ${job.ID} has begun.`,
   needs: capability(job, 'submit-job', 'dispatch-job', 'force-periodic-job'),
   effect: () => 'One run begins now. The schedule stays as it is.',
+  warnings: () => ofForcing(job),
   command: () => nomad(job, 'job periodic force', operand(job.ID)),
   run: () => post(jobPath(job, '/periodic/force')),
 });

@@ -144,6 +144,26 @@ export const ofSaving = variable => foresee([jobsOfVariable(variable, '', 'resta
 export const ofPurging = variable => foresee([jobsOfVariable(variable)], jobs => !jobs.length ? []
   : [`Templates of ${ids(jobs)} read it. Their tasks cannot start without it.`]);
 
+export const ofScaling = (group, count) => group.Count > 1 || count <= 1 ? [] : Object.values(group.Volumes ?? {})
+  .filter(each => !each.ReadOnly && !each.PerAlloc && ['', 'single-node-writer'].includes(each.AccessMode ?? ''))
+  .map(({Source}) =>
+    `Instances of group ${group.Name} on one node all write to the volume ${Source}, which corrupts a database.`);
+
+const liveRuns = job => load(within(job, 'jobs',
+  {prefix: `${job.ID}/`, filter: `ParentID == ${literal(job.ID)} and Status != "dead"`, per_page: 50}));
+
+/** `job` is a whole job or a row of the overview. */
+const hasRuns = job => job.Periodic || job.ParameterizedJob || job.IsPeriodic || job.IsParameterized;
+
+export const ofStopping = (...jobs) => foresee(jobs.filter(hasRuns).map(liveRuns), (...lists) =>
+  lists.filter(runs => runs.length).map(runs => `Runs that have begun go on until you stop them too: ${ids(runs)}.`));
+
+export function ofForcing(job) {
+  const reads = [load(within(job, path`job/${job.ID}`), jobStamp(job)), liveRuns(job)];
+  return foresee(reads, ({Periodic}, runs) => !Periodic?.ProhibitOverlap || !runs.length ? []
+    : [`In spite of prohibit_overlap, this run begins beside ${ids(runs)}.`]);
+}
+
 export function ofRestarting(job) {
   const plan = load(within(job, path`job/${job.ID}/rolling-restart`));
   if (plan.error?.status === 501) return ['These servers have no rolling restart. Restart the job in place.'];

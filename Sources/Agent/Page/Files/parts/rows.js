@@ -15,12 +15,14 @@ export const JOB_TONES = {
 };
 
 /** The displayed state of a job or child job in the overview, as `[tone, word]`. */
-export function jobState({ID, Namespace, State, JobID: isRun, Unplaced, Failing, IsPeriodic}) {
+export function jobState({ID, Namespace, State, JobID: isRun, Unplaced, Failing, IsParameterized, NextAt}) {
   const awaits = kind => State === 'deploying' && state.overview.Verdicts.some(each =>
     each.JobID === ID && each.Namespace === Namespace && each.Actions.some(action => action.Kind === kind));
   if (awaits('promote')) return ['busy', 'to promote'];
   if (awaits('resume')) return ['warn', 'paused'];
-  if (State === 'waiting') return ['idle', IsPeriodic ? 'scheduled' : 'on demand'];
+  // An overview with limits may come from Nomad's servers, whose lists do not tell the next launch.
+  const plan = NextAt > 0 || state.overview.Limits ? 'scheduled' : 'not scheduled';
+  if (State === 'waiting') return ['idle', IsParameterized ? 'on demand' : plan];
   const word = State !== 'failing' ? State : isRun ? 'failed' : Unplaced > 0 && !Failing ? 'unplaced' : State;
   return [JOB_TONES[State] ?? 'idle', word];
 }
