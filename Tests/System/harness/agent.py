@@ -142,8 +142,8 @@ class Agent:
         eventually(lambda: self.ask("var/root-key", method="DELETE"))
 
     def converse(self, path, messages, headers=None):
-        """Sends short JSON messages over a plain WebSocket of `alloc exec`. Returns the output, and why it closed."""
-        with contextlib.closing(WebSocket(self.address, path, headers)) as socket:
+        """Sends short JSON messages over a WebSocket of `alloc exec`. Returns the output, and why it closed."""
+        with contextlib.closing(WebSocket(self.address, path, headers, self.context)) as socket:
             socket.send(*messages)
             output = b""
             try:

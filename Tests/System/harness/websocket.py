@@ -1,4 +1,4 @@
-"""The client's end of a plain WebSocket whose messages are JSON."""
+"""The client's end of a WebSocket whose messages are JSON. With an ssl.SSLContext it uses TLS."""
 import json
 import socket
 
@@ -14,12 +14,14 @@ class Closed(Failure):
 
 
 class WebSocket:
-    def __init__(self, address, path, headers=None):
+    def __init__(self, address, path, headers=None, context=None):
         # The example of RFC 6455.
         key, acceptance = "dGhlIHNhbXBsZSBub25jZQ==", b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
         own = {"Host": address, "Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": 13}
         lines = [f"{name}: {value}\r\n" for name, value in (own | {"Sec-WebSocket-Key": key} | (headers or {})).items()]
         self.connection = socket.create_connection((address, 4646), timeout=20)
+        if context:
+            self.connection = context.wrap_socket(self.connection, server_hostname=address)
         self.connection.sendall(f"GET {path} HTTP/1.1\r\n{''.join(lines)}\r\n".encode())
         self.file = self.connection.makefile("rb")
         expect_in(b"".join(iter(self.file.readline, b"\r\n")), b" 101 ", acceptance)
