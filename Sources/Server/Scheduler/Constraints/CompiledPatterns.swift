@@ -3,7 +3,7 @@ import Synchronization
 
 /// A cache of compiled regular expressions. Conditions are rebuilt for each group and each search, so without the cache
 /// a job could multiply the cost of compiling at will.
-enum CompiledPatterns {
+public enum CompiledPatterns {
   private struct Cache {
     /// Nil: the text is invalid.
     var patterns: [String: Pattern?] = [:]
@@ -15,6 +15,9 @@ enum CompiledPatterns {
   /// emptied.
   private static let weightMax = 2_000_000
   private static let weightPerEntry = 64
+
+  /// Empties the cache. Even a short pattern takes some 7 KB, so those of deleted jobs must not stay until it is full.
+  public static func removeAll() { cache.withLock { $0 = Cache() } }
 
   /// Nil if the text is invalid.
   static func pattern(_ text: String) -> Pattern? {

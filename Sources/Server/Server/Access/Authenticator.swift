@@ -29,12 +29,18 @@ struct Authenticator {
   private static let leewaySeconds: Int64 = 60
   /// The capacity of each of the cache's two generations, in addition to one entry for each node.
   private static let cachedMax = 8192
+  private static let pruneThresholdMin = 64
 
   /// Counts as a management token until the ACLs are bootstrapped, so that a region can be inspected while it forms.
   var initialSecret: String?
   /// The cache of verified JWTs. When `recent` is full it replaces `older`, which evicts the entries not used since.
   private var recent: [String: IdentityClaims] = [:]
   private var older: [String: IdentityClaims] = [:]
+  /// The size of `recent` at which it is pruned next. It is twice what was left, so pruning costs O(1) for each entry.
+  private var pruneThreshold = Authenticator.pruneThresholdMin
+
+  /// The number of verified JWTs in the cache.
+  var cachedCount: Int { recent.count + older.count }
 
   /// Resolves `token` to the caller's identity and rights.
   mutating func identify(
@@ -112,11 +118,24 @@ struct Authenticator {
     guard token.utf8.count > NodeID.textLength, token.utf8.count <= Caller.tokenBytesMax else { return nil }
     if let known = recent[token] { return state.rootKey(known.keyID) == nil ? nil : known }
     guard let claims = older.removeValue(forKey: token) ?? JWT(token)?.verified(in: state) else { return nil }
+    if recent.count >= pruneThreshold { forgetEndedWorkloads(in: state) }
     if recent.count >= Self.cachedMax + state.nodeCount {
       older = recent
       recent = [:]
+      pruneThreshold = Self.pruneThresholdMin
     }
     recent[token] = claims
     return state.rootKey(claims.keyID) == nil ? nil : claims
+  }
+
+  /// Every allocation brings new identities, so even a small cluster would fill the cache with those of ended ones.
+  private mutating func forgetEndedWorkloads(in state: borrowing StateStore) {
+    var ended: [String] = []
+    for (token, known) in recent {
+      guard case .workload(let id, _) = known.subject else { continue }
+      if state.allocation(id)?.clientStatus.hasEnded != false { ended.append(token) }
+    }
+    for token in ended { recent[token] = nil }
+    pruneThreshold = max(Self.pruneThresholdMin, 2 * recent.count)
   }
 }

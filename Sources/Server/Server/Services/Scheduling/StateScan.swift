@@ -18,11 +18,12 @@ enum StateScan: Sendable {
 
   func carryOut(on state: StateStore, at now: WallTime) -> ScanResult {
     switch self {
-    case .drain(let nodes): .drain(DrainStep(nodes, in: state, at: now))
+    case .drain(let nodes): return .drain(DrainStep(nodes, in: state, at: now))
     case .collect(let retention, let limit, let steadyTime):
-      .garbage(Garbage(in: state, keeping: retention, purgeLimit: limit, steadyTime: steadyTime, at: now))
-    case .leaderRestore: .leaderRestore(LeaderRestore(in: state))
-    case .identities(let issuer): .signed(Self.signBatch(IdentitySigner(state: state, issuer: issuer, now: now)))
+      CompiledPatterns.removeAll()
+      return .garbage(Garbage(in: state, keeping: retention, purgeLimit: limit, steadyTime: steadyTime, at: now))
+    case .leaderRestore: return .leaderRestore(LeaderRestore(in: state))
+    case .identities(let issuer): return .signed(Self.signBatch(IdentitySigner(state: state, issuer: issuer, now: now)))
     }
   }
 
