@@ -111,6 +111,8 @@ public struct ServerEntry: Hashable, Sendable {
   public var signsIdentities: Bool { nomaddVersion >= 3 }
   /// Whether the server records who stopped a job, in the job version that the stop creates.
   public var recordsWhoStopped: Bool { nomaddVersion >= 4 }
+  /// Whether the server is known to have no receiver for notifications. Older servers do not announce theirs.
+  public var lacksAlerts: Bool { nomaddVersion >= 6 && !sendsAlerts }
 
   /// The ID in the Raft configuration: `id` from Raft protocol 3 on, and the address before that.
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }

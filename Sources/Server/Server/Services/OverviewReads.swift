@@ -122,7 +122,7 @@ extension RegionMachine {
     cluster.serversWithDuplicateID = serversWithDuplicateIDs.map { Overview.Cluster.name($0, in: cluster.region) }
     cluster.fullDisks = serversWithFullDisks.map { Overview.Cluster.name($0, in: cluster.region) }
     if directory.localAlive.contains(where: \.sendsAlerts) {
-      let lacking = directory.localAlive.filter { !$0.isNomad && !$0.sendsAlerts }
+      let lacking = directory.localAlive.filter { $0.lacksAlerts }
       cluster.serversWithoutAlerts = lacking.map { Overview.Cluster.name($0.gossipName, in: configuration.name) }
     }
     cluster.duplicateNames = duplicateNames.map { name, member, claimant in

@@ -1,0 +1,23 @@
+import Base
+import Membership
+import Testing
+
+@testable import Region
+
+@Suite struct ServerVersionTests {
+  private func entry(version: Int, alerts: String?) throws -> ServerEntry {
+    var tags = SerfTags()
+    for (key, value) in ["role": "nomad", "region": "global", "port": "5647", "build": "1.6.0"] { tags[key] = value }
+    tags["nomadd"] = "\(version)"
+    tags["alerts"] = alerts
+    return try ServerEntry(
+      name: "other.global", gossipAddress: SocketAddress(.loopback, port: 5648), tags: tags, status: .alive)
+  }
+
+  @Test func `only a server that would announce a receiver is said to lack one`() throws {
+    let current = RegionMachine.protocolVersion
+    #expect(try entry(version: current, alerts: nil).lacksAlerts)
+    #expect(try entry(version: current, alerts: "1").lacksAlerts == false)
+    #expect(try entry(version: 5, alerts: nil).lacksAlerts == false)
+  }
+}
