@@ -97,14 +97,16 @@ import Workload
     #expect(task.state == .running && task.events.isEmptyValue)
   }
 
-  @Test func `a report on too many tasks is refused, and one with too many events loses them`() throws {
+  @Test func `a report with too many tasks or events is accepted without them`() throws {
     let id = try server.run()
     func report(_ states: JSONObject) -> JSONObject {
       ["Alloc": [["ID": id, "ClientStatus": "running", "TaskStates": .object(states)]]]
     }
     var states = JSONObject()
     for number in 0...1024 { states["t\(number)"] = .object(JSONObject()) }
-    #expect(try server.refusal(.nodeUpdateAllocation, report(states)).contains("at most 1024 tasks"))
+    _ = try server.call(.nodeUpdateAllocation, report(states))
+    let stored = try #require(server.allocation)
+    #expect(stored.clientStatus == .running && stored.taskStates().isEmpty)
     let events = JSONValue.array([JSONValue](repeating: .object(JSONObject()), count: 5000))
     _ = try server.call(.nodeUpdateAllocation, report(["t": ["State": "running", "Events": events]]))
     let task = try #require(server.allocation?.taskStates()["t"])

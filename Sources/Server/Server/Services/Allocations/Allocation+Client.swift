@@ -18,15 +18,14 @@ extension Allocation {
     out += (try? NativeDiscoveryFallback.rewriting(bytes)) ?? bytes
   }
 
-  /// Rejects a report on far more tasks than a group can have, without decoding their states.
-  func checkTaskCount() throws {
+  /// Drops the task states, without decoding them, if they are too many. Nomad's clients run groups of any size, and
+  /// rejecting such a report would also reject those of the node's other jobs.
+  mutating func limitTaskCount() throws {
     let tasksMax = 1024
     let states = encodedTaskStates.bytes
     guard states.count > tasksMax else { return }
     var reader = MessagePackReader(states.bytes)
-    guard try reader.readMapHeader() <= tasksMax else {
-      throw RequestError.invalid("an allocation can report at most \(tasksMax) tasks")
-    }
+    if try reader.readMapHeader() > tasksMax { encodedTaskStates = Encoded() }
   }
 
   /// Whether the report has more events than its tasks keep. Even an empty event takes hundreds of bytes as JSON.

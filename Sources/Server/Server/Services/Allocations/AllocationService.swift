@@ -27,7 +27,7 @@ enum AllocationService {
     var evaluations: [JobKey: Evaluation] = [:]
     var endedButRunning: [AllocationID] = []
     for var report in message.allocations {
-      try report.checkTaskCount()
+      try report.limitTaskCount()
       guard let old = state.allocation(report.id), !report.isSuperseded(by: old) else { continue }
       // A terminal client status is final, because it has revoked the identities of the tasks. A node that comes back
       // reports its lost allocations as running until it has stopped them.
