@@ -212,7 +212,7 @@ import Testing
     var bench = CommandBench(["PUT /v1/var/k": "{}"])
     bench.jobFile = "secret"
     #expect(bench.run(#"var put -force k a=- b=\@x c="#) == 0)
-    #expect(bench.sent.first?.contains(#""Items":{"a":"secret","b":"@x"}"#) == true, "\(bench.sent)")
+    #expect(bench.sent.last?.contains(#""Items":{"a":"secret","b":"@x"}"#) == true, "\(bench.sent)")
   }
 
   @Test func `reverting a periodic job has nothing to monitor`() {

@@ -71,7 +71,7 @@ import Workload
   @Test(arguments: [RPCMethod.nodeRegister, .nodeUpdateStatus, .variablesApply, .aclLogin, .aclUpsertTokens])
   func `a large request of a stranger is not decoded`(method: RPCMethod) throws {
     let error = #expect(throws: RPCErrorMessage.self) {
-      try server.call(method, ["Padding": .string(String(repeating: "x", count: 512 << 10))], as: "")
+      try server.call(method, ["Padding": [.string(String(repeating: "x", count: 512 << 10))]], as: "")
     }
     #expect(error?.text.hasSuffix("the limit is 524288") == true)
   }

@@ -93,17 +93,22 @@ import Workload
     let follower = try #require(story.followers.first)
     let padding = String(repeating: "x", count: 10 << 20)
     var errors: [String] = []
-    for _ in 0..<7 {
+    func send() {
       story.simulation.call(follower, .nodeRegister) {
         $0.packMapHeader(2)
-        for text in ["Region", "global", "Padding", padding] { $0.pack(text) }
+        for text in ["Region", "global", "Padding"] { $0.pack(text) }
+        $0.packArrayHeader(1)
+        $0.pack(padding)
       } then: {
         errors.append($0.errorText ?? "")
       }
     }
+    for _ in 0..<7 { send() }
     try story.wait("all answers") { errors.count == 7 }
     #expect(errors.contains { $0.contains("too many large") })
-    #expect(try story.ask(follower, .nodeRegister, ("Padding", padding)).errorText?.contains("missing node") == true)
+    send()
+    try story.wait("one more answer") { errors.count == 8 }
+    #expect(errors[7].contains("missing node"))
   }
 
   @Test func `one address can have only so many log streams`() throws {
