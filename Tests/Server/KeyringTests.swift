@@ -194,6 +194,21 @@ import Workload
     #expect(try server.call(.variablesRead, ["Path": "v99"])["Data"]?["Items"]?["x"] == "1")
   }
 
+  @Test func `the end of a rotation does not bring back a key that is being removed`() throws {
+    _ = try server.call(.variablesApply, ["Op": "set", "Var": ["Path": "a", "Items": ["x": "1"]]])
+    let old = try #require(server.state.activeRootKey).key
+    _ = try server.call(.keyringRotate, ["Full": true])
+    server.pass(.milliseconds(400))
+    #expect(server.state.rootKey(old)?.state == "rekeying")
+    // The rotation's last step becomes due while the deletion waits for the disk.
+    let removal = server.send(.keyringDelete, ["KeyID": .string(old), "Force": true])
+    server.sleep(.milliseconds(200))
+    server.drive { machine, now, effects in machine.handleTimeout(at: now, effects: &effects) }
+    _ = try server.answer(to: removal)
+    server.pass(.seconds(5))
+    #expect(server.state.rootKeys.map(\.state) == ["active"])
+  }
+
   @Test(arguments: [false, true]) func `root keys are rotated as often as is configured`(isConfigured: Bool) throws {
     let server = try LoneServer.withACLs { $0.rootKeyLifetime = isConfigured ? .hours(1) : nil }
     func states(after time: Interval) -> [String] {

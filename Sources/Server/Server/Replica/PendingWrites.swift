@@ -26,6 +26,7 @@ struct PendingWrites {
     /// A use of a namespace, a node pool or a root key that would prevent its deletion.
     case namespaceUse(String)
     case nodePoolUse(String)
+    /// For a root key, also its deletion or a change of its state.
     case rootKeyUse(String)
     /// An ACL token, by its accessor, with its one-time token.
     case token(String)

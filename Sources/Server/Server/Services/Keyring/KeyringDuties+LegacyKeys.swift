@@ -53,6 +53,8 @@ extension KeyringDuties {
     guard core.region.isEstablished else { return }
     for var key in wanted {
       guard let copy = fetchedLegacyKeys.keys[key.key] else { continue }
+      // Storing the key would undo its pending deletion.
+      if core.pending.contains(.rootKeyUse(key.key)) { continue }
       do throws(RequestError) {
         key.wrapped = [try copy.wrapped()]
         core.proposeInternal(try core.entry(.legacyKeyUpsert, RootKeyChange(key)), &effects)

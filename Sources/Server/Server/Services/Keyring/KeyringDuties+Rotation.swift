@@ -10,6 +10,8 @@ extension KeyringDuties {
   private static let clockCheckInterval = Interval.minutes(1)
   /// A requested key that is still not in the state after this time is requested again.
   private static let keyRequestTimeout = Interval.minutes(10)
+  /// How soon a key is looked at again while an entry that concerns it is pending.
+  private static let pendingCheckInterval = Interval.milliseconds(100)
 
   mutating func continueRotation(_ core: inout ServerCore, _ effects: inout Effects) {
     deadline = nil
@@ -75,14 +77,21 @@ extension KeyringDuties {
       variable.data = try active.encrypt(plain)
       core.proposeInternal(try VariableService.entry(.checkedSet, of: variable, core), &effects)
     }
+    core.recordChange(to: [.rootKeyUse(active.id)])
     deadline = core.now.instant + .milliseconds(500)
   }
 
   private mutating func change(
     _ key: WrappedRootKey, to state: String, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
+    // The entry holds the whole key, so it would undo a pending deletion. A pending variable may still need the key.
+    guard core.pending.first(of: [.rootKeyUse(key.key)]) == nil else {
+      deadline = core.now.instant + Self.pendingCheckInterval
+      return
+    }
     var message = RootKeyChange(key)
     message.key.metadata.state = state
     core.proposeInternal(try core.entry(key.isLegacy ? .legacyKeyUpsert : .rootKeyUpsert, message), &effects)
+    core.recordChange(to: [.rootKeyUse(key.key)])
   }
 }

@@ -69,8 +69,8 @@ struct KeyringService {
 
   /// `Keyring.Delete`.
   static func delete(_ query: StateQuery) throws -> PreparedWrite {
-    PreparedWrite(
-      type: .rootKeyDelete, needs: [.rootKeyUse(try query.field(.keyID))], message: Self(query: query).deletion)
+    let key = PendingWrites.Subject.rootKeyUse(try query.field(.keyID))
+    return PreparedWrite(type: .rootKeyDelete, needs: [key], changes: [key], message: Self(query: query).deletion)
   }
 
   private func deletion() throws -> EncodedFields {
