@@ -157,6 +157,18 @@ import Workload
     #expect(!opens(.allocationsExec, token, path: diskSnapshotPath))
   }
 
+  @Test func `a banned client serves no disk`() throws {
+    let token = try #require(MigrateToken.make(for: TestAllocation.id, nodeSecret: World.identity.secretID))
+    let refusal = "the key of this client is banned, so join again with a new one: " + Permission.denied
+    server.errors[.nodeUpdateStatus] = refusal
+    server.errors[.nodeRegister] = refusal
+    world.run(.minutes(1))
+    #expect(!opens(.fileSystemStream, token, path: diskSnapshotPath))
+    server.errors = [:]
+    world.run(.minutes(1))
+    #expect(opens(.fileSystemStream, token, path: diskSnapshotPath))
+  }
+
   @Test func `the right to read files does not open the disk`() {
     grant("read-fs")
     #expect(opens(.fileSystemStream, "a"))

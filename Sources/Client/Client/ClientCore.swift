@@ -29,6 +29,8 @@ struct ClientCore: Sendable {
   /// The versions of the operator's host volume plugins.
   var volumePlugins: [NodeAttribute] = []
   var isStopped = false
+  /// A server has said that this client's key is banned, and none has accepted the node since.
+  var isBanned = false
   /// Audit entries for the writes that servers have forwarded and that are not answered yet.
   var audits = PendingAuditEntries<ServedRequestKey>()
   var events: [ClientEvent] = []

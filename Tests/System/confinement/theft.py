@@ -1,6 +1,7 @@
 """A server and a client as `nomadd init` and `nomadd join` make them, and what each secret gives a thief."""
 import base64
 import gzip
+import hashlib
 import http.server
 import io
 import json
@@ -177,6 +178,12 @@ def a_ban_ends_all_that_a_key_has_obtained(cluster):
 
     key = cluster.server.nomad("node", "status", "-t", '{{index .Links "nomadd.key"}}', cluster.node).strip()
     expect_in(cluster.server.log.read_text(), f"key={key}")
+    node = Agent([], "worker", client.address)
+    node.context = api.context
+    digest = hashlib.blake2b(allocation.encode(), key=stolen[0].encode()).digest()
+    node.token = base64.urlsafe_b64encode(digest).decode()
+    disk = f"/v1/client/allocation/{allocation}/snapshot"
+    expect(node.request(disk)[0], 200)
     cluster.server.nomad("var", "put", f"nomadd/banned/{key}", "reason=stolen")
     expect([cluster.works(token) for token in stolen], [False] * 3)
     try:
@@ -190,6 +197,7 @@ def a_ban_ends_all_that_a_key_has_obtained(cluster):
     # Its heartbeat would be missed after twenty seconds at the earliest.
     wait("the node to be down", lambda: api.ask(f"node/{cluster.node}")["Status"] == "down", 8)
     wait("the loss", lambda: api.ask(f"allocation/{allocation}")["ClientStatus"] == "lost")
+    wait("the refusal of the disk", lambda: node.request(disk)[0] == 403)
 
     client.stop()
     client.set_up("join", cluster.server.token("client"))

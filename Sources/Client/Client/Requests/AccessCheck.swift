@@ -35,6 +35,8 @@ struct AccessCheck: Sendable {
     guard core.configuration.acl.isEnabled else { return .allowed }
     // Only the client that takes the allocation over may read its disk, with the migrate token from the servers.
     if request.wantsDisk(method) {
+      // The token follows from the node's secret, which a ban ends. No server is asked about it.
+      if core.isBanned { return .refused(.unexplained) }
       let expected = MigrateToken.make(for: request.allocation, nodeSecret: core.persisted.secretID)
       return expected.map { Array($0.utf8).isEqualInConstantTime(to: Array(request.token.utf8)) } == true
         ? .allowed : .refused(.unexplained)

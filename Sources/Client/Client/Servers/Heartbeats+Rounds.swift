@@ -146,6 +146,9 @@ extension Heartbeats {
 
   // MARK: End
 
+  /// The words by which a ban differs from the other errors with the code `permissionDenied`.
+  private static let banPhrase = "the key of this client is banned"
+
   mutating func finish(
     _ call: CallID, _ answer: Answer, from address: SocketAddress, _ core: inout ClientCore, _ effects: inout Effects
   ) {
@@ -164,6 +167,7 @@ extension Heartbeats {
       }
     case .remoteError(let text):
       joinDeadline = nil
+      if text.contains(Self.banPhrase) { core.isBanned = true }
       failure = self.failure(of: address, refusing: text, core)
     case .failure(let reason, _): failure = diagnose(reason, of: address, &core, &effects)
     }
@@ -207,6 +211,7 @@ extension Heartbeats {
     // The backoff keeps growing while the servers accept registrations but then forget the node again.
     if kind == .heartbeat || lostRegistrations == 0 { backoff.reset() }
     joinDeadline = nil
+    core.isBanned = false
     hasAcceptedSessions = true
     acceptedAt = address
     core.status.nodeCount = max(0, Int(response.numNodes))

@@ -36,6 +36,7 @@ extension ServerCore {
   mutating func requireUnbanned(_ origin: Origin) throws(RequestError) {
     guard let session = origin.session, isBanned(session) else { return }
     clients.sessionEnded(session)
+    // Clients recognize their ban by the words before the comma.
     throw .refused("the key of this client is banned, so join again with a new one: " + Permission.denied)
   }
 
