@@ -105,6 +105,24 @@ def a_udp_sender_that_began_first_reaches_a_new_container(site):
     shell(f"iptables -D {tracking}")
 
 
+def an_early_udp_sender_does_not_stay_with_dockers_proxy(site):
+    if site.engine.is_podman:
+        return
+    target = (site.agent().address, 8114)
+    with socket.socket(type=socket.SOCK_DGRAM) as sender:
+        sender.sendto(b"early", target)
+        group = {"Networks": [{"ReservedPorts": [{"Label": "udp", "Value": target[1], "To": 53}]}]}
+        job = site.start(HOLD, group=group, ports=["udp"]).reach().await_start()
+
+        def is_translated():
+            sender.sendto(b"again", target)
+            rules = shell("iptables -t nat -nvxL DOCKER").splitlines()
+            return any(int(rule.split()[0]) for rule in rules if f"udp dpt:{target[1]}" in rule)
+        wait("a datagram that takes the port's rule", is_translated, 60, 0.5)
+    job.finish()
+
+
 ALONE = [the_engines_bridge_and_forwarding_are_restored]
 LONG_ALONE = [a_udp_sender_that_began_first_reaches_a_new_container, a_bridge_is_repaired_under_a_running_agent,
-              a_container_that_has_left_its_bridge_is_replaced, a_deleted_bridge_is_made_again_or_named]
+              a_container_that_has_left_its_bridge_is_replaced, a_deleted_bridge_is_made_again_or_named,
+              an_early_udp_sender_does_not_stay_with_dockers_proxy]

@@ -201,7 +201,7 @@ final class DockerTask: DriverTask {
       }
     }
     guard getuid() == 0 else { return }
-    if isPodman { resetConntrack() }
+    resetConntrack()
     watchBridges(for: need)
     var need = need
     need.isDocker = !isPodman
@@ -231,7 +231,8 @@ final class DockerTask: DriverTask {
   }
 
   /// Deletes the UDP conntrack entries of the mapped ports. With Podman 5.8.2, a sender that began before the container
-  /// would never reach it. Does nothing for a recovered container, for which `prepared` is nil.
+  /// would never reach it, and with Docker 20.10.24 only through the proxy, which hides the sender's address.
+  /// Does nothing for a recovered container, for which `prepared` is nil.
   private func resetConntrack() {
     let numbers = prepared?.request.mappedPorts.compactMap { UInt16(exactly: $0.value) } ?? []
     guard !numbers.isEmpty else { return }
