@@ -17,6 +17,8 @@ public struct DeploymentWatch: Sendable {
 
   /// The log index up to which health reports have triggered an evaluation.
   private var evaluatedIndex: UInt64 = 0
+  /// The allocations that had regressed at the last review. They hold up the rollout until they recover.
+  private var regressed: Set<AllocationID> = []
 
   public init() {}
 
@@ -41,6 +43,9 @@ public struct DeploymentWatch: Sendable {
       if unmarked.isEmpty { actions.append(.evaluate) }
       evaluatedIndex = newest
     }
+    let stillRegressed = Set(allocations.filter(\.hasRegressed).map(\.id))
+    if actions.isEmpty, !regressed.isSubset(of: stillRegressed) { actions.append(.evaluate) }
+    regressed = stillRegressed
     return actions
   }
 

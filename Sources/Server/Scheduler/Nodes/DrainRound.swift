@@ -18,6 +18,8 @@ public struct DrainRound: Sendable {
   /// By job and group: the running allocations with known health that stay. Cached, since large groups are slow to
   /// read.
   private var stableAllocations: [JobKey: [String: Set<AllocationID>]] = [:]
+  /// The unpromoted canaries of each group, which are kept apart from `stableAllocations`.
+  private var stableCanaries: [JobKey: [String: Set<AllocationID>]] = [:]
 
   public init(at now: WallTime) { self.now = now }
 
@@ -64,9 +66,13 @@ public struct DrainRound: Sendable {
         !$0.isTerminal && $0.clientStatus == .running && $0.health?.isHealthy != nil && !$0.failsChecks
           && !isLeaving($0)
       }
-      stableAllocations[job, default: [:]][name] = Set(staying.map(\.id))
+      stableAllocations[job, default: [:]][name] = Set(staying.filter { !$0.isUnpromoted }.map(\.id))
+      stableCanaries[job, default: [:]][name] = Set(staying.filter(\.isUnpromoted).map(\.id))
     }
-    return stableAllocations[job]?[name]?.count ?? 0 > group.count - (group.migrate?.maxParallel ?? 1)
+    var stable = stableAllocations[job]?[name]?.count ?? 0
+    // With `canary_tags`, canaries get none of the old version's traffic, so they cannot stand in for it.
+    if allocation.isUnpromoted { stable += stableCanaries[job]?[name]?.count ?? 0 }
+    return stable > group.count - (group.migrate?.maxParallel ?? 1)
   }
 
   private mutating func mark(_ allocation: Allocation, in decision: inout Decision, isReplaced: Bool) {
@@ -76,10 +82,12 @@ public struct DrainRound: Sendable {
     decision.marks[allocation.id] = transition
     marked.insert(allocation.id)
     stableAllocations[allocation.jobKey]?[allocation.groupName]?.remove(allocation.id)
+    stableCanaries[allocation.jobKey]?[allocation.groupName]?.remove(allocation.id)
   }
 }
 
 extension Allocation {
   fileprivate var isLeaving: Bool { transition.migrates == true }
+  fileprivate var isUnpromoted: Bool { health?.isCanary == true }
   fileprivate var type: JobType { job?.specification.type ?? .service }
 }

@@ -17,7 +17,9 @@ struct ReconnectPicker {
       return startedAt(original).map { $0 <= time } ?? false
     case .bestScore:
       guard original.clientStatus == .running else { return replacement.clientStatus != .running }
-      return replacement.clientStatus != .running || score(original) >= score(replacement)
+      guard replacement.clientStatus == .running else { return true }
+      if original.failsChecks != replacement.failsChecks { return replacement.failsChecks }
+      return score(original) >= score(replacement)
     }
   }
 

@@ -203,15 +203,14 @@ extension AllocationClassifier {
     if present.contains(where: { $0.deploymentID == deployment.id && $0.clientStatus == .failed }) { return 0 }
     let deployed = present.filter { $0.deploymentID == deployment.id && !$0.isTerminal }
     if deployed.contains(where: { $0.health?.isHealthy == false }) { return 0 }
-    return max(0, limit - placing - deployed.count { $0.health?.isHealthy != true })
+    return max(0, limit - placing - deployed.count { $0.health?.isHealthy != true || $0.hasRegressed })
   }
 }
 
 extension [Allocation] {
-  /// The order of an update: allocations for which a nomadd client reports failing checks come first, and the order is
-  /// otherwise unchanged.
+  /// The order of an update: allocations that are out of service come first, and the order is otherwise unchanged.
   var failingFirst: [Allocation] {
-    contains(where: \.failsChecks) ? filter(\.failsChecks) + filter { !$0.failsChecks } : self
+    contains(where: \.isOutOfService) ? filter(\.isOutOfService) + filter { !$0.isOutOfService } : self
   }
 
   /// The order of a rolling restart, which must not stop the last instance that works while others are broken.
@@ -224,6 +223,22 @@ extension [Allocation] {
 }
 
 extension Allocation {
+  /// Whether stopping the allocation costs no availability: its checks fail, or it belongs to a service job and runs no
+  /// task.
+  var isOutOfService: Bool {
+    failsChecks || ((clientStatus == .pending || clientStatus == .failed) && job?.type == .service)
+  }
+
+  /// Whether the allocation was found healthy, which is decided only once, and now waits for a restart or fails the
+  /// checks that its `update` block relies on.
+  var hasRegressed: Bool {
+    guard health?.isHealthy == true, clientStatus == .pending || failsChecks, !isTerminal,
+      let rule = group?.update?.healthCheck, rule != "manual"
+    else { return false }
+    if failsChecks, rule != "task_states" { return true }
+    return clientStatus == .pending && taskStates().values.contains { $0.restarts > 0 }
+  }
+
   /// The reschedule attempt that the group's policy allows if the allocation ends at `time`.
   func nextAttempt(at time: WallTime) -> RescheduleRules.Attempt? {
     group?.reschedulePolicy.flatMap { RescheduleRules(policy: $0).next(after: self, at: time) }

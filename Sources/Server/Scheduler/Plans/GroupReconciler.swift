@@ -279,9 +279,10 @@ struct GroupReconciler {
       let owner = owners[holder.allocation.name]
       guard holder.isLeaving else {
         if owner != holder.allocation.id { return .duplicate }
-        // With volumes, the index decides which data stays in use.
-        return holder.isDisconnected
-          ? .disconnected : holder.allocation.failsChecks && group.volumes.isEmpty ? .failing : .staying
+        if holder.isDisconnected { return .disconnected }
+        // With volumes or a sticky disk, the index decides which data stays in use.
+        let keepsData = !group.volumes.isEmpty || group.disk.isSticky || group.disk.migrates
+        return holder.allocation.isOutOfService && !keepsData ? .failing : .staying
       }
       if owner != nil { return .leavingDuplicate }
       return classifier.runsCurrentVersion(holder.allocation) ? .leaving : .leavingOutdated
