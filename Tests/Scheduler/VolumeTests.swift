@@ -63,6 +63,13 @@ import Workload
     #expect(plan.placementFailures.first?.description.contains("data[0]") == true)
   }
 
+  @Test(arguments: ["system", "sysbatch"]) func `a sticky group on every node claims more`(_ type: String) throws {
+    claim("b")
+    var everywhere = job(count: 1, ["Sticky": true])
+    everywhere[member: "Type"] = .string(type)
+    #expect(try plan(everywhere).nodes == ["a", "b"])
+  }
+
   @Test func `a sticky group returns to its volumes, and only then claims more`() throws {
     claim("b")
     #expect(try plan(job(count: 1, ["Sticky": true])).nodes == ["b"])

@@ -106,6 +106,8 @@ struct VolumeRules {
   private static func claimed(
     _ name: String, for request: PlacementRequest, of group: JobGroup, _ plan: Plan, _ snapshot: some SchedulerSnapshot
   ) -> Set<String>? {
+    // These jobs have an allocation for each node, so the claims on other nodes do not concern it.
+    if request.job.type == .system || request.job.type == .sysbatch { return nil }
     let claims = snapshot.volumeClaims(of: request.job.key).filter { $0.group == group.name && $0.volumeName == name }
     guard !claims.isEmpty else { return nil }
     let all = Set(claims.map(\.volumeID))
