@@ -522,8 +522,11 @@ extension Allocation {
   /// Whether the allocation has a sticky disk, and was drained, evicted or lost without a replacement so far.
   public var hasUnclaimedDisk: Bool {
     guard nextAllocation == nil, desiredStatus != .run,
-      transition.migrates == true || desiredStatus == .evict || clientStatus == .lost, let disk = group?.disk
+      transition.migrates == true || desiredStatus == .evict || wasLost, let disk = group?.disk
     else { return false }
     return disk.isSticky || disk.migrates
   }
+
+  /// A client that returns reports its lost allocations as complete, so only the reason for the stop remains.
+  private var wasLost: Bool { clientStatus == .lost || desiredDescription == Reason.lost }
 }

@@ -1,6 +1,7 @@
 import Base
 import Scheduler
 import State
+import Wire
 import Workload
 
 /// How long terminal records are kept.
@@ -111,8 +112,12 @@ public struct Garbage: Sendable {
   /// as soon as the servers have deleted its record.
   private static func hasAwaitedDisk(_ allocation: Allocation, in state: StateStore) -> Bool {
     if allocation.hasUnclaimedDisk {
+      guard let job = state.job(allocation.jobKey), !job.isStopped else { return false }
+      // Nothing is queued while a system job waits for its node, or a replacement for `stop_on_client_after`.
+      if job.type == .system, let node = allocation.nodeID, state.node(NodeID(node)) != nil { return true }
+      if let id = allocation.followUpEvaluation, state.evaluation(id)?.status == .pending { return true }
       let queued = state.summary(of: allocation.jobKey)?.groups[allocation.groupName]?.queued ?? 0
-      return queued > 0 && state.job(allocation.jobKey)?.isStopped == false
+      return queued > 0
     }
     guard let next = allocation.nextAllocation.flatMap(state.allocation), next.clientStatus == .pending,
       next.mayMigrateDisk, let disk = next.group?.disk
