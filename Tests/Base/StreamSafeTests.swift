@@ -12,4 +12,10 @@ import Testing
     #expect(text.utf8.elementsEqual([run, run, scalar + "z"].joined(separator: "\u{34F}").utf8))
     #expect(text.streamSafe.utf8.elementsEqual(text.utf8))
   }
+
+  /// This is very slow if each break copies the text before it.
+  @Test func `a long text with many runs is broken in one pass`() {
+    let text = String(repeating: "\u{301}", count: 64 * 40_000)
+    #expect(text.streamSafe.utf8.count == text.utf8.count + 2 * 39_999)
+  }
 }

@@ -25,22 +25,23 @@ extension String {
   }
 
   private func breakingLongRuns() -> String {
-    var result = UnicodeScalarView()
+    // Appending a slice to a `UnicodeScalarView` can copy the whole view each time, so the result is built from bytes.
+    var result: [UInt8] = []
     var copied = startIndex
     var run = 0
     for index in unicodeScalars.indices {
       let weight = unicodeScalars[index].runWeight
       if weight > 0, run >= Self.overlongRunWeight {
-        result.append(contentsOf: unicodeScalars[copied..<index])
-        result.append("\u{34F}")
+        result.append(contentsOf: utf8[copied..<index])
+        result.append(contentsOf: "\u{34F}".utf8)
         copied = index
         run = 0
       }
       run = weight > 0 ? run + weight : 0
     }
     if result.isEmpty { return self }
-    result.append(contentsOf: unicodeScalars[copied...])
-    return String(result)
+    result.append(contentsOf: utf8[copied...])
+    return String(decoding: result, as: UTF8.self)
   }
 }
 
