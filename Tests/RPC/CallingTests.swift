@@ -62,6 +62,21 @@ import Wire
     #expect(!driver.isClosed)
   }
 
+  @Test func `truncates a long remote error`() {
+    var (driver, call) = Driver.dialed()
+    _ = driver.takeEvents()
+    var header: [UInt8] = []
+    let error = String(repeating: "a", count: 200_000)
+    RPCResponseHeader.encode(method: "Status.Ping", sequence: 1, error: error, into: &header)
+    driver.receive(frame(1, header + [0xC0]))
+    let events = driver.takeEvents()
+    guard case .response(call, .remoteError(let text))? = events.first else {
+      Issue.record("\(events)")
+      return
+    }
+    #expect(text.count == 65_536)
+  }
+
   @Test func `resets the stream of a call that takes too long`() {
     var (driver, call) = Driver.dialed()
     _ = driver.takeSent()

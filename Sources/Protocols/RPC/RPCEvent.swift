@@ -61,7 +61,7 @@ public enum RPCEvent: Hashable, Sendable {
 public enum RPCOutcome: Hashable, Sendable {
   /// One encoded value.
   case reply(Range<Int>)
-  /// The error text from the peer, unchanged.
+  /// The error text from the peer, or its first 64 KiB.
   case remoteError(Range<Int>)
   case failure(RPCFailure)
 }
@@ -114,6 +114,7 @@ public struct RPCEventBatch: Sendable {
   public internal(set) var arena: [UInt8] = []
 
   static let keptArenaBytes = 1 << 20
+  private static let errorBytesMax = 64 << 10
 
   public init() {}
 
@@ -134,6 +135,11 @@ public struct RPCEventBatch: Sendable {
     let start = arena.count
     arena.append(contentsOf: bytes)
     return start..<arena.count
+  }
+
+  /// Truncates a peer's error text, because each agent that relays it searches it on the event loop.
+  mutating func appendError(_ text: RawSpan) -> Range<Int> {
+    append(text.extracting(0..<min(text.byteCount, Self.errorBytesMax)))
   }
 }
 

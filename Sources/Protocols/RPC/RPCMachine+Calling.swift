@@ -173,7 +173,7 @@ extension RPCMachine {
       } else {
         // Go peers may end the stream after an error, so it is not reused.
         streams[stream].finishesAfterAnswer = true
-        finishCall(call, .remoteError(pending.append(bytes.extracting(header.error))))
+        finishCall(call, .remoteError(pending.appendError(bytes.extracting(header.error))))
       }
       return .complete(reader.offset)
     } catch {

@@ -204,8 +204,8 @@ extension RPCMachine {
     do throws(WireError) {
       let error = try StreamingHeader.decodeAnswer(&reader)
       streams[stream].finishesAfterAnswer = !error.isEmpty
-      pending.events.append(
-        .streamingAnswer(StreamHandle(slot: streams.name(stream)), error: pending.append(bytes.extracting(error))))
+      let text = pending.appendError(bytes.extracting(error))
+      pending.events.append(.streamingAnswer(StreamHandle(slot: streams.name(stream)), error: text))
       return .complete(reader.offset)
     } catch {
       return error == .truncated ? .incomplete : .malformed(position: reader.offset, hasHeader: false)
