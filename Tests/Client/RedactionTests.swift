@@ -112,6 +112,19 @@ import Workload
     #expect(player.machine.tasks[0].state.decodedEvents().contains { $0.details["fails_task"] == "true" })
   }
 
+  @Test func `a long text is not searched whole, even for a task without secrets`() throws {
+    var run = try play("hunter2").machine.tasks[0]
+    run.holdsSecrets = false
+    let long = String(repeating: "a", count: 100_000)
+    #expect(run.redacted(long).utf8.count == TemplateSecrets.longestBytes)
+    #expect("https://user:\(long)@example.com".withoutURLSecrets == "REDACTED")
+  }
+
+  @Test func `any number of JWTs is redacted`() {
+    let text = (0..<100).map { "eyJ\($0).a.a " }.joined()
+    #expect(text.withoutJWTs == String(repeating: "[redacted] ", count: 100))
+  }
+
   @Test func `many secrets are stored and searched within bounds`() throws {
     var run = try play("hunter2").machine.tasks[0]
     run.templateSecrets = TemplateSecrets(values: (10_000..<30_000).map { "key-\($0)" })

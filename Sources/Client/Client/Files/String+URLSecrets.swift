@@ -2,6 +2,8 @@ extension String {
   /// The source of an artifact for an event or a log: without its user and password, and without the values of its
   /// query, which may be keys or signatures.
   var withoutURLSecrets: String {
+    // A URL that is too long to search cannot be truncated either, since a password is known by the `@` after it.
+    guard utf8.count <= TemplateSecrets.longestBytes else { return "REDACTED" }
     let source = withoutUserAndPassword
     let address = String(source.prefix { $0 != "?" })
     let query = source.dropFirst(address.count + 1)

@@ -32,8 +32,8 @@ extension TaskRun {
 
   /// Removes the task's secrets. Call it for text outside events, and before event text is truncated or compared.
   func redacted(_ whole: String) -> String {
-    guard holdsSecrets else { return whole.withoutJWTs }
     var text = String(decoding: whole.utf8.prefix(TemplateSecrets.longestBytes), as: UTF8.self).withoutJWTs
+    guard holdsSecrets else { return text }
     let runs = Set(alphanumericRuns(in: text.utf8))
     let candidates = (templateSecrets.values + interpolatedSecrets).filter { value in
       value.utf8.count >= TemplateSecrets.shortestBytes
@@ -123,9 +123,14 @@ extension String {
     let start = "eyJ"
     guard contains(start) else { return self }
     let words = split { !$0.isASCII || !($0.isLetter || $0.isNumber || "-_.".contains($0)) }
-    let tokens = words.compactMap { word in word.firstRange(of: start).map { word[$0.lowerBound...] } }
-    return tokens.filter { $0.split(separator: ".").count >= 3 }.prefix(64).reduce(self) { text, token in
-      text.replacing(token, with: "[redacted]")
+    var shown = ""
+    var copied = startIndex
+    for word in words {
+      guard let found = word.firstRange(of: start)?.lowerBound, word[found...].split(separator: ".").count >= 3
+      else { continue }
+      shown += "\(self[copied..<found])[redacted]"
+      copied = word.endIndex
     }
+    return shown + self[copied...]
   }
 }
