@@ -26,7 +26,7 @@ struct Condition {
     right = Target(constraint.right)
     text = "\(constraint.left) \(constraint.operand) \(constraint.right)"
     // The right-hand side is nearly always a literal.
-    let literal: String? = if case .literal(let text) = right { text } else { nil }
+    let literal = right.literalText
     switch constraint.operand {
     case "=", "==", "is": comparison = .equal
     case "!=", "not": comparison = .different
@@ -50,11 +50,16 @@ struct Condition {
   /// Whether the condition reads a value that is unique to each node, such as `node.unique.id`.
   var isUnique: Bool { left.isUnique || right.isUnique }
 
+  /// Whether the condition compares two literals, and so has the same result on every node.
+  var isConstant: Bool { left.literalText != nil && right.literalText != nil }
+
   /// The estimated time to check one node, in roughly nanoseconds; `WorkBudget` limits the total.
   var cost: Int {
     let bytes = text.utf8.count
+    // A match may run each instruction for each byte, and the job chooses the length of a literal.
+    let instructionCost: Int = 8 + 32 * (left.literalText?.utf8.count ?? 0)
     return switch comparison {
-    case .pattern(let pattern?): 200 + 8 * pattern.size
+    case .pattern(let pattern?): 200 + instructionCost * pattern.size
     case .pattern(nil), .version(nil, _): 5000 + bytes
     case .version, .containsAll, .containsAny: 500 + 50 * bytes
     default: 100 + bytes

@@ -1,3 +1,4 @@
+import Base
 import Workload
 
 /// A group's node requirements that do not depend on existing allocations.
@@ -63,20 +64,38 @@ struct FeasibilityChecker {
   /// An empty pool is the default one.
   static func isInScope(_ kind: NodeKind, pool: String, datacenters: [String]) -> Bool {
     (pool == "all" || kind.pool == (pool.isEmpty ? "default" : pool))
-      && (datacenters.isEmpty || datacenters.contains { Self.matches(kind.datacenter[...], $0[...]) })
+      && (datacenters.isEmpty || datacenters.contains { Self.matches(kind.datacenter, $0) })
   }
 
-  /// `*` matches any string. The worst case is O(pattern length * string length).
-  static func matches(_ name: Substring, _ pattern: Substring) -> Bool {
-    let parts = pattern.split(separator: "*", omittingEmptySubsequences: false)
-    guard parts.count > 1, let first = parts.first, let last = parts.last else { return name == pattern }
-    guard name.hasPrefix(first) else { return false }
-    var rest = name.dropFirst(first.count)
-    for part in parts.dropFirst().dropLast() where !part.isEmpty {
-      guard let found = rest.firstRange(of: part) else { return false }
-      rest = rest[found.upperBound...]
+  /// `*` matches any string. The worst case is O(pattern length * string length). It compares bytes and allocates
+  /// nothing, because the event loop matches the datacenters of all system jobs whenever a node changes.
+  static func matches(_ name: String, _ pattern: String) -> Bool {
+    name.withBytes { nameBytes in pattern.withBytes { matches(bytes: nameBytes, pattern: $0) } }
+  }
+
+  private static func matches(bytes name: RawSpan, pattern: RawSpan) -> Bool {
+    var nameOffset = 0
+    var patternOffset = 0
+    // The offsets after the last `*`, which takes one more byte after each mismatch.
+    var afterStar: (name: Int, pattern: Int)?
+    while true {
+      let hasPatternLeft = patternOffset < pattern.byteCount
+      if hasPatternLeft, pattern.byte(at: patternOffset) == UInt8(ascii: "*") {
+        patternOffset += 1
+        afterStar = (nameOffset, patternOffset)
+      } else if nameOffset == name.byteCount {
+        return !hasPatternLeft
+      } else if hasPatternLeft, pattern.byte(at: patternOffset) == name.byte(at: nameOffset) {
+        nameOffset += 1
+        patternOffset += 1
+      } else if let retry = afterStar {
+        nameOffset = retry.name + 1
+        patternOffset = retry.pattern
+        afterStar = (nameOffset, patternOffset)
+      } else {
+        return false
+      }
     }
-    return rest.hasSuffix(last)
   }
 
   /// Why no node of this kind can run the group; nil if some may. `allocation` is the allocation's name index.

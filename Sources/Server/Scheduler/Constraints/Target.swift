@@ -27,6 +27,12 @@ enum Target: Hashable {
     }
   }
 
+  /// Nil for a variable.
+  var literalText: String? {
+    guard case .literal(let text) = self else { return nil }
+    return text
+  }
+
   /// Whether the value can differ between nodes of the same `NodeKind`.
   var isUnique: Bool {
     switch self {

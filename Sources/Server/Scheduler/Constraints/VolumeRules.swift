@@ -133,7 +133,10 @@ extension Fleet {
   /// The nodes on which a new volume could be created, fewest dynamic volumes first. Of the pool's other nodes, `taken`
   /// already have a volume of that name and `unfit` are infeasible.
   public func nodes(for volume: HostVolume) -> (fit: [RecordID<NodeProfile>], taken: Int, unfit: Int) {
-    let conditions = volume.conditions.map { Condition($0.constraint) }
+    let all = volume.conditions.map { Condition($0.constraint) }
+    // Matching a long literal is too slow to repeat for each node on the event loop.
+    let isPossible = all.allSatisfy { !$0.isConstant || $0.isSatisfied($0.left.literalText, $0.right.literalText) }
+    let conditions = all.filter { !$0.isConstant }
     let plugin = HostVolumeConfig.attribute(ofPlugin: volume.config.plugin)
     var fit = [Int]()
     var taken = 0
@@ -143,7 +146,7 @@ extension Fleet {
       let node = details(at: slot)
       if kind.hostVolumes[volume.config.name] != nil {
         taken += 1
-      } else if isSchedulable[slot], kind.attributes[plugin] != nil,
+      } else if isPossible, isSchedulable[slot], kind.attributes[plugin] != nil,
         conditions.allSatisfy({ $0.isSatisfied(node.value(of: $0.left, kind), node.value(of: $0.right, kind)) })
       {
         fit.append(slot)
