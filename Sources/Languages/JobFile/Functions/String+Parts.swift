@@ -33,7 +33,8 @@ extension String {
     var result = String.UnicodeScalarView()
     for scalar in unicodeScalars {
       let mapped = mapping(scalar.properties).unicodeScalars
-      if mapped.count == 1 { result.append(contentsOf: mapped) } else { result.append(scalar) }
+      // `append(contentsOf:)` would copy the whole result each time.
+      result.append(mapped.count == 1 ? mapped[mapped.startIndex] : scalar)
     }
     return String(result)
   }
