@@ -58,6 +58,16 @@ import Testing
     #expect(agent.errors.isEmpty && agent.writes.count == 1)
   }
 
+  @Test(arguments: [("client", true), ("management", false)])
+  func `a drain vouches only for the allocations that its token may read`(type: String, isLimited: Bool) {
+    agent.answers["/v1/nodes?prefix=\(Self.cedar)"] = [["ID": .string(Self.cedar)]]
+    agent.answers["/v1/acl/token/self"] = ["Type": .string(type)]
+    #expect(agent.run("node drain -enable -token=secret \(Self.cedar)") == 0)
+    #expect(agent.output.contains("All allocations") == !isLimited)
+    #expect(agent.errors.contains("may be affected too") == isLimited)
+    #expect(agent.errors.contains("may still be running") == isLimited)
+  }
+
   @Test func `a drain asks the scheduler whether a group fits elsewhere`() throws {
     try place(group: #""Count": 2"#, ash: Self.eligible)
     agent.answers["/v1/job/db/plan"] = ["FailedTGAllocs": ["main": ["NodesFiltered": 2]]]

@@ -33,10 +33,18 @@ struct DrainMonitor {
           isComplete = true
         }
         guard remaining == 0 else { continue }
-        log("All allocations on node \"\(id)\" have stopped")
+        reportEnd()
         return 0
       }
     }
+  }
+
+  private func reportEnd() {
+    guard ImpactWarnings(client, call).hasLimitedToken() else {
+      return log("All allocations on node \"\(id)\" have stopped")
+    }
+    log("The allocations on node \"\(id)\" that your token may read have stopped")
+    call.console.printHint("Allocations in namespaces where your token lacks read-job may still be running.")
   }
 
   private func report(_ old: AllocationView, _ new: AllocationView) {

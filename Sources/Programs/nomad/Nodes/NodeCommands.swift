@@ -174,6 +174,9 @@ enum NodeCommands {
     let verb = enable ? "enable" : "disable"
     let hasWarned =
       enable && ImpactWarnings(client, call).warn { check throws(ClientError) in try check.warningsForDraining(node) }
+    if enable, ImpactWarnings(client, call).hasLimitedToken() {
+      call.console.printHint("Jobs that your token may not read may be affected too.")
+    }
     let needsConfirmation = (!isSelf && call.arguments[0] != id) || (hasWarned && call.system.terminalSize() != nil)
     let shown = call.arguments.first == node.name ? node.name : id
     if needsConfirmation, !flags.bool(.yes), let code = exitCodeIfDeclined(shown, verb, call) { return code }

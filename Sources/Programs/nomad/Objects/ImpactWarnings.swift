@@ -42,6 +42,14 @@ struct ImpactWarnings {
     return false
   }
 
+  /// Whether the servers may leave out of a list what the token may not read, which they do without notice. A token
+  /// that cannot be looked up counts as limited.
+  func hasLimitedToken() -> Bool {
+    guard !client.token.isEmpty else { return false }
+    guard let token = try? client.get("/v1/acl/token/self", as: ACLTokenView.self) else { return true }
+    return token.type == "client" && token.accessorID != "acls-disabled"
+  }
+
   // MARK: Draining
 
   /// One warning for each group on the node that cannot migrate without downtime or data loss.
