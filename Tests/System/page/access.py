@@ -66,11 +66,20 @@ def administer(browser, server, folder):
     looks.show(browser, "add-node", folder)
 
 
+def proposes_shop(browser, path, label):
+    browser.go(path)
+    browser.click(label)
+    browser.sees("shop", scope="dialog .command")
+    browser.click("Cancel")
+
+
 def narrow(browser, server, folder):
     browser.go("jobs/web@shop")
     browser.click("Pin")
     browser.go("")
     browser.choose("Namespace", "shop")
+    proposes_shop(browser, "storage", "New volume")
+    proposes_shop(browser, "variables", "New variable")
     browser.go("jobs")
     browser.has("tbody tr", 2)
     browser.sees("web", "pinned", scope="tbody tr:first-child")
@@ -139,6 +148,7 @@ def tokens(browser, cluster, folder):
     expect(browser.path(), "")
     browser.click("guarded", "table[aria-label=Nodes]")
     browser.refuses("Drain", "node:write")
+    proposes_shop(browser, "storage", "New volume")
     has_shell(browser, server, "shop")
     browser.go("jobs/run")
     paste(browser, job_file("typed"))

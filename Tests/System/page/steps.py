@@ -22,7 +22,8 @@ def nomad(cluster, line, text="", status=0):
 def names(browser, cluster, folder):
     """The command takes the names of nodes, volumes, jobs and instances"""
     node = NODE.replace('"127.0.0.1:4647", "127.0.0.2:4647", "127.0.0.3:4647"', '"127.0.0.41:4647"') % (4000, 4096)
-    server = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "")
+    quick = ' heartbeat_grace = "8s"\n min_heartbeat_ttl = "2s"\n'
+    server = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, quick)
     ash = cluster.ash = agent(cluster.program, "ash", 41, node + server).start()
     cluster.cedar = agent(cluster.program, "cedar", 42, node).start()
     wait("the nodes", lambda: [each["Status"] for each in ash.ask("nodes")] == ["ready"] * 2)
@@ -252,12 +253,18 @@ def last_instance(browser, cluster, folder):
 
 
 def end(browser, cluster, folder):
-    """A drain by name moves what can move"""
+    """A drain by name moves what can move, and the volume of a lost node is not shown as ready"""
     browser.driver.get("about:blank")
     nomad(cluster, "node drain -enable -yes -detach cedar")
     wait("the database to stop", lambda: not running(cluster.ash, "db"))
-    for each in (cluster.ash, cluster.cedar):
-        each.kill()
+    cluster.cedar.kill()
+    browser.open(cluster.ash, "storage")
+    browser.sees("Node down", scope="table")
+    browser.click("cedar")
+    browser.click("Forget")
+    browser.sees("The data of pgdata stays on cedar.", scope="dialog")
+    browser.driver.get("about:blank")
+    cluster.ash.kill()
 
 
 CHECKS = [

@@ -10,6 +10,7 @@ import {nomad, operand, submission, toPlan} from '../parts/actions.js';
 import {scalingRemark} from '../parts/consequences.js';
 import {diffView} from '../parts/diff.js';
 import {editor} from '../parts/editor.js';
+import {proposedNamespace} from '../parts/scope.js';
 import {button, choice, command, empty, field, guarded, heading, loaded, notice, section, tag}
   from '../parts/widgets.js';
 
@@ -198,7 +199,7 @@ function form(key, draft, remark) {
 }
 
 export function run() {
-  if (!drafts.has('')) drafts.set('', blank());
+  if (!drafts.has('')) drafts.set('', blank({namespace: proposedNamespace('submit-job')}));
   const draft = drafts.get('');
   if (parameter('sample')) keep('sample', () => useSample(draft));
   return [heading({title: 'Run a job', trail: [['Jobs', link('jobs')]]}), form('', draft)];

@@ -9,7 +9,7 @@ import {nomad, operand} from '../parts/actions.js';
 import {jobsOfVariable, ofPurging, ofSaving} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {users} from '../parts/rows.js';
-import {inNamespace, namespaceMenu} from '../parts/scope.js';
+import {inNamespace, namespaceMenu, proposedNamespace} from '../parts/scope.js';
 import {anchor, button, command, copy, field, filterField, filtered, heading, hidden, iconButton, loaded, section,
   spoken, table, tag, toggle, when} from '../parts/widgets.js';
 
@@ -50,8 +50,7 @@ function itemFields(values) {
 
 function save(old) {
   const index = old?.ModifyIndex ?? 0, items = Object.entries(old?.Items ?? {'': ''});
-  const usable = Object.keys(state.overview.Rights.Namespaces);
-  const Namespace = old?.Namespace ?? (usable.length && !usable.includes('default') ? usable[0] : 'default');
+  const Namespace = old?.Namespace ?? proposedNamespace('variables-write');
   return {
     label: old ? 'Edit' : 'New variable', title: old ? `Edit ${old.Path}` : 'New variable', confirm: 'Save',
     done: 'The variable is saved.', asks: !old,

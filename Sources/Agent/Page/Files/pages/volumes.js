@@ -11,17 +11,25 @@ import {jobsOfVolume, ofCreating, ofDeleting} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {allocationState} from '../parts/instances.js';
 import {users} from '../parts/rows.js';
-import {inNamespace, namespaceMenu} from '../parts/scope.js';
+import {inNamespace, namespaceMenu, proposedNamespace} from '../parts/scope.js';
 import {anchor, choice, command, facts, field, filterField, filtered, heading, hidden, loaded, section, status, table,
   tag, when} from '../parts/widgets.js';
 
-const volumeStatus = ({State}) => status({ready: 'good', pending: 'busy'}[State] ?? 'warn', capital(State));
+/** A volume's state is what its node last reported, so it stays ready when that node is lost. */
+function volumeStatus({State, NodeID}) {
+  const node = State === 'ready' ? nodeRow(NodeID) : null;
+  if (node && node.Status !== 'ready') return status(node.Status === 'down' ? 'bad' : 'warn', `Node ${node.Status}`);
+  if (node?.IsSilent) return status('warn', 'Node not answering');
+  return status({ready: 'good', pending: 'busy'}[State] ?? 'warn', capital(State));
+}
+
 const nodeOf = ({NodeID}) => anchor(nodeLink(NodeID), nodeRow(NodeID)?.Name ?? short(NodeID));
 const size = volume => volume.CapacityBytes > 0 && bytes(volume.CapacityBytes);
 
 const create = () => ({
   label: 'New volume', title: 'New volume', confirm: 'Create', done: 'The volume is being created.', asks: true,
-  needs: capability({Namespace: '*'}, 'host-volume-create'), values: {Name: '', Namespace: 'default', NodeID: ''},
+  needs: capability({Namespace: '*'}, 'host-volume-create'),
+  values: {Name: '', Namespace: proposedNamespace('host-volume-create'), NodeID: ''},
   effect: () => 'A directory is made on a node. A job that names the volume runs there.',
   warnings: ofCreating,
   fields: values => [

@@ -5,8 +5,8 @@ import {h} from '../core/dom.js';
 import {capital, commandLine, instanceName, listed, plural, short, toBase64} from '../core/format.js';
 import {go, jobLink, link, path} from '../core/router.js';
 import {NODE_WRITE, capability, has} from '../core/session.js';
-import {hasCanaries, ofDraining, ofForcing, ofRestarting, ofRestartingInPlace, ofReverting, ofScaling, ofStopping,
-  versionsOf} from './consequences.js';
+import {hasCanaries, ofDraining, ofForcing, ofForgetting, ofRestarting, ofRestartingInPlace, ofReverting, ofScaling,
+  ofStopping, versionsOf} from './consequences.js';
 import {restartInTurn} from './restart.js';
 import {checkbox, field} from './widgets.js';
 
@@ -262,6 +262,7 @@ export const setEligibility = (node, isOn) => ({
 export const purgeNode = node => ({
   label: 'Forget', title: `Forget ${node.Name}`, done: `${node.Name} is forgotten.`, tone: 'danger', needs: NODE_WRITE,
   effect: () => 'The node leaves all lists. If its agent starts again, it joins again.',
+  warnings: () => ofForgetting(node),
   command: () => nomad({}, 'operator api', '-X', 'POST', `/v1/node/${node.ID}/purge`),
   run: () => post(path`node/${node.ID}/purge`).then(() => go(link('clients'))),
 });

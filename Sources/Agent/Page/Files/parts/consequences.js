@@ -122,6 +122,12 @@ export const ofDraining = (node, keepsSystem) => foresee([
   return isLimited() ? [...sentences, unseen] : sentences;
 });
 
+export const ofForgetting = node => foresee([load(path`node/${node.ID}`)], ({HostVolumes}) => {
+  const names = Object.keys(HostVolumes ?? {});
+  return !names.length ? [] : [`The data of ${listed(names)} stays on ${node.Name}. Forgetting the node moves no ` +
+    'volume, and a new one of the same name elsewhere would be empty.'];
+});
+
 export const ofCreating = volume => foresee([allVolumes()], all => {
   const twins = twinsOf(volume, all), {Name} = volume;
   return !twins.length ? [] : [`A volume named ${Name} exists already, on ${listed(twins.map(nodeName))}. This makes ` +

@@ -1,12 +1,17 @@
 // List preferences: the selected namespace (per tab) and the pinned jobs (per browser).
 import {parameter, setParameters} from '../core/router.js';
-import {drawNow} from '../core/store.js';
+import {capability, has} from '../core/session.js';
+import {drawNow, state} from '../core/store.js';
 import {choice} from './widgets.js';
 
 const NAMESPACE = 'nomadd.namespace', PINS = 'nomadd.pins';
 
 /** The selected namespace, or '' for all. The URL's parameter overrides the tab's stored choice. */
 const chosen = () => (parameter('namespace') || sessionStorage.getItem(NAMESPACE) || '').replace('*', '');
+
+/** The namespace that a form proposes: the selected one, or else another in which the token has the capability. */
+export const proposedNamespace = needed => [chosen(), 'default', ...Object.keys(state.overview.Rights.Namespaces)]
+  .find(Namespace => Namespace && has(capability({Namespace}, needed))) ?? 'default';
 
 export function inNamespace(rows) {
   const name = chosen();
