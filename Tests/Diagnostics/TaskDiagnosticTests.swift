@@ -242,5 +242,6 @@ import Workload
     try scene.job("-a'; reboot", #""Namespace":"team","#)
     scene.allocation(.failed, [.started(6), .exited(5, 3)])
     #expect(scene.diagnostic.commands[1] == #"nomad job eval -force-reschedule -namespace=team -- '-a'\''; reboot'"#)
+    #expect(scene.diagnostic.commands.last == #"nomad job run -namespace=team -- '-a'\''; reboot.nomad.hcl'"#)
   }
 }

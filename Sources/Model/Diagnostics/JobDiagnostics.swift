@@ -463,6 +463,6 @@ extension JobObservations {
 
 extension Diagnostic {
   var edit: Action {
-    Action(.edit, "Edit", "nomad job run " + (jobID.hasPrefix("-") ? "-- " : "") + (jobID + ".nomad.hcl").forShell)
+    Action(.edit, "Edit", command("job run", jobID + ".nomad.hcl"))
   }
 }
