@@ -82,6 +82,7 @@ private struct ConsulPlayer {
   var machine = ConsulMachine(isNamed: true)
   var consul = SimulatedConsul()
   var version = ""
+  var lostServices = 0
 
   static func allocation(
     limit: Int64 = 0, path: String = "/", tag: String = "a", port: String = "80", name: String = "web"
@@ -123,6 +124,7 @@ private struct ConsulPlayer {
     for event in machine.takeEvents() {
       if case .statuses(_, let statuses) = event { player.report("", .consulStatuses(statuses)) }
       if case .attributes(let attributes) = event { version = attributes[0].value }
+      if case .serviceLost = event { lostServices += 1 }
     }
   }
 
@@ -188,6 +190,20 @@ private struct ConsulPlayer {
     world.consul.staleCatalog = nil
     world.run(seconds: 12)
     #expect(world.isHealthy == true && world.player.status == "running: Tasks are running")
+  }
+
+  @Test(arguments: [false, true]) func `a lost service is reported unless Consul was down`(wasDown: Bool) throws {
+    var world = try ConsulPlayer()
+    world.run(seconds: 2)
+    try world.player.update(ConsulPlayer.allocation(name: "other"))
+    world.run(seconds: 6)
+    world.consul.isAway = wasDown
+    world.run(seconds: 6)
+    #expect(world.lostServices == 0)
+    world.consul = SimulatedConsul()
+    world.run(seconds: 12)
+    #expect(world.lostServices == (wasDown ? 0 : 1))
+    #expect(world.consul.services.members.count == 1)
   }
 
   @Test func `the former version in the catalogue does not count for an update`() throws {

@@ -40,6 +40,10 @@ extension AgentShell {
       case .warning(let text):
         agent.effects.log.logRateLimited(
           .warn, "client", "error calling Consul", ["address": address, "error": text], at: loop.now)
+      case .serviceLost(let id):
+        agent.effects.log.logRateLimited(
+          .warn, "client", "a service has disappeared from Consul; check that no Nomad client uses this Consul agent",
+          ["address": address, "service_id": id], at: loop.now)
       case .registered: break
       }
     }

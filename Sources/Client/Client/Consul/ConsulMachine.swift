@@ -40,6 +40,9 @@ public struct ConsulMachine: Sendable {
     case connected
     /// A message for the log: Consul is expected but unusable, or has refused a deregistration or a new token.
     case warning(String)
+    /// A service has disappeared although Consul stayed reachable, and will be registered again. A Nomad 1.11.3 client
+    /// on the same Consul agent causes this every 30 seconds.
+    case serviceLost(id: String)
     /// Consul has accepted a service, or further checks of one.
     case registered(services: Int, checks: Int)
   }
@@ -211,7 +214,9 @@ public struct ConsulMachine: Sendable {
       nodeName = nil
       listing = .listingServices
     case (.listingServices, .success(.object(let listed))):
+      let wanted = entries.names.filter { isAvailable && services[$0] != nil }
       services = NameMap(listed.members.map { (name: $0.name, value: $0.value) })
+      for id in wanted where services[id] == nil { events.append(.serviceLost(id: id)) }
       listing = .listingChecks
     case (.listingChecks, .success(let listed)):
       checks = NameMap((listed.object?.members ?? []).map { (name: $0.name, value: $0.value) })
