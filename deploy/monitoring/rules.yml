@@ -44,7 +44,8 @@ groups:
           summary: "{{ $labels.instance }} cannot send notifications. Run 'nomad operator test-alert' there."
 
       # For jobs that run at least daily; leave others out by `exported_job`. The time of the last good run is taken
-      # from Prometheus' history, because the servers forget a run after `job_gc_threshold`.
+      # from Prometheus' history, because the servers forget a run after `job_gc_threshold`. This rule does not see a
+      # job without any good run in eight days; NomaddProblem reports its failed or blocked runs.
       - alert: NomaddNoRecentGoodRun
         expr: >-
           time() - max by (namespace, exported_job) (max_over_time(nomad_health_last_success_timestamp_seconds[8d]))
