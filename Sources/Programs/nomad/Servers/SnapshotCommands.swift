@@ -273,10 +273,26 @@ enum SnapshotCommands {
       guard let key else {
         let keys = try client.get("/v1/agent/keyring/list", as: GossipKeyringView.self).keys
         call.console.print(table([["Key"]] + keys.map { [$0.name] }))
+        warnOfSkippedServers("Their keys are not in this list", client, call)
         return 0
       }
       try client.put("/v1/agent/keyring/\(action)", [], RequestBody<GossipKeyField>([.key: .string(key)]))
+      warnOfSkippedServers("They keep the keys that they have", client, call)
       return 0
+    }
+  }
+
+  /// Keyring requests reach only the members that gossip sees, and succeed without the others.
+  private static func warnOfSkippedServers(_ consequence: String, _ client: APIClient, _ call: Invocation) {
+    do throws(ClientError) {
+      let members = try client.get("/v1/agent/members", as: MembersView.self).members
+      let names = members.filter { $0.status == "failed" }.map(\.name).sorted().joined(separator: ", ")
+      guard !names.isEmpty else { return }
+      call.console.error(
+        "Warning: These servers have failed and were skipped: \(names). \(consequence). Run this command again when "
+          + "they are back. A server that lacks the primary key needs 'nomadd join' to return.")
+    } catch {
+      call.console.error("Warning: Failed servers are skipped, and the check for them has not worked: \(error.text)")
     }
   }
 
