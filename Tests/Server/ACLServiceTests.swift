@@ -58,6 +58,34 @@ import Wire
     #expect(fresh.state.access.tokens.count == 1)
   }
 
+  private func deletion(of token: ACLToken) -> JSONObject {
+    ["AccessorIDs": [.string(token.key)], "AuthToken": .string(Self.secret)]
+  }
+
+  @Test func `a token that is being deleted makes no successor`() throws {
+    let stolen = try makeToken()
+    let successor: JSONObject = ["Tokens": [["Type": "management"]], "AuthToken": .string(stolen.secretID)]
+    let results = server.together([(.aclDeleteTokens, deletion(of: stolen)), (.aclUpsertTokens, successor)])
+    #expect(results.map { (try? $0.get()) != nil } == [true, false])
+    #expect(server.state.access.tokens.count == 1)
+  }
+
+  @Test func `the deletion of a token does not queue behind its one-time tokens`() throws {
+    let stolen = try makeToken()
+    let once: (RPCMethod, JSONObject) = (.aclUpsertOneTimeToken, ["AuthToken": .string(stolen.secretID)])
+    let results = server.together([once, once, (.aclDeleteTokens, deletion(of: stolen))])
+    #expect(results.map { (try? $0.get()) != nil } == [true, false, true])
+  }
+
+  @Test func `a login waits for the deletion of its auth method`() throws {
+    try call(.aclUpsertAuthMethods, method(["JWKSURL": "https://a"]))
+    let removal: JSONObject = ["Names": ["m"], "AuthToken": .string(Self.secret)]
+    let login: JSONObject = ["AuthMethodName": "m", "LoginToken": "x"]
+    let results = server.together([(.aclDeleteAuthMethods, removal), (.aclLogin, login)])
+    let error = #expect(throws: RPCErrorMessage.self) { try results[1].get() }
+    #expect(error?.text.contains("not found") == true)
+  }
+
   @Test func `a token is refused from its expiry on, and collected by its age`() throws {
     let (short, long) = (try makeToken(life: .minutes(1)), try makeToken(life: .hours(2)))
     try call(.aclListTokens, as: short.secretID)

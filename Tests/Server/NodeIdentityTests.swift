@@ -93,6 +93,19 @@ import Workload
     #expect(try server.denies(.nodeRegister, newNode(), as: identity))
   }
 
+  @Test(arguments: [false, true]) func `a registration does not undo a pending purge`(isBatch: Bool) throws {
+    let server = try LoneServer.withACLs { $0.introduction.enforcement = "strict" }
+    let introduction = try #require(server.call(.aclCreateClientIntroductionToken, [:])["JWT"]?.string)
+    _ = try server.call(.nodeRegister, newNode(), as: introduction)
+    var registration = newNode()
+    registration["AuthToken"] = ""
+    let method: RPCMethod = isBatch ? .nodeBatchDeregister : .nodeDeregister
+    let purge: JSONObject = isBatch ? ["NodeIDs": [Self.thiefID]] : ["NodeID": Self.thiefID]
+    let results = server.together([(method, purge), (.nodeRegister, registration)])
+    #expect(results.map { (try? $0.get()) != nil } == [true, false])
+    #expect(server.state.nodeCount == 0)
+  }
+
   @Test func `with strict enforcement a node enters another pool only by an introduction`() throws {
     let server = try LoneServer.withACLs { $0.introduction.enforcement = "strict" }
     func introduction(to pool: JSONValue) throws -> String {

@@ -77,6 +77,10 @@ extension ServerMachine {
     case .leader(let needsRootKey, let handler):
       guard isLeaderElseForward(request, &effects) else { return }
       let authorized = try core.authorize(request)
+      // A token that is being deleted must not make a successor, which a list right after the deletion would miss.
+      if case .token(let accessor) = authorized.from.identity, core.pending.contains(.token(accessor)) {
+        if core.deferIfWritePending(authorized, until: [.token(accessor)], &effects) { return }
+      }
       if needsRootKey, core.replica.state.lacksRootKey { return try keyring.hold(authorized, &core, &effects) }
       try checkWrite(request)
       try handler(&self, authorized, &effects)

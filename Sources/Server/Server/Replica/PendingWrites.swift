@@ -21,6 +21,8 @@ struct PendingWrites {
     case report(AllocationID)
     /// The drain of a node.
     case drain(NodeID)
+    /// The removal of a node, which a registration would undo.
+    case nodeRemoval(NodeID)
     case namespace(String)
     case nodePool(String)
     /// A use of a namespace, a node pool or a root key that would prevent its deletion.
@@ -28,8 +30,11 @@ struct PendingWrites {
     case nodePoolUse(String)
     /// For a root key, also its deletion or a change of its state.
     case rootKeyUse(String)
-    /// An ACL token, by its accessor, with its one-time token.
+    /// An ACL token, by its accessor.
     case token(String)
+    /// The one-time token of the ACL token with this accessor. Every holder can write it, so it has a queue of its own,
+    /// which cannot delay the deletion of the ACL token.
+    case oneTimeToken(String)
     /// All policies, roles, auth methods and binding rules, and the ACL bootstrap.
     case accessRules
     /// The purge of a job with many allocations. Such purges run one at a time, or a single turn of the event loop

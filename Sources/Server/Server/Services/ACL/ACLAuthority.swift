@@ -59,6 +59,7 @@ enum ACLAuthority {
     for start in stride(from: 0, to: keys.count, by: deletionsPerEntry) {
       let some = Array(keys[start...].prefix(deletionsPerEntry))
       core.proposeInternal(Object.storage.delete.entry(ACLDeletion<Object>(some)), &effects)
+      core.recordChange(to: ACLWrites<Object>.subjects(some))
     }
   }
 }

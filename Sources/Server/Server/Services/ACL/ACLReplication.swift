@@ -247,6 +247,7 @@ struct ACLReplication {
       bytes += object.packed.count
       guard bytes >= Self.entryBytes || position == objects.count - 1 else { continue }
       core.proposeInternal(Object.storage.upsert.entry(batch), &effects)
+      core.recordChange(to: ACLWrites<Object>.subjects(batch.objects.map(\.key)))
       batch.objects = []
       bytes = 0
     }

@@ -22,6 +22,8 @@ extension ACLService {
     guard missing.isEmpty else {
       throw RequestError.invalid("invalid login request: \(RequestError.list(missing.map(\.1)))")
     }
+    // No token may follow the deletion of its auth method or binding rule in the log.
+    if core.deferIfWritePending(request, until: [.accessRules], &effects) { return }
     // The auth method and its binding rules are replicated too, and may be just as stale as the tokens.
     if let stop = core.replicationSuspension { throw RequestError.forbidden(stop.denial) }
     let access = core.replica.state.access

@@ -204,14 +204,14 @@ struct ACLService: Service {
     guard case .token(let accessor) = request.from.identity, core.replica.state.access.tokens[accessor] != nil else {
       throw RequestError.forbidden(request.from.identity == .anonymous ? .missingToken : .unexplained)
     }
-    if core.deferIfWritePending(request, until: [.token(accessor)], &effects) { return }
+    if core.deferIfWritePending(request, until: [.oneTimeToken(accessor)], &effects) { return }
     var token = OneTimeToken()
     token.accessorID = accessor
     token.secretID = try ACLAdmitter.newSecret()
     token.expiresAt = GoTime(WallTime(unixNanoseconds: core.now.wall.unixNanoseconds + oneTimeLife.nanoseconds))
     core.propose(
       MessageType.oneTimeTokenUpsert.entry(token), .access(.oneTime(token.secretID)), request.caller, &effects)
-    core.recordChange(to: [.token(accessor)])
+    core.recordChange(to: [.oneTimeToken(accessor)])
   }
 
   /// `ACL.ExchangeOneTimeToken`. Of two requests at the same moment, the second waits and then finds nothing.
@@ -229,10 +229,11 @@ struct ACLService: Service {
     if let denial = core.suspensionDenial(ofToken: access.tokens[found.accessorID]?.secretID ?? "") {
       throw RequestError.forbidden(denial)
     }
-    if core.deferIfWritePending(request, until: [.token(found.accessorID)], &effects) { return }
+    let subjects: [PendingWrites.Subject] = [.token(found.accessorID), .oneTimeToken(found.accessorID)]
+    if core.deferIfWritePending(request, until: subjects, &effects) { return }
     let entry = MessageType.oneTimeTokenDelete.entry(ACLDeletion<ACLToken>([found.accessorID]))
     core.propose(entry, .access(.exchange(found.accessorID)), request.caller, &effects)
-    core.recordChange(to: [.token(found.accessorID)])
+    core.recordChange(to: [.oneTimeToken(found.accessorID)])
   }
 
   /// `ACL.ExpireOneTimeTokens`.

@@ -13,6 +13,8 @@ struct CloneChecks: Sendable {
     var waiting: [RequestTable.RetainedRequest]
     var registrant: Registrant
     var previousRegistrant: Registrant
+    /// Whether the node was banned when the check began.
+    var wasBanned: Bool
   }
 
   /// Maximum concurrent checks. More are accepted unchecked, since an entire site is probably restarting.
@@ -82,7 +84,8 @@ extension NodeService {
       return accept(request.received, change, &core, &effects)
     }
     clones.checks[id] = CloneChecks.Check(
-      waiting: [kept], registrant: registrant, previousRegistrant: previousRegistrant)
+      waiting: [kept], registrant: registrant, previousRegistrant: previousRegistrant,
+      wasBanned: core.replica.state.isBanned(id))
   }
 
   /// Finishes a clone check. `peer` is the address from which the other agent answered a ping; nil if it is gone.
@@ -98,6 +101,10 @@ extension NodeService {
     }
     // Leadership was lost during the check, so the registrations are routed to the new leader.
     guard core.region.isEstablished else { return core.resume(check.waiting) }
+    // A node that was purged or banned during the check counts as new, and may need an introduction now.
+    guard core.replica.state.status(ofNode: id) != nil, !core.pending.contains(.nodeRemoval(id)),
+      core.replica.state.isBanned(id) == check.wasBanned
+    else { return core.resume(check.waiting) }
     if mayBeReconnecting(id, check, core) {
       // The node must not go down meanwhile if this is the same host at a new address.
       let extended = core.now.instant + CloneChecks.reconnectionTime * 2

@@ -166,6 +166,7 @@ extension NodeService {
     core.proposeInternal(
       StateMessage.nodeBatchDeregister(nodeIDs: due, write: core.leaderWriteOptions),
       &effects)
+    core.recordChange(to: due.map { .nodeRemoval($0) })
   }
 }
 

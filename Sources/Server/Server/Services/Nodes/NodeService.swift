@@ -38,6 +38,7 @@ struct NodeService: Service {
     try Self.requireIntroduction(of: change, by: request.from, signedPool: signedPool, core, &effects)
     if let refusal = refusal(of: change, bytes: request.body.byteCount, core) { throw RequestError.refused(refusal) }
     if core.deferIfWritePending(request, until: [.nodePool(change.nodePool)], &effects) { return }
+    if let id = change.nodeID, core.deferIfWritePending(request, until: [.nodeRemoval(id)], &effects) { return }
     if change.previousRegistrant != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
       return checkForClone(change, request, &core, &effects)
     }
@@ -119,6 +120,7 @@ struct NodeService: Service {
     let change = try core.replica.state.prepareDeregister(request.body)
     if let id = change.nodeID { livenessTracker.forget(id) }
     propose(change, .update(nil, status: ""), request.caller, &core, &effects)
+    if let id = change.nodeID { core.recordChange(to: [.nodeRemoval(id)]) }
   }
 
   mutating func deregisterBatch(
@@ -127,6 +129,7 @@ struct NodeService: Service {
     let (change, ids) = try core.replica.state.prepareBatchDeregister(request.body)
     for id in ids { livenessTracker.forget(id) }
     propose(change, .update(nil, status: ""), request.caller, &core, &effects)
+    core.recordChange(to: ids.map { .nodeRemoval($0) })
   }
 
   /// The "node not found" error. It names the cluster, because a client registers again only with its own cluster.
