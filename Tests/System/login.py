@@ -7,8 +7,9 @@ import pathlib
 import ssl
 import threading
 import time
+import uuid
 
-from harness import Agent, Failure, eventually, expect, expect_in, sandbox
+from harness import Agent, Failure, eventually, expect, expect_in, rpc, sandbox
 from harness.issuer import Key, openssl
 
 ISSUER = "https://localhost:8443"
@@ -42,6 +43,23 @@ def serve(home):
     server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return pathlib.Path(home, "web.pem").read_text()
+
+
+def a_used_join_token_gives_no_token(agent):
+    def federate(key):
+        region = {"Name": "west", "ReplicationToken": str(uuid.uuid4())}
+        use = {"Token": "aa", "Uses": 1, "Role": "server", "Key": key, "NewRegion": region}
+        try:
+            rpc.call("127.0.0.2", "Nomadd.UseJoinToken", Use=use)
+        except rpc.RPCError as error:
+            expect_in(str(error), "used up")
+        # This write is applied after whatever the call has proposed.
+        agent.ask("acl/token", {"Type": "management"})
+        return agent.request("/v1/acl/tokens", headers={"X-Nomad-Token": region["ReplicationToken"]})[0]
+
+    agent.await_root_key()
+    expect([federate("1111"), federate("2222")], [200, 403])
+    print("ok  a used join token gives no replication token")
 
 
 def main():
@@ -102,3 +120,4 @@ def main():
     eventually(lambda: expect(login("set", new.sign()), 200), 30, pause=1)
     expect(login("set", keys[0].sign()), 401)
     print("ok  a new key is found, and the old ones go")
+    a_used_join_token_gives_no_token(agent)

@@ -35,6 +35,8 @@ struct PendingWrites {
     /// The one-time token of the ACL token with this accessor. Every holder can write it, so it has a queue of its own,
     /// which cannot delay the deletion of the ACL token.
     case oneTimeToken(String)
+    /// The uses of the join token with this ID.
+    case joinToken(String)
     /// All policies, roles, auth methods and binding rules, and the ACL bootstrap.
     case accessRules
     /// The purge of a job with many allocations. Such purges run one at a time, or a single turn of the event loop

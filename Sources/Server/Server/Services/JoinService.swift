@@ -26,9 +26,9 @@ public enum JoinService {
   {
     let use = try request.decoded(as: UseJoinTokenRequest.self).use
     guard (1...255).contains(use.uses) else { throw RequestError.invalid("a join token has 1 to 255 uses") }
-    if let region = use.newRegion {
-      if core.deferIfWritePending(request, until: [.accessRules], &effects) { return }
-      try makeReplicationToken(for: region, &core, &effects)
+    // A replication token is written before the check-and-set, so no pending use may take the slot that looks free.
+    if use.newRegion != nil {
+      if core.deferIfWritePending(request, until: [.accessRules, .joinToken(use.token)], &effects) { return }
     }
     // Hosts that join at the same time start their search at different slots, so that they rarely conflict.
     let first = Int(use.key.prefix(4), radix: 16)?.magnitude ?? 0
@@ -40,9 +40,11 @@ public enum JoinService {
         continue
       }
       guard taken.items?["key"] == use.key else { continue }
+      if let region = use.newRegion { try makeReplicationToken(for: region, &core, &effects) }
       return core.respond(request.caller, &effects) { Fields.write(into: &$0) { $0.derived("Result", "ok") } }
     }
     guard let free else { throw RequestError.refused(usedUp) }
+    if let region = use.newRegion { try makeReplicationToken(for: region, &core, &effects) }
     var body: [UInt8] = []
     Fields.write(into: &body) { field in
       field.derived("Op", VariableOperation.checkedSet.rawValue)
@@ -54,6 +56,7 @@ public enum JoinService {
     }
     let write = StateQuery(leaderWriteOptions: body, core)
     try VariableService(query: write).apply(for: request.caller, &core, &effects)
+    core.recordChange(to: [.joinToken(use.token)])
   }
 
   /// Proposes a dedicated replication token for a new federated region, so that replacing the initial management token
