@@ -53,6 +53,23 @@ import Workload
     #expect(try failure([("Meta", meta), (place, user)]).contains("too much work"))
   }
 
+  @Test(arguments: ["/*\n", "@", "${"]) func `a config that is slow to parse is refused`(piece: String) throws {
+    let text = Tree.text("${" + String(repeating: piece, count: 20_000))
+    #expect(try failure([("Config", ["command": text])]).contains("too much work"))
+  }
+
+  @Test func `long scripts and plain variables are cheap to parse`() {
+    #expect(Interpolation.syntaxErrorCost(of: String(repeating: "é, ${meta.a} /* ", count: 5000)) == 0)
+    let script = String(repeating: "echo ${upper(meta.a)} && test -n $HOME\n", count: 2000)
+    #expect(Interpolation.syntaxErrorCost(of: script) < WorkMeter.turnLimit)
+  }
+
+  @Test func `the directories of all templates share one limit`() throws {
+    let path = String(repeating: "a/", count: 100)
+    let blocks: [Tree] = (0..<30).map { ["DestPath": .text("\($0)/\(path)f"), "EmbeddedTmpl": "x"] }
+    #expect(try failure([("Templates", .list(blocks))]).contains("too much work"))
+  }
+
   @Test func `all templates of a task share one limit`() throws {
     let text =
       "{{$a := sprig_repeat 1000 `x`}}{{$b := sprig_repeat 4000 $a}}{{range loop 6}}{{if eq $b $b}}{{end}}{{end}}"

@@ -76,10 +76,11 @@ extension DriverValue {
 extension DriverValue {
   /// Strings by name; several maps in a list are merged, and the last one wins.
   func textMap(_ name: String) throws(TaskFailure) -> NameMap<String> {
-    var result: NameMap<String> = [:]
+    // Inserting the names one by one would be quadratic if they descend.
+    var pairs: [(name: String, value: String)] = []
     for block in try blocks(name) {
-      for (key, value) in block { result[key] = try value.text(key) }
+      for (key, value) in block { try pairs.append((name: key, value: value.text(key))) }
     }
-    return result
+    return NameMap(pairs)
   }
 }

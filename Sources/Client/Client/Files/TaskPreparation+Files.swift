@@ -71,9 +71,10 @@ extension TaskPreparation {
         .setup, "volumes: task driver \(task.driver.quoted) for \(task.name.quoted) does not support host volumes")
     }
     let replacing = interpolation().replacing
+    let requests = Dictionary(group.volumes.values.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
     return try task.volumeMounts.map { mount throws(TaskFailure) in
       let name = replacing(mount.volume)
-      guard let request = group.volumes.values.first(where: { $0.name == name }) else {
+      guard let request = requests[name] else {
         throw TaskFailure(.setup, "volumes: the group has no volume \(name.quoted)")
       }
       guard request.type != "csi" else {

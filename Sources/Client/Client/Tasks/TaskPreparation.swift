@@ -160,6 +160,9 @@ struct TaskPreparation {
   }
 
   private static let variableCost = 256
+  /// The cost of creating a directory. The first `ordinaryDepth` levels of a path are free.
+  private static let directoryCost = 8 << 10
+  private static let ordinaryDepth = 8
 
   /// The path of `secrets/` as the task sees it.
   var secretsDirectory: String { isIsolated ? "/secrets" : "\(directory)/\(task.name)/secrets" }
@@ -280,6 +283,8 @@ struct TaskPreparation {
   func files(of template: TemplateDefinition, _ text: String) -> [TaskSpecification.File] {
     let block = template.block
     var file = TaskSpecification.File(path: taskRelativePath(block.destination), bytes: Array(text.utf8))
+    let depth = file.path.utf8.count { $0 == UInt8(ascii: "/") }
+    guard meter.admits(Self.directoryCost * max(0, depth - Self.ordinaryDepth)) else { return [] }
     // A job chooses the content and the owner, so a set-ID bit would give it a program with any rights on the host.
     if let mode = UInt32(block.permissions, radix: 8), mode != 0 { file.permissions = mode & 0o777 }
     file.owner = fileOwner

@@ -28,8 +28,8 @@ final class WorkMeter {
     guard spent > limit else { return }
     throw TaskFailure(
       .validation,
-      "replacing the variables in env, meta, config and services takes too much work or memory; shorten them, or move "
-        + "large texts and loops into a template block")
+      "replacing the variables in env, meta, config, paths and services takes too much work or memory; shorten them, "
+        + "or move large texts and loops into a template block")
   }
 }
 
