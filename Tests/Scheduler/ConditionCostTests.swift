@@ -14,6 +14,20 @@ import Workload
     #expect(costs[1] < 100_000)
   }
 
+  @Test func `a large regular expression does not search a long attribute`() {
+    let condition = Condition(Constraint(left: "${meta.a}", operand: "regexp", right: "a|[bc]{900}"))
+    #expect(condition.isSatisfied(String(repeating: "a", count: 1000), ""))
+    #expect(!condition.isSatisfied(String(repeating: "a", count: 100_000), ""))
+  }
+
+  @Test func `searches stop when their steps are spent`() {
+    let condition = Condition(Constraint(left: "${meta.a}", operand: "regexp", right: "a|[bc]{900}"))
+    var steps = 10_000
+    let results = (0..<20).map { _ in condition.isSatisfied("a", "", within: &steps) }
+    #expect(results.first == true)
+    #expect(results.last == false)
+  }
+
   @Test func `only a comparison of two literals is constant`() {
     #expect(Condition(Constraint(left: "a", operand: "=", right: "b")).isConstant)
     #expect(!Condition(Constraint(left: "${node.class}", operand: "=", right: "b")).isConstant)

@@ -54,12 +54,31 @@ import Workload
     #expect(try refusal(["Constraints": .array(patterns)]).contains("regular expressions of a job are limited"))
   }
 
+  @Test func `a long string, key or list is refused with the name of its field`() throws {
+    let text = String(repeating: "x", count: 16_385)
+    let long = JSONValue.string(text)
+    #expect(try refusal(task: ["User": long]).contains("Job.TaskGroups.Tasks.User has 16385 bytes in a string"))
+    #expect(try refusal(group: ["Volumes": ["v": ["Source": long]]]).contains("Volumes.Source has 16385"))
+    #expect(try refusal(task: ["Artifacts": [["GetterOptions": ["Meta": long]]]]).contains("GetterOptions has 16385"))
+    var config = JSONObject()
+    config[text] = "a"
+    #expect(try refusal(task: ["Config": .object(config)]).contains("Config has 16385 bytes in a key"))
+    #expect(try refusal(["Datacenters": .array(Array(repeating: "a", count: 4097))]).contains("4097 elements"))
+    #expect(try refusal(["Datacenters": .array(Array(repeating: "a*", count: 513))]).contains("with a wildcard"))
+  }
+
+  @Test func `templates, variables and arguments may be long`() throws {
+    let long = JSONValue.string(String(repeating: "x", count: 20_000))
+    let template: JSONValue = ["EmbeddedTmpl": long, "DestPath": "local/f"]
+    let task: JSONObject = ["Env": ["A": long], "Config": ["command": "a", "args": [long]], "Templates": [template]]
+    _ = try server.call(.jobRegister, registration("web", task: task))
+  }
+
   @Test func `constraints times groups is limited`() throws {
-    let constraint: JSONValue = [
-      "LTarget": "a", "Operand": "!=", "RTarget": .string(String(repeating: "x", count: 1 << 20)),
-    ]
+    let long = JSONValue.string(String(repeating: "x", count: 16 << 10))
+    let constraints: [JSONValue] = (0..<64).map { ["LTarget": .string("a\($0)"), "Operand": "!=", "RTarget": long] }
     let groups: [JSONValue] = (0..<20).map { ["Name": .string("g\($0)"), "Tasks": [["Name": "t", "Driver": "exec"]]] }
-    let job: JSONObject = ["ID": "web", "Constraints": [constraint], "TaskGroups": .array(groups)]
+    let job: JSONObject = ["ID": "web", "Constraints": .array(constraints), "TaskGroups": .array(groups)]
     #expect(try server.refusal(.jobRegister, ["Job": .object(job)]).contains("for each of 20 groups"))
   }
 

@@ -72,10 +72,13 @@ import Workload
 
   @Test func `a job that is slow to place takes turns with others`() throws {
     try server.addNode()
-    let long = JSONValue.string(String(repeating: "x", count: 1_000_000))
+    let long = String(repeating: "x", count: 16_000)
+    let constraints: [JSONValue] = (0..<62).map {
+      ["Operand": "distinct_property", "LTarget": .string("\(long)\($0)"), "RTarget": "1000"]
+    }
     let group: JSONObject = [
       "Count": 300, "EphemeralDisk": ["SizeMB": 10],
-      "Constraints": [["Operand": "distinct_property", "LTarget": long, "RTarget": "1000"]],
+      "Constraints": .array(constraints),
     ]
     let task: JSONObject = [
       "Resources": ["CPU": 1, "MemoryMB": 10], "LogConfig": ["MaxFiles": 1, "MaxFileSizeMB": 1],

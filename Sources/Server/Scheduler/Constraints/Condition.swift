@@ -10,6 +10,9 @@ struct Condition {
   /// As written in the job: the key under which placement metrics count the nodes that fail.
   let text: String
 
+  /// The limit on a pattern's instructions times the bytes that it searches. Each step takes up to ten nanoseconds.
+  private static let matchStepsMax = 4_000_000
+
   private enum Comparison {
     case equal, different
     case less, atMost, greater, atLeast
@@ -66,6 +69,20 @@ struct Condition {
     }
   }
 
+  /// The most steps that a regular expression takes to search `subject`; zero for other conditions.
+  private func matchSteps(in subject: String?) -> Int {
+    guard case .pattern(let pattern?) = comparison, let subject else { return 0 }
+    return pattern.size * subject.utf8.count
+  }
+
+  /// Like `isSatisfied`, but deducts a search from `steps`, and returns false without searching if too few are left.
+  func isSatisfied(_ left: String?, _ right: String?, within steps: inout Int) -> Bool {
+    let needed = matchSteps(in: left)
+    guard needed <= min(steps, Self.matchStepsMax) else { return false }
+    steps -= needed
+    return isSatisfied(left, right)
+  }
+
   /// `left` and `right` are the node's values for the targets; nil if missing.
   func isSatisfied(_ left: String?, _ right: String?) -> Bool {
     switch comparison {
@@ -82,7 +99,9 @@ struct Condition {
     case .atMost: return !Self.isLess(right, left)
     case .greater: return Self.isLess(right, left)
     case .atLeast: return !Self.isLess(left, right)
-    case .pattern(let pattern): return (pattern ?? CompiledPatterns.pattern(right))?.matches(left) == true
+    case .pattern(let pattern):
+      guard let compiled = pattern ?? CompiledPatterns.pattern(right) else { return false }
+      return compiled.size * left.utf8.count <= Self.matchStepsMax && compiled.matches(left)
     case .version(let range, let isSemantic):
       guard let version = VersionNumber(left) else { return false }
       return (range ?? (try? VersionRange(right, isSemantic: isSemantic)))?.contains(version) == true

@@ -130,12 +130,18 @@ struct VolumeRules {
 }
 
 extension Fleet {
+  /// The steps that the regular expressions of a new volume may take on all nodes together.
+  private static let volumeMatchStepsMax = 32_000_000
+
   /// The nodes on which a new volume could be created, fewest dynamic volumes first. Of the pool's other nodes, `taken`
   /// already have a volume of that name and `unfit` are infeasible.
   public func nodes(for volume: HostVolume) -> (fit: [RecordID<NodeProfile>], taken: Int, unfit: Int) {
     let all = volume.conditions.map { Condition($0.constraint) }
+    var steps = Self.volumeMatchStepsMax
     // Matching a long literal is too slow to repeat for each node on the event loop.
-    let isPossible = all.allSatisfy { !$0.isConstant || $0.isSatisfied($0.left.literalText, $0.right.literalText) }
+    let isPossible = all.allSatisfy {
+      !$0.isConstant || $0.isSatisfied($0.left.literalText, $0.right.literalText, within: &steps)
+    }
     let conditions = all.filter { !$0.isConstant }
     let plugin = HostVolumeConfig.attribute(ofPlugin: volume.config.plugin)
     var fit = [Int]()
@@ -147,7 +153,9 @@ extension Fleet {
       if kind.hostVolumes[volume.config.name] != nil {
         taken += 1
       } else if isPossible, isSchedulable[slot], kind.attributes[plugin] != nil,
-        conditions.allSatisfy({ $0.isSatisfied(node.value(of: $0.left, kind), node.value(of: $0.right, kind)) })
+        conditions.allSatisfy({
+          $0.isSatisfied(node.value(of: $0.left, kind), node.value(of: $0.right, kind), within: &steps)
+        })
       {
         fit.append(slot)
       } else {

@@ -238,6 +238,7 @@ struct JobAdmitter: Sendable {
   private func canonicalizeAndValidate(
     _ posted: JobDefinition, of request: JobRegisterRequest
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
+    try JobFieldLimits.check(posted)
     let unused = request.isMerged ? request.unusedKeyWarnings : UnusedKeys(in: posted).warnings
     return try canonicalizeAndValidate(posted, isMerged: request.isMerged, adding: unused)
   }
