@@ -1,6 +1,7 @@
 import Base
 import JSON
 import Templates
+import JobFile
 import Testing
 import Wire
 import Workload
@@ -53,15 +54,11 @@ import Workload
     #expect(try failure([("Meta", meta), (place, user)]).contains("too much work"))
   }
 
-  @Test(arguments: ["/*\n", "@", "${"]) func `a config that is slow to parse is refused`(piece: String) throws {
-    let text = Tree.text("${" + String(repeating: piece, count: 20_000))
-    #expect(try failure([("Config", ["command": text])]).contains("too much work"))
-  }
-
-  @Test func `long scripts and plain variables are cheap to parse`() {
-    #expect(Interpolation.syntaxErrorCost(of: String(repeating: "é, ${meta.a} /* ", count: 5000)) == 0)
-    let script = String(repeating: "echo ${upper(meta.a)} && test -n $HOME\n", count: 2000)
-    #expect(Interpolation.syntaxErrorCost(of: script) < WorkMeter.turnLimit)
+  @Test(arguments: ["/*\n", "@", "${"]) func `a malformed config reports only its first errors`(piece: String) {
+    var steps = 1000
+    let result = DriverText.evaluate("${" + String(repeating: piece, count: 20_000), steps: &steps) { _ in nil }
+    let error = #expect(throws: JobFileError.self) { try result.get() }
+    #expect((1...4).contains(error?.diagnostics.count ?? 0))
   }
 
   @Test func `the directories of all templates share one limit`() throws {

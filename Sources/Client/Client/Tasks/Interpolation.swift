@@ -67,7 +67,6 @@ struct Interpolation {
     let isTemplate = Self.isTemplate(text)
     if !meter.admits(64 + text.utf8.count * (isTemplate ? Self.parsingCost : 1)) { try meter.check() }
     guard isTemplate else { return text }
-    if !meter.admits(Self.syntaxErrorCost(of: text)) { try meter.check() }
     let allowed = meter.left / Self.stepCost
     var steps = allowed
     let result = DriverText.evaluate(text, steps: &steps) { value($0[...]) }
@@ -90,40 +89,6 @@ struct Interpolation {
     var pairs: [(name: String, value: DriverValue)] = []
     for (name, value) in map { try pairs.append((name: evaluating(name), value: evaluating(value))) }
     return NameMap(pairs)
-  }
-
-  /// The worst cost of parsing a malformed template, which is quadratic: the parser counts the column of each invalid
-  /// character, and searches the whole text for the end of each comment. Neither can happen before the first
-  /// expression that is more than a name.
-  static func syntaxErrorCost(of text: String) -> Int {
-    var cost = 0
-    var column = 0
-    var previous: UInt8 = 0
-    var isInName = false
-    var mayBeCode = false
-    for byte in text.utf8 {
-      // Characters outside ASCII take six times as long to count.
-      column += byte < 0x80 ? 1 : 6
-      if mayBeCode {
-        if !isNameOrSpace(byte) { cost += column / 2 }
-        if previous == UInt8(ascii: "/"), byte == UInt8(ascii: "*") { cost += text.utf8.count / 4 }
-      } else if isInName {
-        isInName = isNameOrSpace(byte)
-        mayBeCode = !isInName && byte != UInt8(ascii: "}")
-      } else if byte == UInt8(ascii: "{") {
-        isInName = previous == UInt8(ascii: "$") || previous == UInt8(ascii: "%")
-      }
-      if byte == UInt8(ascii: "\n") { column = 0 }
-      previous = byte
-    }
-    return cost
-  }
-
-  private static func isNameOrSpace(_ byte: UInt8) -> Bool {
-    switch Unicode.Scalar(byte) {
-    case "a"..."z", "A"..."Z", "0"..."9", "_", "-", ".", " ": true
-    default: false
-    }
   }
 
   private static func next(in text: Substring) -> (before: Substring, name: Substring, after: Substring)? {

@@ -9,6 +9,7 @@ struct Parser {
   /// An error occurred, so later ones may be cascading.
   var isRecovering = false
   private(set) var diagnostics: [SourceDiagnostic] = []
+  private var diagnosticLimit = Parser.diagnosticsMax
   private var depth = 0
 
   /// Limits the nesting of blocks and brackets; the parser and the evaluator recurse once per level.
@@ -44,6 +45,8 @@ struct Parser {
   /// The text of a string in a JSON document, as a template. `source` holds the text without its escapes.
   static func template(of source: SourceText) -> (expression: Expression?, diagnostics: [SourceDiagnostic]) {
     var parser = Parser(source: source, tokens: Scanner.templateTokens(of: source))
+    // Finding the column of an error reads its line, and a client parses templates on its event loop.
+    parser.diagnosticLimit = 4
     parser.checkTokens()
     let range = 0..<source.bytes.count
     guard let parts = try? parser.templateParts(until: .end, isIndented: false) else {
@@ -101,7 +104,7 @@ struct Parser {
   }
 
   mutating func diagnose(_ summary: String, _ detail: String, _ range: Range<Int>) {
-    guard diagnostics.count < Self.diagnosticsMax else { return }
+    guard diagnostics.count < diagnosticLimit else { return }
     diagnostics.append(SourceDiagnostic(summary, detail, at: source.place(range)))
   }
 

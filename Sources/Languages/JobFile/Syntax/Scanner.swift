@@ -12,6 +12,8 @@ struct Scanner {
 
   let source: SourceText
   private var offset = 0
+  /// Once a comment has no end, no later one has, and searching again for each would be quadratic.
+  private var hasUnterminatedComment = false
   private var modes: [Mode] = [.code(openBraces: 0)]
   private(set) var tokens: [Token] = []
 
@@ -85,13 +87,14 @@ struct Scanner {
 
   private mutating func scanBlockComment() {
     var end = offset + 2
-    while end < source.bytes.count {
+    while !hasUnterminatedComment, end < source.bytes.count {
       if source[end] == UInt8(ascii: "*"), source[end + 1] == UInt8(ascii: "/") {
         offset = end + 2
         return
       }
       end += 1
     }
+    hasUnterminatedComment = true
     // The slash of an unterminated comment is scanned as a division.
     add(.slash, 1)
   }
