@@ -137,6 +137,31 @@ extension JoinDialer {
     #expect(dialer.refusal.contains("it drops the CA"))
   }
 
+  @Test func `a joining host takes no CA that a rotation would keep`() throws {
+    let foreign = try CertificateAuthority.create(from: start.wall, for: .hours(1)).certificate
+    for role in [PeerIdentity.Role.client, .server] {
+      var bench = try Bench()
+      let key = try PrivateKey.generate()
+      let credential = JoinDialer.Credential.token(try bench.token(role))
+      let granted = try bench.ask(credential, key: key).grant
+      var copy = try #require(granted)
+      if role == .server { copy.authorityKey += foreign.pem } else { copy.trusted = [copy.authority, foreign.der] }
+      let forged = JoinFrame.wrapping(JoinReply(grant: copy))
+      let dialer = try bench.ask(credential, key: key, tampering: { reply in reply = forged })
+      #expect(dialer.refusal.contains("not a cluster's"))
+    }
+  }
+
+  @Test func `a banned key cannot repeat its use of a token`() throws {
+    var bench = try Bench()
+    let key = try PrivateKey.generate()
+    let token = try bench.token(.client)
+    bench.cluster.isBanned = { _ in nil }
+    #expect(try bench.ask(.token(token), key: key).grant != nil)
+    bench.cluster.isBanned = { $0 == key.publicKey.name }
+    #expect(try bench.ask(.token(token), key: key).refusal.contains("is banned"))
+  }
+
   @Test func `a client that comes from a server's address gets no certificate for that address`() throws {
     var bench = try Bench()
     bench.cluster.isServerHost = { $0 == Bench.joiner.host }

@@ -241,6 +241,12 @@ public struct JoinAcceptor: Sendable {
         return refuseTemporarily(id, "cannot make a grant: \(error)", in: cluster, &effects)
       }
     }
+    // A key may repeat its use of a token, which would renew a banned key's certificate. A server that cannot know the
+    // bans still admits hosts, because the quorum may need them.
+    if cluster.isBanned(key.name) == true {
+      throw JoinFailure(
+        "the key \(key.name) is banned; remove the directory of the certificate, and \(Self.remedy(terms.role))")
+    }
     var use = TokenUse()
     if terms.role == .server, !terms.isCountedByFounder { use.newRegion = request.newRegion }
     use.token = terms.name

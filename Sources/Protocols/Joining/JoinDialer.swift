@@ -268,6 +268,12 @@ public struct JoinDialer: Sendable {
     do throws(CryptoError) {
       let authority = try Certificate(der: grant.authority)
       guard pins.contains(authority.pin) else { throw CryptoError("it names another CA") }
+      // A rotation keeps every other kind of CA, as one that the operator has added, and no host reports those.
+      let offered = try grant.trustedAuthorities()
+      let bundled = try Certificate.all(inPEM: grant.authorityKey + authority.pem)
+      guard (offered + bundled).allSatisfy(\.isClusterAuthority) else {
+        throw CryptoError("it has a list of CAs that is not a cluster's")
+      }
       if case .token(let token) = credential, token.terms.role == .server {
         _ = try CertificateAuthority(certificate: authority, key: PrivateKey(pem: grant.authorityKey))
         return
@@ -277,7 +283,6 @@ public struct JoinDialer: Sendable {
       guard certificate.isSigned(by: authority) else { throw CryptoError("the certificate is not signed by the CA") }
       // A client's grant holds nothing secret, so the thief of a former CA's key can make one for the new CA. If that
       // could end the rotation, he would choose the `serverKeys` whose connections outlast it.
-      let offered = try grant.trustedAuthorities()
       guard offered.map(\.pin).contains(serverAuthority) else {
         throw CryptoError("it drops the CA of the server's own certificate")
       }
