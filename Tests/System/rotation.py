@@ -160,6 +160,8 @@ def a_browser_gets_a_ca_for_the_servers_alone(server, other):
     """OpenSSL stands in for the browser."""
     limited = server.run("nomadd", "browser-ca", *server.directories)
     wider = server.run("nomadd", "browser-ca", *server.directories, "--for", other.address)
+    nested = server.run("nomadd", "browser-ca", *server.directories, "--for", "test", "--for", "ui.example.test")
+    expect_in(nested, "valid for every name that ends in .test,")
 
     def opens(machine, authority):
         context = ssl.create_default_context(cadata=authority)

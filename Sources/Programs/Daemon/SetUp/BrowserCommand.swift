@@ -36,8 +36,15 @@ func printBrowserAuthority(_ flags: Flags) throws {
       sentence: "\(secrets.directory) holds no CA; run this on a server that `nomadd init` or `nomadd join` has set up")
   }
   let further = flags.strings("for")
+  let names = own.dnsNames + further.filter { IPAddress($0) == nil }
   let limited = try authority.authority.certificate(
-    limitedTo: own.dnsNames + further.filter { IPAddress($0) == nil },
-    addresses: own.addresses + further.compactMap { IPAddress($0) })
+    limitedTo: names, addresses: own.addresses + further.compactMap { IPAddress($0) })
+  // Name constraints cannot permit a name and only some of the names below it.
+  for name in names {
+    guard let below = names.first(where: { $0.lowercased().hasSuffix("." + name.lowercased()) }) else { continue }
+    printText(
+      "Warning: this certificate is valid for every name that ends in .\(name), because it has to cover both \(name) "
+        + "and \(below). If that domain is not yours, change one of the two names.", to: STDERR_FILENO)
+  }
   printText(limited.pem, to: STDOUT_FILENO)
 }
