@@ -360,6 +360,8 @@ def clients_are_copied_or_damaged():
     copy.kill()
     copy.run("sed -i '/^server {/,/^}/d' /etc/nomadd.d/options.hcl")
     expect_in(copy.run(f"nomadd join {server.token('client')}", 1), "must not keep the CA's key")
+    copy.run("rm -r /var/lib/nomadd/server")
+    expect_in(copy.run(f"nomadd join {server.token('client')}", 1), "must not keep the CA's key")
 
 
 def a_server_is_not_what_the_others_think():

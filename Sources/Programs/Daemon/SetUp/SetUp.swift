@@ -156,9 +156,14 @@ struct SetUp {
     }
   }
 
-  /// Throws if a host that joins as a client only still has the CA's key from its time as a server.
+  /// Throws if a host that joins as a client only still has secrets from its time as a server.
   func checkForServerSecrets() throws(StartFailure) {
-    guard let data = try configuration().dataDirectory, SmallFile.exists(data + "/server/ca-key.pem") else { return }
+    guard let data = try configuration().dataDirectory else { return }
+    // On a host that never was a server, a management token is one that the operator has put there.
+    let wasServer = directory.credentials?.certificate.identity.region(as: .server) != nil
+    let backups = (DiskFiles().names(in: data + "/backups") ?? []).filter { $0 != "lost+found" }
+    let hasLeftovers = wasServer && (!backups.isEmpty || SmallFile.exists(directory.managementToken))
+    guard hasLeftovers || SmallFile.exists(data + "/server/ca-key.pem") else { return }
     let paths = [data + "/server", data + "/backups", directory.managementToken].filter(SmallFile.exists)
     throw StartFailure(
       sentence: "this host was a server, and a client must not keep the CA's key or a management token. Stop its "
