@@ -90,6 +90,40 @@ import Workload
     #expect(node?.status == Node.down && node?.secretID == secret)
   }
 
+  @Test func `a banned node's secret gives another key none of the node's requests`() throws {
+    try ban()
+    let second = ConnectionID(number: stolen.number + 1)
+    connect(second, key: 0xBB)
+    register(over: second, secret: secret, isDirect: true)
+    #expect(try !isConnected())
+    register(over: second, secret: newSecret, former: [LoneServer.secret], isDirect: true)
+    #expect(try isConnected())
+  }
+
+  @Test func `the leader refuses a banned key that another server has let through`() throws {
+    try ban()
+    let record: JSONValue = [
+      "ID": LoneServer.nodeID, "SecretID": .string(newSecret), "Name": "box", "Datacenter": "dc1",
+      "Attributes": ["kernel.name": "linux"], "Links": ["nomadd.key": "aaaaaaaaaaaaaaaa"],
+    ]
+    let request: JSONObject = ["Node": record, "AuthToken": .string(newSecret), "FormerSecretIDs": [LoneServer.secret]]
+    #expect(try server.refusal(.nodeRegister, request).contains("the key of this client is banned"))
+    #expect(node?.secretID == secret)
+  }
+
+  @Test func `the allocations of a purged node are in no other node's pool`() throws {
+    let id = try #require(server.allocation).id
+    let record: JSONValue = [
+      "ID": "88888888-2222-4333-8444-555555555555", "SecretID": .string(newSecret), "Name": "other",
+      "Datacenter": "dc1", "Attributes": ["kernel.name": "linux"],
+    ]
+    _ = try server.call(.nodeRegister, ["Node": record], as: newSecret)
+    let request: JSONObject = ["AllocID": .string("\(id)"), "AuthToken": .string(newSecret)]
+    _ = try server.call(.allocationGetAllocation, request)
+    _ = try server.call(.nodeDeregister, aboutNode)
+    #expect(try server.refusal(.allocationGetAllocation, request).contains("Unknown allocation"))
+  }
+
   @Test func `a forged event does not keep a ban from ending allocations`() throws {
     let id = try #require(server.allocation).id
     let forged: JSONObject = [

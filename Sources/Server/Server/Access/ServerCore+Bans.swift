@@ -36,8 +36,7 @@ extension ServerCore {
   mutating func requireUnbanned(_ origin: Origin) throws(RequestError) {
     guard let session = origin.session, isBanned(session) else { return }
     clients.sessionEnded(session)
-    // Clients recognize their ban by the words before the comma.
-    throw .refused("the key of this client is banned, so join again with a new one: " + Permission.denied)
+    throw .bannedKey
   }
 
   /// Closes the connections of banned keys, and with them their blocking queries and streams.
@@ -95,6 +94,12 @@ extension ServerCore {
   }
 }
 
+extension RequestError {
+  /// Clients recognize their ban by the words before the comma.
+  static let bannedKey = RequestError.refused(
+    "the key of this client is banned, so join again with a new one: " + Permission.denied)
+}
+
 extension Node {
   /// The name of the key that has registered this version of the node's record.
   var keyName: String? {
@@ -113,7 +118,7 @@ extension StateStore {
   var bans: [String] { variablePaths(beginningWith: Self.banPrefix, limit: .max) }
 
   /// A cheap first check: every heartbeat and task request is checked for bans, and most regions have none.
-  private var hasBans: Bool { !variablePaths(beginningWith: Self.banPrefix, limit: 1).isEmpty }
+  var hasBans: Bool { !variablePaths(beginningWith: Self.banPrefix, limit: 1).isEmpty }
 
   /// The entry of a node's `Links` with its former keys, as `NAME:INDEX` with commas between them.
   fileprivate static let formerKeysLink = "nomadd.former_keys"

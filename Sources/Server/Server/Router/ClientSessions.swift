@@ -120,7 +120,9 @@ extension ServerCore {
   static let pushTimeout = Interval.seconds(5)
 
   /// The connection over which a node can be called, and which shows that it is alive. Banned sessions are skipped.
+  /// A banned node has none, because another key may have shown its secret.
   mutating func connection(of node: NodeID) -> (id: SessionID, since: WallTime)? {
+    if replica.state.isBanned(node) { return nil }
     dropStaleSessions(of: node)
     while let session = clients.session(of: node) {
       guard isBanned(session.id) else { return session }
@@ -131,6 +133,7 @@ extension ServerCore {
 
   /// The newest connection over which the servers have accepted the node, other than `session`.
   mutating func acceptedConnection(of node: NodeID, except session: SessionID?) -> (id: SessionID, since: WallTime)? {
+    if replica.state.isBanned(node) { return nil }
     dropStaleSessions(of: node)
     return clients.acceptedSession(of: node, except: session)
   }

@@ -34,8 +34,10 @@ enum AllocationReads {
       let pools = [found.nodeID.map { NodeID($0) }, node].map { $0.flatMap(state.node)?.nodePool ?? "" }.map {
         $0.isEmpty ? "default" : $0
       }
+      // The pool of a purged node is unknown, and must not pass for the default one.
+      let isNodeKnown = found.nodeID.flatMap { state.createIndex(ofNode: NodeID($0)) } != nil
       guard
-        pools[0] == pools[1]
+        (isNodeKnown && pools[0] == pools[1])
           || state.allocations(on: node).contains(where: { $0.previousAllocation == id })
       else { throw RequestError.unknownAllocation(request.allocation) }
       showsJob = false

@@ -86,6 +86,15 @@ extension NodeService {
     throw RequestError.refused(NodeSecret.ended + " or, as here, with a new key; the client takes a new one by itself")
   }
 
+  /// Refuses the registration of a banned key. The server that has forwarded it may not know of the ban, and a ban may
+  /// arrive during the check for clones.
+  static func rejectBannedKey(in request: borrowing Request, _ state: StateStore) throws {
+    guard state.hasBans, let key = try request.decoded(as: NodeRegistration.self).node.decoded()?.keyName else {
+      return
+    }
+    if state.variable(JoinService.ban(of: key)) != nil { throw RequestError.bannedKey }
+  }
+
   /// Refuses a registration that would make a banned node's secret valid again under another key.
   static func rejectBannedSecret(_ registration: RawSpan, _ state: StateStore) throws(RequestError) {
     let names = try Names(ofRegistration: registration)

@@ -51,6 +51,7 @@ struct NodeService: Service {
     let state = core.replica.state
     let change = try state.prepareRegister(request.body, at: core.now.wall)
     guard let id = change.nodeID else { return change }
+    try Self.rejectBannedKey(in: request, state)
     try Self.rejectBannedSecret(request.body, state)
     try Self.requireNewSecret(withNewKeyIn: request, of: id, state)
     // While a new secret is proposed but not applied, the state still has the old one, which must no longer be

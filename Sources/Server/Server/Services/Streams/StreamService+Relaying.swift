@@ -271,6 +271,7 @@ extension StreamService {
       var isRevoked = tasks[id]?.nodeSession.map { core.isBanned($0) } ?? false
       if !isRevoked, let session = tasks[id]?.nodeSession, let key = tasks[id]?.nodeKey {
         isRevoked = core.hasReplaced(key.name, ofNode: key.node, without: session)
+        if core.replica.state.isBanned(key.node) { isRevoked = true }
       }
       guard isRevoked || reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true else { continue }
       let denial = isRevoked ? Denial.unexplained : .revoked
