@@ -110,6 +110,49 @@ import Workload
         == "the token lacks mount-readwrite on a host_volume of the job")
   }
 
+  private func refusal(_ method: RPCMethod, _ fields: JSONObject, as token: String) throws -> String {
+    try #require(throws: RPCErrorMessage.self) { try server.call(method, fields, as: token) }.text
+  }
+
+  @Test func `a revert quotes the stored job only to those who may read it`() throws {
+    _ = try server.call(.nodePoolUpsertNodePools, ["NodePools": [["Name": "hidden"]]])
+    _ = try server.call(.jobRegister, registration("web", ["NodePool": "hidden"]))
+    _ = try server.call(.jobRegister, registration())
+    _ = try server.call(.nodePoolDeleteNodePools, ["Names": ["hidden"]])
+    let reverter = try token(named: "bob", #"namespace "default" { capabilities = ["revert-job"] }"#)
+    let request: JSONObject = ["JobID": "web", "JobVersion": 0]
+    let text = try refusal(.jobRevert, request, as: reverter)
+    #expect(text.contains("no longer valid") && !text.contains("hidden"))
+    #expect(try refusal(.jobRevert, request, as: token(named: "ada")).contains("hidden"))
+  }
+
+  @Test func `a volume's refusals name no node, volume or allocation that the caller may not read`() throws {
+    let id = "88888888-2222-4333-8444-555555555555"
+    try server.addNode(volumes: ["data": ["Name": "data", "Path": "/d", "ID": .string(id)]])
+    let creator = try token(named: "ada", #"namespace "default" { capabilities = ["host-volume-create"] }"#)
+    let anywhere: JSONObject = ["Volume": ["Name": "data", "PluginID": "mkdir"]]
+    #expect(try refusal(.hostVolumeCreate, anywhere, as: creator).hasSuffix("node:read shows which"))
+    let onNode: JSONObject = ["Volume": ["Name": "data", "PluginID": "mkdir", "NodeID": LoneServer.nodeID]]
+    #expect(try refusal(.hostVolumeCreate, onNode, as: creator).hasSuffix(HostVolumeConfig.nameTaken))
+
+    var volume = HostVolume()
+    volume.config.id = id
+    volume.config.name = "data"
+    volume.config.namespace = "default"
+    volume.config.nodeID = LoneServer.nodeID.string ?? ""
+    volume.capabilities = [HostVolume.Capability()]
+    server.drive { machine, _, effects in
+      machine.core.proposeInternal([MessageType.hostVolumeUpsert.rawValue] + VolumeUpsert(volume).packed, &effects)
+    }
+    server.pass(.seconds(1))
+    let volumes: JSONValue = ["v": ["Name": "v", "Type": "host", "Source": "data"]]
+    _ = try server.call(.jobRegister, registration(group: ["Volumes": volumes]))
+    server.pass(.seconds(1))
+    let deleter = try token(named: "bob", #"namespace "default" { capabilities = ["host-volume-delete"] }"#)
+    let text = try refusal(.hostVolumeDelete, ["VolumeID": .string(id)], as: deleter)
+    #expect(text.hasSuffix("host-volume-read shows which"))
+  }
+
   @Test func `every method that a user can have the leader carry out is audited, unless it changes nothing`() {
     let unaudited = RPCMethod.allCases.filter {
       $0.row.isWrite && !$0.isAudited && ![.server, .node, .registration].contains($0.permission)

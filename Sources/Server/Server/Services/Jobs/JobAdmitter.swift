@@ -130,9 +130,12 @@ struct JobAdmitter: Sendable {
     if state.job(request.key)?.isDispatched == true {
       refusals = state.namespace(request.key.namespace)?.capabilities?.allViolations(by: reverted) ?? []
     }
+    // Errors and warnings quote the stored job, which `revert-job` alone does not show.
+    let seesJob = submitter?.seesStoredJobs(in: request.key.namespace) ?? true
+    if !refusals.isEmpty, !seesJob { refusals = ["version \(number) is no longer valid; read-job shows why"] }
     if !refusals.isEmpty { throw JobRejection(RequestError.list(refusals)) }
     var draft = try draft(reverted, isCopy: true)
-    draft.warnings = warnings
+    if seesJob { draft.warnings = warnings }
     return .draft(draft)
   }
 

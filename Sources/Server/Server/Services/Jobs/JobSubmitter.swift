@@ -15,6 +15,11 @@ struct JobSubmitter: Sendable {
 
   func requirePermission(in namespace: String) throws(JobRejection) { try require(permission, in: namespace) }
 
+  /// Whether the caller can read the jobs of the namespace, if only through the diff of a plan.
+  func seesStoredJobs(in namespace: String) -> Bool {
+    caller.rights.allows(anyOf: [.readJob, .submitJob, .planJob], in: namespace)
+  }
+
   /// Checks the capability that `PolicyOverride` needs, although the flag has no other effect in nomadd.
   func requireOverride(in namespace: String) throws(JobRejection) {
     try require(.namespace([.sentinelOverride]), in: namespace)

@@ -29,6 +29,8 @@ struct VolumeService: Service {
     var volume: HostVolume
     var isNew = false
     var isForced = false
+    /// Whether the caller may read the volume, and so learn which allocations use it.
+    var showsUsers = true
     var stage = Stage.calling
   }
 
@@ -48,11 +50,13 @@ struct VolumeService: Service {
     let query = StateQuery(request, core)
     var volume = try VolumeAdmitter(query: query, method: request.method).draft(using: &effects.random)
     let isNew = query.state.hostVolume(volume.key) == nil
+    let readsNodes = query.caller.rights.allows(.read, on: .node)
     if volume.config.nodeID.isEmpty {
-      try requireNoOrphan(named: volume.config.name, query.state)
+      try requireNoOrphan(named: volume.config.name, showsIDs: readsNodes, query.state)
       volume.config.nodeID = try place(volume, in: planning.currentFleet(query.state), query.state)
     } else if isNew, let node = volume.node, let nameConflict = nameConflict(to: volume, on: node, query.state) {
-      throw RequestError.refused("\(request.method.name) error: \(nameConflict)")
+      let reason = readsNodes ? nameConflict : HostVolumeConfig.nameTaken
+      throw RequestError.refused("\(request.method.name) error: \(reason)")
     }
     if let node = volume.node.flatMap(query.state.node) {
       volume.config.nodeID = "\(node.id)"
@@ -73,7 +77,8 @@ struct VolumeService: Service {
       let volume = query.state.hostVolume(ScopedName(wanted.volumeID, in: query.namespace))
         ?? orphanedVolume(wanted, query)
     else { throw RequestError.refused("no such volume: \(wanted.volumeID)") }
-    let operation = Operation(caller: request.caller, method: request.method, volume: volume, isForced: wanted.isForced)
+    var operation = Operation(caller: request.caller, method: request.method, volume: volume, isForced: wanted.isForced)
+    operation.showsUsers = query.caller.rights.allows(.hostVolumeRead, in: volume.config.namespace)
     try begin(operation, &planning, &core, &effects)
   }
 
@@ -119,7 +124,7 @@ struct VolumeService: Service {
 
   /// Refuses to choose a node while one has a volume of this name that the servers do not know. Jobs could use only the
   /// new, empty volume, and no list shows the one that has their data.
-  private func requireNoOrphan(named name: String, _ state: StateStore) throws(RequestError) {
+  private func requireNoOrphan(named name: String, showsIDs: Bool, _ state: StateStore) throws(RequestError) {
     var found: [(node: NodeID, id: String)] = []
     state.forEachNode { node in
       if node.status != Node.down, let id = node.volumeIDs[name] { found.append((node.id, id)) }
@@ -127,6 +132,10 @@ struct VolumeService: Service {
     let changing = Set(deletedIDs + operations.values.map(\.volume.config.id))
     for (node, id) in found where !changing.contains(id) {
       if state.hostVolumes(on: node).contains(where: { $0.config.id == id }) { continue }
+      guard showsIDs else {
+        throw .refused(
+          "could not place volume \(name.quoted): a node has one that the servers do not know; node:read shows which")
+      }
       throw .refused(
         "could not place volume \(name.quoted): the node \(node) has one that the servers do not know, as after a "
           + "restore; 'nomad volume delete -type host \(id)' frees its name and keeps its data, which you can then "
@@ -172,6 +181,7 @@ struct VolumeService: Service {
     let id = operation.volume.config.id
     let users = state.users(of: operation.volume).map { "\($0.id)" }
     guard !operation.isNew, !users.isEmpty else { return nil }
+    guard operation.showsUsers else { return "volume \(id) in use by allocations; host-volume-read shows which" }
     if operation.method == .hostVolumeDelete {
       return "volume \(id) in use by allocations: [\(users.joined(separator: " "))]"
     }
