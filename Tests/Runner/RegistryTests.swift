@@ -104,4 +104,16 @@ import Testing
   @Test func `an image name cannot change a request to the engine`() {
     #expect(!DockerImage("x:1 HTTP").isValid && !DockerImage("x@../../containers").isValid)
   }
+
+  @Test(arguments: ["word:/srv/x", "word:srv/x", "word:1:/x", "x@/srv/x", "x:1@a/b", "x:[a]", "x:[a@b", "[::1]x/y"])
+  func `an image name cannot hold a path of the host`(name: String) {
+    #expect(!DockerImage(name).isValid)
+  }
+
+  @Test(arguments: [
+    "x", "a/x:V1.2_b", "r.test:5000/a/x:1", "[::1]:5000/x", "[::1]/x", "x:1@sha256:0a", "sha256:0a", "https://r.test/x",
+  ])
+  func `an image name may have a registry, a port, a tag and a digest`(name: String) {
+    #expect(DockerImage(name).isValid)
+  }
 }

@@ -32,9 +32,24 @@ struct DockerImage: Hashable {
     let allowed = Set("abcdefghijklmnopqrstuvwxyz0123456789._-")
     // The name becomes part of request paths.
     guard name.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "._-:/@+[]".contains($0)) }),
-      !name.contains("..")
+      !name.contains(".."), hasValidRegistry, hasValidTagAndDigest
     else { return false }
     return !path.isEmpty && path.allSatisfy { !$0.isEmpty && $0.allSatisfy(allowed.contains) }
+  }
+
+  /// Whether the registry is a host with an optional port. Podman reads a word before a colon as a transport, and the
+  /// rest as a path of the host.
+  private var hasValidRegistry: Bool {
+    let registry = repository.prefix { $0 != "/" }
+    let afterHost = registry.hasPrefix("[") ? registry.drop { $0 != "]" }.dropFirst() : registry.drop { $0 != ":" }
+    return afterHost.isEmpty || (afterHost.first == ":" && UInt16(afterHost.dropFirst()) != nil)
+  }
+
+  /// The engine gets the whole name, so the parts after the repository must not hold a path either.
+  private var hasValidTagAndDigest: Bool {
+    let digest = name.drop { $0 != "@" }
+    let lastPart = name.reversed().prefix { $0 != "/" }
+    return !digest.contains("/") && !lastPart.contains { $0 == "[" || $0 == "]" }
   }
 
   var isLatest: Bool { tag == "latest" }
