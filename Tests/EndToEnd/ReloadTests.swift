@@ -34,6 +34,13 @@ extension EndToEnd {
         let refusal = try await agent.request("PUT", "/v1/agent/reload")
         #expect(refusal.status == 500)
         #expect(refusal.text.hasPrefix("the configuration was not reloaded: \(file):"), "\(refusal.text)")
+
+        for mistake in ["operator_token = hunter2", "server { alerts { command = \"notify hunter2\" } }"] {
+          try write(mistake)
+          let answer = try await agent.request("PUT", "/v1/agent/reload")
+          #expect(answer.status == 500 && answer.text.contains("nomadd config validate"))
+          #expect(!answer.text.contains("hunter2") && !agent.log.contains("hunter2"))
+        }
         try await cluster.leader(of: [agent])
       }
     }

@@ -11,9 +11,10 @@ public enum CommandLineOutcome: Sendable {
 
 /// Resolves the agent's command line. `arguments` are the words after the program name; a leading `agent` is skipped.
 /// Reads the `-config` files through `files`; a reload calls this again with the same arguments. `version` is what
-/// `--version` prints.
+/// `--version` prints. With `redactsErrors`, an error gives only its location, because its text may quote a secret.
 public func resolveCommandLine(
-  _ arguments: [String], host: HostFacts, version: String, files: some ConfigurationFiles = DiskFiles()
+  _ arguments: [String], host: HostFacts, version: String, files: some ConfigurationFiles = DiskFiles(),
+  redactsErrors: Bool = false
 ) -> CommandLineOutcome {
   let words = arguments.first == "agent" ? arguments.dropFirst() : arguments[...]
   if words.first == "version" { return .printAndExit(text: version, status: 0) }
@@ -31,6 +32,11 @@ public func resolveCommandLine(
     return .printAndExit(text: text, status: 0)
   } catch FlagError.misuse(let sentence) {
     return .printAndExit(text: sentence, status: 1)
+  } catch let error as ConfigurationError where redactsErrors && error.place != .option("--config") {
+    // An error about `--config` is about a missing or unreadable file, and quotes only its path.
+    let redacted = ConfigurationError(
+      "the configuration is invalid; run `nomadd config validate` on its files to see why", at: error.place)
+    return .printAndExit(text: redacted.description, status: 1)
   } catch {
     return .printAndExit(text: "\(error)", status: 1)
   }

@@ -24,6 +24,9 @@ import Wire
 /// `announcement` is printed once the agent listens.
 public func runAgent(arguments: [String], announcing announcement: String? = nil) -> Int32 {
   let resolve = { resolveCommandLine(arguments, host: .forAgent(arguments), version: ProgramVersion.text) }
+  let reread = {
+    resolveCommandLine(arguments, host: .forAgent(arguments), version: ProgramVersion.text, redactsErrors: true)
+  }
   var outcome = resolve()
   // `nomadd init` or `nomadd join` may be rewriting the configuration. Wait for it, and then read the files again.
   if case .run(let configuration, _) = outcome, SetUpLock.wait(for: configuration) { outcome = resolve() }
@@ -36,7 +39,7 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
       try ServerSecrets.requireNotCloned(configuration)
       var start = AgentStart(
         configuration: configuration, warnings: warnings, arguments: arguments, announcement: announcement,
-        reread: resolve)
+        reread: reread)
       return try start.run()
     } catch {
       return exitStatus(of: "nomadd", after: error)
