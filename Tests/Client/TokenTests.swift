@@ -16,10 +16,11 @@ import Workload
   /// A client with one running task of `raw_exec` in the namespace `default`.
   init() throws { try self.init(isAlsoServer: false) }
 
-  private init(isAlsoServer: Bool) throws {
+  private init(isAlsoServer: Bool, hasACLs: Bool = true, isAudited: Bool = false) throws {
     var configuration = World.configuration([1])
     configuration.isAlsoServer = isAlsoServer
-    configuration.acl.isEnabled = true
+    configuration.acl.isEnabled = hasACLs
+    configuration.isAudited = isAudited
     world = World(configuration)
     server = world.addServer(1, list: [1])
     server.allocations = [TestAllocation()]
@@ -74,6 +75,15 @@ import Workload
     #expect(!world.events.contains { if case .task(.signal) = $0 { true } else { false } })
     grant("alloc-lifecycle")
     #expect(signal("c") == "")
+  }
+
+  @Test(arguments: [false, true])
+  func `only with ACLs does a delegation token leave the audit line to the server`(hasACLs: Bool) throws {
+    let fixture = try TokenTests(isAlsoServer: false, hasACLs: hasACLs, isAudited: true)
+    fixture.grant("alloc-lifecycle")
+    _ = fixture.signal(Caller.delegationPrefix + "a")
+    let hasLine = fixture.world.events.contains { if case .audited = $0 { true } else { false } }
+    #expect(hasLine != hasACLs)
   }
 
   @Test func `policies come through roles too`() {

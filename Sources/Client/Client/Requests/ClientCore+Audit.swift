@@ -16,7 +16,8 @@ extension ClientCore {
   mutating func beginAudit(_ key: ServedRequestKey, _ method: RPCMethod, _ body: RawSpan, from session: SessionID) {
     guard configuration.isAudited, method.isAudited else { return }
     let token = (try? QueryOptions(decoding: body))?.authToken ?? ""
-    guard !token.hasPrefix(Caller.delegationPrefix) else { return }
+    // Without ACLs no server delegates and no token is checked, so such a prefix is the caller's own choice.
+    if configuration.acl.isEnabled, token.hasPrefix(Caller.delegationPrefix) { return }
     var entry = AuditEntry(
       action: method.name, method: method, token: token, from: rpc.peer(of: session)?.host ?? .any4, over: .rpc,
       at: clock.wall)
