@@ -247,6 +247,9 @@ extension AuditEntry {
     let exec = entry(.allocationsExec)
     #expect(exec.outcome == .unknown && exec.priority == .change)
     #expect(exec.settled(.refused).priority == .attempt)
+    let withoutACLs = entry(.allocationsExec, by: AuditActor(.unchecked))
+    #expect(withoutACLs.priority == .change && withoutACLs.settled(.open).priority == .change)
+    #expect(withoutACLs.settled(.refused).priority == .unauthenticatedAttempt)
     #expect(entry(.allocationsExec, by: AuditActor(.anonymous)).priority == .unauthenticatedAttempt)
   }
 

@@ -98,9 +98,9 @@ public struct AuditEntry: Hashable, Sendable {
   /// Selects the memory and disk quota that the line counts against.
   public var priority: AuditPriority {
     if outcome == .done { return .change }
-    guard actor.isIdentified else { return .unauthenticatedAttempt }
     // A request that may have run counts as a change, or a caller could hide an `exec` by disconnecting early.
-    return outcome == .open || outcome == .unknown ? .change : .attempt
+    if outcome == .open || outcome == .unknown, actor.isIdentified || actor.kind == .unchecked { return .change }
+    return actor.isIdentified ? .attempt : .unauthenticatedAttempt
   }
 
   /// One JSON object and a newline.
