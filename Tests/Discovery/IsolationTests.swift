@@ -31,6 +31,17 @@ import Workload
     #expect(!resolver.taskFile(nameServer: .loopback, namespace: "default").contains("192.0.2.1"))
   }
 
+  @Test func `the catalog lists each key of a large meta once`() {
+    var large = db
+    for number in 10_000..<12_000 { large.registration.meta["\(number)"] = "" }
+    large.registration.meta["external-source"] = "other"
+    var driver = Driver([large])
+    let words = driver.request("GET /v1/catalog/service/db").split { $0 == "\"" }
+    let sources = words.filter { $0 == "external-source" }
+    #expect(words.contains("11999") && words.contains("other"))
+    #expect(sources.count == 1)
+  }
+
   @Test func `a slow name does not change the order of the host's name servers`() {
     var driver = Driver(nil)
     driver.ask("slow.test")

@@ -126,8 +126,10 @@ extension CatalogView {
   }
 
   private static func meta(of record: ServiceRegistration) -> JSONValue {
-    var meta: JSONObject = ["external-source": "nomad"]
-    for (key, value) in record.meta { meta[key] = .string(value) }
+    var meta = JSONObject()
+    if record.meta["external-source"] == nil { meta["external-source"] = .string("nomad") }
+    // The subscript searches all members, and a node can register tens of thousands of keys.
+    for (key, value) in record.meta { meta.members.append(JSONObject.Member(name: key, value: .string(value))) }
     return .object(meta)
   }
 }
