@@ -77,6 +77,12 @@ import Workload
     #expect(hung.urls == [])
   }
 
+  @Test func `flags between spaces in a tag do not stall the scan`() throws {
+    var flagged = try scene(running: ["ingress"])
+    flagged.services[0].tags[1] += String(repeating: " \u{1F1E9}\u{1F1EA}", count: 25_000)
+    #expect(flagged.diagnostic.summary == "No certificate can be ordered for shop.test.")
+  }
+
   @Test func `a name that a dead issuer has never seen is found in the tags`() throws {
     #expect(try scene(running: ["ingress"]).diagnostic.summary == "No certificate can be ordered for shop.test.")
     #expect(try scene().said == [])

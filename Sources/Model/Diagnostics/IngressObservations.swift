@@ -225,7 +225,8 @@ extension ServiceRegistration {
   /// The arguments of `Host` in the rules of Traefik's tags, in lower case. Whether the ingress accepts those rules is
   /// for the issuer's report to say.
   fileprivate var routedHostNames: [String] {
-    let tags = tags.map { tag in tag.lowercased().filter { !$0.isWhitespace } }
+    // Removing spaces can join short runs of flags or combining marks into one that takes quadratic time to read.
+    let tags = tags.map { tag in tag.lowercased().filter { !$0.isWhitespace }.streamSafe }
     let isEnabled = tags.contains { $0.after("traefik.enable=").flatMap(Bool.init(word:)) == true }
     guard isEnabled, !tags.contains("nomadd.ingress=false") else { return [] }
     let rules = tags.filter { $0.hasPrefix("traefik.http.routers.") }.compactMap { $0.after(".rule=") }
