@@ -42,12 +42,20 @@ struct DiscoveryService {
   }
 
   static func hasLongList(_ query: StateQuery) -> Bool {
-    query.isLong(reading: .services) || query.state.nodeCount > LongList.length
+    query.isLong(reading: .services) || query.state.nodeCount > LongList.length || isLong(query.state.services)
   }
 
   static func hasManyInstances(_ query: StateQuery) -> Bool {
     guard let name = try? query.decoded(as: ServiceQuery.self).name else { return false }
-    return query.state.services(named: ScopedName(name, in: query.namespace)).count > LongList.length
+    return isLong(query.state.services(named: ScopedName(name, in: query.namespace)))
+  }
+
+  /// Whether the registrations are too many or too large to be read on the event loop.
+  static func isLong(_ registrations: [ServiceRegistration]) -> Bool {
+    guard registrations.count <= LongList.length else { return true }
+    var bytesLeft = 2 << 20
+    for registration in registrations where bytesLeft >= 0 { bytesLeft -= registration.estimatedMemory }
+    return bytesLeft < 0
   }
 
   func instances() throws -> EncodedFields {
@@ -96,6 +104,8 @@ struct DiscoveryService {
   /// Rendezvous hashing as in Nomad 2.0 (1.11 uses MD5), so that a template gets the same choice from every server.
   private func choose(_ choice: String, from all: [ServiceRegistration]) throws -> [ServiceRegistration] {
     if choice.isEmpty { return all }
+    // The key is hashed once for each instance.
+    try RequestError.checkSize(choice.utf8.count, of: "the parameter choose", limit: 4 << 10)
     let parts = choice.split(separator: "|", maxSplits: 1)
     guard parts.count == 2, let count = Int(parts[0]), count >= 0 else {
       throw RequestError.invalid("failed to choose services: Parameter for choose must be in form '<number>|<key>'")

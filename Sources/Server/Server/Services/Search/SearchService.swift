@@ -112,6 +112,8 @@ struct SearchService {
       throw RequestError.refused(
         "fuzzy search query must be at least \(settings.lengthMin) characters, got \(text.utf8.count)")
     }
+    // A comparison can take the length of the term times that of a command, which may have megabytes.
+    try RequestError.checkSize(text.utf8.count, of: "the text of a fuzzy search", limit: 1024)
     let term = SearchTerm(lowercased: text)
     var found = NameMap<[Match]>()
     func best(of all: [Match]) -> [Match] {
