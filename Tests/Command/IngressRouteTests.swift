@@ -297,6 +297,12 @@ import Testing
     #expect(JobRoutes.portWarnings(about: job, in: "ingress", settings).isEmpty)
   }
 
+  @Test(arguments: [",a", ",,"]) func `a long shared chain that contains itself is refused`(item: String) {
+    let chain = "http.middlewares.a.chain.middlewares=a" + String(repeating: item, count: 8000)
+    let users = (0..<50).map { instance(rule, "http.routers.web.middlewares=a", of: "web\($0)") }
+    #expect(refusals(NamespaceRoutes([instance(chain, of: "library")] + users, settings)) == 50)
+  }
+
   @Test func `a chain of middlewares is copied from another service of the namespace`() throws {
     let library = instance("http.middlewares.a.chain.middlewares=b", "http.middlewares.b.compress=true", of: "library")
     let table = NamespaceRoutes([library, instance(rule, "http.routers.web.middlewares=a@nomad")], settings)

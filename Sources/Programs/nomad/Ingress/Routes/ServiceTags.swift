@@ -56,8 +56,9 @@ struct ServiceTags: Hashable {
 
   /// Splits a comma-separated list by bytes, as Traefik does. Splitting by `Character` would miss a comma that is
   /// followed by a combining mark.
-  static func list(_ text: String?) -> [String] {
-    (text ?? "").utf8.split(separator: UInt8(ascii: ",")).map { String(decoding: $0, as: UTF8.self).trimmed() }
+  static func list(_ text: String?, maxSplits: Int = .max) -> [String] {
+    (text ?? "").utf8.split(separator: UInt8(ascii: ","), maxSplits: maxSplits)
+      .map { String(decoding: $0, as: UTF8.self).trimmed() }
   }
 
   private mutating func add(_ key: String, _ value: String) throws(IngressProblem) {

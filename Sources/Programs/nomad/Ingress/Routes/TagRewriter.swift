@@ -141,13 +141,18 @@ struct TagRewriter {
   private func checkMiddlewares(_ references: String?, of router: String) throws(IngressProblem) {
     var pending = ServiceTags.list(references)
     var count = 0
+    var chainBytes = 0
     var retries = 0
     while let name = pending.popLast().map(Self.localName) {
       let options = source.middlewares[name] ?? sharedMiddlewares.options[name] ?? [:]
-      pending += ServiceTags.list(options["chain.middlewares"])
+      // Thousands of services can use one shared chain, so a long one is neither split in full nor read many times.
+      let chain = options["chain.middlewares", default: ""]
+      chainBytes += chain.utf8.count
+      guard chainBytes <= ServiceTags.bytesMax else { throw ServiceTags.tooLarge }
+      pending += ServiceTags.list(chain, maxSplits: Self.middlewaresMax)
       count += 1
       if options["retry.attempts"] != nil { retries += 1 }
-      guard count <= Self.middlewaresMax, retries <= 1 else {
+      guard count + pending.count <= Self.middlewaresMax, retries <= 1 else {
         throw IngressProblem(
           "The router \(router.quoted) has more than \(Self.middlewaresMax) middlewares, or more than one retry.",
           remedy: "Remove some, and check that no chain contains itself.")
