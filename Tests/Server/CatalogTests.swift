@@ -100,9 +100,9 @@ import Wire
 
   @Test func `a huge search text or key of a choice is refused`() throws {
     let text = JSONValue.string("1|" + String(repeating: "a", count: 5000))
-    #expect(try server.refusal(.searchFuzzySearch, ["Text": text, "Context": "jobs"]).contains("the limit is 1024"))
+    #expect(try refusal(.searchFuzzySearch, ["Text": text, "Context": "jobs"]).contains("the limit is 1024"))
     let query: JSONObject = ["ServiceName": "web", "Choose": text]
-    #expect(try server.refusal(.serviceRegistrationGetService, query).contains("the limit is 4096"))
+    #expect(try refusal(.serviceRegistrationGetService, query).contains("the limit is 4096"))
   }
 
   @Test func `jobs are searched, filtered and paged`() throws {
