@@ -1,7 +1,7 @@
 import Base
 import JSON
-import Templates
 import JobFile
+import Templates
 import Testing
 import Wire
 import Workload
