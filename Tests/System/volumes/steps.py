@@ -167,7 +167,9 @@ def capabilities_are_checked(region):
     refused(lambda: reader("volume/host/create", {"Volume": wanted}), "403")
     refused(lambda: creator("volume/host/create", {"Volume": wanted | {"Namespace": "closed"}}), "403")
     refused(lambda: creator("volume/host/register", {"Volume": wanted | {"HostPath": "/etc"}}), "403")
-    refused(lambda: creator("volume/host/create", {"Volume": wanted | {"Name": "closed--db"}}), "403")
+    # Only nomadd reserves the names that begin with a namespace.
+    if region.is_led_by_us:
+        refused(lambda: creator("volume/host/create", {"Volume": wanted | {"Name": "closed--db"}}), "403")
     own = creator("volume/host/create", {"Volume": wanted | {"Name": "default--db"}})["Volume"]["ID"]
     deleter(f"volume/host/{own}", method="DELETE")
     path = "volume/host/" + creator("volume/host/create", {"Volume": wanted})["Volume"]["ID"]
