@@ -196,6 +196,18 @@ private struct Stage {
     #expect(LastLines.plain("\u{1B}]0;title\u{7}see \u{1B}]8;;http://x\u{1B}\\this\u{202E}") == "see this")
   }
 
+  @Test func `many small chunks arrive at once, and the last is incomplete`() {
+    var port = DashboardOutbox(APISettings(region: "global", isServer: true, isClient: false))
+    let owner = SessionOwner(number: 1, host: .loopback)
+    var stream = LogStream(TailRequest(), QueryOptions(), for: owner, &port)
+    let chunk = StreamChunk(payload: Array("a\n".utf8)).packed
+    let bytes = Array(repeatElement(chunk, count: 20_000).joined())
+    let first = stream.take(.bytes(Array(bytes.dropLast())))
+    let last = stream.take(.bytes(Array(bytes.suffix(1))))
+    #expect(first.count == 19_999)
+    #expect(last.map(\.text) == ["a"])
+  }
+
   @Test func `a line has the time of its first byte, and a stream that is opened again repeats nothing`() {
     var port = DashboardOutbox(APISettings(region: "global", isServer: true, isClient: false))
     let owner = SessionOwner(number: 1, host: .loopback)

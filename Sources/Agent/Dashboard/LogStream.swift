@@ -69,7 +69,9 @@ struct LogStream {
     case .end(let error): ending = ending ?? error.map { .failure(APIFailure(rpcError: $0)) } ?? .success(())
     case .bytes(let bytes):
       undecodedBytes += bytes
-      while ending == nil, let piece = nextChunk() {
+      var offset = 0
+      defer { undecodedBytes.removeFirst(offset) }
+      while ending == nil, let piece = nextChunk(at: &offset) {
         if let error = piece.error { ending = .failure(APIFailure(rpcError: error.text)) }
         if let output = TimedOutput(payload: piece.payload) {
           split(output, into: &lines)
@@ -90,22 +92,22 @@ struct LogStream {
       ? lines : lines + [Line(text: String(decoding: partialLine, as: UTF8.self).streamSafe, time: partialTime)]
   }
 
-  private mutating func nextChunk() -> StreamChunk? {
-    guard !undecodedBytes.isEmpty else { return nil }
+  private mutating func nextChunk(at offset: inout Int) -> StreamChunk? {
+    guard offset < undecodedBytes.count else { return nil }
     do throws(WireError) {
-      let (piece, length) = try Self.piece(in: undecodedBytes.bytes)
-      undecodedBytes.removeFirst(length)
+      let (piece, end) = try Self.piece(in: undecodedBytes.bytes, at: offset)
+      offset = end
       return piece
     } catch {
-      if error != .truncated || undecodedBytes.count > 2 * StreamChunk.byteCountMax {
+      if error != .truncated || undecodedBytes.count - offset > 2 * StreamChunk.byteCountMax {
         ending = .failure(APIFailure("msgpack decode error: \(error)"))
       }
       return nil
     }
   }
 
-  private static func piece(in bytes: RawSpan) throws(WireError) -> (StreamChunk, length: Int) {
-    var reader = MessagePackReader(bytes)
+  private static func piece(in bytes: RawSpan, at offset: Int) throws(WireError) -> (StreamChunk, end: Int) {
+    var reader = MessagePackReader(bytes, at: offset)
     try reader.requireCompleteChunk()
     return (try StreamChunk(&reader), reader.offset)
   }
