@@ -358,6 +358,15 @@ extension IngressRouteTests {
     #expect(refusals(NamespaceRoutes([strict, updated, user], settings)) == 0)
   }
 
+  @Test func `one different definition among many equal ones is a conflict`() {
+    let tag = "http.middlewares.a.compress="
+    let equal = (1...200).map { instance(tag + "true", of: "library\($0)", index: Int64($0)) }
+    let user = instance(rule, "http.routers.web.middlewares=a", index: 300)
+    let different = instance(tag + "false", of: "other", index: 100)
+    #expect(refusals(NamespaceRoutes(equal + [user], settings)) == 0)
+    #expect(refusals(NamespaceRoutes(equal + [user, different], settings)) == 1)
+  }
+
   @Test func `no middleware silently replaces another`() {
     let uses = "http.routers.web.middlewares="
     let own = "http.middlewares.b.compress=false"

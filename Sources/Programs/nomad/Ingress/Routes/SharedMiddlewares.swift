@@ -5,6 +5,10 @@ struct SharedMiddlewares {
   /// The oldest registered definition of each name.
   private(set) var options: [String: ServiceTags.Options] = [:]
   private var definers: [String: [RuleOwners.Owner]] = [:]
+  /// The services of `definers`, by middleware and job.
+  private var services: [String: [String: Set<String>]] = [:]
+  /// The first definer of each name that disagrees with the oldest.
+  private var rivals: [String: RuleOwners.Owner] = [:]
 
   /// The services that define each middleware, by their keys in `RuleOwners`.
   var owners: [String: RuleOwners.Owner] {
@@ -24,20 +28,28 @@ struct SharedMiddlewares {
     options.merge(tags.middlewares) { older, _ in older }
     guard let newest = group.last else { return }
     for (name, definition) in tags.middlewares {
-      let isUpdate = definers[name, default: []].contains { $0.service == newest.serviceName && $0.job == newest.jobID }
+      let isUpdate = services[name]?[newest.jobID]?.contains(newest.serviceName) == true
       guard !isUpdate else { continue }
       let digest = TagSection.middlewares.tags(name, definition).joined(separator: "\n").sha256
       let owner = RuleOwners.Owner(
         kind: .middleware, name: name, digest: String(digest.prefix(16)), index: newest.createIndex,
         service: newest.serviceName, job: newest.jobID)
-      definers[name, default: []].append(owner)
+      append(owner)
     }
   }
 
   /// Adds a stored owner whose service is now unregistered or refused. A different definition from another job then
   /// counts as a conflict, instead of silently replacing the owner's.
   mutating func remember(_ owner: RuleOwners.Owner) {
-    guard !definers[owner.name, default: []].contains(where: { $0.job == owner.job }) else { return }
+    guard services[owner.name]?[owner.job] == nil else { return }
+    append(owner)
+  }
+
+  private mutating func append(_ owner: RuleOwners.Owner) {
+    if rivals[owner.name] == nil, let first = definers[owner.name]?.first, first.digest != owner.digest {
+      rivals[owner.name] = owner
+    }
+    services[owner.name, default: [:]][owner.job, default: []].insert(owner.service)
     definers[owner.name, default: []].append(owner)
   }
 
@@ -55,8 +67,7 @@ struct SharedMiddlewares {
   }
 
   func conflict(over name: String) -> IngressProblem? {
-    guard let first = definers[name]?.first, let other = definers[name]?.first(where: { $0.digest != first.digest })
-    else { return nil }
+    guard let first = definers[name]?.first, let other = rivals[name] else { return nil }
     return IngressProblem(
       "The middleware \(name.quoted) is defined differently by \(Self.text(first)) and by \(Self.text(other)).",
       remedy: "Rename one of the two middlewares.")
