@@ -37,6 +37,15 @@ import Workload
     #expect(scene.diagnostic.cause.hasSuffix(" Group db is scaled to zero."))
   }
 
+  @Test mutating func `a task that the job does not have gets no diagnostic`() {
+    scene.allocation(.pending, restarts: 1, [.started(6), .exited(5, 3), .restarting(5)]) { allocation in
+      var states = allocation.taskStates()
+      states["invented"] = states["app"]
+      allocation.encodedTaskStates = Encoded(states)
+    }
+    #expect(scene.said == ["error worker: Task app exits with code 3 on pi1. It has been restarted once."])
+  }
+
   @Test mutating func `a task that waits for its next try`() {
     scene.allocation(.pending, restarts: 1, [.started(6), .exited(5, 3), .restarting(5)])
     #expect(scene.said == ["error worker: Task app exits with code 3 on pi1. It has been restarted once."])

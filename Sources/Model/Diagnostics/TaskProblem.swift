@@ -62,6 +62,14 @@ final class TaskProblem {
   /// The problem of each task that has one. Tasks that were only stopped because another failed have none.
   static func all(in allocation: Allocation, at now: ScanClock) -> [TaskProblem] {
     let states = allocation.taskStates()
+    guard !states.isEmpty, let group = allocation.group else { return all(in: allocation, states, at: now) }
+    // A node can report any names, and each would become a diagnostic of its own.
+    let names = Set(group.tasks.map { $0.name })
+    let known: [(name: String, value: TaskState)] = states.compactMap { names.contains($0.name) ? $0 : nil }
+    return all(in: allocation, NameMap(known), at: now)
+  }
+
+  private static func all(in allocation: Allocation, _ states: NameMap<TaskState>, at now: ScanClock) -> [TaskProblem] {
     if allocation.wasStoppedByDeadline {
       let problem = Problem.stoppedByDeadline(isExpired: allocation.transition.isNotReplaced != true)
       let task = allocation.group?.tasks.first { !$0.has(\.lifecycle) }?.name ?? ""
