@@ -43,6 +43,17 @@ import Wire
     #expect(server.stalledLists.count == room + 1)
   }
 
+  @Test func `a list of a few records leaves the event loop if they are large or filtered`() throws {
+    #expect(try names(.jobList, ["Filter": "Priority == 60"]) == "web")
+    #expect(server.listsOffLoop == 1)
+    let meta: JSONValue = ["text": .string(String(repeating: "x", count: 200_000))]
+    for id: JSONValue in ["a", "b", "c", "d", "e", "f"] { try register(id, ["Meta": meta]) }
+    #expect(try names(.jobList, [:]) == "a api b c d e f web")
+    #expect(server.listsOffLoop == 1)
+    #expect(try names(.jobList, ["Fields": ["Meta": true]]) == "a api b c d e f web")
+    #expect(server.listsOffLoop == 2)
+  }
+
   /// Follows the tokens through pages of two rows.
   private func pages(_ method: RPCMethod, _ field: String, _ fields: JSONObject) throws -> [JSONValue] {
     var request = fields

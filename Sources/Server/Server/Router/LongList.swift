@@ -93,6 +93,8 @@ struct LongList: Sendable {
   static let length = 1000
   /// Reading up to this many bytes of jobs also takes a few milliseconds at most.
   static let jobBytes = 512 << 10
+  /// The size of a reply above which a list counts as long, however few its records are.
+  static let replyBytes = 1 << 20
   /// A longer reply is chunked if the caller accepts chunks.
   private static let unchunkedBytesMax = 128 << 10
 

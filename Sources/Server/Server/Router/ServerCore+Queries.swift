@@ -31,12 +31,11 @@ extension ServerCore {
       return try keyringRequests.deliveries.add(
         UnsignedReply(allocations: reading.unsignedAllocations, meta: meta, caller: caller))
     }
-    if reading.isLong() {
+    guard let reply = try reading.shortReply(meta, isFiltered: !request.options.filter.isEmpty) else {
       let requester = LongList.Requester.call(caller, takesPieces: try request.body.field(ChunkedList.flag, or: false))
       let list = LongList(requester: requester, host: host(of: caller), meta: meta, content: reading.content)
       return try longLists.append(list, isTrusted: isTrusted(list.host))
     }
-    let reply = try reading.content.reply(meta)
     respond(caller, &effects, encoded: reply)
   }
 
@@ -80,6 +79,15 @@ extension ServerCore {
 }
 
 extension PreparedRead {
+  /// Builds the reply on the event loop; nil if it needs a worker thread. Even a few records can be large, and a filter
+  /// also reads those that it leaves out.
+  fileprivate func shortReply(_ meta: QueryMeta, isFiltered: Bool) throws -> [UInt8]? {
+    guard !isLong() else { return nil }
+    guard case .rows(let select) = content else { return try content.reply(meta) }
+    guard !isFiltered else { return nil }
+    return try select().reply(meta, limit: LongList.replyBytes)
+  }
+
   /// What a query with these options has to wait for; nil if it is answered at once.
   func topic(blocking options: QueryOptions) -> WatchTopic? {
     options.minQueryIndex > 0 && index <= options.minQueryIndex ? topic : nil
