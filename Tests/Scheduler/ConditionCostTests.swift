@@ -20,6 +20,14 @@ import Workload
     #expect(!condition.isSatisfied(String(repeating: "a", count: 100_000), ""))
   }
 
+  @Test(arguments: ["regexp", "version", "set_contains", "<"])
+  func `a condition is charged for a long attribute`(operand: String) {
+    let condition = Condition(Constraint(left: "${meta.a}", operand: operand, right: "1"))
+    let costs = [10, 100_000].map { count in condition.lengthCost { _ in String(repeating: "1", count: count) } }
+    #expect(costs[0] == 0)
+    #expect(costs[1] > 100_000)
+  }
+
   @Test func `searches stop when their steps are spent`() {
     let condition = Condition(Constraint(left: "${meta.a}", operand: "regexp", right: "a|[bc]{900}"))
     var steps = 10_000

@@ -69,6 +69,32 @@ struct Condition {
     }
   }
 
+  /// Whether the time of a check grows with the length of a node's values.
+  var dependsOnLength: Bool {
+    switch comparison {
+    case .isSet, .isNotSet, .never: false
+    case .equal, .different: left.literalText == nil && right.literalText == nil
+    default: !isConstant
+    }
+  }
+
+  /// What long values of a node add to `cost`, which covers ordinary ones. `value` looks up a target on that node.
+  func lengthCost(_ value: (Target) -> String?) -> Int {
+    guard dependsOnLength else { return 0 }
+    let ordinaryBytesMax = 128
+    let leftBytes: Int = left.literalText == nil ? value(left)?.utf8.count ?? 0 : 0
+    let rightBytes: Int = right.literalText == nil ? value(right)?.utf8.count ?? 0 : 0
+    let bytes = leftBytes + rightBytes
+    guard bytes > ordinaryBytesMax else { return 0 }
+    switch comparison {
+    // A search beyond the limit is skipped.
+    case .pattern(let pattern?): return pattern.size * bytes > Self.matchStepsMax ? 0 : 10 * pattern.size * bytes
+    case .pattern(nil): return 1000 * bytes
+    case .version, .containsAll, .containsAny: return 50 * bytes
+    default: return 2 * bytes
+    }
+  }
+
   /// The most steps that a regular expression takes to search `subject`; zero for other conditions.
   private func matchSteps(in subject: String?) -> Int {
     guard case .pattern(let pattern?) = comparison, let subject else { return 0 }

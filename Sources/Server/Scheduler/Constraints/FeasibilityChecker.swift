@@ -57,6 +57,36 @@ struct FeasibilityChecker {
   /// The cost of `fits`.
   var totalCost: Int { cost.kind + cost.node }
 
+  /// What long values add to `totalCost` on these nodes. Admit `totalCost` first, which pays for the lookups.
+  func lengthCost(at slots: some Sequence<Int>, in fleet: Fleet) -> Int {
+    lengthCost(of: conditions + uniqueConditions, at: slots, in: fleet)
+  }
+
+  /// What long values add to `cost` when each kind and each node is checked once.
+  func lengthCost(ofFiltering fleet: Fleet) -> Int {
+    var total = lengthCost(of: uniqueConditions, at: 0..<fleet.count, in: fleet)
+    for box in fleet.kinds {
+      guard let kind = box?.value, isInScope(kind) else { continue }
+      for condition in conditions { total += condition.lengthCost { kind.value(of: $0) } }
+    }
+    return total
+  }
+
+  private func lengthCost(of all: [Condition], at slots: some Sequence<Int>, in fleet: Fleet) -> Int {
+    let affected = all.filter { $0.dependsOnLength }
+    guard !affected.isEmpty else { return 0 }
+    var total = 0
+    var scopes: [Int: Bool] = [:]
+    for slot in slots {
+      guard let kind = fleet.kind(at: slot) else { continue }
+      let isChecked = scopes[fleet.kindIndexes[slot]] ?? isInScope(kind)
+      scopes[fleet.kindIndexes[slot]] = isChecked
+      guard isChecked else { continue }
+      for condition in affected { total += condition.lengthCost { fleet.value(of: $0, at: slot) } }
+    }
+    return total
+  }
+
   /// Whether nodes of the kind are considered at all.
   func isInScope(_ kind: NodeKind) -> Bool { Self.isInScope(kind, pool: pool, datacenters: datacenters) }
 

@@ -28,6 +28,9 @@ struct NearestNode {
   /// The cost of `reason`, for `WorkBudget`.
   var cost: Int { draft.fleet.count * (requirements.totalCost + demand.cost + DistinctRules(group, of: job).cost) }
 
+  /// What long values of nodes add to `cost`.
+  var lengthCost: Int { requirements.lengthCost(at: 0..<draft.fleet.count, in: draft.fleet) }
+
   /// `allocationCounts` is needed for the distinct constraints. `volumeRequirement` belongs to the allocation that
   /// failed. If that was bound to the node at `boundSlot`, room on other nodes explains nothing.
   func reason(_ allocationCounts: AllocationCounts, _ volumeRequirement: VolumeRequirement, on boundSlot: Int?)

@@ -13,6 +13,8 @@ extension Fleet {
     guard kinds.count <= Self.listedKindsMax, kinds.count * cost <= Scheduler.slice,
       !groups.contains(where: { $0.hasUniqueConditions || $0.dependsOnNameIndex })
     else { return nil }
+    let lengthCost: Int = groups.reduce(0) { $0 + $1.lengthCost(ofFiltering: self) }
+    guard lengthCost <= Scheduler.slice else { return nil }
     var examples = [Int?](repeating: nil, count: kinds.count)
     for slot in 0..<count { examples[kindIndexes[slot]] = slot }
     return examples.compactMap(\.self).map { slot in (ids[slot], groups.contains { $0.fits(slot, in: self) }) }

@@ -132,7 +132,8 @@ extension PlanDraft {
       let nearest = NearestNode(group, of: job, in: fleet, snapshot.settings)
       let volumes = failedVolumeRequirements[group.name] ?? VolumeRequirement()
       reason =
-        work.admit(nearest.cost) ? nearest.reason(allocationCounts, volumes, on: boundSlots[group.name]) : .tooSlow
+        work.admit(nearest.cost) && work.admit(nearest.lengthCost)
+        ? nearest.reason(allocationCounts, volumes, on: boundSlots[group.name]) : .tooSlow
     }
     plan.placementFailures.append(
       PlacementFailure(group: group.name, wanted: wanted, placed: max(0, wanted - missing), reason: reason))

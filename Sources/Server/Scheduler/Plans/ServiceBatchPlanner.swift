@@ -30,6 +30,8 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
       let reconciler = GroupReconciler(group, byGroup[group.name] ?? [], classifier, budget: budget) { allocation in
         // Once the work budget is exceeded the allocation keeps running, because no replacement is placed either.
         guard let slot = draft.slot(of: allocation), draft.work.admit(requirements.totalCost) else { return false }
+        let lengthCost = requirements.lengthCost(at: [slot], in: draft.fleet.fleet)
+        guard draft.work.admit(lengthCost) else { return false }
         return requirements.fits(slot, in: draft.fleet.fleet, allocation: allocation.index ?? 0)
       }
       budget = reconciler.budget

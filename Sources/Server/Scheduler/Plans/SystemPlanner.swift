@@ -155,7 +155,9 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     }
     let outdated = live.values.count { !classifier.runsCurrentVersion($0) }
     let unchecked = onlyNode == nil ? draft.fleet.fleet.count - taken.count : 1
-    guard draft.work.admit((outdated + unchecked) * requirements.totalCost) else {
+    let isAdmitted = draft.work.admit((outdated + unchecked) * requirements.totalCost)
+    let extraCost = isAdmitted ? lengthCost(of: requirements, taken: taken, live: live) : 0
+    guard draft.work.admit(extraCost) else {
       work.refused = max(1, outdated + unchecked)
       work.hasPendingUpdates = true
       return work
@@ -166,6 +168,17 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     }
     findVacantNodes(requirements, taken, &work)
     return work
+  }
+
+  /// What long values add to the cost of checking the nodes that are vacant or run an outdated allocation.
+  private func lengthCost(of requirements: FeasibilityChecker, taken: Set<Int>, live: [Int: Allocation]) -> Int {
+    let fleet = draft.fleet.fleet
+    let slots = (0..<fleet.count).filter { (slot: Int) -> Bool in
+      if let onlyNode, fleet.ids[slot] != onlyNode { return false }
+      if let allocation = live[slot] { return !classifier.runsCurrentVersion(allocation) }
+      return fleet.isSchedulable[slot] && !taken.contains(slot)
+    }
+    return requirements.lengthCost(at: slots, in: fleet)
   }
 
   /// A sysbatch job runs once on each node, unless it is lost or evicted. It runs again when its tasks change, or if

@@ -13,6 +13,15 @@ struct AffinityScore {
   /// The cost of one score, for `WorkBudget`.
   var cost: Int { conditions.reduce(0) { $0 + $1.condition.cost } }
 
+  /// What long values add to `cost` on these nodes.
+  func lengthCost(at slots: [Int], in fleet: Fleet) -> Int {
+    var total = 0
+    for (condition, _) in conditions where condition.dependsOnLength {
+      for slot in slots { total += condition.lengthCost { fleet.value(of: $0, at: slot) } }
+    }
+    return total
+  }
+
   /// The score, from -1 to 1, of the node at index `slot` in the scheduler's node table.
   func score(at slot: Int, in fleet: Fleet) -> Double {
     guard totalWeight > 0 else { return 0 }

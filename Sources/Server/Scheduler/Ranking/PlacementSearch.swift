@@ -52,12 +52,12 @@ struct PlacementSearch {
     let fleet = draft.fleet
     // Costs are rough estimates in nanoseconds.
     let filtering: Int = (fleet.kinds.count + 10) * requirements.cost.kind + fleet.count * (5 + requirements.cost.node)
-    guard work.admit(filtering) else { return nil }
+    guard work.admit(filtering), work.admit(requirements.lengthCost(ofFiltering: fleet)) else { return nil }
     findCandidates(requirements, volumeRequirement, in: fleet)
     let allAffinities = job.affinities + group.affinities + group.tasks.flatMap { $0.affinities }
     let score = AffinityScore(allAffinities)
     let scoringCost: Int = 20 + score.cost + distinct.cost + demand.cost + 150 * spreads.count
-    guard work.admit(slots.count * scoringCost) else { return nil }
+    guard work.admit(slots.count * scoringCost), work.admit(score.lengthCost(at: slots, in: fleet)) else { return nil }
     if !allAffinities.isEmpty { affinities = slots.map { score.score(at: $0, in: fleet) } }
     evaluateAll(draft, allocationCounts)
     for number in spreads.indices {
