@@ -74,6 +74,41 @@ import Wire
     #expect(end.servers == [server("y", at: 2, isVoter: false)] && end.steps == 2)
   }
 
+  @Test func `of many departed members only one for each Raft peer is kept`() throws {
+    var departed = ["old": try member("old", "z", at: 3, .left)]
+    for number in 0..<300 {
+      departed["invented\(number)"] = try member("invented\(number)", "i\(number)", at: 9, .left)
+      departed["twin\(number)"] = try member("twin\(number)", "x", at: 2, .left)
+    }
+    let configuration = RaftConfiguration([server("x", at: 2), server(server("", at: 3).address, at: 3)])
+    #expect(configuration.removable(among: departed).keys.sorted() == ["old", "twin0"])
+  }
+
+  @Test func `thousands of members with shared IDs do not keep another from being added`() throws {
+    let twins = try (0..<2000).map { try member("a\($0)", "i\($0 / 2)", at: 10 + $0) }
+    let end = try settled([], twins + [member("z", "z", at: 2)])
+    #expect(end.servers == [server("z", at: 2, isVoter: false)])
+  }
+
+  @Test func `a full directory takes only Raft peers, and live servers in place of failed ones`() throws {
+    var directory = ServerDirectory(ownRegion: "global")
+    let peer = try member("peer", "p", at: 2)
+    directory.reserve([peer.address])
+    for number in 0..<ServerDirectory.entriesMax {
+      directory.update(try member("m\(number)", "i", at: 10 + number, number == 5 ? .failed : .alive))
+    }
+    var stored: [String] = []
+    for entry in [try member("x", "x", at: 3, .failed), try member("y", "y", at: 4), try member("z", "z", at: 5), peer]
+    {
+      guard directory.makeRoom(for: entry, own: "m0") else { continue }
+      directory.update(entry)
+      stored.append(entry.gossipName)
+    }
+    #expect(stored == ["y", "peer"])
+    #expect(directory.all.count == ServerDirectory.entriesMax)
+    #expect(directory["m0"] != nil && directory["m5"] == nil)
+  }
+
   @Test func `a departed server does not remove the one that now has its address`() throws {
     for version in [2, 3] {
       let now = try member("new", "y", at: 2, version: version)

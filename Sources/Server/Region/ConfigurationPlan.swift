@@ -35,7 +35,8 @@ struct ConfigurationPlan {
 
   /// What to change next, if anything.
   var next: Step? {
-    for member in members where mayAdmit(member) {
+    let duplicates = duplicateIDs
+    for member in members where member.status == .alive && !duplicates.contains(member.id) {
       if let step = admission(of: member), !refused.contains(step) { return step }
     }
     for member in members.filter({ $0.status == .left }) + departed {
@@ -47,15 +48,17 @@ struct ConfigurationPlan {
     return nil
   }
 
-  /// Whether the server may be added to the configuration or changed there. It must be alive, and no other live member
-  /// may claim its ID.
-  func mayAdmit(_ member: ServerEntry) -> Bool {
-    guard member.status == .alive else { return false }
+  /// The IDs that several live members claim. Such a server is neither added to the configuration nor changed there.
+  private var duplicateIDs: Set<String> {
+    var names: [String: String] = [:]
+    var duplicates: Set<String> = []
     // Members without an `id` tag all have this placeholder, so it is no sign of a duplicate.
-    if member.id == "unknown" { return true }
-    return !members.contains {
-      $0.status == .alive && $0.id == member.id && $0.gossipName != member.gossipName
+    for member in members where member.status == .alive && member.id != "unknown" {
+      if let other = names.updateValue(member.gossipName, forKey: member.id), other != member.gossipName {
+        duplicates.insert(member.id)
+      }
     }
+    return duplicates
   }
 
   private func admission(of member: ServerEntry) -> Step? {
@@ -77,12 +80,12 @@ struct ConfigurationPlan {
         reason: "server \(member.gossipName) moved to \(address)",
         claims: id == own ? [] : claims(of: member, movedFrom: known.address))
     }
+    guard configuration.hasRoomForNonvoter else { return nil }
     // Two servers that each bootstrap alone may have created separate clusters, whose logs must not mix. A Nomad server
     // cannot say which cluster it belongs to, so it is not added if both it and another member have the tag
     // `bootstrap`.
     let alsoBootstraps = { (other: ServerEntry) in other.bootstrapsAlone && other.gossipName != member.gossipName }
     if member.bootstrapsAlone, member.isNomad, members.contains(where: alsoBootstraps) { return nil }
-    guard configuration.hasRoomForNonvoter else { return nil }
     // Autopilot promotes the server when it has been healthy for a while.
     var step = Step(
       change: .addNonvoter(RaftServer(id: id, address: address, suffrage: .nonvoter)),
@@ -158,4 +161,15 @@ struct ConfigurationPlan {
 
 extension RaftConfiguration {
   var hasRoomForNonvoter: Bool { servers.count - voterCount < ConfigurationPlan.nonvotersMax }
+
+  /// One of the `departed` members, by gossip name, for each server of this configuration. The others remove no server.
+  func removable(among departed: [String: ServerEntry]) -> [String: ServerEntry] {
+    var seen: Set<String> = []
+    var kept: [String: ServerEntry] = [:]
+    for (name, entry) in departed.sorted(by: { $0.key < $1.key }) {
+      guard let peer = server(id: entry.raftID) ?? server(id: "\(entry.address)") else { continue }
+      if seen.insert(peer.id).inserted { kept[name] = entry }
+    }
+    return kept
+  }
 }

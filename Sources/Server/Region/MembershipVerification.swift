@@ -137,7 +137,7 @@ extension RegionMachine {
     }
     var plan = ConfigurationPlan(
       configuration: raft.configuration, own: configuration.raftID,
-      members: members.filter { !mustDeferAdding($0) }, departed: departed.sorted { $0.key < $1.key }.map(\.value),
+      members: withoutDeferred(members), departed: departed.sorted { $0.key < $1.key }.map(\.value),
       inOtherCluster: directory.inOtherCluster)
     plan.configurationIndex = raft.configurationIndex
     plan.refused = leaderState?.refusedSteps(at: now.instant) ?? []

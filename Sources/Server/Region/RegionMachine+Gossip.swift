@@ -48,6 +48,7 @@ extension RegionMachine {
       case .queryReceived, .queryAcknowledged, .queryAnswered, .queryFinished: break
       }
     }
+    if departed.count > Self.departedMax { departed = raft.configuration.removable(among: departed) }
     if changed { directoryChanged(&effects) }
     continueLeaving(&effects)
     return true
@@ -72,6 +73,12 @@ extension RegionMachine {
         effects.log.log(.warn, "nomad", "non-server in gossip pool", ["member": member.name, "reason": "\(error)"])
       }
       return directory.remove(member.name)
+    }
+    guard directory.makeRoom(for: entry, own: configuration.gossipName) else {
+      effects.log.logRateLimited(
+        .warn, "nomad", "ignoring a server, because gossip shows too many; see 'nomad server members'",
+        ["member": member.name, "limit": "\(ServerDirectory.entriesMax)"], at: now.instant)
+      return false
     }
     let previous = directory[entry.gossipName]
     guard directory.update(entry) else { return false }

@@ -159,12 +159,13 @@ extension RegionMachine {
     var addresses: [String]?
   }
 
-  /// Whether the leader must not add this server yet. A Nomad server takes entries from every leader that adds it, and
-  /// a Nomad leader of another cluster adds every server that it sees.
-  func mustDeferAdding(_ entry: ServerEntry) -> Bool {
-    guard entry.isNomad, raftServer(entry) == nil else { return false }
-    return directory.localAlive.contains(where: hasPendingVoterQuery)
+  /// `members` without those that the leader must not add yet. A Nomad server takes entries from every leader that adds
+  /// it, and a Nomad leader of another cluster adds every server that it sees.
+  func withoutDeferred(_ members: [ServerEntry]) -> [ServerEntry] {
+    let defersNomad =
+      directory.localAlive.contains(where: hasPendingVoterQuery)
       || directory.inOtherCluster.contains { $0.isNomad && $0.status == .alive }
+    return defersNomad ? members.filter { !$0.isNomad || raftServer($0) != nil } : members
   }
 
   private func hasPendingVoterQuery(_ entry: ServerEntry) -> Bool {
@@ -177,7 +178,8 @@ extension RegionMachine {
       $0.isNomad && $0.status == .alive && $0.region == configuration.name && $0.raftID != configuration.raftID
         && raftServer($0) == nil
     }
-    nomadVoters = nomadVoters.filter { id, _ in nonPeers.contains { $0.id == id } }
+    let ids = Set(nonPeers.map(\.id))
+    nomadVoters = nomadVoters.filter { ids.contains($0.key) }
     for entry in nonPeers where nomadVoters[entry.id] == nil {
       // Each answer calls this function again, so the other members get their turn.
       guard nomadVoters.values.count(where: { $0.addresses == nil }) < Self.probedNonPeersMax else { return }

@@ -41,6 +41,8 @@ public struct RegionMachine {
   public var hasPendingOperatorTransfer = false
   /// Servers that left or were reaped, to be removed from the Raft configuration.
   var departed: [String: ServerEntry] = [:]
+  /// Above this size `departed` keeps only Raft peers, because gossip can invent and prune names without end.
+  static let departedMax = 256
 
   /// Gossip shows two clusters, and this server belongs to neither yet.
   public internal(set) var seesMultipleClusters = false

@@ -17,6 +17,9 @@ public struct ServerDirectory: Sendable {
   private var raftAddresses: [SocketAddress] = []
   let ownRegion: String
 
+  /// Every change costs time in proportion to the entries, and gossip can invent ten thousand members.
+  static let entriesMax = 1024
+
   public init(ownRegion: String) { self.ownRegion = ownRegion }
 
   /// The server with this gossip name (`<server>.<region>`), in any region and status.
@@ -37,6 +40,18 @@ public struct ServerDirectory: Sendable {
     }
     refresh()
     return true
+  }
+
+  /// Whether `entry` may be stored. In a full directory a live server evicts one that is not alive, and a Raft peer
+  /// evicts any. Raft peers and this server, whose gossip name is `own`, are never evicted.
+  mutating func makeRoom(for entry: ServerEntry, own: String) -> Bool {
+    guard all.count >= Self.entriesMax, self[entry.gossipName] == nil else { return true }
+    let peers = Set(raftAddresses)
+    let isPeer = peers.contains(entry.address)
+    guard isPeer || entry.status == .alive else { return false }
+    let evicted = all.first { (isPeer || $0.status != .alive) && !peers.contains($0.address) && $0.gossipName != own }
+    guard let evicted else { return false }
+    return remove(evicted.gossipName)
   }
 
   /// Removes the server with this gossip name; false if there was none.
