@@ -241,6 +241,24 @@ import Workload
     #expect(PodmanAdditions.refusal(ofImage: ["Annotations": ["org.opencontainers.image.version": "1"]]) == nil)
   }
 
+  @Test func `a job cannot replace the label that names its allocation`() {
+    func labels(_ name: String) -> DriverValue { .map(NameMap([(name: name, value: DriverValue.text("1"))])) }
+    #expect(refusal("podman", "labels", labels(ContainerRequest.label + "="))?.contains("is reserved") == true)
+    #expect(refusal("podman", "labels", labels("team")) == nil)
+  }
+
+  @Test func `a job's timeout does not end another job's pull`() throws {
+    func key(timeout: String) throws -> ImagePull.Key {
+      let config = try DockerConfig(["image": .text("busybox"), "image_pull_timeout": .text(timeout)])
+      return ImagePull.Key(config, RegistryCredentials(), DockerSettings())
+    }
+    let short = try key(timeout: "1s")
+    let same = try key(timeout: "1000ms")
+    let standard = try key(timeout: "")
+    #expect(short == same)
+    #expect(short != standard)
+  }
+
   @Test func `every key is declared once`() {
     for (driver, keys) in DriverKeys.all {
       #expect(Set(keys.names).count == keys.names.count, "\(driver)")

@@ -4,10 +4,17 @@ import Reactor
 
 /// One image pull, shared by all tasks that are waiting for it.
 final class ImagePull {
-  /// The key includes the credentials, so that no task benefits from, or fails because of, another task's login.
+  /// What tasks must agree on to share a pull. No task benefits from, or fails because of, another's login or timeout.
   struct Key: Hashable {
     let image: DockerImage
     let credentials: RegistryCredentials
+    let timeout: Interval
+
+    init(_ config: DockerConfig, _ credentials: RegistryCredentials, _ settings: DockerSettings) {
+      image = DockerImage(config.image)
+      self.credentials = credentials
+      timeout = config.pullTimeout ?? settings.pullTimeout
+    }
   }
 
   var waiters: [(emitEvent: (String) -> Void, finish: (_ error: String?) -> Void)] = []
@@ -30,17 +37,14 @@ final class ImagePull {
     reportsAt = loop.now + Self.firstReport
   }
 
-  /// Starts the pull. It fails after `limit`, or when the engine has sent nothing for the duration `silence`.
-  func begin(
-    _ key: Key, _ engine: DockerEngine, within limit: Interval, silence: Interval,
-    completion: @escaping (_ error: String?) -> Void
-  ) {
+  /// Starts the pull. It fails after the key's timeout, or when the engine has sent nothing for the duration `silence`.
+  func begin(_ key: Key, _ engine: DockerEngine, silence: Interval, completion: @escaping (_ error: String?) -> Void) {
     let path = "/images/create?fromImage=\(key.image.repository.percentEncoded())&tag=\(key.image.tag.percentEncoded())"
     let follow = { [self] (bytes: [UInt8]) in
       lastActivity = loop.now
       progress.take(bytes)
     }
-    request = engine.sendRequest("POST", path, headers: key.credentials.headers, within: limit, stream: follow) {
+    request = engine.sendRequest("POST", path, headers: key.credentials.headers, within: key.timeout, stream: follow) {
       [self] in
       cancel()
       progress.take([UInt8(ascii: "\n")])

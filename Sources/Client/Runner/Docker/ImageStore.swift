@@ -162,12 +162,11 @@ final class ImageStore {
             + "The aliases and search registries of registries.conf do not apply; write the full name")
       }
       emitEvent("Downloading image")
-      let key = ImagePull.Key(image: image, credentials: (try? result.get()) ?? jobCredentials)
+      let key = ImagePull.Key(config, (try? result.get()) ?? jobCredentials, settings)
       let pull = pulls[key] ?? ImagePull(on: loop)
       pull.waiters.append((emitEvent, finish))
       guard pulls.updateValue(pull, forKey: key) == nil else { return }
-      let limit = config.pullTimeout ?? settings.pullTimeout
-      pull.begin(key, engine, within: limit, silence: settings.pullActivityTimeout) { [self] error in
+      pull.begin(key, engine, silence: settings.pullActivityTimeout) { [self] error in
         for waiter in pulls.removeValue(forKey: key)?.waiters ?? [] { waiter.finish(error) }
       }
     }
