@@ -39,6 +39,23 @@ import Workload
     #expect(web == nil)
   }
 
+  @Test(arguments: [RPCMethod.jobRegister, .jobPlan, .jobValidate])
+  func `a draft is refused when its caller has lost the namespace`(method: RPCMethod) throws {
+    let secured = try LoneServer.withACLs()
+    let kept = try secured.policy(#"namespace "other" { policy = "write" }"#)
+    let lost = try secured.policy(#"namespace "default" { policy = "write" }"#)
+    var request = registration("web", large)
+    request["AuthToken"] = .string(try secured.token(policies: [kept, lost]))
+    let call = try secured.withSlowDrafts {
+      let call = secured.send(method, request)
+      _ = try secured.call(.aclDeletePolicies, ["Names": [.string(lost)]])
+      return call
+    }
+    let error = #expect(throws: (any Error).self) { try secured.answer(to: call) }
+    #expect("\(error as Any)".contains("Permission denied"))
+    #expect(secured.state.job(JobKey(id: "web")) == nil)
+  }
+
   @Test func `large changes at the same moment follow each other`() throws {
     let answers = server.together(
       (1...3).map { (.jobRegister, registration("web", large, group: ["Count": .integer($0)])) })

@@ -30,8 +30,8 @@ struct DraftQueue {
   /// The result of `step`, decided from the current state. Nil if that takes time: the request is then served again
   /// later, or has been refused.
   ///
-  /// Nothing is locked while a large job is admitted. If the records that admission has read change meanwhile,
-  /// admission runs again.
+  /// Nothing is locked while a large job is admitted. If the records that admission has read change meanwhile, or
+  /// the caller's rights do, admission runs again.
   mutating func draft<Body>(
     _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects,
     _ step: @escaping Step<Body>
@@ -39,7 +39,10 @@ struct DraftQueue {
     let state = core.replica.state
     if let outcome = finished.take()?.value {
       if core.deferIfWritePending(request, until: outcome.subjects, &effects) { return nil }
-      if outcome.admitter.isConsistent(with: state, about: outcome.subjects) { return try outcome.result.get() }
+      let hasSameRights = outcome.admitter.submitter?.hasSameRights(as: request.from, about: outcome.subjects) ?? true
+      if hasSameRights, outcome.admitter.isConsistent(with: state, about: outcome.subjects) {
+        return try outcome.result.get()
+      }
       return try wait(core.retainRequest(request.received, until: core.now.instant))
     }
     var admitter = JobAdmitter(core, &effects)

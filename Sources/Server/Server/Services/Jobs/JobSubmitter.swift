@@ -25,6 +25,18 @@ struct JobSubmitter: Sendable {
     try require(.namespace([.sentinelOverride]), in: namespace)
   }
 
+  /// Whether each of the checks above would decide alike for `current`, in the namespaces among `subjects`.
+  func hasSameRights(as current: Caller, about subjects: [PendingWrites.Subject]) -> Bool {
+    let other = JobSubmitter(caller: current, permission: permission, author: author)
+    let permissions: [Permission] = [permission, .namespace([.sentinelOverride])]
+    return subjects.allSatisfy { subject in
+      guard case .namespace(let name) = subject else { return true }
+      let target = Caller.Target(namespace: name)
+      return seesStoredJobs(in: name) == other.seesStoredJobs(in: name)
+        && permissions.allSatisfy { caller.may($0, on: target) == current.may($0, on: target) }
+    }
+  }
+
   private func require(_ permission: Permission, in namespace: String) throws(JobRejection) {
     let target = Caller.Target(namespace: namespace)
     guard caller.may(permission, on: target) else {
