@@ -249,6 +249,17 @@ import Testing
     }
   }
 
+  @Test(arguments: [
+    ("tls.key_file", "-----BEGIN EC PRIVATE KEY-----cafe"), ("tls.cert_file", "-----BEGIN CERTIFICATE-----cafe"),
+    ("vault.key_file", "LS0tLS1CRUdJTiBFcafe"), ("consul.token_file", "0000cafe-2222-4333-8444-555555555555"),
+    ("server.alerts.command", "notify --token cafe"), ("server.retry_join", "provider=aws secret_access_key=cafe"),
+    ("server.alerts", "https://example.com/cafe"), ("client.options", "password=cafe"),
+  ])
+  func `a secret in the wrong form is refused without being quoted`(path: String, value: String) {
+    let text = refusal(file(path, "= \"\(value)\""), both) ?? ""
+    #expect(text.contains(path) && !text.contains("cafe"), "\(text)")
+  }
+
   @Test func `key files are kept from tasks even if nomadd does not read them`() throws {
     let text = """
       consul { key_file = "/usr/local/consul.key" }

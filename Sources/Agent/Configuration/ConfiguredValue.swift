@@ -35,9 +35,16 @@ struct ConfiguredValue: Sendable {
     func refused(_ wanted: String) -> ConfigurationError {
       ConfigurationError("\(path) is \(value.errorDescription), \(wanted)", at: value.place)
     }
+    func misshapen(_ wanted: String) -> ConfigurationError {
+      ConfigurationError("\(path) is \(value.redactedDescription), but must be \(wanted)", at: value.place)
+    }
     switch kind {
     case .text:
       guard let text = value.scalarText else { throw refused("but must be a string, such as \(path) = \"...\"") }
+      guard !Self.isFileContent(text, at: path) else {
+        throw ConfigurationError(
+          "\(path) looks like the content of a file; save it in a file, and give the path", at: value.place)
+      }
       content = .text(text)
     case .integer, .integerKeepingZero:
       guard let number = value.numeral?.wholeNumber else {
@@ -70,7 +77,8 @@ struct ConfiguredValue: Sendable {
       content = .duration(interval)
     case .appendedList, .replacedList:
       guard case .list(let values) = value.kind else {
-        throw refused("but must be a list, such as \(path.lastComponent) = [\(value.scalarText?.quoted ?? "\"...\"")]")
+        let example = value.mayHoldSecret ? "..." : value.scalarText ?? "..."
+        throw misshapen("a list, such as \(path.lastComponent) = [\(example.quoted)]")
       }
       var elements: [Element] = []
       for element in values {
@@ -83,7 +91,7 @@ struct ConfiguredValue: Sendable {
       content = .list(elements)
     case .map:
       guard case .block(let block) = value.kind else {
-        throw refused("but must be a block, such as \(path.lastComponent) { key = \"value\" }")
+        throw misshapen("a block, such as \(path.lastComponent) { key = \"value\" }")
       }
       var pairs: [Pair] = []
       for item in block.items {
@@ -99,6 +107,14 @@ struct ConfiguredValue: Sendable {
     case .block, .labelled, .unchecked:
       preconditionFailure("only settings are converted, not blocks")
     }
+  }
+
+  /// Whether a setting that names a file has PEM, PEM in base64, or a token instead. Paths are logged and shown, so a
+  /// secret must not pass for one.
+  private static func isFileContent(_ text: String, at path: String) -> Bool {
+    guard path.hasSuffix("_file") || path.hasSuffix(".ca_path") else { return false }
+    let isToken = text.count == 36 && text.allSatisfy { $0.isHexDigit || $0 == "-" }
+    return isToken || text.contains("-----BEGIN") || text.hasPrefix("LS0tLS1CRUdJT")
   }
 
   /// Merges with the setting `later` from the next file. `isIgnored` means that `later` unexpectedly has no effect: a
@@ -136,6 +152,15 @@ extension ConfigurationValue {
     case .list, .block: nil
     }
   }
+
+  /// Whether this may be a command line, a URL or a list of options, any of which can hold a secret.
+  fileprivate var mayHoldSecret: Bool {
+    guard let text = scalarText else { return false }
+    return text.contains("://") || text.contains(where: { $0.isWhitespace || $0 == "=" || $0 == "@" })
+  }
+
+  /// Describes a value that stands in the place of a list or a block. A reload writes that error to the log.
+  var redactedDescription: String { mayHoldSecret ? "a string" : errorDescription }
 
   fileprivate var numeral: String? {
     switch kind {

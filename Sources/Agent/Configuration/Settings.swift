@@ -115,7 +115,7 @@ struct Settings: Sendable {
       if case .block(let schema) = key.kind {
         guard case .block(let block) = item.value.kind else {
           throw ConfigurationError(
-            "\(inner) is \(item.value.errorDescription), but must be a block; write \(key.name) { ... }",
+            "\(inner) is \(item.value.redactedDescription), but must be a block; write \(key.name) { ... }",
             at: item.value.place)
         }
         // A later block replaces this one as a whole, so it also undoes an earlier opt-in to oversubscription or
