@@ -79,6 +79,21 @@ import Workload
     #expect(driver.request("GET /v1/catalog/services").hasPrefix("HTTP/1.1 403"))
   }
 
+  @Test(arguments: ["10.0.0.9", "127.0.0.9", "169.254.0.9"])
+  func `the name of another node never leads to this host`(address: String) {
+    var driver = Driver([db])
+    var node = CatalogShard.Host()
+    node.id = "there"
+    node.name = "far"
+    node.address = address
+    var shard = CatalogShard()
+    shard.number = Int64(CatalogShard.number(of: node.name))
+    shard.hosts = [node]
+    driver.machine.restore([shard], at: driver.now)
+    let isAnswered = driver.ask("far.node.nomad") == [9]
+    #expect(isAnswered == (address == "10.0.0.9"))
+  }
+
   @Test func `a service that may have been left out is a failure, in its own namespace only`() {
     var driver = Driver([db])
     var shard = CatalogShard()

@@ -33,7 +33,12 @@ extension CatalogView {
     case .node(let node):
       let all = node == host.node.name.lowercased() ? [host.node] : replica.hosts(named: node)
       let reachable = all.filter(\.isReachable)
-      addresses = (reachable.isEmpty ? all : reachable).compactMap { node in IPAddress(node.address) }
+      for owner in reachable.isEmpty ? all : reachable {
+        guard let address = IPAddress(owner.address), host.leads(address, to: owner, from: caller.address.host) else {
+          continue
+        }
+        addresses.append(address)
+      }
       exists = !all.isEmpty
     case .service(let service, _), .plainService(let service):
       var found = targets(of: service, name, for: caller.address.host)
