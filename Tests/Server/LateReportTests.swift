@@ -21,6 +21,33 @@ import Workload
     #expect(try report("running", events: 2) == .complete)
   }
 
+  @Test func `a report does not undo a loss that is still being written`() throws {
+    let server = try LoneServer()
+    try server.addNode()
+    let id = try server.run()
+    try server.withBusyPlanner {
+      _ = try server.call(.nodeUpdateStatus, ["NodeID": LoneServer.nodeID, "Status": "down"])
+      server.pass(.seconds(1))
+      server.proposeHeldPlans()
+      _ = try server.call(.nodeUpdateAllocation, ["Alloc": [["ID": id, "ClientStatus": "running"]]])
+    }
+    #expect(server.allocation?.clientStatus == .lost)
+  }
+
+  @Test(arguments: [false, true])
+  func `a plan does not make an allocation unknown that has ended meanwhile`(isApplied: Bool) throws {
+    let server = try LoneServer()
+    try server.addNode()
+    let id = try server.run(group: ["Disconnect": ["LostAfter": 600_000_000_000]])
+    _ = try server.call(.nodeUpdateAllocation, ["Alloc": [["ID": id, "ClientStatus": "running"]]])
+    try server.withBusyPlanner {
+      server.pass(.minutes(3))
+      let call = server.send(.nodeUpdateAllocation, ["Alloc": [["ID": id, "ClientStatus": "complete"]]])
+      if isApplied { _ = try server.answer(to: call) }
+    }
+    #expect(server.allocation?.clientStatus.hasEnded == true)
+  }
+
   @Test(arguments: [false, true])
   func `a service stopped by its client is replaced, unless it would just complete again`(isStep: Bool) throws {
     let server = try LoneServer()

@@ -71,6 +71,11 @@ final class LoneServer {
     settle()
   }
 
+  /// Within `withBusyPlanner`: proposes the plans that wait, and leaves the disk where it is.
+  func proposeHeldPlans() {
+    for work in heldPlans.take() ?? [] { carryOut(.work(work)) }
+  }
+
   /// Large jobs are drafted from the state of their time, but finish only when `body` returns.
   func withSlowDrafts<Result>(_ body: () throws -> Result) rethrows -> Result {
     heldDrafts = []

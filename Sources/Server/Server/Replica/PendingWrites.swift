@@ -19,6 +19,8 @@ struct PendingWrites {
     case dispatch(JobKey, token: String)
     /// What a client has reported about an allocation.
     case report(AllocationID)
+    /// The end of an allocation by a report or a ban, which a plan from an earlier state must not undo.
+    case ending(AllocationID)
     /// The drain of a node.
     case drain(NodeID)
     /// The removal of a node, which a registration would undo.

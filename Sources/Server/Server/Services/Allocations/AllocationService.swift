@@ -62,6 +62,7 @@ enum AllocationService {
       .allocationClientUpdate, ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)))
     core.propose(data, .writeMeta, caller, &effects)
     core.recordChange(to: subjects)
+    core.recordChange(to: reports.filter { $0.clientStatus.hasEnded }.map { .ending($0.id) })
   }
 
   /// Makes a client refetch terminal allocations that it still runs, so that it stops them. The client may have

@@ -71,6 +71,7 @@ extension NodeService {
     core.proposeInternal(plan.entry, &effects)
     core.recordChange(to: jobs.map { .job($0) })
     core.recordChange(to: live.map { .report($0.id) })
+    core.recordChange(to: live.map { .ending($0.id) })
   }
 
   /// Rejects a registration that has a new key but keeps the node secret, which the former key's holder knows. The

@@ -30,6 +30,8 @@ struct PlanningService: Service {
   private var stage = Stage.idle
   /// The current step's remaining groups of log entries. Each is written when the one before it is applied.
   private var unwritten: ArraySlice<[[UInt8]]> = []
+  /// `PlanBatch.setsClientStatus` of the current step. The entries of other steps need not be decoded.
+  private var setsClientStatus = false
   private var nextStepAt: Instant?
   private var clock = ClockJumpDetector()
   /// A new leader has yet to scan the allocations.
@@ -363,6 +365,7 @@ struct PlanningService: Service {
       guard case .offLoop(seed) = stage else { return }
       broker.batchPlanned(batch, &core, &effects)
       unwritten = batch.writes
+      setsClientStatus = batch.setsClientStatus
       writeMore(&core, &effects)
       step(&core, &effects)
     }
@@ -371,8 +374,30 @@ struct PlanningService: Service {
   // MARK: Writing
 
   private mutating func writeMore(_ core: inout ServerCore, _ effects: inout Effects) {
-    for entry in unwritten.popFirst() ?? [] { core.proposeInternal(entry, &effects) }
+    for entry in unwritten.popFirst() ?? [] {
+      if setsClientStatus, entry.first == MessageType.plan.rawValue {
+        Self.proposeKeepingEndsFinal(entry, &core, &effects)
+      } else {
+        core.proposeInternal(entry, &effects)
+      }
+    }
     awaitWrites(core)
+  }
+
+  /// Plans and reports overwrite each other's client status when they are applied. So the plan leaves out `unknown` for
+  /// allocations that have ended since it was made, and reports on those that it marks as lost wait for it.
+  private static func proposeKeepingEndsFinal(_ entry: [UInt8], _ core: inout ServerCore, _ effects: inout Effects) {
+    let body = Array(entry.dropFirst())
+    // Applying an entry that cannot be decoded reports the error.
+    guard var plan = try? PlanResult(decoding: body.bytes) else { return core.proposeInternal(entry, &effects) }
+    var ended: Set<AllocationID> = []
+    for allocation in plan.updated where allocation.clientStatus == .unknown {
+      let hasEnded = core.replica.state.allocation(allocation.id)?.clientStatus.hasEnded == true
+      if hasEnded || core.pending.contains(.ending(allocation.id)) { ended.insert(allocation.id) }
+    }
+    plan.updated.removeAll { ended.contains($0.id) }
+    core.proposeInternal(ended.isEmpty ? entry : plan.entry, &effects)
+    core.recordChange(to: plan.stopped.filter { $0.clientStatus != nil }.map { .report($0.id) })
   }
 
   /// The next step waits until everything that has been written is applied.
@@ -389,6 +414,7 @@ struct PlanningService: Service {
   private mutating func finishStep() {
     stage = .idle
     unwritten = []
+    setsClientStatus = false
     broker.acknowledgeBatch()
   }
 }

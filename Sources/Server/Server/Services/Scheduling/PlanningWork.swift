@@ -86,6 +86,8 @@ public struct PlanBatch: Sendable {
   let request: WriteRequest
   /// Groups of entries. Each is written when the one before it is applied, so a huge plan never holds up a turn.
   var writes: ArraySlice<[[UInt8]]> = []
+  /// Whether a plan writes an allocation as lost or unknown.
+  var setsClientStatus = false
   var allocations = 0
   /// The sum of `Plan.work`.
   var work = 0
@@ -96,6 +98,8 @@ public struct PlanBatch: Sendable {
   mutating func add(_ plan: Plan, at now: WallTime) {
     work += plan.work
     guard !plan.isNoOp else { return stillBlocked.append(plan.evaluation) }
+    if plan.stopped.contains(where: { $0.clientStatus != nil }) { setsClientStatus = true }
+    if plan.updated.contains(where: { $0.clientStatus == .unknown }) { setsClientStatus = true }
     var entries = writes.popLast() ?? []
     if !plan.followUps.isEmpty { entries.append(entry(plan.followUps)) }
     let parts = plan.hasChanges ? PlanResult(plan, at: now).split(allocationsEach: limit, \.entry) : []
