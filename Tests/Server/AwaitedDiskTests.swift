@@ -35,6 +35,24 @@ import Workload
     #expect(allocations.compactMap(\.previousAllocation) == [first])
   }
 
+  @Test(arguments: [false, true])
+  func `a system job's disk is collected once no replacement would take it`(isScaledToZero: Bool) throws {
+    let id = try server.run(group: ["EphemeralDisk": Self.disk], type: "system")
+    try call(.nodeUpdateEligibility, ["NodeID": LoneServer.nodeID, "Eligibility": "ineligible"])
+    try call(.nodeUpdateStatus, ["NodeID": LoneServer.nodeID, "Status": "down"])
+    try call(.nodeUpdateStatus, ["NodeID": LoneServer.nodeID, "Status": "ready"])
+    try call(.nodeUpdateAllocation, ["Alloc": [["ID": id, "ClientStatus": "complete"]]])
+    if isScaledToZero {
+      _ = try server.run(count: 0, group: ["EphemeralDisk": Self.disk], type: "system")
+    } else {
+      _ = try server.run(type: "system")
+    }
+    try call(.nodeUpdateStatus, ["NodeID": LoneServer.nodeID, "Status": "ready"])
+    #expect(allocations.count == 1)
+    try call(.systemGarbageCollect, [:])
+    #expect(allocations.isEmpty)
+  }
+
   @Test(arguments: [false, true]) func `a delayed replacement keeps only a sticky disk`(isSticky: Bool) throws {
     let disk: JSONValue = ["Sticky": .bool(isSticky), "SizeMB": 300]
     _ = try server.run(group: ["EphemeralDisk": disk, "Disconnect": ["StopOnClientAfter": 600_000_000_000]])

@@ -114,7 +114,10 @@ public struct Garbage: Sendable {
     if allocation.hasUnclaimedDisk {
       guard let job = state.job(allocation.jobKey), !job.isStopped else { return false }
       // Nothing is queued while a system job waits for its node, or a replacement for `stop_on_client_after`.
-      if job.type == .system, let node = allocation.nodeID, state.node(NodeID(node)) != nil { return true }
+      if job.type == .system, let node = allocation.nodeID, state.status(ofNode: NodeID(node)) != nil {
+        guard let group = job.specification.group(allocation.groupName), group.count > 0 else { return false }
+        return group.disk.isSticky || group.disk.migrates
+      }
       if let id = allocation.followUpEvaluation, state.evaluation(id)?.status == .pending { return true }
       let queued = state.summary(of: allocation.jobKey)?.groups[allocation.groupName]?.queued ?? 0
       return queued > 0
