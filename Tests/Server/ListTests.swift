@@ -43,8 +43,9 @@ import Wire
     #expect(server.stalledLists.count == room + 1)
   }
 
-  @Test func `a list of a few records leaves the event loop if they are large or filtered`() throws {
+  @Test func `a list of a few records leaves the event loop if they are large or its filter is costly`() throws {
     #expect(try names(.jobList, ["Filter": "Priority == 60"]) == "web")
+    #expect(try names(.jobList, ["Filter": "ID matches `^w`"]) == "web")
     #expect(server.listsOffLoop == 1)
     let meta: JSONValue = ["text": .string(String(repeating: "x", count: 200_000))]
     for id: JSONValue in ["a", "b", "c", "d", "e", "f"] { try register(id, ["Meta": meta]) }

@@ -31,7 +31,7 @@ extension ServerCore {
       return try keyringRequests.deliveries.add(
         UnsignedReply(allocations: reading.unsignedAllocations, meta: meta, caller: caller))
     }
-    guard let reply = try reading.shortReply(meta, isFiltered: !request.options.filter.isEmpty) else {
+    guard let reply = try reading.shortReply(meta, filter: request.options.filter) else {
       let requester = LongList.Requester.call(caller, takesPieces: try request.body.field(ChunkedList.flag, or: false))
       let list = LongList(requester: requester, host: host(of: caller), meta: meta, content: reading.content)
       return try longLists.append(list, isTrusted: isTrusted(list.host))
@@ -81,10 +81,11 @@ extension ServerCore {
 extension PreparedRead {
   /// Builds the reply on the event loop; nil if it needs a worker thread. Even a few records can be large, and a filter
   /// also reads those that it leaves out.
-  fileprivate func shortReply(_ meta: QueryMeta, isFiltered: Bool) throws -> [UInt8]? {
+  fileprivate func shortReply(_ meta: QueryMeta, filter: String) throws -> [UInt8]? {
     guard !isLong() else { return nil }
     guard case .rows(let select) = content else { return try content.reply(meta) }
-    guard !isFiltered else { return nil }
+    // A short filter without a regular expression costs about as much as reading the records.
+    guard filter.utf8.count <= 256, !filter.contains("matches") else { return nil }
     return try select().reply(meta, limit: LongList.replyBytes)
   }
 
