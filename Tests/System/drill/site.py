@@ -152,8 +152,11 @@ class Site:
             os.kill(int((folder / "pid").read_text()), number)
 
     def replace(self, job):
-        for each in running(self.desk, job):
-            self.ask(f"allocation/{each['ID']}/stop", {})
+        """Returns once the scheduler has acted, so that nobody takes the old allocations for the new ones."""
+        old = {each["ID"] for each in running(self.desk, job)}
+        for identifier in old:
+            self.ask(f"allocation/{identifier}/stop", {})
+        wait("the old allocations to stop", lambda: not old & {each["ID"] for each in running(self.desk, job)})
 
     def node_id(self, name):
         return next(node["ID"] for node in self.ask("nodes") if node["Name"] == name)
