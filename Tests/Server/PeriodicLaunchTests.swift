@@ -71,6 +71,20 @@ import Workload
     #expect(server.state.children(of: web).count == 3)
   }
 
+  @Test func `a clock that is behind does not repeat the launches of a job that has changed`() throws {
+    _ = try server.call(.jobRegister, registration("web", ["Periodic": ["Specs": ["* * * * *"]]]))
+    server.pass(.minutes(3))
+    let launched = server.state.children(of: web)
+    let last = try #require(server.state.lastLaunch(of: web)).wall
+    try #require(launched.count >= 2)
+    _ = try server.call(.jobRegister, registration("web", ["Periodic": ["Specs": ["* * * * *"]], "Meta": ["a": "b"]]))
+    server.stepClock(by: .minutes(-5))
+    server.pass(.minutes(7))
+    for child in launched { #expect(server.state.job(child.key)?.jobModifyIndex == child.jobModifyIndex) }
+    let latest = try #require(server.state.lastLaunch(of: web)).wall
+    #expect(latest > last)
+  }
+
   @Test func `a posted job cannot pose as a launch`() throws {
     _ = try server.call(.jobRegister, registration("web", ["Periodic": ["Specs": ["* * * * *"]]]))
     _ = try server.call(.jobRegister, registration("web/periodic-4000000000", ["ParentID": "web"]))

@@ -106,6 +106,13 @@ struct PeriodicDispatcher {
     let time = isLate ? now : next.time
     launches[key] = NextLaunch(next.schedule, after: time)
     guard let job = core.replica.state.job(key) else { return .done }
+    // A clock that is behind reaches launch times again. If the parent has changed since, writing the child once more
+    // would make a new version of it, which runs.
+    let child = JobKey(namespace: key.namespace, id: "\(key.id)/periodic-\(time.unixSeconds)")
+    if core.replica.state.job(child)?.parentKey == key {
+      effects.log.log(.warn, "nomad.periodic", "not launching again, check the servers' clocks", ["job": child.id])
+      return .done
+    }
     if job.periodic?.prohibitsOverlap == true, Self.hasRunningChild(key, in: core.replica.state, at: now) {
       effects.log.log(.info, "nomad.periodic", "not launching, the last child is still running", ["job": key.id])
       return .done
