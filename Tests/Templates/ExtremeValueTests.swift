@@ -22,6 +22,35 @@ import Testing
     #expect(try work(".") > 10 * work("1"))
   }
 
+  /// In each template, the work is the product of two sizes that are both within the budget.
+  private static func productTemplates() -> [String] {
+    let long = String(repeating: "a", count: 200)
+    let maps = String(repeating: " $m", count: 200)
+    let numbers = String(repeating: " 0.5", count: 200)
+    let fields = String(repeating: ".a", count: 120)
+    let declarations = (0..<50).map { "{{$\(long)\($0) := 1}}" }.joined()
+    return [
+      "{{$m := sprig_dict `a` 1}}{{sprig_pluck (sprig_repeat 2000 `a`)\(maps)}}",
+      "{{sprig_without (loop 200)\(numbers)}}",
+      "{{$m := sprig_dict `ServiceMeta` sprig_dict}}{{len (byMeta (sprig_repeat 2000 `a`) (sprig_list\(maps)))}}",
+      "{{$m := sprig_dict}}{{$l := sprig_list\(maps)}}{{range 200}}{{$l.AggregatedStatus}}{{end}}",
+      "{{range 500}}{{$\(fields)}}{{end}}",
+      "\(declarations){{range 200}}{{$\(long)0}}{{end}}",
+    ]
+  }
+
+  @Test func `work that is repeated within one step is charged each time`() throws {
+    for text in Self.productTemplates() {
+      let rendering = try Template(text).render(TemplateInputs())
+      _ = try rendering.result.get()
+      #expect(rendering.work > 500_000, "\(text.prefix(80))")
+    }
+  }
+
+  @Test func `a variable is unknown after its block`() {
+    #expect(throws: TemplateError.self) { try Template("{{if 1}}{{$a := 1}}{{end}}{{$b := 2}}{{$a}}") }
+  }
+
   @Test func `a large honest template renders`() throws {
     let text = "{{range loop 3000}}server s{{.}} {{sprig_repeat 100 `0123456789`}} check\n{{end}}"
     #expect(try Template(text).render(TemplateInputs()).result.get().utf8.count > 3_000_000)

@@ -10,8 +10,10 @@ extension TemplateFunction {
     "sprig_set": Self(3) { given, _ throws(TemplateError) in try given[0].setting(given[2], at: [given[1].string()]) },
     "sprig_unset": keys(areKept: false), "sprig_omit": keys(areKept: false), "sprig_pick": keys(areKept: true),
     "sprig_values": Self(1) { given, _ throws(TemplateError) in .list(try given[0].map().ordered.map(\.value)) },
-    "sprig_pluck": Self(1, to: .max) { given, _ throws(TemplateError) in
-      .list(
+    "sprig_pluck": Self(1, to: .max) { given, run throws(TemplateError) in
+      // Each map hashes the key anew.
+      for _ in given.dropFirst() { try run.charge(for: given[0], byteCost: 8) }
+      return .list(
         try given.dropFirst().map { map throws(TemplateError) in try map.map()[given[0].string()] }.compactMap(\.self))
     },
     "sprig_dig": Self(3, to: .max) { given, _ throws(TemplateError) in
@@ -45,9 +47,14 @@ extension TemplateFunction {
       let last: String = parts[(count - 1)...].joined(separator: separator)
       return numbered(Array(parts[..<(count - 1)]) + [last])
     },
-    "sprig_without": Self(1, to: .max) { given, _ throws(TemplateError) in
-      let unwanted = Set(given.dropFirst())
-      return .list(try given[0].list().filter { !unwanted.contains($0) })
+    "sprig_without": Self(1, to: .max) { given, run throws(TemplateError) in
+      // A set would not bound the work, because values that hold NaN share a hash and are never equal.
+      var kept = try given[0].list()
+      for unwanted in given.dropFirst() {
+        try run.charge(for: .list(kept))
+        kept.removeAll { $0 == unwanted }
+      }
+      return .list(kept)
     },
     "sprig_concat": Self(0, to: .max) { given, _ throws(TemplateError) in
       .list(try given.map { value throws(TemplateError) in try value.list() }.flatMap(\.self))

@@ -15,6 +15,8 @@ extension TemplateFunction {
       var groups: [String: [TemplateValue]] = [:]
       for service in try given[1].list() {
         let meta = try service.field("ServiceMeta").map()
+        // The keys are split for each service, and can become part of its group's name.
+        try run.charge(8, times: keys.utf8.count)
         var parts: [String] = []
         for key in try split(keys, at: ",", &run) {
           let name = key.hasSuffix("|int") ? String(key.dropLast(4)) : key

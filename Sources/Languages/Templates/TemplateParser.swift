@@ -3,7 +3,9 @@ struct TemplateParser {
   private var scanner: TemplateScanner
   /// The remaining tokens of the current action.
   private var tokens: ArraySlice<TemplateScanner.Token> = []
-  private var variables = ["$"]
+  /// The numbers of the variables in scope. Numbers are cheap to compare, however long the names are.
+  private var variables = [0]
+  private var variableNumbers = ["$": 0]
   private var loopDepth = 0
   private(set) var definitions: [String: [Template.Node]] = [:]
 
@@ -84,7 +86,7 @@ struct TemplateParser {
     try endAction()
     if keyword != "template" {
       let outer = (variables, loopDepth)
-      variables = ["$"]
+      variables = [0]
       loopDepth = 0
       let nodes = try body(depth: depth + 1)
       try endBlock()
@@ -112,7 +114,11 @@ struct TemplateParser {
       } while skip(",")
       result.isAssignment = skip("=")
       guard result.isAssignment || skip(":=") else { throw TemplateError("invalid variable declaration") }
-      if !result.isAssignment { variables += result.variables }
+      for name in result.variables where !result.isAssignment {
+        let number = variableNumbers[name] ?? variableNumbers.count
+        variableNumbers[name] = number
+        variables.append(number)
+      }
       guard variables.count <= Self.variablesMax else { throw TemplateError("too many variables") }
     }
     repeat {
@@ -142,7 +148,9 @@ struct TemplateParser {
       let head = String(word.prefix { $0 != "." })
       if head.isEmpty { return try Self.fields(of: .dot, word) }
       guard head.hasPrefix("$") else { return try Self.fields(of: .function(head, .named(head)), word) }
-      guard variables.contains(head) else { throw TemplateError("undefined variable \"\(head)\"") }
+      guard let known = variableNumbers[head], variables.contains(known) else {
+        throw TemplateError("undefined variable \"\(head)\"")
+      }
       return try Self.fields(of: .variable(head), word)
     case .fields, nil: throw TemplateError("missing value for command")
     }

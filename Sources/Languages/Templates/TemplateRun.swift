@@ -181,7 +181,7 @@ struct TemplateRun {
     let outer = variables.count
     for (key, element) in pairs {
       for (name, value) in zip(pipeline.variables.reversed(), [element, key]) {
-        variables[try slot(of: name)].value = value
+        try assign(value, to: name)
       }
       if try walk(body, element) == .break { break }
       variables.removeSubrange(outer...)
@@ -228,7 +228,7 @@ struct TemplateRun {
     }
     let value = last ?? .null
     for name in pipeline.variables {
-      if pipeline.isAssignment { variables[try slot(of: name)].value = value } else { variables.append((name, value)) }
+      if pipeline.isAssignment { try assign(value, to: name) } else { variables.append((name, value)) }
     }
     return value
   }
@@ -240,12 +240,17 @@ struct TemplateRun {
     switch operand {
     case .dot: return dot
     case .literal(let value): return value
-    case .variable(let name): return variables[try slot(of: name)].value
+    case .variable(let name):
+      let index = try slot(of: name)
+      return variables[index].value
     case .group(let pipeline): return try evaluate(pipeline, dot)
     case .function(let name, let function): return try call(name, function, [], dot)
     case .fields(let base, let names):
       var value = try value(of: base, dot)
       for name in names {
+        try charge(8 + name.utf8.count)
+        // The only field of a list, `AggregatedStatus`, reads all its elements.
+        if case .list = value { try charge(for: value) }
         if case .items(let map, _) = value { try charge(Self.stepCost, times: map.count) }
         let result = try value.field(name, isStrict: inputs?.failsOnMissingKey == true)
         if value.lacks(name, result: result) { absentKey = name }
@@ -286,7 +291,7 @@ struct TemplateRun {
   /// Go changes a map in place. Here maps are values, so the result is assigned back to the variable.
   private mutating func store(_ value: TemplateValue, in operand: Template.Operand) throws(TemplateError) {
     switch operand {
-    case .variable(let name): variables[try slot(of: name)].value = value
+    case .variable(let name): try assign(value, to: name)
     case .fields(.variable(let name), let path):
       let index = try slot(of: name)
       let whole = try variables[index].value.setting(value, at: path[...])
@@ -296,10 +301,17 @@ struct TemplateRun {
     }
   }
 
-  private func slot(of name: String) throws(TemplateError) -> Int {
-    guard let index = variables.lastIndex(where: { $0.name == name }) else {
+  private mutating func assign(_ value: TemplateValue, to name: String) throws(TemplateError) {
+    let index = try slot(of: name)
+    variables[index].value = value
+  }
+
+  /// Compares bytes, as Go does. Comparing strings would normalize each name outside ASCII.
+  private mutating func slot(of name: String) throws(TemplateError) -> Int {
+    guard let index = variables.lastIndex(where: { $0.name.utf8.elementsEqual(name.utf8) }) else {
       throw TemplateError("undefined variable: \(name)")
     }
+    try charge(1 + name.utf8.count / 2, times: variables.count - index)
     return index
   }
 }
