@@ -72,6 +72,7 @@ import Testing
   @Test func `cleans paths as Go does`() {
     #expect("//v1/nodes".cleanedPath == "/v1/nodes")
     #expect("/v1/./nodes/../x/".cleanedPath == "/v1/x/")
+    #expect("/.//\u{301}x".cleanedPath == "/\u{301}x")
     #expect("/../..".cleanedPath == "/")
     #expect("/v1/agent/keyring/".cleanedPath == "/v1/agent/keyring/")
   }

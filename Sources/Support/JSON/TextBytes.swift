@@ -40,8 +40,8 @@ extension String {
   public var cleanedPath: String {
     if isPlainPath { return self }
     var kept: [Substring] = []
-    let segments = split(separator: "/", omittingEmptySubsequences: true)
-    for segment in segments {
+    // A slash before a combining mark is no `Character` of its own, and two leading slashes would name another host.
+    for segment in utf8.split(separator: UInt8(ascii: "/")).map({ Substring($0) }) {
       switch segment {
       case ".": continue
       case "..": _ = kept.popLast()
