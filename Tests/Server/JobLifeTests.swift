@@ -333,6 +333,28 @@ import Workload
     #expect(server.state.allocations(of: JobKey(id: "web")).map(\.id) == ids)
   }
 
+  @Test(arguments: [true, false])
+  func `finished sysbatch work of an older version is collected only once it is replaced`(isInPlace: Bool) throws {
+    let server = try LoneServer()
+    let web = JobKey(id: "web")
+    try Self.register(server)
+    // The second group keeps the job running.
+    let tasks: JSONValue = [["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]]]
+    let groups: JSONValue = [["Name": "short", "Tasks": tasks], ["Name": "long", "Tasks": tasks]]
+    var job: JSONObject = ["Type": "sysbatch", "TaskGroups": groups]
+    _ = try server.call(.jobRegister, registration("web", job))
+    let finished = try #require(server.state.allocations(of: web).first { $0.groupName == "short" }).id
+    try Self.report(server, finished, "complete")
+    job["Priority"] = .integer(51)
+    if !isInPlace { job["Meta"] = .object(["new": "yes"]) }
+    _ = try server.call(.jobRegister, registration("web", job))
+    _ = try server.call(.systemGarbageCollect, [:])
+    _ = try server.call(.jobEvaluate, ["JobID": "web"])
+    let ids = server.state.allocations(of: web).filter { $0.groupName == "short" }.map(\.id)
+    #expect(ids.count == 1)
+    #expect(ids.contains(finished) == isInPlace)
+  }
+
   @Test func `an allocation has the totals that Nomad's command reads`() throws {
     let server = try LoneServer()
     try Self.register(server)

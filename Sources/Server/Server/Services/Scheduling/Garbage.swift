@@ -165,6 +165,12 @@ public struct Garbage: Sendable {
   /// again, and a failed allocation tracks the reschedule attempts.
   private static func isNeeded(_ allocation: Allocation, by job: Job?) -> Bool {
     guard let job, !job.isStopped, allocation.nextAllocation == nil else { return false }
+    // Finished sysbatch work also counts for later versions that change it in place (`SystemPlanner.hasAlreadyRun`).
+    if job.type == .sysbatch, allocation.job?.createIndex == job.createIndex,
+      allocation.desiredStatus == .run || allocation.transition.migrates == true
+    {
+      return true
+    }
     if job.type.runsToCompletion { return allocation.job?.version == job.version }
     return allocation.clientStatus == .failed && allocation.desiredStatus == .run
   }
