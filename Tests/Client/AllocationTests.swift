@@ -252,6 +252,46 @@ import Workload
     #expect(next.events("main").suffix(2) == ["Terminated", "Restarting"])
   }
 
+  /// A batch allocation whose agent has restarted while its task was stopping for a restart.
+  private func interruptedRestart(isUnhealthy: Bool = false) throws -> AllocationPlayer {
+    var player = try AllocationPlayer(TestAllocation(type: "batch", restart: ["Attempts": 0, "Mode": "fail"]))
+    player.report("main", .started)
+    var directives: [TaskDirective] = []
+    _ = player.machine.restart("main", reason: "", at: player.now, into: &directives)
+    player.machine.tasks[0].isUnhealthy = isUnhealthy
+    var next = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now, hasServerAnswered: true)
+    _ = next.take()
+    return next
+  }
+
+  @Test(arguments: ["running", "exited", "lost"])
+  func `a restarted agent completes an interrupted restart once`(state: String) throws {
+    var player = try interruptedRestart()
+    if state == "running" {
+      player.report("main", .recovered)
+      #expect(player.take() == ["stop main 5s"])
+    }
+    if state == "lost" { player.report("main", .lost) } else { player.exit("main", 0) }
+    player.report("main", .started)
+    #expect(player.take() == ["start main"])
+    player.exit("main", 0)
+    #expect(player.status.hasPrefix("complete"))
+  }
+
+  @Test func `an interrupted restart for a failing check counts as a failure`() throws {
+    var player = try interruptedRestart(isUnhealthy: true)
+    player.exit("main", 0)
+    #expect(player.status.hasPrefix("failed"))
+  }
+
+  @Test func `a stop cancels an interrupted restart`() throws {
+    var player = try interruptedRestart()
+    player.machine.allocation.desiredStatus = .stop
+    player.report("main", .recovered)
+    player.exit("main", 0)
+    #expect(player.events("main").last == "Killed")
+  }
+
   @Test func `a lost task restarts once a server has answered`() throws {
     var player = try AllocationPlayer(TestAllocation())
     player.report("main", .started)

@@ -57,6 +57,8 @@ extension AllocationMachine {
   }
 
   mutating func recordLoss(of index: Int, at now: Moment) {
+    tasks[index].isRestartWanted = false
+    tasks[index].isUnhealthy = false
     tasks[index].phase = .lost
     tasks[index].state.state = .pending
     resumesAt = resumesAt ?? now.instant + Self.resumeDelay
@@ -71,6 +73,13 @@ extension AllocationMachine {
   /// Whether lost tasks may restart now. Those of system jobs belong on every node, so they skip `resumeDelay`.
   func mayResume(_ context: Context) -> Bool {
     context.hasServerAnswered || (!needsServers && (job.type.runsEverywhere || resumesAt == nil))
+  }
+
+  /// Repeats the restarts that an agent restart has interrupted, because their stop signals may not have been sent.
+  mutating func resumeRestarts(at now: Moment, into out: inout [TaskDirective]) {
+    for run in tasks where run.isRestartWanted && run.isRunningWithoutStop {
+      _ = restart(run.task.name, reason: "The agent continues an interrupted restart", at: now, into: &out)
+    }
   }
 
   /// Stops the tasks because another agent runs this allocation now. They restart when the servers accept this agent

@@ -38,6 +38,7 @@ extension AllocationMachine {
     applyConsulResults(at: now)
     restartStrandedTasks(at: now, into: &out)
     restartUnhealthy(at: now, into: &out)
+    resumeRestarts(at: now, into: &out)
     continueRestarts(at: now.instant, into: &out)
     if !tasks.contains(where: \.isRestartWanted) { isRestartingAll = false }
     offerServices(at: now.instant, into: &out)
@@ -121,7 +122,7 @@ extension AllocationMachine {
       isChanged = true
       tasks[index].isRestartWanted = false
       return sendFinalStop(index, at: now, into: &out)
-    case nil: break
+    case nil: tasks[index].isRestartWanted = false
     }
     if tasks[index].signalledAt != nil, tasks[index].isActiveInDriver {
       return sendFinalStop(index, at: now, into: &out)

@@ -10,6 +10,9 @@ private struct StoredAllocation: Record {
   var allocation: Allocation?
   /// The tasks that a driver was starting, running or recovering.
   var activeTasks: [String] = []
+  /// The active tasks that were stopping for a restart, and those of them whose restart a failing check had caused.
+  var restartingTasks: [String] = []
+  var unhealthyTasks: [String] = []
   var signalledAt: NameMap<WallTime> = [:]
   var isDataMoved = false
   var isInterrupted = false
@@ -34,6 +37,8 @@ private struct StoredAllocation: Record {
     field("BootID", &bootID)
     field("Rendered", &rendered)
     field("Sealed", &sealed)
+    field("Restarting", &restartingTasks)
+    field("Unhealthy", &unhealthyTasks)
   }
 
   mutating func seal(_ secrets: NameMap<StoredSecrets>, with key: AESGCM?) {
@@ -80,6 +85,10 @@ extension AllocationMachine {
     var secrets: NameMap<StoredSecrets> = [:]
     for run in tasks {
       if run.isActiveInDriver { stored.activeTasks.append(run.task.name) }
+      if run.isActiveInDriver, run.isRestartWanted {
+        stored.restartingTasks.append(run.task.name)
+        if run.isUnhealthy { stored.unhealthyTasks.append(run.task.name) }
+      }
       stored.signalledAt[run.task.name] = run.signalledAt
       guard !run.isDead || (keepsLeases(of: run) && run.holdsSecrets) else { continue }
       let outputs = run.phase == .rendering || run.isDead ? [:] : run.rendered
@@ -118,6 +127,8 @@ extension AllocationMachine {
       // The task's events were logged when they happened.
       tasks[index].state = state
       tasks[index].unlogged = []
+      tasks[index].isRestartWanted = stored.restartingTasks.contains(name)
+      tasks[index].isUnhealthy = stored.unhealthyTasks.contains(name)
       tasks[index].signalledAt = stored.signalledAt[name].map { max(WallTime(unixNanoseconds: 0), $0) }
       if !state.startedAt.isZero || isActiveInDriver { tasks[index].artifacts = [] }
       restoreTurn(of: index, at: now.instant)
