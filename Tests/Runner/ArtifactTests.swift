@@ -56,6 +56,25 @@ import Testing
     return failure
   }
 
+  /// This `sync` fails with its arguments and the fetched file as its message, which shows when it has run.
+  @Test(arguments: [false, true]) func `a fetch fails unless its files reach the disk`(isDisk: Bool) throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let scripts = [
+      "curl": "mkdir -p in/t/local && echo kept >in/t/local/f && bsdtar -czf a.tgz -C in t && cat a.tgz",
+      "sync": "echo $* $(cat ../\(RunnerHost.allocation)/t/local/f) >&2; exit 1",
+    ]
+    for (name, script) in scripts {
+      try "#!/bin/sh\n\(script)\n".write(toFile: host.directory + "/script", atomically: true, encoding: .utf8)
+      ProgramCall(["/usr/bin/install", host.directory + "/script", "\(host.directory)/\(name)"], within: .seconds(10))
+    }
+    let disk = TaskHook.fetchDisk(url: "http://h/disk", token: "", nodeKey: "", tasks: ["t"])
+    let artifact = TaskHook.download(Artifact(source: "http://h/a.tgz//t/local", destination: "local"))
+    host.perform(.hook(TaskID(allocation: RunnerHost.allocation, task: "t"), isDisk ? disk : artifact))
+    #expect(host.wait { !host.reports.isEmpty })
+    #expect("\(host.reports)".contains("-f . kept"))
+  }
+
   @Test func `a file is named after the last part of its decoded path`() throws {
     #expect(try ArtifactSource(Artifact(source: "http://h/a%20b%2Fc", destination: "local")).name == "c")
   }

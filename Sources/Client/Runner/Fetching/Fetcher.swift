@@ -60,7 +60,19 @@ struct Fetcher {
     guard unsafe mkdir(stage, 0o700) == 0, unsafe chdir(stage) == 0,
       unsafe mkdir(Self.tree, 0o755) == 0
     else { throw TaskDirectory.failure("create \(stage)") }
-    guard request.diskTasks.isEmpty else { return try fetchDisk() }
+    if request.diskTasks.isEmpty { try fetchArtifact(in: stage) } else { try fetchDisk() }
+    try synchronise()
+  }
+
+  /// Waits until the fetched files are on disk. The agent never repeats a fetch that has succeeded, so a power cut
+  /// would leave them empty for good. A disk can have a million files, which is too many for an fsync each.
+  private func synchronise() throws(TaskFailure) {
+    // An archive that has been unpacked is not worth writing to disk.
+    unsafe unlink(Self.download)
+    try FetchTool(["sync", "-f", "."]).run()
+  }
+
+  private func fetchArtifact(in stage: String) throws(TaskFailure) {
     if source.isGit { try clone(in: stage) }
     let result = try source.isGit ? selectSubpath() : fetchFile()
     let owner = try owner()
