@@ -94,16 +94,24 @@ struct ExecLaunch: LaunchSpecification {
     let pidFile = pidFile(task)
     var words = [runtime, "--root", state, "run", "--detach", "--pid-file", pidFile, "--bundle", bundle]
     words.append(container(task))
-    // An interrupted start has left the container's name in use.
+    // An interrupted start or a power cut has left the container's name in use.
     if FileTree.isDirectory("\(state)/\(container(task))") {
-      let script = #""$0" --root "$1" delete --force "$2"; shift 2; exec "$0" "$@""#
-      words = ["/bin/sh", "-c", script, runtime, state, container(task)] + words.dropFirst()
+      words = ["/bin/sh", "-c", Self.replacementScript, runtime, state, container(task)] + words.dropFirst()
     }
     return ProcessCommand(
       program: agentProgram, arguments: [HostBindMounts.subcommand] + mounts.views.arguments(running: words),
       directory: "/",
       environment: ["PATH": "/usr/sbin:/usr/bin:/sbin:/bin"], pidFile: pidFile)
   }
+
+  /// Frees the container name `$2` in the state directory `$1`, and runs the runtime `$0` with the other arguments.
+  /// The runtime does not delete a container whose state it cannot read, as can happen after a power cut.
+  static let replacementScript = """
+    "$0" --root "$1" delete --force "$2"
+    "$0" --root "$1" state "$2" >/dev/null 2>&1 || rm -rf "$1/$2"
+    shift 2
+    exec "$0" "$@"
+    """
 
   // MARK: The working directory
 
