@@ -32,6 +32,16 @@ import Testing
     return [
       "{{$m := sprig_dict `a` 1}}{{sprig_pluck (sprig_repeat 2000 `a`)\(maps)}}",
       "{{sprig_without (loop 200)\(numbers)}}",
+      "{{sprig_semverCompare (sprig_repeat 100 `1-a `) `1.0.0-\(long)`}}",
+      "{{len (parseJSON (print `[` (sprig_repeat 5000 `0,`) `0]`))}}",
+      "{{len (sprig_fromJson (sprig_repeat 10000 `,`))}}",
+      "{{$m := sprig_repeat 500 `a`}}{{len (sprig_uniq (sprig_list\(maps)))}}",
+      "{{$m := sprig_repeat 500 `a`}}{{containsAny sprig_list (sprig_list\(maps))}}",
+      "{{$m := sprig_repeat 1000 `a`}}{{len (sprig_dict\(maps))}}",
+      "{{$m := sprig_repeat 1000 `a`}}{{len (sprig_omit sprig_dict\(maps))}}",
+      "{{len (printf `%150000d` 1)}}",
+      "{{len (urlquery (sprig_repeat 15000 `a`))}}",
+      "{{regexReplaceAll `a` (sprig_repeat 150 `$b`) (sprig_repeat 100 `a`)}}",
       "{{$m := sprig_dict `ServiceMeta` sprig_dict}}{{len (byMeta (sprig_repeat 2000 `a`) (sprig_list\(maps)))}}",
       "{{$m := sprig_dict}}{{$l := sprig_list\(maps)}}{{range 200}}{{$l.AggregatedStatus}}{{end}}",
       "{{range 500}}{{$\(fields)}}{{end}}",
@@ -45,6 +55,33 @@ import Testing
       _ = try rendering.result.get()
       #expect(rendering.work > 500_000, "\(text.prefix(80))")
     }
+  }
+
+  @Test(arguments: [3, 1000]) func `a rendering stops only when its time runs out`(checksMax: Int) throws {
+    var checkCount = 0
+    var inputs = TemplateInputs()
+    inputs.isOutOfTime = {
+      checkCount += 1
+      return checkCount > checksMax
+    }
+    let rendering = try Template("{{range 5000}}{{.}}{{end}}").render(inputs)
+    var message = ""
+    if case .failure(let error) = rendering.result { message = error.text }
+    let mustStop = checksMax == 3
+    #expect(rendering.isOutOfTime == mustStop)
+    #expect(message.hasSuffix("processor time limit; simplify them") == mustStop)
+    #expect(checkCount < 50)
+  }
+
+  @Test func `texts are sorted by their bytes`() throws {
+    let text = "{{sprig_last (sprig_sortAlpha (sprig_list `f` `e\u{301}`))}}"
+    #expect(try Template(text).render(TemplateInputs()).result.get() == "f")
+  }
+
+  @Test(arguments: ["{{service `a` (sprig_repeat 200 `any,`)}}", "{{key `a@b@c@d`}}", "{{nomadVar `a@b@c@d`}}"])
+  func `a query with too many parts is refused`(text: String) throws {
+    let result = try Template(text).render(TemplateInputs()).result
+    #expect(throws: TemplateError.self) { try result.get() }
   }
 
   @Test func `a variable is unknown after its block`() {

@@ -1,7 +1,29 @@
 import Base
 import Client
+import Glibc
 import Reactor
 import Workload
+
+/// Limits the processor time of one task's templates. Wall time would fail ordinary templates on a busy host.
+private enum TemplateTimeLimit {
+  #if DEBUG
+    /// An unoptimized build needs many times as long to reach the work limit.
+    private static let millisecondsMax = 150_000
+  #else
+    private static let millisecondsMax = 5000
+  #endif
+
+  static func evaluate(_ work: TemplateWork) -> TemplateWork.Outcome {
+    let deadline = threadMilliseconds() + millisecondsMax
+    return work.evaluate(isOutOfTime: { threadMilliseconds() > deadline })
+  }
+
+  private static func threadMilliseconds() -> Int {
+    var used = timespec()
+    unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used)
+    return used.tv_sec * 1000 + used.tv_nsec / 1_000_000
+  }
+}
 
 /// Evaluates templates on the loop's thread pool. Jobs take turns, and each has one thread at most, so that a job with
 /// expensive templates delays mostly itself.
@@ -50,7 +72,9 @@ final class TemplateRenderer {
       loop.submitWork { () -> [TemplateWork.Outcome] in
         var budget = TurnBudget(.milliseconds(20), clock: Loop.monotonicNow)
         var outcomes: [TemplateWork.Outcome] = []
-        for item in items where budget.admits() || outcomes.isEmpty { outcomes.append(item.work.evaluate()) }
+        for item in items where budget.admits() || outcomes.isEmpty {
+          outcomes.append(TemplateTimeLimit.evaluate(item.work))
+        }
         return outcomes
       } completion: { [weak self, owner = jobQueue.owner] outcomes in
         guard let self else { return }

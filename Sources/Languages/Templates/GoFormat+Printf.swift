@@ -55,7 +55,7 @@ private struct Verb {
   private var isSyntax: Bool { letter == "v" && flags.contains("#") }
 
   func text(_ value: TemplateValue, _ run: inout TemplateRun) throws(TemplateError) -> String {
-    try run.charge(max(width, precision ?? 0))
+    try run.charge(4, times: max(width, precision ?? 0))
     var parts: [String] = []
     let plain: String?
     switch value {

@@ -62,6 +62,8 @@ public struct Template: Sendable {
     public let work: Int
     /// The first absent item or service that the template referred to. Meaningless unless `unansweredQueries` is empty.
     public let missingData: MissingTemplateData?
+    /// Whether the processor time ran out. If so, `result` has that error, which holds despite unanswered queries.
+    public let isOutOfTime: Bool
   }
 
   let nodes: [Node]
@@ -87,7 +89,7 @@ public struct Template: Sendable {
     let result = Result { () throws(TemplateError) in try run.text(of: .null) }
     return Rendering(
       result: result, queries: run.queries, unansweredQueries: run.unansweredQueries, work: Self.workMax - run.budget,
-      missingData: run.missingData)
+      missingData: run.missingData, isOutOfTime: run.isOutOfTime)
   }
 
   /// Formats a value. The limits allow for the lists of a large cluster.

@@ -145,7 +145,7 @@ extension TemplateRun {
     blocksIfEmpty: Bool = false
   ) throws(TemplateError) -> JSONValue {
     let inputs = try task()
-    let parts = text.trimmed().split(separator: "@", omittingEmptySubsequences: false).map(String.init)
+    let parts = text.trimmed().split(separator: "@", maxSplits: 2, omittingEmptySubsequences: false).map(String.init)
     guard parts.count <= 2, text.utf8.count + choice.utf8.count <= TemplateQuery.byteCountMax else {
       throw TemplateError("invalid format")
     }

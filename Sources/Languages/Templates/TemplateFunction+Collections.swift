@@ -81,7 +81,8 @@ extension TemplateFunction {
   }
 
   private static func keys(areKept: Bool) -> Self {
-    Self(1, to: .max) { given, _ throws(TemplateError) in
+    Self(1, to: .max) { given, run throws(TemplateError) in
+      for key in given.dropFirst() { try run.charge(for: key, byteCost: 8) }
       let names = Set(given.dropFirst().map(\.text))
       return .map(try given[0].map().filter { names.contains($0.key) == areKept })
     }

@@ -95,6 +95,10 @@ extension TemplateFunction {
     -> TemplateValue
   {
     let parts = given.joined(separator: "|").split(separator: "|", maxSplits: 1, omittingEmptySubsequences: false)
+    // The filter is searched once for each instance.
+    guard parts.allSatisfy({ $0.utf8.count <= TemplateQuery.byteCountMax }) else {
+      throw TemplateError("invalid format")
+    }
     let filter = (parts.dropFirst().first ?? "passing").split(separator: ",").map { String($0).trimmed() }
     guard !filter.isEmpty, filter.allSatisfy({ $0 == "any" || states.contains($0) }) else {
       throw TemplateError("invalid filter")

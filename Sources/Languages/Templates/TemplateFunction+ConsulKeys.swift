@@ -83,7 +83,7 @@ struct ConsulName {
 
   init(_ argument: String) throws(TemplateError) {
     text = String(argument.drop { $0 == "/" })
-    let parts = text.split(separator: "@", omittingEmptySubsequences: false).map(String.init)
+    let parts = text.split(separator: "@", maxSplits: 2, omittingEmptySubsequences: false).map(String.init)
     guard parts.count <= 2, text.utf8.count <= TemplateQuery.byteCountMax else { throw TemplateError("invalid format") }
     guard !text.contains("?") else { throw TemplateError("namespaces, partitions and peers are not supported") }
     name = parts[0]

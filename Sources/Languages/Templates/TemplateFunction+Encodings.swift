@@ -32,8 +32,8 @@ extension TemplateFunction {
       return String(bytes: regrouped(values, from: 5, to: 8).prefix(values.count * 5 / 8).map { UInt8($0) })
     },
     "js": Self(0, to: .max) { given, _ in .string(GoFormat.print(given).unicodeScalars.map(javaScript).joined()) },
-    "sprig_fromJson": strings(1) { given, _ in
-      TemplateValue((try? JSONValue(parsing: Array(given[0].utf8))) ?? .null, hasOnlyFloats: true)
+    "sprig_fromJson": strings(1) { given, run throws(TemplateError) in
+      try parsedJSON(given[0], &run) ?? .null
     },
     "parseYAML": strings(1) { given, run throws(TemplateError) in
       if given[0].isEmpty { return .map([:]) }
@@ -66,8 +66,10 @@ extension TemplateFunction {
         ].joined())
     },
     "sprig_semver": strings(1) { given, _ throws(TemplateError) in try SemanticVersion(given[0][...]).value },
-    "sprig_semverCompare": strings(2) { given, _ throws(TemplateError) in
-      .bool(try SemanticVersion(given[1][...]).satisfies(given[0]))
+    "sprig_semverCompare": strings(2) { given, run throws(TemplateError) in
+      // Each bound of the constraint is compared with the whole version.
+      try run.charge(TemplateRun.stepCost + 8 * given[1].utf8.count, times: given[0].utf8.count)
+      return .bool(try SemanticVersion(given[1][...]).satisfies(given[0]))
     },
   ]
 

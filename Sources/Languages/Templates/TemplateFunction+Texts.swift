@@ -64,10 +64,12 @@ extension TemplateFunction {
     },
     "base64URLEncode": base64Encoder(forURLs: true),
     "base64URLDecode": text { text throws(TemplateError) in
-      try decoded(String(text.map { $0 == "-" ? "+" : $0 == "_" ? "/" : $0 }))
+      try decoded(String(text.lazy.map { (c: Character) -> Character in c == "-" ? "+" : c == "_" ? "/" : c }))
     },
-    "urlquery": Self(0, to: .max) { given, _ in
-      .string(GoFormat.print(given).percentEncoded().replacing("%20", with: "+"))
+    "urlquery": Self(0, to: .max) { given, run throws(TemplateError) in
+      // The text can triple before it is searched.
+      try run.charge(for: .list(given), byteCost: 32)
+      return .string(GoFormat.print(given).percentEncoded().replacing("%20", with: "+"))
     },
     "html": Self(0, to: .max) { given, _ in
       let entities: [Unicode.Scalar: String] = [
@@ -168,7 +170,8 @@ extension TemplateFunction {
     Self(1) { given, _ throws(TemplateError) in
       let bytes = try given[0].bytes()
       let text = Base64.encode(bytes.bytes)
-      return .string(forURLs ? String(text.map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }) : text)
+      return .string(
+        forURLs ? String(text.lazy.map { (c: Character) -> Character in c == "+" ? "-" : c == "/" ? "_" : c }) : text)
     }
   }
 
@@ -231,6 +234,7 @@ extension TemplateFunction {
           continue
         }
         rest = rest.dropFirst(name.count + 2 * braces)
+        try run.charge(TemplateRun.stepCost + pattern.groupCount)
         if let index = Int(name) ?? pattern.group(named: String(name)), index < groups.count, let range = groups[index]
         {
           try run.charge(range.count)

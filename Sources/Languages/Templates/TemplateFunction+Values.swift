@@ -10,8 +10,10 @@ extension TemplateFunction {
       if ["1", "t", "T", "true", "True", "TRUE"].contains(text) { return .bool(true) }
       return ["0", "f", "F", "false", "False", "FALSE"].contains(text) ? .bool(false) : nil
     },
-    "parseJSON": parser(empty: .map([:])) { text in
-      (try? JSONValue(parsing: Array(text.utf8))).map { TemplateValue($0, hasOnlyFloats: true) }
+    "parseJSON": strings(1) { given, run throws(TemplateError) in
+      if given[0].isEmpty { return .map([:]) }
+      guard let value = try parsedJSON(given[0], &run) else { throw TemplateError("invalid syntax") }
+      return value
     },
     "toJSON": json(), "sprig_toJson": json(),
     "toJSONPretty": json(margin: "\n"), "sprig_toPrettyJson": json(margin: "\n"),
@@ -42,20 +44,25 @@ extension TemplateFunction {
     "sprig_first": list { $0.first ?? .null }, "sprig_last": list { $0.last ?? .null },
     "sprig_rest": list { .list(Array($0.dropFirst())) }, "sprig_initial": list { .list($0.dropLast()) },
     "sprig_reverse": list { .list($0.reversed()) }, "sprig_compact": list { .list($0.filter(\.isTrue)) },
-    "sprig_sortAlpha": list { .strings($0.map(\.text).sorted()) },
+    "sprig_sortAlpha": list { .strings($0.map(\.text).sorted(by: String.inByteOrder)) },
     "sprig_uniq": list { list in
       var seen: Set<String> = []
       return .list(list.filter { seen.insert($0.kind + $0.text).inserted })
     },
-    "sprig_dict": Self(0, to: .max) { given, _ in
+    "sprig_dict": Self(0, to: .max) { given, run throws(TemplateError) in
       var map: [String: TemplateValue] = [:]
       var rest = given[...]
-      while let key = rest.popFirst() { map[key.text] = rest.popFirst() ?? .string("") }
+      while let key = rest.popFirst() {
+        try run.charge(for: key, byteCost: 8)
+        map[key.text] = rest.popFirst() ?? .string("")
+      }
       return .map(map)
     },
     "sprig_get": Self(2) { given, _ throws(TemplateError) in try given[0].map()[given[1].string()] ?? .string("") },
     "sprig_hasKey": Self(2) { given, _ throws(TemplateError) in .bool(try given[0].map()[given[1].string()] != nil) },
-    "sprig_keys": Self(1) { given, _ throws(TemplateError) in .strings(try given[0].map().keys.sorted()) },
+    "sprig_keys": Self(1) { given, _ throws(TemplateError) in
+      .strings(try given[0].map().keys.sorted(by: String.inByteOrder))
+    },
     "sprig_default": Self(1, to: 2) { given, _ in given.last(where: \.isTrue) ?? given[0] },
     "sprig_empty": Self(1) { given, _ in .bool(!given[0].isTrue) },
     "sprig_coalesce": Self(0, to: .max) { given, _ in given.first(where: \.isTrue) ?? .null },
@@ -71,6 +78,14 @@ extension TemplateFunction {
     case (.string(let text), .string(let part)): try split(text, at: part, &run).count > 1
     default: false
     }
+  }
+
+  /// Returns nil for invalid JSON. The elements are charged first, because each takes far more memory than its text.
+  static func parsedJSON(_ text: String, _ run: inout TemplateRun) throws(TemplateError) -> TemplateValue? {
+    let bytes = Array(text.utf8)
+    let marks = Array(",[{".utf8)
+    try run.charge(2 * TemplateRun.stepCost, times: bytes.count(where: { marks.contains($0) }))
+    return (try? JSONValue(parsing: bytes)).map { TemplateValue($0, hasOnlyFloats: true) }
   }
 
   static func parser(empty: TemplateValue, _ body: @escaping @Sendable (String) -> TemplateValue?) -> Self {

@@ -54,7 +54,8 @@ struct TemplateFunction: Sendable {
   /// These functions cost more per byte than the others in their tables, which only move values.
   private static let parsersAndEncoders: Set = [
     "parseJSON", "toJSON", "sprig_toJson", "toJSONPretty", "sprig_toPrettyJson", "toUnescapedJSON", "sprig_toRawJson",
-    "toUnescapedJSONPretty", "sprig_sortAlpha", "splitToMap", "explodeMap",
+    "toUnescapedJSONPretty", "sprig_sortAlpha", "splitToMap", "explodeMap", "sprig_uniq", "containsAll",
+    "containsNotAll", "containsAny", "containsNone",
   ]
 
   /// The functions that may be given a `binary` value, besides the unmetered ones, which only pick or measure values.

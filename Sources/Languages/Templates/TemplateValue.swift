@@ -166,5 +166,10 @@ enum TemplateValue: Hashable, Sendable {
 }
 
 extension [String: TemplateValue] {
-  var ordered: [(key: String, value: TemplateValue)] { sorted { $0.key < $1.key } }
+  var ordered: [(key: String, value: TemplateValue)] { sorted { String.inByteOrder($0.key, $1.key) } }
+}
+
+extension String {
+  /// Compares bytes, as Go does. Sorting with `<` would normalize text outside ASCII anew for each comparison.
+  static func inByteOrder(_ a: String, _ b: String) -> Bool { a.utf8.lexicographicallyPrecedes(b.utf8) }
 }

@@ -99,7 +99,7 @@ struct TaskTemplate: Sendable {
     }.mapError(failure).get()
     try charge(rendering.work, to: task.meter)
     var output = Output(source: text, queries: rendering.queries, missing: rendering.unansweredQueries)
-    guard output.missing.isEmpty else { return output }
+    guard output.missing.isEmpty || rendering.isOutOfTime else { return output }
     let result = try rendering.result.mapError(failure).get()
     _ = try Self.variables(of: definition, in: result)
     output.text = result

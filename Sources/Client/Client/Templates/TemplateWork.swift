@@ -34,9 +34,10 @@ public struct TemplateWork: Hashable, Sendable {
   public static func == (a: Self, b: Self) -> Bool { a.number == b.number }
   public func hash(into hasher: inout Hasher) { hasher.combine(number) }
 
-  /// Renders the templates. The outcome is deterministic and depends on nothing but this value.
-  public func evaluate() -> Outcome {
-    Outcome(number: number, result: Result { () throws(TaskFailure) in try render() }, secrets: secrets())
+  /// Renders the templates. The outcome depends on nothing but this value, unless `isOutOfTime` stops the rendering.
+  public func evaluate(isOutOfTime: @escaping () -> Bool = { false }) -> Outcome {
+    let result = Result { () throws(TaskFailure) in try render(isOutOfTime: isOutOfTime) }
+    return Outcome(number: number, result: result, secrets: secrets())
   }
 
   private func secrets() -> TemplateSecrets {
@@ -48,7 +49,7 @@ public struct TemplateWork: Hashable, Sendable {
     return run.templateSecrets.updated(with: answers, keepingThoseIn: environment)
   }
 
-  private func render() throws(TaskFailure) -> [Int: TaskTemplate.Output] {
+  private func render(isOutOfTime: @escaping () -> Bool) throws(TaskFailure) -> [Int: TaskTemplate.Output] {
     let run = machine.tasks[index]
     let meter = WorkMeter(limit: Self.workMax)
     var task = try TaskPreparation(machine, run.task, host, meter)
@@ -62,6 +63,7 @@ public struct TemplateWork: Hashable, Sendable {
     if !prerequisites.isEmpty {
       var machine = machine
       var inputs = inputs(task)
+      inputs.isOutOfTime = isOutOfTime
       inputs.answer = { [answers] in answers[$0] }
       for position in prerequisites {
         if due.contains(position), texts[position] == nil || !list[position].isOnce {
@@ -79,6 +81,7 @@ public struct TemplateWork: Hashable, Sendable {
       task = try TaskPreparation(machine, run.task, host, meter)
     }
     var inputs = inputs(task)
+    inputs.isOutOfTime = isOutOfTime
     let destinations = list.map { TemplateQuery(.file, task.taskRelativePath($0.block.destination)) }
     // A template that reads another's destination gets the pending output, so that both change together.
     for (query, text) in zip(destinations, texts) { if let text { answers[query] = .string(text) } }
