@@ -61,6 +61,23 @@ import Workload
     #expect((1...4).contains(error?.diagnostics.count ?? 0))
   }
 
+  @Test func `types, splats, literal keys and loops in a config count against its budget`() {
+    let list = "[" + String(repeating: "0,", count: 500) + "]"
+    let doubling = String(repeating: "%{ for x in [true ? [] : [[x, x]]] }", count: 15)
+    let path = String(repeating: ".a", count: 100)
+    let texts: [String] = [
+      "%{ for x in [0] }" + doubling + String(repeating: "%{ endfor }", count: 16),
+      "%{ for x in [missing] }${[for y in \(list) : x][*]\(path)}%{ endfor }",
+      "%{ for x in \(list) }${meta[0.1]}%{ endfor }",
+      "%{ for x in \(list) }" + String(repeating: "${x}", count: 500) + "%{ endfor }",
+    ]
+    for text in texts {
+      var steps = 10_000
+      _ = DriverText.evaluate(text, steps: &steps) { $0 == "missing" ? nil : "" }
+      #expect(steps < 0 && steps > -20_000, "\(text.prefix(40))")
+    }
+  }
+
   @Test func `the directories of all templates share one limit`() throws {
     let path = String(repeating: "a/", count: 100)
     let blocks: [Tree] = (0..<30).map { ["DestPath": .text("\($0)/\(path)f"), "EmbeddedTmpl": "x"] }

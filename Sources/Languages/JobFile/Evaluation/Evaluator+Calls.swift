@@ -156,7 +156,7 @@ extension Evaluator {
     guard let type = type(from: call.arguments[1], allowsAny: true) else { return .unknown }
     let value = value(of: call.arguments[0], in: scope)
     do {
-      return try value.converted(to: type)
+      return charged(try value.converted(to: type), call.startRange)
     } catch {
       diagnose(argument: "value", error.text, call.arguments[0].startRange)
       return .unknown
@@ -180,7 +180,42 @@ extension Value {
     case .list(let elements, _), .set(let elements, _), .tuple(let elements):
       for element in elements where total < limit { guard add(element) else { return nil } }
     case .map(let members, _), .object(let members):
-      for member in members where total < limit { guard add(member.value) else { return nil } }
+      for member in members where total < limit {
+        total += member.name.utf8.count / 32
+        guard add(member.value) else { return nil }
+      }
+    }
+    // The element type counts too, because even an empty collection can have a huge one.
+    switch self {
+    case .list(_, let element), .set(_, let element), .map(_, let element):
+      guard let typeWeight = element.weight(limit: limit - total, depth: depth) else { return nil }
+      return total + typeWeight
+    default: return total
+    }
+  }
+}
+
+extension ValueType {
+  /// The size of the type's parts, up to `limit`; `nil` if they are nested deeper than `depth`.
+  fileprivate func weight(limit: Int, depth: Int) -> Int? {
+    guard depth > 0 else { return nil }
+    var total = 0
+    func add(_ part: ValueType) -> Bool {
+      guard let weight = part.weight(limit: limit - total, depth: depth - 1) else { return false }
+      total += 1 + weight
+      return true
+    }
+    switch self {
+    case .any, .bool, .number, .string: break
+    case .list(let element), .set(let element), .map(let element):
+      guard add(element) else { return nil }
+    case .tuple(let elements):
+      for element in elements where total < limit { guard add(element) else { return nil } }
+    case .object(let attributes):
+      for attribute in attributes where total < limit {
+        total += attribute.name.utf8.count / 32
+        guard add(attribute.type) else { return nil }
+      }
     }
     return total
   }

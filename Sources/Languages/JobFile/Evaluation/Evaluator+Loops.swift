@@ -112,6 +112,7 @@ extension Evaluator {
         let pairs = iterate(collection, in: scope)
         isKnown = pairs != nil && isKnown
         for (key, value) in pairs ?? [] {
+          guard limitError == nil else { return false }
           isKnown = append(body, in: scope.with(keyName, key).with(valueName, value), to: &text) && isKnown
         }
       }

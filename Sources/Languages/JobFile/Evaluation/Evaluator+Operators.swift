@@ -76,13 +76,13 @@ extension Evaluator {
   mutating func conditional(
     _ condition: Expression, _ yes: Expression, _ no: Expression, in scope: Scope
   ) -> Value {
-    let before = diagnostics
+    let errorCount = diagnostics.count
     let first = value(of: yes, in: scope)
-    let trueErrors = diagnostics.dropFirst(before.count)
-    diagnostics = before
+    let trueErrors = Array(diagnostics[errorCount...])
+    diagnostics.removeLast(trueErrors.count)
     let second = value(of: no, in: scope)
-    let falseErrors = diagnostics.dropFirst(before.count)
-    diagnostics = before
+    let falseErrors = Array(diagnostics[errorCount...])
+    diagnostics.removeLast(falseErrors.count)
 
     guard let common = ValueType.common([first.type, second.type]) else {
       return fail(
@@ -93,7 +93,8 @@ extension Evaluator {
     guard let choice = self.condition(condition, in: scope) else { return .unknown }
     diagnostics += choice ? trueErrors : falseErrors
     do {
-      return try (choice ? first : second).converted(to: common)
+      let result = try (choice ? first : second).converted(to: common)
+      return common.isPrimitive ? result : charged(result, condition.range)
     } catch {
       return fail(
         "Inconsistent conditional result types", "The conditional result value has an unsuitable type: \(error.text).",

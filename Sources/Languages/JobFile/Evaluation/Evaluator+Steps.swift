@@ -43,7 +43,9 @@ extension Evaluator {
     for step in steps {
       switch step.kind {
       case .attribute(let name): value = attribute(name, of: value, step.range)
-      case .index(let key): value = index(value, key, step.range)
+      case .index(let key):
+        guard mayContinue(step.range, cost: key.handlingSteps) else { return .unknown }
+        value = index(value, key, step.range)
       }
     }
     return value
@@ -132,8 +134,11 @@ extension Evaluator {
     for element in elements {
       var result = element
       for step in steps {
+        guard limitError == nil else { return .unknown }
         switch step {
-        case .step(let step): result = traverse([step], from: result)
+        case .step(let step):
+          guard mayContinue(step.range, cost: 1 + step.range.count / 64) else { return .unknown }
+          result = traverse([step], from: result)
         case .index(let key, let brackets): result = index(result, self.value(of: key, in: scope), brackets)
         }
       }

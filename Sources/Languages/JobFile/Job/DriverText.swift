@@ -56,6 +56,9 @@ extension Evaluator {
   mutating func lookUp(
     _ root: String, _ steps: [Expression.Step], _ range: Range<Int>, with variable: (String) -> String?
   ) -> Value {
+    for step in steps {
+      if case .index(let key) = step.kind, !mayContinue(range, cost: 1 + key.handlingSteps) { return .unknown }
+    }
     let path = steps.map { step in
       switch step.kind {
       case .attribute(let name): name
