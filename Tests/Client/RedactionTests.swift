@@ -118,6 +118,8 @@ import Workload
     let long = String(repeating: "a", count: 100_000)
     #expect(run.redacted(long).utf8.count == TemplateSecrets.longestBytes)
     #expect("https://user:\(long)@example.com".withoutURLSecrets == "REDACTED")
+    #expect("https://example.com/?ref=a&\u{301}key=secret".withoutURLSecrets == "REDACTED")
+    #expect("at https://\u{301}user:secret@\u{301}host".withoutSecretsOfURLs == "at REDACTED")
   }
 
   @Test func `any number of JWTs is redacted`() {

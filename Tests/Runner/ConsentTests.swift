@@ -109,6 +109,11 @@ import Workload
     }
   }
 
+  @Test func `a combining mark does not hide the options of a tmpfs`() {
+    let text = refusal("podman", "tmpfs", .list([.text("/a:\u{301}b")])) ?? "accepted"
+    #expect(text.contains("without options"))
+  }
+
   private func podmanDevice(_ value: DriverValue) -> DriverValue {
     guard case .map(let block) = value, let path = block["host_path"] else { return value }
     return .list([path])

@@ -4,6 +4,11 @@ extension String {
   var withoutURLSecrets: String {
     // A URL that is too long to search cannot be truncated either, since a password is known by the `@` after it.
     guard utf8.count <= TemplateSecrets.longestBytes else { return "REDACTED" }
+    // A separator that forms one `Character` with its neighbor would be missed below.
+    let hidesSeparator = contains { character in
+      character.utf8.count > 1 && character.utf8.contains { ":/@?&=".utf8.contains($0) }
+    }
+    guard !hidesSeparator else { return "REDACTED" }
     let source = withoutUserAndPassword
     let address = String(source.prefix { $0 != "?" })
     let query = source.dropFirst(address.count + 1)
@@ -34,8 +39,11 @@ extension String {
 
   /// `withoutURLSecrets` for each URL in the message of a tool.
   var withoutSecretsOfURLs: String {
-    fields(separatedBy: " ").map { $0.contains("://") || $0.contains("@") ? $0.withoutURLSecrets : $0 }
-      .joined(separator: " ")
+    let words = fields(separatedBy: " ").map { word -> String in
+      let isURL = word.utf8.firstRange(of: "://".utf8) != nil || word.utf8.contains(UInt8(ascii: "@"))
+      return isURL ? word.withoutURLSecrets : word
+    }
+    return words.joined(separator: " ")
   }
 
   private static let nonSecretOptions: Set<Substring> = ["archive", "checksum", "depth", "filename", "ref"]

@@ -29,7 +29,7 @@ extension DockerConfig {
       case ("working_dir", _): config["work_dir"] = value
       case ("userns", _): config["userns_mode"] = value
       case ("tmpfs", .list(let paths)):
-        if let path = try value.texts(name).first(where: { $0.contains(":") }) {
+        if let path = try value.texts(name).first(where: { $0.utf8.contains(UInt8(ascii: ":")) }) {
           throw TaskFailure.config("tmpfs takes paths without options, not \(path.quoted); use mount { tmpfs_options }")
         }
         let others = try config["mounts"]?.blocks("mounts").map(DriverValue.map) ?? []
