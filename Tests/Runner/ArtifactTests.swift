@@ -6,6 +6,9 @@ import Testing
 @testable import Runner
 
 @Suite struct ArtifactTests {
+  /// A fetch flushes its file system, which may still hold the output of a build.
+  private static let fetchSeconds = 120
+
   @Test(arguments: [
     ("https://h/a.tgz//x?checksum=md5:0&sig=a%2Fb", "https://h/a.tgz?sig=a%2Fb x archive"),
     ("http://h/a.zip?archive=false", "http://h/a.zip  none"), ("http://h/a?archive=gz", "http://h/a  compressed"),
@@ -51,7 +54,7 @@ import Testing
     var artifact = Artifact(source: "http://h/a.tgz" + options, destination: destination)
     if isFile { artifact.mode = "file" }
     host.perform(.hook(TaskID(allocation: RunnerHost.allocation, task: "t"), .download(artifact)))
-    #expect(host.wait { !host.reports.isEmpty })
+    #expect(host.wait(seconds: Self.fetchSeconds) { !host.reports.isEmpty })
     guard case .hook(.downloaded(let failure)) = host.reports.first else { return "no outcome" }
     return failure
   }
@@ -71,7 +74,7 @@ import Testing
     let disk = TaskHook.fetchDisk(url: "http://h/disk", token: "", nodeKey: "", tasks: ["t"])
     let artifact = TaskHook.download(Artifact(source: "http://h/a.tgz//t/local", destination: "local"))
     host.perform(.hook(TaskID(allocation: RunnerHost.allocation, task: "t"), isDisk ? disk : artifact))
-    #expect(host.wait { !host.reports.isEmpty })
+    #expect(host.wait(seconds: Self.fetchSeconds) { !host.reports.isEmpty })
     #expect("\(host.reports)".contains("-f . kept"))
   }
 
@@ -242,7 +245,7 @@ import Testing
     ProgramCall(["/usr/bin/install", host.directory + "/script", host.directory + "/git"], within: .seconds(10))
     let artifact = Artifact(source: "git::https://ada:hush%40@h:8443/r", destination: "local")
     host.perform(.hook(TaskID(allocation: RunnerHost.allocation, task: "t"), .download(artifact)))
-    #expect(host.wait { !host.reports.isEmpty })
+    #expect(host.wait(seconds: Self.fetchSeconds) { !host.reports.isEmpty })
     #expect(host.text("t/local/arguments").hasSuffix("-- https://h:8443/r .\n"))
     #expect(host.text("t/local/h:8443").contains("username=ada\npassword=hush@\n"))
     for name in ["arguments", "other"] { #expect(!host.text("t/local/" + name).contains("hush")) }

@@ -70,9 +70,9 @@ final class RunnerHost: LoopDelegate {
 
   func perform(_ directive: TaskDirective) { runner?.perform(directive) }
 
-  /// Runs the loop until the condition holds; false after ten seconds. Other processes write the logs, so it polls.
-  func wait(_ condition: () -> Bool) -> Bool {
-    for _ in 0..<1000 where loop.run(self, within: .milliseconds(10), until: condition) { return true }
+  /// Runs the loop until the condition holds; false after `seconds`. Other processes write the logs, so it polls.
+  func wait(seconds: Int = 10, _ condition: () -> Bool) -> Bool {
+    for _ in 0..<100 * seconds where loop.run(self, within: .milliseconds(10), until: condition) { return true }
     return false
   }
 
