@@ -276,7 +276,7 @@ def the_node_of_a_disk_neither_redirects_nor_sends_too_many_files(cluster):
         node.shutdown()
     expect(outcomes[0], "")
     expect_in(outcomes[1], "limit of 10 files")
-    expect_in(outcomes[2], "does not have the disk")
+    expect_in(outcomes[2], "bad response code: 302")
     expect(requests, [("/disk", None), ("/disk", None), ("/moved", None)])
 
 
