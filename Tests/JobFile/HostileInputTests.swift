@@ -17,6 +17,19 @@ import Testing
     "job \"x\" {\n task \"t\" {\n  config {\n   a = \(expression)\n  }\n }\n}\n"
   }
 
+  @Test func `chains within brackets share one limit on depth`() {
+    func fifty(_ text: String) -> String { String(repeating: text, count: 50) }
+    let wrappers: [(String, String)] = [
+      ("(", fifty(" + 1") + ")"), ("(", fifty("[*]") + ")"),
+      ("\"" + fifty("%{ if true }") + "${", "}" + fifty("%{ endif }") + "\""),
+    ]
+    for (open, close) in wrappers {
+      let text = String(repeating: open, count: 5) + "1" + String(repeating: close, count: 5)
+      #expect(error(config(text)).contains("may apply to one value"), "\(close)")
+    }
+    #expect(error(config("[" + fifty("1 + 1 + 1 + 1 + 1 + 1, ") + "]")) == "no mistake")
+  }
+
   @Test func `deep nesting is refused`() {
     for (open, close) in [("[", "]"), ("(", ")"), ("{a=", "}"), ("!", ""), ("-", ""), ("\"${", "}\""), ("f(", ")")] {
       let text = String(repeating: open, count: 5000) + "1" + String(repeating: close, count: 5000)

@@ -23,6 +23,9 @@ extension Parser {
   ]
 
   private mutating func binary(level: Int) throws(Failure) -> Expression {
+    let siblingDepth = chainDepth
+    chainDepth = 0
+    defer { chainDepth = max(chainDepth, siblingDepth) }
     guard level < Self.operators.count else { return try unary() }
     var left = try binary(level: level + 1)
     var length = 0
@@ -34,6 +37,7 @@ extension Parser {
       }
       let sign = take().kind
       let right = try binary(level: level + 1)
+      try addChainDepth()
       left = Expression(kind: .binary(sign, left, right), range: left.range.lowerBound..<right.range.upperBound)
     }
     return left
@@ -164,6 +168,7 @@ extension Parser {
       case .openBracket: value = Self.add(try bracketStep(), to: value)
       default: return value
       }
+      try addChainDepth()
     }
   }
 

@@ -20,6 +20,14 @@ extension Parser {
 
   mutating func templateParts(until end: Token.Kind, isIndented: Bool) throws(Failure) -> [TemplatePart] {
     var items = try templateItems(until: end)
+    var openCount = 0
+    var deepest = 0
+    for item in items {
+      if case .open = item.kind { openCount += 1 }
+      if case .close = item.kind { openCount -= 1 }
+      deepest = max(deepest, openCount)
+    }
+    try addChainDepth(deepest)
     if isIndented { Self.removeIndentation(&items) }
     Self.trim(&items)
     var reader = TemplateReader(items: items[...], end: tokenBefore)

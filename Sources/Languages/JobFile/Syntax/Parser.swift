@@ -11,6 +11,8 @@ struct Parser {
   private(set) var diagnostics: [SourceDiagnostic] = []
   private var diagnosticLimit = Parser.diagnosticsMax
   private var depth = 0
+  /// The most operators, steps and directives on one path through the operand that is being parsed.
+  var chainDepth = 0
 
   /// Limits the nesting of blocks and brackets; the parser and the evaluator recurse once per level.
   static let nestingMax = 100
@@ -101,6 +103,15 @@ struct Parser {
     depth += 1
     defer { depth -= 1 }
     return try parse(&self)
+  }
+
+  /// Counts levels that are put above what has been parsed. Limits on each single chain would multiply with brackets.
+  mutating func addChainDepth(_ levels: Int = 1) throws(Failure) {
+    chainDepth += levels
+    guard chainDepth > 2 * Self.nestingMax else { return }
+    throw fail(
+      "Nested too deeply", "At most \(2 * Self.nestingMax) operators, steps and directives may apply to one value.",
+      peek().range)
   }
 
   mutating func diagnose(_ summary: String, _ detail: String, _ range: Range<Int>) {
