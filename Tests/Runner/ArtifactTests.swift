@@ -82,6 +82,10 @@ import Testing
     #expect(try ArtifactSource(Artifact(source: "http://h/a%20b%2Fc", destination: "local")).name == "c")
   }
 
+  @Test func `a file is never named after the login of its source`() throws {
+    #expect(try ArtifactSource(Artifact(source: "http://u:secret@h/", destination: "local")).name == "h")
+  }
+
   private static let encoded = #"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\n"#
 
   /// A command of the false `curl` that writes these headers of a response.

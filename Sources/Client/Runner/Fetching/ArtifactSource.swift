@@ -51,7 +51,10 @@ struct ArtifactSource {
     }
     try Self.checkLogin(in: artifact.source[(schemeEnd?.upperBound ?? address.startIndex)...], scheme, isGit: isGit)
     subdirectory = subdirectoryParts.joined(separator: "/")
-    let lastPart = parts.last.map { percentDecoded($0, plusIsSpace: false) ?? String($0) } ?? ""
+    // A URL without a path is named after its host. Errors quote the name, so it must not have the login.
+    let isHostOnly = schemeEnd != nil && parts.count == 2
+    let named = isHostOnly ? parts[1].split(separator: "@").last : parts.last
+    let lastPart = named.map { percentDecoded($0, plusIsSpace: false) ?? String($0) } ?? ""
     name = lastPart.pathParts.last ?? ""
     let fetcherOptions = isGit ? ["ref", "depth", "sshkey"] : ["archive", "checksum", "filename"]
     // Other parameters are passed verbatim, since a signature may cover them.
