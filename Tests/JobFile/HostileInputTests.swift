@@ -30,6 +30,12 @@ import Testing
     #expect(error(config("[" + fifty("1 + 1 + 1 + 1 + 1 + 1, ") + "]")) == "no mistake")
   }
 
+  @Test func `numeric YAML keys count with their length as text`() {
+    func keys(_ count: Int) -> String { "[" + String(repeating: "{1e-9000: a},", count: count) + "]" }
+    #expect(YAMLDocument.json(keys(2))?.array?.count == 2)
+    #expect(YAMLDocument.json(keys(400))?.array?.count == nil)
+  }
+
   @Test func `deep nesting is refused`() {
     for (open, close) in [("[", "]"), ("(", ")"), ("{a=", "}"), ("!", ""), ("-", ""), ("\"${", "}\""), ("f(", ")")] {
       let text = String(repeating: open, count: 5000) + "1" + String(repeating: close, count: 5000)

@@ -2,7 +2,7 @@
 struct YAMLReader {
   private let events: YAMLEvents
   private var anchors: [String: Value] = [:]
-  /// The total size that aliases may still add. Nested aliases grow exponentially.
+  /// The total size that aliases and numeric keys may still add. Nested aliases grow exponentially.
   private var budget = 100_000
 
   private static let nestingMax = 64
@@ -60,6 +60,11 @@ struct YAMLReader {
       guard key != .null else { throw .call("mapping key cannot be null") }
       guard let name = try? key.converted(to: .string).text else {
         throw .call("only strings are allowed as mapping keys")
+      }
+      if case .number = key {
+        // A short number with a large exponent has thousands of digits as text.
+        budget -= name.utf8.count / 32
+        guard budget > 0 else { throw .call("too many long numbers as mapping keys; quote them") }
       }
       let member = try value(events.next(), depth: depth + 1)
       guard name == "<<" else {
