@@ -82,6 +82,14 @@ import Workload
     #expect(try server.refusal(.jobRegister, ["Job": .object(job)]).contains("for each of 20 groups"))
   }
 
+  @Test func `the length of regular expressions counts, however little they compile to`() throws {
+    let long = String(repeating: "a", count: 15_000)
+    let patterns: [JSONValue] = (0..<10).map {
+      ["LTarget": "a", "Operand": "regexp", "RTarget": .string("[\($0)\(long)]")]
+    }
+    #expect(try refusal(["Constraints": .array(patterns)]).contains("regular expressions of a job are limited"))
+  }
+
   @Test func `secrets must fit into the memory`() throws {
     let text = try refusal(task: ["Resources": ["MemoryMB": 32, "SecretsMB": 33]])
     #expect(text.contains("SecretsMB value (33) cannot be larger than MemoryMB value (32)"))

@@ -93,6 +93,8 @@ extension Pattern {
     var errors: [String: String] = [:]
     var sizeLeft = sizeMax
     for text in texts {
+      // A long pattern is costly to parse and to keep, even if it compiles to almost nothing.
+      sizeLeft -= 4 * max(0, text.utf8.count - 64)
       if sizeLeft >= 0 {
         do throws(PatternError) { sizeLeft -= try Pattern(text, memoryMax: min(8 << 20, 24 * sizeMax)).size } catch {
           // The pattern may have been rejected as too large after much work, so a failure is charged too.
