@@ -113,7 +113,7 @@ let package = Package(
       "Server/Server",
       ["Archive", "Audit", "Diagnostics", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State"]),
 
-    module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto"]),
+    module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto", "Descriptors"]),
     module("System/Durable", ["Base", "CLMDB", "Descriptors"]),
 
     module("Client/Client", ["ACLRecords", "Audit", "Policies", "Gossip", "JobFile", "RPC", "Templates", "Workload"]),

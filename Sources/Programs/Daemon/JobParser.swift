@@ -19,7 +19,7 @@ struct JobParser {
   fileprivate var waiting = FairQueue<IPAddress, JobParseRequest>(capacity: 64 << 20)
   fileprivate let cancellation = Cancellation()
   fileprivate var isBusy = false
-  fileprivate var idle: (process: JobParserProcess, until: Instant)?
+  fileprivate var idle: (process: LimitedProcess, until: Instant)?
 
   /// When `stopIdleJobParser` must be called next.
   var deadline: Instant? { idle?.until }
