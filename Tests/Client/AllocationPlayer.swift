@@ -47,12 +47,18 @@ struct AllocationPlayer {
     return try Allocation(&reader)
   }
 
-  /// Templates are evaluated at once.
+  /// Templates and the expressions in `config` are evaluated at once.
   mutating func advance() {
     machine.advance(context, at: now, &effects, into: &directives)
     for case (let index, .hook(let id, .render(let work))) in directives.enumerated() {
       directives.remove(at: index)
-      return report(id.task, .hook(.rendered(work.evaluate())))
+      return report(id.task, .hook(.rendered(work.evaluate(with: InProcessInterpreter()))))
+    }
+    for case (let index, .start(let task)) in directives.enumerated() {
+      do throws(TaskFailure) { directives[index] = .start(try task.interpreted()) } catch {
+        directives.remove(at: index)
+        return report(task.id.task, .failed(error))
+      }
     }
   }
 
@@ -133,4 +139,13 @@ struct AllocationPlayer {
   func lastMessage(_ task: String) -> String? { messages(task).last }
 
   var status: String { "\(machine.status.0): \(machine.status.1)" }
+}
+
+extension TaskSpecification {
+  /// The task as its driver gets it.
+  func interpreted() throws(TaskFailure) -> TaskSpecification {
+    var task = self
+    if let work = task.configWork.take() { task.config = try work.evaluate(with: InProcessInterpreter()) }
+    return task
+  }
 }

@@ -26,7 +26,7 @@ import Workload
     allocation.ports = [["Label": "http-api", "Value": 21251, "To": 8080, "HostIP": "10.0.0.5"]]
     let machine = try AllocationPlayer(allocation).machine
     let run = machine.tasks[0]
-    return try TaskPreparation(machine, run.task, Self.host).specification(rendered: run.rendered)
+    return try TaskPreparation(machine, run.task, Self.host).specification(rendered: run.rendered).interpreted()
   }
 
   @Test func `processes get their directories and the agent's environment, without its secrets`() throws {

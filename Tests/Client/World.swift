@@ -135,7 +135,8 @@ final class World {
       drain()
     }
     for case .task(.hook(let id, .render(let work))) in raised {
-      client.handleTask(id, .hook(.rendered(work.evaluate())), at: now, effects: &clientEffects)
+      client.handleTask(
+        id, .hook(.rendered(work.evaluate(with: InProcessInterpreter()))), at: now, effects: &clientEffects)
       drain()
     }
   }

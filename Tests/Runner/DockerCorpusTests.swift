@@ -129,7 +129,11 @@ import Workload
     host.attributes = ["kernel.name": "linux"]
     host.meta = ["owner": "ops"]
     let variables = Dictionary(uniqueKeysWithValues: task.environment.map { ($0.name, $0.value) })
-    task.config = try Interpolation(variables: variables, host: host).evaluating(map(line["config"]))
+    let owner = JobKey(namespace: "default", id: "job")
+    task.config = try ConfigWork(
+      owner: owner, config: map(line["config"]), variables: variables, secrets: [:], host: host
+    )
+    .evaluate(with: InProcessInterpreter())
     task.environment = [:]
     return task
   }

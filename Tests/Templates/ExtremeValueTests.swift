@@ -57,22 +57,6 @@ import Testing
     }
   }
 
-  @Test(arguments: [3, 1000]) func `a rendering stops only when its time runs out`(checksMax: Int) throws {
-    var checkCount = 0
-    var inputs = TemplateInputs()
-    inputs.isOutOfTime = {
-      checkCount += 1
-      return checkCount > checksMax
-    }
-    let rendering = try Template("{{range 5000}}{{.}}{{end}}").render(inputs)
-    var message = ""
-    if case .failure(let error) = rendering.result { message = error.text }
-    let mustStop = checksMax == 3
-    #expect(rendering.isOutOfTime == mustStop)
-    #expect(message.hasSuffix("processor time limit; simplify them") == mustStop)
-    #expect(checkCount < 50)
-  }
-
   @Test func `texts are sorted by their bytes`() throws {
     let text = "{{sprig_last (sprig_sortAlpha (sprig_list `f` `e\u{301}`))}}"
     #expect(try Template(text).render(TemplateInputs()).result.get() == "f")

@@ -13,7 +13,7 @@ extension Simulation {
       report = .started
     case .hook(let task, .render(let work)):
       id = task
-      report = .hook(.rendered(work.evaluate()))
+      report = .hook(.rendered(work.evaluate(with: InProcessInterpreter())))
     case .hook(let task, .synchronise):
       id = task
       report = .hook(.synchronised)

@@ -11,7 +11,6 @@ final class HookRunner {
   private let settings: RunnerSettings
   private let removal: AllocationRemoval
   private let report: (TaskID, HookOutcome) -> Void
-  private let renderer: TemplateRenderer
   private var fetches: [TaskID: ProgramRun] = [:]
   private var queue: [FetchRequest] = []
   private var scripts: [Int: ProgramRun] = [:]
@@ -30,7 +29,6 @@ final class HookRunner {
     self.loop = loop
     self.settings = settings
     self.report = report
-    renderer = TemplateRenderer(on: loop, report: report)
     killRecordedPrograms()
   }
 
@@ -70,8 +68,7 @@ final class HookRunner {
         self?.report(id, .answered(query, $0))
       }
     case .callVault: preconditionFailure("the runner calls Vault itself")
-    case .render(let work): renderer.render(work, for: id)
-    case .cancelRendering: renderer.cancel(id)
+    case .render, .cancelRendering: preconditionFailure("the interpreters belong to TaskRunner")
     case .runScript(let script): run(script, for: id, in: task)
     case .keepLogs: removal.keepLogs(of: id)
     case .synchronise: preconditionFailure("the records belong to TaskRunner")
@@ -90,7 +87,6 @@ final class HookRunner {
   }
 
   func close() {
-    renderer.close()
     for run in Array(fetches.values) + scripts.values { run.cancelAtShutdown() }
     // A cancelled script check is killed on the thread pool, whose waiting work a shutdown drops.
     killRecordedPrograms()

@@ -46,6 +46,13 @@ public struct RunnerSettings: Sendable {
   /// The drivers, users and privileges that the operator allows.
   public var restrictions = TaskRestrictions()
   public var docker = DockerSettings()
+  #if DEBUG
+    /// An unoptimized build needs many times as long to reach the work limit.
+    var interpreterSecondsMax = 100
+  #else
+    /// The processor time for a task's templates, or its `config`. Wall time would fail ordinary ones on a busy host.
+    var interpreterSecondsMax = 5
+  #endif
 
   /// Both arguments are directories. `allocationRecords` defaults to `<records>/allocations`.
   public init(allocations: String, records: String) {
@@ -99,6 +106,9 @@ public final class TaskRunner {
   }
   private let report: (TaskID, TaskReport) -> Void
   private let hooks: HookRunner
+  private let interpreters: InterpreterQueue
+  /// The tasks whose `config` is being evaluated. `stop` is a directive that waits until the task is recovered.
+  private var awaitingConfig: [TaskID: (task: TaskSpecification, isRecovered: Bool, stop: TaskDirective?)] = [:]
   /// A task starts only if the record of its allocation could be written.
   public let records: AllocationRecords
   /// Allocations that had no readable record when the agent started. Their tasks are searched for in the task records,
@@ -144,6 +154,7 @@ public final class TaskRunner {
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
     hooks = HookRunner(on: loop, settings: settings, removal: removal) { id, outcome in report(id, .hook(outcome)) }
+    interpreters = InterpreterQueue(settings, on: loop, report: report)
     // Task users can traverse the directory of allocations but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
       let isNew = unsafe mkdir(path, mode) == 0
@@ -160,7 +171,10 @@ public final class TaskRunner {
       report(TaskID(allocation: allocation, task: ""), .network(outcome))
     }
     images = ImageStore(settings, on: loop)
-    images.garbageCollector.expected = { [unowned self] in Set(tasks.keys.map(ContainerRequest.name)) }
+    images.garbageCollector.expected = { [unowned self] in
+      Set((Array(tasks.keys) + awaitingConfig.keys).map(ContainerRequest.name))
+    }
+    interpreters.configEvaluated = { [unowned self] in resume($0, with: $1) }
     cores.processes = { [weak self] in self?.processes(of: $0) }
   }
 
@@ -187,6 +201,7 @@ public final class TaskRunner {
   public func perform(_ directive: TaskDirective) {
     // The append succeeds only while the allocation is being removed; the directive is then performed later.
     if let id = directive.allocation, removing[id]?.append(directive) != nil { return }
+    if waitsForConfig(directive) { return }
     switch directive {
     case .start(var specification):
       if let failure = records.failure(of: specification.id.allocation) {
@@ -242,6 +257,8 @@ public final class TaskRunner {
       let notify = { [report] (reply: VaultReply) in report(id, .hook(.calledVault(call.number, reply))) }
       guard let vault else { return notify(VaultReply(failure: "vault.enabled is not set on this client")) }
       vault.perform(call, completion: notify)
+    case .hook(let id, .render(let work)): interpreters.render(work, for: id)
+    case .hook(let id, .cancelRendering): interpreters.cancelRendering(of: id)
     case .hook(let id, let hook): hooks.perform(hook, for: id, in: tasks[id])
     case .moveData(let from, let to, let names):
       TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
@@ -253,6 +270,38 @@ public final class TaskRunner {
         for directive in removing.removeValue(forKey: id) ?? [] { perform(directive) }
       }
     }
+  }
+
+  /// Whether the directive is put off until its task's `config` has been evaluated.
+  private func waitsForConfig(_ directive: TaskDirective) -> Bool {
+    switch directive {
+    case .start(var task), .recover(var task):
+      guard let work = task.configWork.take() else { return false }
+      let isRecovered = if case .recover = directive { true } else { false }
+      awaitingConfig[task.id] = (task, isRecovered, nil)
+      interpreters.evaluate(work, for: task.id)
+      return true
+    case .stop(let id, _, _) where awaitingConfig[id]?.isRecovered == true:
+      awaitingConfig[id]?.stop = directive
+      return true
+    case .stop(let id, _, _):
+      awaitingConfig[id] = nil
+      interpreters.cancelConfig(of: id)
+      return false
+    default: return false
+    }
+  }
+
+  private func resume(_ id: TaskID, with config: InterpreterQueue.Config) {
+    guard var waiting = awaitingConfig.removeValue(forKey: id) else { return }
+    switch config {
+    case .success(let config): waiting.task.config = config
+    // The task may still be running, and its driver finds it without `config`.
+    case .failure where waiting.isRecovered: break
+    case .failure(let failure): return report(id, .failed(failure))
+    }
+    perform(waiting.isRecovered ? .recover(waiting.task) : .start(waiting.task))
+    if let stop = waiting.stop, tasks[id] != nil { perform(stop) }
   }
 
   func command(for request: ExecRequest) throws(TaskFailure) -> ProcessCommand {
@@ -275,6 +324,7 @@ public final class TaskRunner {
   /// that could not recover them later.
   public func close(killingTasks: Bool = false) {
     hooks.close()
+    interpreters.close()
     records.close()
     removal.close()
     cores.close()

@@ -6,7 +6,14 @@ public enum EnvironmentFile {
   /// is malformed or there are too many.
   public static func parse(_ text: String) throws(TemplateError) -> [(name: String, value: String)] {
     var variables: [(name: String, value: String)] = []
-    for (index, bytes) in text.utf8.split(separator: 0x0A, omittingEmptySubsequences: false).enumerated() {
+    // A list of all lines could take 32 times the memory of the text.
+    var rest = text.utf8[...]
+    var number = 0
+    while !rest.isEmpty {
+      let bytes = rest.prefix { $0 != 0x0A }
+      rest = rest[bytes.endIndex...].dropFirst()
+      number += 1
+      if bytes.isEmpty { continue }
       let line = String(bytes: bytes).trimmed()
       guard !line.isEmpty, !line.hasPrefix("#") else { continue }
       do throws(TemplateError) {
@@ -16,7 +23,7 @@ public enum EnvironmentFile {
         guard parts.count == 2 else { throw TemplateError("missing =") }
         variables.append((try name(parts[0]), try value(parts[1])))
       } catch {
-        throw TemplateError(error.text, line: index + 1)
+        throw TemplateError(error.text, line: number)
       }
     }
     return variables

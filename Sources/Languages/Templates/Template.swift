@@ -51,7 +51,7 @@ public struct Template: Sendable {
   }
 
   /// The outcome of one run: the text or the error, and the data that the template asked for.
-  public struct Rendering: Sendable {
+  public struct Rendering: Equatable, Sendable {
     /// Meaningless unless `unansweredQueries` is empty.
     public let result: Result<String, TemplateError>
     /// Every query that the template made.
@@ -62,8 +62,6 @@ public struct Template: Sendable {
     public let work: Int
     /// The first absent item or service that the template referred to. Meaningless unless `unansweredQueries` is empty.
     public let missingData: MissingTemplateData?
-    /// Whether the processor time ran out. If so, `result` has that error, which holds despite unanswered queries.
-    public let isOutOfTime: Bool
   }
 
   let nodes: [Node]
@@ -89,7 +87,14 @@ public struct Template: Sendable {
     let result = Result { () throws(TemplateError) in try run.text(of: .null) }
     return Rendering(
       result: result, queries: run.queries, unansweredQueries: run.unansweredQueries, work: Self.workMax - run.budget,
-      missingData: run.missingData, isOutOfTime: run.isOutOfTime)
+      missingData: run.missingData)
+  }
+
+  /// Parses a template and runs it once. A syntax error is part of the result too.
+  public static func render(_ text: String, left: String, right: String, _ inputs: TemplateInputs) -> Rendering {
+    do throws(TemplateError) { return try Template(text, left: left, right: right).render(inputs) } catch {
+      return Rendering(result: .failure(error), queries: [], unansweredQueries: [], work: 0, missingData: nil)
+    }
   }
 
   /// Formats a value. The limits allow for the lists of a large cluster.

@@ -25,8 +25,6 @@ public struct TemplateInputs {
   public var hasSecretEnvironment = false
   /// The result of a query, in the HTTP API's format; nil until it arrives.
   public var answer: (TemplateQuery) -> JSONValue? = { _ in nil }
-  /// Whether the processor time is used up. This is a backstop for work that costs more than it is charged.
-  public var isOutOfTime: () -> Bool = { false }
 
   public init() {}
 

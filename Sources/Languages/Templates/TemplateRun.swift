@@ -25,13 +25,8 @@ struct TemplateRun {
   private(set) var missingData: MissingTemplateData?
   /// The last key that was looked up and not found.
   private var absentKey: String?
-  /// Whether the run was stopped by `TemplateInputs.isOutOfTime`.
-  private(set) var isOutOfTime = false
-  private var workUntilTimeCheck = 0
 
   static let stepCost = 32
-  /// The work between two checks of the processor time, each of which takes a system call.
-  private static let timeCheckInterval = 32_768
   private static let nestingMax = 64
   /// The limit on cached regular expressions, each of which may take several megabytes.
   private static let patternsMax = 16
@@ -72,11 +67,6 @@ struct TemplateRun {
     let (total, isOverflow) = cost.multipliedReportingOverflow(by: max(0, times))
     guard !isOverflow, total <= budget else { throw TemplateError("the template exceeds its work limit") }
     budget -= total
-    workUntilTimeCheck -= total
-    guard workUntilTimeCheck < 0 else { return }
-    isOutOfTime = inputs?.isOutOfTime() == true
-    workUntilTimeCheck = isOutOfTime ? 0 : Self.timeCheckInterval
-    if isOutOfTime { throw TemplateError("the task's templates exceed their processor time limit; simplify them") }
   }
 
   mutating func charge(for value: TemplateValue, byteCost: Int = 1, depth: Int = 0) throws(TemplateError) {

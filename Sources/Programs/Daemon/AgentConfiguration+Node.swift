@@ -10,6 +10,9 @@ import Workload
 /// The entry point of the subprocess that downloads an artifact. The agent runs its own binary for each download.
 public func runTaskFetcher() -> Int32 { runFetcher() }
 
+/// The entry point of the subprocess that evaluates templates and the expressions in `config`.
+public func runTaskInterpreter() -> Int32 { runInterpreter() }
+
 /// The entry point of the subprocess that archives an ephemeral disk, so that another node can fetch it.
 public func runTaskArchiver(arguments: ArraySlice<String>) -> Int32 { runArchiver(arguments: Array(arguments)) }
 

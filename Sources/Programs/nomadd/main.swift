@@ -12,6 +12,7 @@ if words.first == "container-logs" { exit(runStandbyLogger(arguments: words.drop
 if words.first == "dns-standby" { exit(runStandbyNameServer(arguments: words.dropFirst())) }
 if words.first == "task-mounts" { exit(runMountPreparation(arguments: words.dropFirst())) }
 if words.first == "job-parser" { exit(runJobParser()) }
+if words.first == "task-interpreter" { exit(runTaskInterpreter()) }
 if words.first == "task-fetcher" { exit(runTaskFetcher()) }
 if words.first == "task-archiver" { exit(runTaskArchiver(arguments: words.dropFirst())) }
 // `runSetUp` returns nil unless the arguments name a setup command, such as `init` or `join`. `_exit` skips the exit

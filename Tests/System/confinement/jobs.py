@@ -1,9 +1,11 @@
 """Jobs that look around, on an agent as `nomadd init` makes it and on one that its operator has hardened."""
+import contextlib
 import functools
 import itertools
 import os
 import pathlib
 import re
+import signal
 import ssl
 import subprocess
 
@@ -177,7 +179,44 @@ def no_secret_appears_in_a_log_at_any_level(cluster):
     expect([secret for secret in secrets if secret in log], [])
 
 
+def a_jobs_templates_and_config_expressions_run_in_a_child_process(cluster):
+    def signal_interpreters(number):
+        for pid, command in sandbox.processes().items():
+            if command.endswith(" task-interpreter "):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, number)
+
+    def state():
+        return cluster.agent.ask(f"allocation/{allocation}")["TaskStates"]["t"]
+
+    def has_rendered(value):
+        return cluster.agent.request(f"/v1/client/fs/cat/{allocation}?path=t/local/out")[2] == value
+
+    def is_interrupted():
+        cluster.agent.ask("var/nomad/jobs/rendering", {"Items": {"a": str(next(NUMBERS))}})
+        signal_interpreters(signal.SIGKILL)
+        return any("Templates were not rendered" in event["DisplayMessage"] for event in state()["Events"])
+
+    expect(cluster.run("echo ${upper(NOMAD_TASK_NAME)}"), "T")
+    text = '{{range 200000}}{{end}}{{(nomadVar "nomad/jobs/rendering").a}}'
+    template = {"DestPath": "local/out", "EmbeddedTmpl": text, "ChangeMode": "noop", "Wait": {"Min": 1, "Max": 1}}
+    task = {"Name": "t", "Driver": "exec", "Config": {"command": "/bin/sleep", "args": ["600"]},
+            "Templates": [template]}
+    cluster.agent.ask("var/nomad/jobs/rendering", {"Items": {"a": "first"}})
+    cluster.agent.ask("jobs", {"Job": {"ID": "rendering", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}})
+    allocation = wait("the task", lambda: [each["ID"] for each in cluster.agent.ask("job/rendering/allocations")
+                                           if each["ClientStatus"] == "running"], 120)[0]
+    # Losing the process, as to the OOM killer, must neither stop the task nor lose a change.
+    wait("an interrupted rendering", is_interrupted, 120, 0.01)
+    cluster.agent.ask("var/nomad/jobs/rendering", {"Items": {"a": "last"}})
+    wait("the last value", lambda: has_rendered(b"last"), 120)
+    expect((state()["State"], state()["Restarts"]), ("running", 0))
+    cluster.agent.ask("job/rendering", method="DELETE")
+    wait("its end", lambda: state()["State"] == "dead", 120)
+
+
 BY_DEFAULT = [
+    a_jobs_templates_and_config_expressions_run_in_a_child_process,
     a_task_never_sees_the_agents_files, a_task_that_is_not_root_has_no_rights_over_roots_files,
     a_task_has_its_users_groups, a_task_owns_what_the_agent_writes_for_it,
     a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own, a_job_stays_in_its_allocation,

@@ -57,9 +57,9 @@ def helpers(client, server):
     """Processes of the agent's program, and runtimes that stay beside their tasks."""
     own = re.compile(re.escape(os.path.realpath(client.machine.program[0])) + r"|/proc/self/exe |\S*runc .* run ")
     agents = (client.process.pid, server.process.pid)
-    # The job parser is the server's, and exits when it is idle.
+    # The job parser and the interpreter exit when they are idle.
     return [number for number, command in processes().items()
-            if own.match(command) and number not in agents and " job-parser " not in command]
+            if own.match(command) and number not in agents and not re.search(" (job-parser|task-interpreter) ", command)]
 
 
 def megabytes(numbers, field):

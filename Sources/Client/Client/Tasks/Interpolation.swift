@@ -1,5 +1,4 @@
 import Base
-import JobFile
 import Workload
 
 /// Replaces `${name}` in a job's strings: the client's part of interpolation.
@@ -55,40 +54,57 @@ struct Interpolation {
     return (result + rest).streamSafe
   }
 
-  /// Whether the text contains `${` or `%{`, so that `evaluating` may change it.
-  static func isTemplate(_ text: String) -> Bool {
-    zip(text.utf8, text.utf8.dropFirst()).contains {
-      $1 == UInt8(ascii: "{") && ($0 == UInt8(ascii: "$") || $0 == UInt8(ascii: "%"))
+  /// Evaluates a string of `config` that has nothing but known variables, such as `${attr.kernel.name}`, which needs no
+  /// interpreter. Nil for any other string.
+  func replacingPlainVariables(_ text: String) -> String? {
+    guard meter.admits(64 + text.utf8.count), Self.isTemplate(text) else { return text }
+    var result = ""
+    var rest = text[...]
+    while let (before, name, after) = Self.next(in: rest) {
+      // After a dollar or percent sign, `${` may be literal text.
+      guard !"$%".utf8.contains(before.utf8.last ?? 0), !Self.isTemplate(before), Self.isPlainName(name),
+        let value = value(name), meter.admits(128 + 32 * name.utf8.count + 4 * value.utf8.count)
+      else { return nil }
+      result += before
+      result += value
+      rest = after
     }
+    result += rest
+    // HCL has rules of its own for other characters.
+    let isPlain = result.utf8.allSatisfy { $0 < 0x80 && $0 != UInt8(ascii: "\r") }
+    return isPlain && !Self.isTemplate(rest) ? result : nil
   }
 
   /// The strings of a driver's `config` are HCL templates: an unknown name is an error, and `$${` stands for `${`.
-  func evaluating(_ text: String) throws(TaskFailure) -> String {
+  func evaluating(_ text: String, with interpreter: any Interpreter) throws(TaskFailure) -> String {
     let isTemplate = Self.isTemplate(text)
     if !meter.admits(64 + text.utf8.count * (isTemplate ? Self.parsingCost : 1)) { try meter.check() }
     guard isTemplate else { return text }
     let allowed = meter.left / Self.stepCost
     var steps = allowed
-    let result = DriverText.evaluate(text, steps: &steps) { value($0[...]) }
+    let result = Result { () throws(TaskFailure) in try interpreter.evaluate(text, steps: &steps) { value($0[...]) } }
     if !meter.admits((allowed - steps) * Self.stepCost) { try meter.check() }
-    return try result.mapError { error in
-      TaskFailure.config(error.diagnostics.first.map { "\($0.summary): \($0.detail)" } ?? error.text)
-    }.get()
+    // The agent keeps the result, so its size counts whatever the interpreter has estimated.
+    let evaluated = try result.get()
+    if !meter.admits(evaluated.utf8.count) { try meter.check() }
+    return evaluated
   }
 
-  func evaluating(_ value: DriverValue) throws(TaskFailure) -> DriverValue {
-    switch value {
-    case .text(let text): return .text(try evaluating(text))
-    case .list(let list): return .list(try list.map { value throws(TaskFailure) in try evaluating(value) })
-    case .map(let map): return .map(try evaluating(map))
-    case .null, .bool, .integer, .number: return value
+  /// Whether the text contains `${` or `%{`, so that `evaluating` may change it.
+  private static func isTemplate(_ text: some StringProtocol) -> Bool {
+    zip(text.utf8, text.utf8.dropFirst()).contains {
+      $1 == UInt8(ascii: "{") && ($0 == UInt8(ascii: "$") || $0 == UInt8(ascii: "%"))
     }
   }
 
-  func evaluating(_ map: NameMap<DriverValue>) throws(TaskFailure) -> NameMap<DriverValue> {
-    var pairs: [(name: String, value: DriverValue)] = []
-    for (name, value) in map { try pairs.append((name: evaluating(name), value: evaluating(value))) }
-    return NameMap(pairs)
+  /// Whether HCL reads `name` as the variable with that name: identifiers with dots between them, and no keyword first.
+  private static func isPlainName(_ name: Substring) -> Bool {
+    guard name.utf8.count <= 256, name.utf8.allSatisfy({ $0 < 0x80 }) else { return false }
+    let parts = name.split(separator: ".", omittingEmptySubsequences: false)
+    guard !["env", "false", "null", "true"].contains(parts[0]) else { return false }
+    return parts.allSatisfy { part in
+      part.first?.isLetter == true && part.allSatisfy { $0.isLetter || $0.isNumber || $0 == "_" || $0 == "-" }
+    }
   }
 
   private static func next(in text: Substring) -> (before: Substring, name: Substring, after: Substring)? {

@@ -19,10 +19,10 @@ public enum TaskHook: Hashable, Sendable {
   case readHostFile(TemplateQuery)
   /// Sends a request to Vault. `.calledVault` follows even if the request fails.
   case callVault(VaultCall)
-  /// Evaluates a task's templates on another thread: `.rendered`. The I/O layer should share that time fairly among
+  /// Evaluates a task's templates in another process: `.rendered`. The I/O layer should share that time fairly among
   /// jobs.
   case render(TemplateWork)
-  /// Drops a `render` that has not begun.
+  /// Cancels a `render`, without an outcome.
   case cancelRendering
   /// Runs the `change_script` of a template in the task: `.scriptEnded`.
   case runScript(ChangeScript)

@@ -7,6 +7,7 @@ struct TaskPreparation {
   let allocation: Allocation
   let network: AllocationNetwork
   let job: Job
+  private let owner: JobKey
   let group: JobGroup
   let task: JobTask
   let host: TaskHost
@@ -32,6 +33,7 @@ struct TaskPreparation {
     allocation = machine.allocation
     network = machine.network
     job = machine.job
+    owner = machine.owner
     group = machine.group
     self.task = task
     self.host = host
@@ -103,10 +105,28 @@ struct TaskPreparation {
         result.files.append(file)
       }
     }
-    let variables = Variables(uniqueKeysWithValues: result.environment.map { ($0.name, $0.value) })
-    result.config = try interpolation(variables, seesSecrets: true).evaluating(DriverValue(task.config).members)
+    try addConfig(to: &result)
     try meter.check()
     return result
+  }
+
+  /// Sets `config`, or `configWork` if that needs an interpreter.
+  private func addConfig(to specification: inout TaskSpecification) throws(TaskFailure) {
+    let variables = Variables(uniqueKeysWithValues: specification.environment.map { ($0.name, $0.value) })
+    let interpolation = interpolation(variables, seesSecrets: true)
+    let config = DriverValue(task.config).members
+    var isPlain = true
+    let replaced = try config.mapTexts { text in
+      if isPlain, let replaced = interpolation.replacingPlainVariables(text) { return replaced }
+      isPlain = false
+      return text
+    }
+    if isPlain {
+      specification.config = replaced
+    } else {
+      specification.configWork = ConfigWork(
+        owner: owner, config: config, variables: variables, secrets: secrets, host: host)
+    }
   }
 
   // MARK: Variables

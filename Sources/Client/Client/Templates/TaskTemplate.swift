@@ -69,7 +69,9 @@ struct TaskTemplate: Sendable {
   var splay: Interval { action == .none ? .zero : block.splay.bounded }
 
   /// Renders the template, which can be slow. `written` is the output that the task currently has.
-  func render(_ inputs: TemplateInputs, _ task: TaskPreparation, written: String?) throws(TaskFailure) -> Output {
+  func render(
+    _ inputs: TemplateInputs, _ task: TaskPreparation, written: String?, with interpreter: any Interpreter
+  ) throws(TaskFailure) -> Output {
     if let query = definition.token?.query {
       let token = inputs.answer(query)?.string ?? written
       return Output(text: token, queries: [query], missing: token == nil ? [query] : [])
@@ -94,12 +96,12 @@ struct TaskTemplate: Sendable {
     }
     inputs.failsOnMissingKey = block.failsOnMissingKey
     try charge(Self.parsingCost * text.utf8.count, to: task.meter)
-    let rendering = try Result { () throws(TemplateError) in
-      try Template(text, left: block.leftDelimiter, right: block.rightDelimiter).render(inputs)
-    }.mapError(failure).get()
+    let rendering = try Result { () throws(TaskFailure) in
+      try interpreter.render(text, left: block.leftDelimiter, right: block.rightDelimiter, inputs)
+    }.mapError { Self.failure(block, $0.text) }.get()
     try charge(rendering.work, to: task.meter)
     var output = Output(source: text, queries: rendering.queries, missing: rendering.unansweredQueries)
-    guard output.missing.isEmpty || rendering.isOutOfTime else { return output }
+    guard output.missing.isEmpty else { return output }
     let result = try rendering.result.mapError(failure).get()
     _ = try Self.variables(of: definition, in: result)
     output.text = result

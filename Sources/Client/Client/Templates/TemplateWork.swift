@@ -34,9 +34,9 @@ public struct TemplateWork: Hashable, Sendable {
   public static func == (a: Self, b: Self) -> Bool { a.number == b.number }
   public func hash(into hasher: inout Hasher) { hasher.combine(number) }
 
-  /// Renders the templates. The outcome depends on nothing but this value, unless `isOutOfTime` stops the rendering.
-  public func evaluate(isOutOfTime: @escaping () -> Bool = { false }) -> Outcome {
-    let result = Result { () throws(TaskFailure) in try render(isOutOfTime: isOutOfTime) }
+  /// Renders the templates. The outcome depends on nothing but this value, unless the interpreter fails.
+  public func evaluate(with interpreter: any Interpreter) -> Outcome {
+    let result = Result { () throws(TaskFailure) in try render(with: interpreter) }
     return Outcome(number: number, result: result, secrets: secrets())
   }
 
@@ -49,7 +49,7 @@ public struct TemplateWork: Hashable, Sendable {
     return run.templateSecrets.updated(with: answers, keepingThoseIn: environment)
   }
 
-  private func render(isOutOfTime: @escaping () -> Bool) throws(TaskFailure) -> [Int: TaskTemplate.Output] {
+  private func render(with interpreter: any Interpreter) throws(TaskFailure) -> [Int: TaskTemplate.Output] {
     let run = machine.tasks[index]
     let meter = WorkMeter(limit: Self.workMax)
     var task = try TaskPreparation(machine, run.task, host, meter)
@@ -63,11 +63,10 @@ public struct TemplateWork: Hashable, Sendable {
     if !prerequisites.isEmpty {
       var machine = machine
       var inputs = inputs(task)
-      inputs.isOutOfTime = isOutOfTime
       inputs.answer = { [answers] in answers[$0] }
       for position in prerequisites {
         if due.contains(position), texts[position] == nil || !list[position].isOnce {
-          outputs[position] = try list[position].render(inputs, task, written: texts[position])
+          outputs[position] = try list[position].render(inputs, task, written: texts[position], with: interpreter)
         }
         if let text = outputs[position]?.text, text != texts[position] {
           hasNewToken = hasNewToken || texts[position] != nil
@@ -81,7 +80,6 @@ public struct TemplateWork: Hashable, Sendable {
       task = try TaskPreparation(machine, run.task, host, meter)
     }
     var inputs = inputs(task)
-    inputs.isOutOfTime = isOutOfTime
     let destinations = list.map { TemplateQuery(.file, task.taskRelativePath($0.block.destination)) }
     // A template that reads another's destination gets the pending output, so that both change together.
     for (query, text) in zip(destinations, texts) { if let text { answers[query] = .string(text) } }
@@ -94,7 +92,7 @@ public struct TemplateWork: Hashable, Sendable {
         // A template that reads its own destination before it has any output gets what is on disk.
         let own = destinations[position]
         inputs.answer = { [answers, read = state.answers[own]] in answers[$0] ?? ($0 == own ? read : nil) }
-        var output = try list[position].render(inputs, task, written: written)
+        var output = try list[position].render(inputs, task, written: written, with: interpreter)
         // The template may read the Vault token from the environment, so it is written together with the token.
         if hasNewToken, output.text != texts[position] { output.queries.insert(VaultSession.tokenQuery) }
         list[position].take(output)
