@@ -43,6 +43,11 @@ import Testing
     #expect(try ask(line, rebound)?.status == 403)
   }
 
+  @Test func `the host of an origin ends at a slash before a combining mark`() throws {
+    let headers = [("Host", "127.0.0.1:4646"), ("Referer", "http://127.0.0.1:4646/\u{301}")]
+    #expect(try ask("GET /v1/agent/keyring/list", headers) == nil)
+  }
+
   @Test func `a page with another scheme is another origin`() throws {
     func isRefused(_ scheme: String, _ host: String, _ more: (String, String)...) throws -> Bool {
       try ask("POST /v1/system/gc", [("Host", host), ("Origin", "\(scheme)://\(host)")] + more)?.status == 403

@@ -48,9 +48,9 @@ extension APISettings {
   /// Whether `url` is a trusted origin. The scheme matters as well as the host, because an on-path attacker can forge a
   /// plain HTTP page under any name.
   private func isTrustedOrigin(_ url: String, for request: HTTPRequest) -> Bool {
-    let parts = url.split(separator: "/", maxSplits: 2)
+    let parts = url.utf8.split(separator: UInt8(ascii: "/"), maxSplits: 2).map { String(decoding: $0, as: UTF8.self) }
     guard parts.count > 1, ["http:", "https:"].contains(parts[0]) else { return false }
-    let originHost = String(parts[1])
+    let originHost = parts[1]
     let isOriginHTTPS = parts[0] == "https:"
     if isOriginHTTPS, isConfiguredHost(originHost) { return true }
     let isSameHost = originHost.equalsIgnoringCase(request.header("host") ?? "")
@@ -100,8 +100,9 @@ extension APISettings {
 
   /// Removes the port and brackets.
   private static func hostName(_ host: String) -> String {
-    if host.hasPrefix("[") { return String(host.dropFirst().prefix { $0 != "]" }) }
-    return String(host.prefix { $0 != ":" })
+    let isBracketed = host.utf8.first == UInt8(ascii: "[")
+    let end = UInt8(ascii: isBracketed ? "]" : ":")
+    return String(decoding: host.utf8.dropFirst(isBracketed ? 1 : 0).prefix { $0 != end }, as: UTF8.self)
   }
 
   // MARK: Operators
