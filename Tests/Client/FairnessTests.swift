@@ -78,6 +78,29 @@ import Workload
     }
   }
 
+  @Test(arguments: [(257, 1), (4, 10_000)]) func `the mounts of a task have limits`(count: Int, bytes: Int) throws {
+    let mount: Tree = ["Volume": "v", "Destination": .text(String(repeating: "a", count: bytes))]
+    let mounts = Tree.list(Array(repeating: mount, count: count))
+    #expect(try failure([("Driver", "exec"), ("VolumeMounts", mounts)]).contains("a task can have 256 mounts"))
+  }
+
+  @Test func `a resolver file from a template has a limit`() throws {
+    let block: Tree = ["DestPath": "resolv.conf", "EmbeddedTmpl": .text(String(repeating: "a", count: 70_000))]
+    #expect(try failure([("Templates", [block])]).contains("resolv.conf exceeds"))
+  }
+
+  @Test func `the path of a check has a limit after interpolation`() throws {
+    let check: Tree = ["Name": "up", "Type": "http", "Path": "/${A}${A}"]
+    let services: Tree = [["Name": "s", "Provider": "nomad", "Checks": [check]]]
+    let environment: Tree = ["A": .text(String(repeating: "a", count: 10_000))]
+    #expect(try failure([("Env", environment), ("Services", services)]).contains("the path exceeds 16384 bytes"))
+  }
+
+  @Test func `numbering equal services counts as work`() throws {
+    let service: Tree = ["Name": "s", "Provider": "nomad", "PortLabel": .text(String(repeating: "0", count: 4000))]
+    #expect(try failure([("Services", .list(Array(repeating: service, count: 150)))]).contains("too much work"))
+  }
+
   @Test func `the directories of all templates share one limit`() throws {
     let path = String(repeating: "a/", count: 100)
     let blocks: [Tree] = (0..<30).map { ["DestPath": .text("\($0)/\(path)f"), "EmbeddedTmpl": "x"] }

@@ -122,6 +122,22 @@ import Workload
     #expect("at https://\u{301}user:secret@\u{301}host".withoutSecretsOfURLs == "at REDACTED")
   }
 
+  @Test func `a message is withheld if its task has too many secrets or variables`() throws {
+    var run = try play("hunter2").machine.tasks[0]
+    run.rendered[0] = String(repeating: "\n", count: 20_000)
+    #expect(run.redacted("no").hasPrefix("[redacted, because"))
+    run.rendered[0] = ""
+    #expect(run.redacted("no") == "no")
+    run.templateSecrets = TemplateSecrets(values: Array(repeating: "hunter2", count: TemplateSecrets.countMax))
+    #expect(run.redacted("no").hasPrefix("[redacted, because"))
+  }
+
+  @Test func `secrets are searched as bytes`() throws {
+    #expect("aaabaab".replacingBytes(of: "aab", with: "x") == "axx")
+    #expect(!"abab".containsBytes(of: "abb"))
+    #expect(try play("+-+-").machine.tasks[0].redacted("no +-+-\u{301}") == "no [redacted]\u{301}")
+  }
+
   @Test func `any number of JWTs is redacted`() {
     let text = (0..<100).map { "eyJ\($0).a.a " }.joined()
     #expect(text.withoutJWTs == String(repeating: "[redacted] ", count: 100))

@@ -29,6 +29,7 @@ import Testing
   @Test(arguments: [
     "git::https://u:hush/x@h/r", "git::https://u:hush#x@h/r", "git::https://u:x?hush@h/r", "git::ssh://u:hush@h/r",
     "git::https://u:1/hush@h/r", "git::https://u:x@hush//x@h/r", "git::u:hush@h/r", "https://u:hush/x@h/a",
+    "git::ssh://u:\u{301}hush@h/r", "git::ssh://u:hush@\u{301}h/r", "git::https://u:hush/\u{301}x@h/r",
   ])
   func `a password that a tool would show is refused without being quoted`(text: String) {
     let failure = #expect(throws: TaskFailure.self) { try ArtifactSource(Artifact(source: text, destination: "local")) }
@@ -41,6 +42,13 @@ import Testing
   ])
   func `an at sign outside the login is accepted`(text: String) throws {
     _ = try ArtifactSource(Artifact(source: text, destination: "local"))
+  }
+
+  @Test func `a source is split as bytes, and has a limit`() throws {
+    let source = try ArtifactSource(Artifact(source: "http://h/a?x=\u{600}&checksum=md5:0", destination: "local"))
+    #expect(source.options["checksum"] == "md5:0")
+    let long = "http://h/" + String(repeating: "a", count: 128 << 10)
+    #expect(throws: TaskFailure.self) { try ArtifactSource(Artifact(source: long, destination: "local")) }
   }
 
   /// Downloads `a.tgz`, which the script has made, with a `curl` that only prints it. Returns the failure.

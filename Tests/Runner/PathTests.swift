@@ -21,6 +21,18 @@ import Workload
     ).body()["HostConfig"]
   }
 
+  @Test(arguments: ["extra_hosts", "network_aliases", "dns_search_domains", "dns_options"])
+  func `a name cannot add a line to a file of the container`(key: String) throws {
+    _ = try request([key: .list([.text("a:192.0.2.1")])])
+    #expect(throws: TaskFailure.self) { try request([key: .list([.text("a\nb:192.0.2.1")])]) }
+  }
+
+  @Test func `the paths in a config have limits`() {
+    let path = String(repeating: "/a", count: 70_000)
+    #expect(throws: TaskFailure.self) { try request(["volumes": .list([.text("local:" + path)])]) }
+    #expect(throws: TaskFailure.self) { try ExecConfig(["command": .text(path)]) }
+  }
+
   @Test func `slashes and colons are bytes, whatever stands beside them`() throws {
     #expect(AllocationPath.root.appending("a/\u{301}b/..")?.parts == ["a"])
     #expect(AllocationPath.root.appending("../\u{301}") == nil)

@@ -64,6 +64,10 @@ extension TaskPreparation {
   /// run may have passed an open directory to another job. `raw_exec` has access to the host anyway.
   var hasExposedPaths: Bool { group.tasks.contains { DriverCapabilities(of: $0.driver).fileSystem != .host } }
 
+  /// Drivers resolve each destination on the event loop, and compare it with the others.
+  private static let mountsMax = 256
+  private static let destinationBytesMax = 32 << 10
+
   func mounts() throws(TaskFailure) -> [TaskMount] {
     guard !task.volumeMounts.isEmpty else { return [] }
     guard isIsolated else {
@@ -71,6 +75,13 @@ extension TaskPreparation {
         .setup, "volumes: task driver \(task.driver.quoted) for \(task.name.quoted) does not support host volumes")
     }
     let replacing = interpolation().replacing
+    let destinationBytes = task.volumeMounts.reduce(0) { $0 + replacing($1.destination).utf8.count }
+    guard task.volumeMounts.count <= Self.mountsMax, destinationBytes <= Self.destinationBytesMax else {
+      throw TaskFailure(
+        .setup,
+        "volumes: a task can have \(Self.mountsMax) mounts, whose destinations have \(Self.destinationBytesMax) bytes "
+          + "together; mount a directory in place of many")
+    }
     let requests = Dictionary(group.volumes.values.map { ($0.name, $0) }, uniquingKeysWith: { first, _ in first })
     return try task.volumeMounts.map { mount throws(TaskFailure) in
       let name = replacing(mount.volume)

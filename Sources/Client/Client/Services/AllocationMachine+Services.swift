@@ -194,6 +194,8 @@ extension AllocationMachine {
       let run = services.checks[index]
       services.freeCheckSlots -= 1
       remainingBudget -= run.check.request.kind == .script ? WorkMeter.processCost : WorkMeter.connectionCost
+      // Each run encodes the path and copies the body anew.
+      remainingBudget -= 16 * run.check.request.path.utf8.count + run.check.request.body.utf8.count
       services.checks[index].nextAt = nil
       out.append(.check(TaskID(allocation: id, task: run.check.scriptTask), number: run.number, run.check.request))
     }

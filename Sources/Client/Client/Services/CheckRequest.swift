@@ -37,6 +37,8 @@ public struct CheckRequest: Hashable, Sendable {
   /// Only this much of a response body or of a script's output is kept.
   public static let outputBytesMax = 3 << 10
   static let headerBytesMax = 64 << 10
+  /// The limit for the path and for each name, after interpolation.
+  static let textBytesMax = 16 << 10
 
   /// `host:port`, with an IPv6 host in brackets.
   public var address: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }

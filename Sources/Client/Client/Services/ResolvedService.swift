@@ -53,6 +53,7 @@ struct ResolvedService: Hashable, Sendable {
     var uniqueID = baseID
     var number = 1
     while others[uniqueID] != nil {
+      if !preparation.meter.admits(256 + baseID.utf8.count) { try preparation.meter.check() }
       number += 1
       uniqueID = "\(baseID)-\(number)"
     }

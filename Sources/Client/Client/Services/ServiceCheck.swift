@@ -62,7 +62,15 @@ struct ServiceCheck: Hashable, Sendable {
     request.grpcService = text(block.grpcService)
     if kind == .script { request.command = ([block.command] + block.arguments).map(text) }
     if !block.method.isEmpty { request.method = text(block.method) }
-    request.path += text(block.path).trimmingPrefix("/").replacing(" ", with: "%20")
+    let path = text(block.path)
+    let texts = [name, host, path, request.method, request.serverName, request.grpcService]
+    guard texts.allSatisfy({ $0.utf8.count <= CheckRequest.textBytesMax }) else {
+      throw TaskFailure(
+        .validation,
+        "check \(block.name.quoted): a name, the address, the method or the path exceeds "
+          + "\(CheckRequest.textBytesMax) bytes; shorten the variables that it uses")
+    }
+    request.path += String(path.trimmingPrefix("/")).replacingBytes(of: " ", with: "%20")
     for (name, values) in block.headers { request.headers[name] = values.map(text) }
     // A request repeats a header's name for each of its values.
     var headerBytes = 0

@@ -52,6 +52,15 @@ extension TaskSpecification {
   /// The path of the task's own `resolv.conf` in `files`. Containers and chrooted tasks see it as `/etc/resolv.conf`.
   public static let resolverPath = "resolv.conf"
 
+  private static let resolverBytesMax = 64 << 10
+
+  /// The task's `resolv.conf` is parsed on the event loop, and a template can write it.
+  func checkResolverSize() throws(TaskFailure) {
+    for file in files where file.path == Self.resolverPath && file.bytes.count > Self.resolverBytesMax {
+      throw TaskFailure(.setup, "the task's resolv.conf exceeds \(Self.resolverBytesMax) bytes; shorten it")
+    }
+  }
+
   /// Whether `files` contains a `resolv.conf` for the task.
   public var hasResolver: Bool { files.contains { $0.path == Self.resolverPath } }
 

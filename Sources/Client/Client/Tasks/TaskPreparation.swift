@@ -105,6 +105,7 @@ struct TaskPreparation {
         result.files.append(file)
       }
     }
+    try result.checkResolverSize()
     try addConfig(to: &result)
     try meter.check()
     return result

@@ -7,6 +7,10 @@ import Workload
 extension TaskRun {
   /// Bounds the work on the event loop, since a text is searched once for each secret that it may contain.
   private static let comparedBytesMax = 256 * TemplateSecrets.longestBytes
+  /// Bounds the outputs that `interpolatedSecrets` parses for each text. A line costs as much as `lineBytes` bytes.
+  private static let parsedBytesMax = 512 << 10
+  private static let lineBytes = 32
+  private static let withheldText = "[redacted, because the task has too many secrets to search this message for them]"
 
   /// These events quote no values. Redacting part of a well-known sentence would reveal the secret.
   private static let eventsWithFixedText: Set<String> = [
@@ -33,7 +37,8 @@ extension TaskRun {
   /// Removes the task's secrets. Call it for text outside events, and before event text is truncated or compared.
   func redacted(_ whole: String) -> String {
     var text = String(decoding: whole.utf8.prefix(TemplateSecrets.longestBytes), as: UTF8.self).withoutJWTs
-    guard holdsSecrets else { return text }
+    guard holdsSecrets, !text.isEmpty else { return text }
+    guard templateSecrets.isComplete, !hasOversizedVariables else { return Self.withheldText }
     let runs = Set(alphanumericRuns(in: text.utf8))
     let candidates = (templateSecrets.values + interpolatedSecrets).filter { value in
       value.utf8.count >= TemplateSecrets.shortestBytes
@@ -49,15 +54,28 @@ extension TaskRun {
     // A long fragment costs more, because much of it may be compared at every position.
     let searches = words.reduce(candidates.count) { $0 + 1 + $1.bytes.count / 16 }
     guard searches * (text.utf8.count + templateText.utf8.count) <= Self.comparedBytesMax else {
-      return "[redacted, because the task has too many secrets to search this message for them]"
+      return Self.withheldText
     }
-    let values = candidates.filter { !templateText.contains($0) }.sorted { $0.utf8.count > $1.utf8.count }
+    let values = candidates.filter { !templateText.containsBytes(of: $0) }.sorted { $0.utf8.count > $1.utf8.count }
     for value in values where value.utf8.count <= text.utf8.count {
-      for form in value.quotedForms { text = text.replacing(form, with: "[redacted]") }
+      for form in value.quotedForms { text = text.replacingBytes(of: form, with: "[redacted]") }
     }
     text = values.reduce(text) { $0.redactingPrefixes(of: $1) }
     return SecretFragment.redact(
-      words.filter { !templateText.contains(String(decoding: $0.bytes, as: UTF8.self)) }, in: text)
+      words.filter { !templateText.containsBytes(of: String(decoding: $0.bytes, as: UTF8.self)) }, in: text)
+  }
+
+  private var hasOversizedVariables: Bool {
+    var bytes = 0
+    for (position, definition) in TemplateDefinition.all(of: task).enumerated() {
+      guard definition.block.setsEnvironment || definition.isPrerequisite, let output = rendered[position] else {
+        continue
+      }
+      let lines = output.utf8.prefix(Self.parsedBytesMax).count { $0 == UInt8(ascii: "\n") }
+      bytes += output.utf8.count + Self.lineBytes * lines
+      if bytes > Self.parsedBytesMax { return true }
+    }
+    return false
   }
 
   /// The values that `${...}` can put into the task's options.
@@ -106,7 +124,7 @@ extension String {
 
   fileprivate func redactingPrefixes(of secret: String) -> String {
     let start = secret.prefix(Self.recognizedPrefixCount)
-    guard start.count == Self.recognizedPrefixCount else { return self }
+    guard start.count == Self.recognizedPrefixCount, containsBytes(of: String(start)) else { return self }
     var shown = ""
     var rest = self[...]
     while let found = rest.firstRange(of: start)?.lowerBound {

@@ -14,6 +14,10 @@ struct TemplateSecrets: Hashable, Sendable {
   static let longestBytes = 16 << 10
   private static let storedBytesMax = 64 << 10
   private static let comparedBytesMax = 16 << 20
+  static let countMax = 50_000
+
+  /// False if values may have been dropped, so that no text can be shown safely.
+  var isComplete: Bool { values.count < Self.countMax }
 
   /// The values that fit in the encrypted part of the allocation's record, so that a restarted agent can redact them
   /// without reaching a server.
@@ -29,10 +33,22 @@ struct TemplateSecrets: Hashable, Sendable {
   /// The values of `answers`, and the earlier ones that are still in `environment`: a template with `once` keeps no
   /// answers, and a task keeps its variables until it restarts. This is too slow for the event loop.
   func updated(with answers: [(TemplateQuery, JSONValue)], keepingThoseIn environment: String) -> TemplateSecrets {
-    let current = Set(answers.flatMap { $0.1.secrets(answering: $0.0) }.flatMap(\.secretForms))
+    var current: Set<String> = []
+    for (query, answer) in answers {
+      for secret in answer.secrets(answering: query) {
+        current.formUnion(secret.secretForms)
+        if current.count > 2 * Self.countMax { current = Set(Self.shortest(of: current)) }
+      }
+    }
     let earlier = values.filter { !current.contains($0) }.prefix(Self.comparedBytesMax / (environment.utf8.count + 1))
-    let all = current.union(earlier.filter { environment.contains($0) }).filter { $0.utf8.count >= Self.shortestBytes }
-    return TemplateSecrets(values: all.sorted { ($0.utf8.count, $0) < ($1.utf8.count, $1) })
+    current.formUnion(earlier.filter { environment.containsBytes(of: $0) })
+    return TemplateSecrets(values: Self.shortest(of: current))
+  }
+
+  private static func shortest(of values: Set<String>) -> [String] {
+    let redactable = Array(values).filter { $0.utf8.count >= shortestBytes }
+    let sorted = redactable.sorted { ($0.utf8.count, $0) < ($1.utf8.count, $1) }
+    return Array(sorted.prefix(countMax))
   }
 }
 

@@ -126,10 +126,10 @@ final class CheckProbe {
   static func target(_ path: String) -> String {
     let bytes = Array(path.utf8.prefix { $0 != UInt8(ascii: "#") })
     let digits = Array("0123456789ABCDEF".utf8)
+    let isHexDigit = { (byte: UInt8) in Character(Unicode.Scalar(byte)).isHexDigit }
     var target: [UInt8] = []
     for (index, byte) in bytes.enumerated() {
-      let following = bytes[(index + 1)...].prefix(2).filter { Character(Unicode.Scalar($0)).isHexDigit }
-      let isStrayPercent = byte == UInt8(ascii: "%") && following.count < 2
+      let isStrayPercent = byte == UInt8(ascii: "%") && bytes[(index + 1)...].prefix(2).count(where: isHexDigit) < 2
       if isStrayPercent || !(0x21...0x7E).contains(byte) || #""<>\^`{|}"#.utf8.contains(byte) {
         target += [UInt8(ascii: "%"), digits[Int(byte >> 4)], digits[Int(byte & 15)]]
       } else {

@@ -33,7 +33,7 @@ extension ContainerRequest {
     }
     host.add("Tmpfs", try podmanTmpfs())
     let ownTargets = binds.map { $0.fields(separatedBy: ":")[1] } + config.mounts.map(\.target)
-    let targets = ownTargets + specification.mounts.map(\.destination)
+    let targets = (ownTargets + specification.mounts.map(\.destination)).map(\.canonicalPath)
     for volume in specification.mounts { mounts += self.mounts(of: volume, beside: targets) }
     if hasResolver, !hasOwnMount(at: HostResolver.path) {
       // A `resolv.conf` that points to the client's DNS is writable, like the engine's, because some images rewrite it.
@@ -118,11 +118,14 @@ extension ContainerRequest {
   }
 
   /// The engine makes only the top of a mount read-only. So a read-only volume is mounted non-recursively, and each of
-  /// its submounts separately. `targets` are the targets of all the container's mounts.
+  /// its submounts separately. `targets` are the canonical targets of all the container's mounts.
   private func mounts(of volume: TaskMount, beside targets: [String]) -> [JSONValue] {
     let inner = volume.isReadOnly ? submounts(volume.source) : Submounts()
-    let taken = targets.compactMap { $0.path(below: volume.destination) }.filter { !$0.isEmpty }
-    let shown = inner.visiblePaths.filter { path in !taken.contains { path.path(below: $0) != nil } }
+    let top = volume.destination.canonicalPath
+    let shown = inner.visiblePaths.filter { path in
+      let place = "\(top)/\(path)".canonicalPath + "/"
+      return !targets.contains { $0.utf8.count > top.utf8.count && place.utf8.starts(with: ($0 + "/").utf8) }
+    }
     // The empty path stands for the volume itself.
     return ([""] + shown).map { path in
       var result = SparseJSONObject()

@@ -23,7 +23,7 @@ extension ContainerRequest {
     // Only Podman lets a container that joins another container's network have its own hostname.
     if isPodman, let hostname, hostname != network.hostname { hosts.extra.append("\(address) \(hostname)") }
     for entry in config.extraHosts {
-      let parts = entry.split(separator: ":", maxSplits: 1).map(String.init)
+      let parts = entry.unicodeScalars.split(separator: ":" as Unicode.Scalar, maxSplits: 1).map { String($0) }
       guard parts.count == 2, IPAddress(parts[1]) != nil else {
         throw TaskFailure(.driver, "failed to build mount for /etc/hosts: invalid IP address \"\(entry)\"")
       }

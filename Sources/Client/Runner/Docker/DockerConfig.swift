@@ -97,6 +97,29 @@ struct DockerConfig {
       }
       pullTimeout = max(.zero, min(limit, .hours(24)))
     }
+    try checkMountSizes()
+    try checkHostNames()
+  }
+
+  private static let mountBytesMax = 128 << 10
+
+  /// The paths of mounts are split many times on the event loop.
+  private func checkMountSizes() throws(TaskFailure) {
+    let paths: [String] = volumes + mounts.map(\.source) + mounts.map(\.target)
+    guard paths.reduce(0, { $0 + $1.utf8.count }) <= Self.mountBytesMax else {
+      throw TaskFailure(.driver, "the paths of the container's mounts exceed \(Self.mountBytesMax) bytes; shorten them")
+    }
+  }
+
+  /// These values become lines of `/etc/hosts` and `resolv.conf`.
+  private func checkHostNames() throws(TaskFailure) {
+    let lists: [(String, [String])] = [
+      ("extra_hosts", extraHosts), ("hostname", [texts["hostname"] ?? ""]), ("network_aliases", networkAliases),
+      ("dns_search_domains", dnsSearches), ("dns_options", dnsOptions),
+    ]
+    for (key, values) in lists where values.joined().utf8.contains(where: { $0 < 0x20 }) {
+      throw TaskFailure(.driver, "\(key) has a line break or another control character; remove it")
+    }
   }
 
   /// The sources of the task's bind mounts, as the job gives them: absolute, or relative to the task's directory.

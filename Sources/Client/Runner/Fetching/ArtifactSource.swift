@@ -22,50 +22,61 @@ struct ArtifactSource {
   private static let archives = ["tar", "tar.gz", "tgz", "tar.bz2", "tbz2", "tar.xz", "txz", "tar.zst", "tzst", "zip"]
   private static let compressions = ["gz", "bz2", "xz", "zst"]
   private static let gitHosts = ["github.com/", "gitlab.com/", "bitbucket.org/"]
+  /// The fetcher gets its request in one environment variable, which Linux limits to this size.
+  private static let bytesMax = 128 << 10
 
+  /// The source is split as bytes, as the tools split it. A `Character` can hide a separator beside a combining mark.
   init(_ artifact: Artifact) throws(TaskFailure) {
-    var address = artifact.source.prefix { $0 != "?" && $0 != "#" }
-    let query = artifact.source[address.endIndex...].prefix { $0 != "#" }.dropFirst()
-    var getter = address.prefix { $0.isLetter || $0.isNumber }
-    if address[getter.endIndex...].hasPrefix("::") {
-      address = address[getter.endIndex...].dropFirst(2)
-    } else {
-      getter = ""
+    var byteCount = artifact.source.utf8.count
+    for (key, value) in artifact.options { byteCount += key.utf8.count + value.utf8.count }
+    guard byteCount <= Self.bytesMax else {
+      throw TaskFailure(.setup, "the source and its options exceed \(Self.bytesMax) bytes; shorten them")
     }
-    let schemeEnd = address.firstRange(of: "://")
-    let scheme = schemeEnd.map { address[..<$0.lowerBound].lowercased() } ?? ""
-    var subdirectoryParts: [Substring] = []
-    if let mark = address[(schemeEnd?.upperBound ?? address.startIndex)...].firstRange(of: "//") {
-      (address, subdirectoryParts) = (address[..<mark.lowerBound], [address[mark.upperBound...]])
+    let source = ArraySlice(artifact.source.utf8)
+    var address = source.before(anyOf: "?#")
+    let query = source[address.endIndex...].before(anyOf: "#").dropFirst()
+    let firstWord = address.before(anyOf: ":/@[")
+    var getter = ""
+    if address[firstWord.endIndex...].starts(with: "::".utf8) {
+      getter = firstWord.sourceText
+      address = address[firstWord.endIndex...].dropFirst(2)
     }
-    var base = String(address)
-    let parts = address.split(separator: "/")
-    if Self.gitHosts.contains(where: address.hasPrefix), parts.count >= 3 {
+    let schemeEnd = address.firstRange(of: "://".utf8)
+    let scheme = schemeEnd.map { address[..<$0.lowerBound].sourceText.lowercased() } ?? ""
+    let locationStart = schemeEnd?.upperBound ?? address.startIndex
+    var subdirectoryParts: [String] = []
+    if let mark = address[locationStart...].firstRange(of: "//".utf8) {
+      subdirectoryParts = [address[mark.upperBound...].sourceText]
+      address = address[..<mark.lowerBound]
+    }
+    var base = address.sourceText
+    let parts = base.fields(separatedBy: "/").filter { !$0.isEmpty }
+    if Self.gitHosts.contains(where: { address.starts(with: $0.utf8) }), parts.count >= 3 {
       base = "https://" + parts[..<3].joined(separator: "/") + (parts[2].hasSuffix(".git") ? "" : ".git")
       getter = "git"
-      subdirectoryParts = parts[3...] + subdirectoryParts
+      subdirectoryParts.insert(contentsOf: parts[3...], at: 0)
     }
-    isGit = getter == "git" || (getter.isEmpty && (scheme == "git" || address.hasPrefix("git@")))
+    isGit = getter == "git" || (getter.isEmpty && (scheme == "git" || address.starts(with: "git@".utf8)))
     guard isGit || (["", "http", "https"].contains(getter) && ["http", "https"].contains(scheme)) else {
       throw TaskFailure(.setup, "this client downloads from http://, https:// and git:: sources only")
     }
-    try Self.checkLogin(in: artifact.source[(schemeEnd?.upperBound ?? address.startIndex)...], scheme, isGit: isGit)
+    try Self.checkLogin(in: source[locationStart...], scheme, isGit: isGit)
     subdirectory = subdirectoryParts.joined(separator: "/")
     // A URL without a path is named after its host. Errors quote the name, so it must not have the login.
     let isHostOnly = schemeEnd != nil && parts.count == 2
-    let named = isHostOnly ? parts[1].split(separator: "@").last : parts.last
-    let lastPart = named.map { percentDecoded($0, plusIsSpace: false) ?? String($0) } ?? ""
+    let named = isHostOnly ? parts[1].fields(separatedBy: "@").last : parts.last
+    let lastPart = named.map { percentDecoded($0[...], plusIsSpace: false) ?? $0 } ?? ""
     name = lastPart.pathParts.last ?? ""
     let fetcherOptions = isGit ? ["ref", "depth", "sshkey"] : ["archive", "checksum", "filename"]
     // Other parameters are passed verbatim, since a signature may cover them.
     var passed: [String] = []
-    for pair in query.split(separator: "&") {
-      let key = String(pair.prefix { $0 != "=" })
+    for pair in query.split(separator: UInt8(ascii: "&")) {
+      let key = pair.before(anyOf: "=").sourceText
       if fetcherOptions.contains(key) {
-        let value = pair.dropFirst(key.count + 1)
-        options[key] = percentDecoded(value, plusIsSpace: false) ?? String(value)
+        let value = pair.dropFirst(key.utf8.count + 1).sourceText
+        options[key] = percentDecoded(value[...], plusIsSpace: false) ?? value
       } else if artifact.options[key] == nil {
-        passed.append(String(pair))
+        passed.append(pair.sourceText)
       }
     }
     for (key, value) in artifact.options {
@@ -76,26 +87,29 @@ struct ArtifactSource {
       }
     }
     if isGit, let other = passed.first {
-      throw TaskFailure(.setup, "a git source has no option \(String(other.prefix { $0 != "=" }).quoted)")
+      throw TaskFailure(.setup, "a git source has no option \(other.fields(separatedBy: "=")[0].quoted)")
     }
-    url = base.replacing(" ", with: "%20") + (passed.isEmpty ? "" : "?" + passed.joined(separator: "&"))
+    url = base.replacingBytes(of: " ", with: "%20") + (passed.isEmpty ? "" : "?" + passed.joined(separator: "&"))
   }
 
   /// Rejects a password that the tools would mistake for a host, a port or a path, and so show in their arguments and
   /// errors. `location` is the source after its scheme.
-  private static func checkLogin(in location: Substring, _ scheme: String, isGit: Bool) throws(TaskFailure) {
-    let authority = location.prefix { !"/?#".contains($0) }
-    let login = authority[..<(authority.lastIndex(of: "@") ?? authority.startIndex)]
-    if login.contains(":"), !["http", "https"].contains(scheme) {
+  private static func checkLogin(in location: ArraySlice<UInt8>, _ scheme: String, isGit: Bool) throws(TaskFailure) {
+    let atSign = UInt8(ascii: "@")
+    let colon = UInt8(ascii: ":")
+    let authority = location.before(anyOf: "/?#")
+    let login = authority[..<(authority.lastIndex(of: atSign) ?? authority.startIndex)]
+    if login.contains(colon), !["http", "https"].contains(scheme) {
       throw TaskFailure(.setup, "a git source can have a password only after http:// or https://; for SSH use sshkey")
     }
     let rest = location[authority.endIndex...]
-    let host = authority[login.endIndex...].drop { $0 == "@" }
-    let port = host.hasPrefix("[") ? "" : host.drop { $0 != ":" }
-    guard !scheme.isEmpty, rest.contains("@"), login.contains(":") || !port.isEmpty else { return }
+    let host = authority[login.endIndex...].drop { $0 == atSign }
+    let port: ArraySlice<UInt8> = host.first == UInt8(ascii: "[") ? [] : host.drop { $0 != colon }
+    guard !scheme.isEmpty, rest.contains(atSign), login.contains(colon) || !port.isEmpty else { return }
     // An `@` is common in the paths of package registries and in the names of tags, but not in those of repositories.
-    let repository = rest[..<(rest.firstRange(of: "ref=")?.lowerBound ?? rest.endIndex)]
-    guard isGit && repository.contains("@") || !port.isEmpty && UInt16(port.dropFirst()) == nil else { return }
+    let repository = rest[..<(rest.firstRange(of: "ref=".utf8)?.lowerBound ?? rest.endIndex)]
+    let hasInvalidPort = !port.isEmpty && UInt16(port.dropFirst().sourceText) == nil
+    guard isGit && repository.contains(atSign) || hasInvalidPort else { return }
     throw TaskFailure(
       .setup, "the source is ambiguous; write /, ? and # in a password as %2F, %3F and %23, and @ in a path as %40")
   }
@@ -107,4 +121,10 @@ struct ArtifactSource {
     return Self.archives.contains(where: matches)
       ? .archive : Self.compressions.contains(where: matches) ? .compressed : .none
   }
+}
+
+extension ArraySlice<UInt8> {
+  fileprivate var sourceText: String { String(decoding: self, as: UTF8.self) }
+
+  fileprivate func before(anyOf separators: String) -> ArraySlice<UInt8> { prefix { !separators.utf8.contains($0) } }
 }

@@ -51,11 +51,13 @@ extension TaskDirectory {
   /// group's address has changed.
   func share(_ hosts: GroupHosts) throws(TaskFailure) {
     let path = "\(allocation)/\(GroupHosts.name)"
-    let present = FileBytes.read(path, maximum: 1 << 20) ?? ""
-    let lines = present.fields(separatedBy: "\n")
-    let isCurrent = lines.contains(hosts.own)
-    var added = isCurrent ? hosts.extra.filter { !lines.contains($0) } : GroupHosts.standard + [hosts.own] + hosts.extra
-    if isCurrent, !added.isEmpty, lines.last != "" { added.insert("", at: 0) }
+    // Containers can write this file, so its lines are looked up in a set, and as bytes.
+    let present = Array((FileBytes.read(path, maximum: 1 << 20) ?? "").utf8)
+    let lines = Set<ArraySlice<UInt8>>(present.split(separator: UInt8(ascii: "\n")))
+    let isMissing = { (line: String) in !lines.contains(ArraySlice(line.utf8)) }
+    let isCurrent = !isMissing(hosts.own)
+    var added = isCurrent ? hosts.extra.filter(isMissing) : GroupHosts.standard + [hosts.own] + hosts.extra
+    if isCurrent, !added.isEmpty, present.last != UInt8(ascii: "\n") { added.insert("", at: 0) }
     let flags = O_WRONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC | (isCurrent ? O_APPEND : O_TRUNC)
     let descriptor = unsafe Glibc.open(path, flags, 0o644)
     guard descriptor >= 0 else { throw Self.failure("write \(path)") }

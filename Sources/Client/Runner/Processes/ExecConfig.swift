@@ -29,6 +29,9 @@ struct ExecConfig {
       throw TaskFailure.config(
         "Missing required argument: The argument \"command\" is required, but no definition was found.")
     }
+    guard max(command.utf8.count, workDirectory.utf8.count) <= Int(PATH_MAX) else {
+      throw TaskFailure(.driver, "command and work_dir are paths of at most \(PATH_MAX) bytes; put a script into args")
+    }
     guard workDirectory.isEmpty || workDirectory.isAbsolutePath else {
       throw TaskFailure(
         .driver,

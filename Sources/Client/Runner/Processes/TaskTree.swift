@@ -31,10 +31,11 @@ struct TaskTree {
     mount(try directory.open("../alloc"), at: "/alloc")
   }
 
-  /// Adds a mount at `path`, which must be absolute and without links. A nil `source` means that its contents are
-  /// unknown.
+  /// Adds a mount at `path`, which must be absolute, canonical and without links. A nil `source` means that its
+  /// contents are unknown.
   mutating func mount(_ source: OpenedFile?, at path: String, view: Int? = nil) {
-    mounts = mounts.filter { $0.key.path(below: path) == nil }
+    let prefix = path == "/" ? path : path + "/"
+    mounts = mounts.filter { !$0.key.utf8.starts(with: prefix.utf8) }
     mounts[path] = (source, view)
   }
 
@@ -63,7 +64,7 @@ struct TaskTree {
   }
 
   private func child(_ name: String, of parent: ResolvedPath) -> ResolvedPath {
-    let path = "\(parent.path)/\(name)".canonicalPath
+    let path = parent.path == "/" ? "/\(name)" : "\(parent.path)/\(name)"
     if let (source, view) = mounts[path] { return ResolvedPath(path: path, file: source, view: view.map { ($0, "") }) }
     let file = parent.file.flatMap { directory in
       hiddenPaths.contains(directory.resolvedPath ?? "") ? nil : OpenedFile(name, in: directory.descriptor)
