@@ -6,6 +6,7 @@ import Raft
 import Scheduler
 import State
 import Wire
+import Workload
 
 /// Operator snapshots. Archives are packed and unpacked on another thread. They are kept in spools: buffers that spill
 /// to a temporary file.
@@ -243,6 +244,10 @@ extension StreamService {
     case .failure(let error as SnapshotError):
       failRestore(id, "failed to read snapshot file: state.bin cannot be decoded (\(error))", &core, &effects)
     case .failure(let error): failRestore(id, "\(error)", &core, &effects)
+    case .success(let snapshot) where snapshot.isRedacted:
+      core.discard(snapshot.state.value)
+      let reason = "the snapshot is redacted and lacks its root keys; restore one that was saved without -redact"
+      failRestore(id, reason, &core, &effects)
     case .success(let snapshot):
       do throws(RaftError) {
         let index = try core.region.raft.barrier(at: core.now.instant, effects: &effects)
@@ -320,11 +325,14 @@ extension StreamService {
   }
 }
 
-/// The content of an archive that passed every check.
+/// The content of an archive that is intact.
 struct UnpackedSnapshot: Sendable {
   /// Records as a follower would be sent them.
   let bytes: Spool
   let state: Box<StateStore>
+
+  /// Whether Nomad's CLI has removed the secrets of the root keys, which it notes in their IDs.
+  var isRedacted: Bool { state.value.rootKeys.contains { $0.isExternal && $0.key.hasSuffix("[REDACTED]") } }
 
   /// Validates and decodes an archive before any state is changed. Blocks the calling thread.
   ///
