@@ -57,6 +57,22 @@ extension Allocation {
     }
   }
 
+  /// Whether this report calls a lost sysbatch allocation complete only because its node has returned and killed it. No
+  /// other node takes over such work, so it must not count as done.
+  func isInterruptedWork(of stored: Allocation) -> Bool {
+    guard clientStatus == .complete, stored.clientStatus == .lost, stored.job?.type == .sysbatch,
+      let tasks = stored.group?.tasks
+    else { return false }
+    // Sidecars and the followers of a leader are also killed when the work has finished.
+    let hasLeader = tasks.contains { $0.isLeader }
+    let reported = taskStates()
+    return tasks.contains { task in
+      let isMain = (task.lifecycle?.hook ?? .none) == .none
+      guard hasLeader ? task.isLeader : isMain, let state = reported[task.name] else { return false }
+      return state.decodedEvents().contains { $0.type == TaskEventType.killing }
+    }
+  }
+
   /// Whether this report is older than the stored state, as when a stalled server forwards it after the client has
   /// switched servers. Applying it would leave a wrong status that nothing corrects. Uses the order of task events, not
   /// clocks.

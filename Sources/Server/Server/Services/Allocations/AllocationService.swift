@@ -43,6 +43,10 @@ enum AllocationService {
           caller, "node \(node.id) is not allowed to update allocs while in status disconnected", &effects)
       }
       try report.checkReport()
+      if report.isInterruptedWork(of: old) {
+        report.clientStatus = .lost
+        report.clientDescription = "Stopped unfinished after its node was down"
+      }
       report.modifyTime = now
       reports.append(report)
       var new = old
