@@ -1,7 +1,10 @@
+import Archive
 import Base
+import Crypto
 import JSON
 import JobRules
 import RPC
+import Raft
 import Server
 import State
 import Testing
@@ -31,13 +34,15 @@ import Workload
     ]
   }
 
-  private static func register(_ server: LoneServer) throws {
+  private static func register(_ server: LoneServer, addresses: [JSONValue] = [], devices: [JSONValue] = []) throws {
+    let networks: JSONValue = [["Mode": "host", "Addresses": .array(addresses)]]
     let node: JSONObject = [
       "ID": .string(nodeID), "SecretID": "99999999-2222-4333-8444-555555555555", "Name": "box", "Datacenter": "dc1",
       "Status": "ready", "Attributes": ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "1.6.0"],
       "Drivers": ["raw_exec": ["Detected": true, "Healthy": true]],
       "NodeResources": [
         "Cpu": ["CpuShares": 4000, "TotalCpuCores": 4], "Memory": ["MemoryMB": 1000], "Disk": ["DiskMB": 10000],
+        "NodeNetworks": addresses.isEmpty ? .null : networks, "Devices": .array(devices),
       ],
     ]
     _ = try server.call(.nodeRegister, ["Node": .object(node)])
@@ -353,6 +358,72 @@ import Workload
     let ids = server.state.allocations(of: web).filter { $0.groupName == "short" }.map(\.id)
     #expect(ids.count == 1)
     #expect(ids.contains(finished) == isInPlace)
+  }
+
+  @Test(arguments: [true, false]) func `lost sysbatch work is complete only if it has finished`(isKilled: Bool) throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    var job = Self.job()
+    job["Type"] = .string("sysbatch")
+    _ = try server.call(.jobRegister, ["Job": .object(job)])
+    let id = try #require(server.state.allocations(of: JobKey(id: "web")).first).id
+    try Self.report(server, id, "running")
+    _ = try server.call(.nodeUpdateStatus, ["NodeID": .string(Self.nodeID), "Status": "down"])
+    _ = try server.call(.jobEvaluate, ["JobID": "web"])
+    try Self.register(server)
+    let tasks: JSONValue = ["t": ["State": "dead", "Events": [["Type": .string(isKilled ? "Killing" : "Terminated")]]]]
+    let report: JSONValue = ["ID": .string("\(id)"), "ClientStatus": "complete", "TaskStates": tasks]
+    _ = try server.call(.nodeUpdateAllocation, ["Alloc": [report]])
+    let expected: ClientStatus = isKilled ? .lost : .complete
+    #expect(server.state.allocation(id)?.clientStatus == expected)
+    _ = try server.call(.jobEvaluate, ["JobID": "web"])
+    #expect(Self.running("web", server) == (isKilled ? 1 : 0))
+  }
+
+  @Test func `a redacted snapshot is refused and leaves the jobs alone`() throws {
+    let server = try LoneServer()
+    var key = WrappedRootKey()
+    key.metadata.id = "ffffffff-2222-4333-8444-555555555555 [REDACTED]"
+    let rootKeyRecord: UInt8 = 30
+    var state: [UInt8] = []
+    try server.state.writeSnapshot { state.append(contentsOf: $0) }
+    state += [rootKeyRecord] + key.packed
+    let metadata = SnapshotArchiveMetadata(
+      index: 77, term: 2, configuration: RaftConfiguration(), configurationIndex: 1, unixMilliseconds: 0)
+    var writer = SnapshotArchive.Writer(into: Spool())
+    try writer.add(state.bytes)
+    let archive = try writer.finish(metadata, checksum: Digest.sha256.of(state), unixSeconds: 0).inMemory
+    var upload: [UInt8] = []
+    StreamChunk.encode(archive, isLast: true, into: &upload)
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
+    let (stream, start) = server.open(.operatorSnapshotRestore, [:], as: "")
+    server.drive { $0.sendStream(stream, upload, at: $1, effects: &$2) }
+    server.pass(.seconds(1))
+    #expect(String(decoding: server.streamed[start...], as: UTF8.self).contains("the snapshot is redacted"))
+    #expect(server.state.job(JobKey(id: "web")) != nil)
+  }
+
+  @Test func `a node cannot register resources that make placements costly`() throws {
+    let server = try LoneServer()
+    let long = JSONValue.string(String(repeating: "a", count: 1025))
+    let lists = (1...9).map { port -> JSONValue in ["Alias": "default", "ReservedPorts": .string("\(port)")] }
+    #expect(throws: (any Error).self) { try Self.register(server, addresses: [["Address": long]]) }
+    #expect(throws: (any Error).self) { try Self.register(server, devices: [["Name": long]]) }
+    #expect(throws: (any Error).self) { try Self.register(server, addresses: lists) }
+    try Self.register(server, addresses: Array(lists.dropLast()), devices: [["Name": "card"]])
+  }
+
+  @Test func `a port is found among thousands of addresses that reserve all others`() throws {
+    let server = try LoneServer()
+    let full: JSONValue = ["Alias": "default", "ReservedPorts": "1-65535"]
+    let last: JSONValue = ["Alias": "default", "Address": "10.0.0.2", "ReservedPorts": "1-31999"]
+    try Self.register(server, addresses: Array(repeating: full, count: 2000) + [last])
+    let tasks: JSONValue = [["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]]]
+    let networks: JSONValue = [["DynamicPorts": [["Label": "http"]]]]
+    let groups: JSONValue = [["Name": "g", "Count": 2, "Networks": networks, "Tasks": tasks]]
+    _ = try server.call(.jobRegister, registration("web", ["TaskGroups": groups]))
+    let ports = server.state.allocations(of: JobKey(id: "web")).flatMap { $0.claim.ports }
+    #expect(ports.map { "\($0.address):\($0.number)" } == ["10.0.0.2:32000"])
   }
 
   @Test func `an allocation has the totals that Nomad's command reads`() throws {

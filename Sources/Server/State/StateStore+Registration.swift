@@ -112,6 +112,26 @@ public struct Registrant: Hashable, Sendable {
   }
 }
 
+extension NodeResources {
+  /// Limits the texts that each allocation copies, and the lists in which each dynamic port is looked up.
+  fileprivate func checkLimits() throws(RequestError) {
+    let listsMax = 8
+    var lists: [String: Set<PortRanges>] = [:]
+    for entry in addresses {
+      try RequestError.checkSize(entry.address.utf8.count, of: "an IP address of a node", limit: 128)
+      lists[entry.alias, default: []].insert(entry.reservedPorts)
+    }
+    guard lists.values.allSatisfy({ $0.count <= listsMax }) else {
+      throw .coded(400, "a host network has different lists of reserved ports, the limit is \(listsMax): use one")
+    }
+    for device in devices {
+      for text in [device.kind.vendor, device.kind.type, device.kind.name] + device.ids {
+        try RequestError.checkSize(text.utf8.count, of: "the name or ID of a device", limit: 1024)
+      }
+    }
+  }
+}
+
 extension Node {
   fileprivate func checkRegistration() throws(RequestError) {
     if idAsRegistered.isEmpty { throw .missing(.registrationID) }
@@ -124,6 +144,10 @@ extension Node {
     for (text, label) in [(name, "name"), (datacenter, "datacenter"), (nodeClass, "class"), (httpAddress, "address")] {
       try RequestError.checkSize(text.utf8.count, of: "the \(label) of a node", limit: 1024)
     }
+    // Only the capacity is copied, so that another field which cannot be decoded does not skip the check.
+    var bare = Node()
+    bare.capacity = capacity
+    try NodeProfile(bare)?.resources.checkLimits()
     if nodePool == "all" { throw .refused("a node cannot register in the built-in node pool \"all\"; choose another") }
     // A registration creates its pool, so the rule for the names of pools holds here too.
     guard nodePool.isEmpty || nodePool.isName(allowing: "-_") else {

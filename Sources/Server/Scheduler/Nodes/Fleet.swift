@@ -36,6 +36,11 @@ public struct Fleet: Sendable {
   func hasPorts(_ ports: [Int], others: Int, at slot: Int) -> Bool {
     let held = occupancies[slot].ports.count
     if others > 0, nodeDetails[slot].dynamicPortCount < held + ports.count + others { return false }
+    // A set pays off only for many ports.
+    if ports.count > 16 {
+      let numbers = Set(occupancies[slot].ports.map(\.number))
+      return ports.allSatisfy { !nodeDetails[slot].reserves($0) && !numbers.contains($0) }
+    }
     return ports.allSatisfy { port in
       !nodeDetails[slot].reserves(port) && !occupancies[slot].ports.contains { $0.number == port }
     }

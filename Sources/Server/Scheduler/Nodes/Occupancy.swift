@@ -22,8 +22,8 @@ struct Occupancy: Hashable, Sendable {
     devices.removeEach(claim.devices)
   }
 
-  func holdsDevice(_ id: String, of kind: DeviceKind) -> Bool {
-    devices.contains { $0.kind == kind && $0.ids.contains(id) }
+  func deviceIDs(of kind: DeviceKind) -> Set<String> {
+    Set(devices.filter { $0.kind == kind }.flatMap(\.ids))
   }
 }
 

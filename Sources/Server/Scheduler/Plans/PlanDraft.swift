@@ -339,6 +339,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     evicting victims: [Allocation]
   ) -> Allocation? {
     guard let grant = try? search.demand.grant(at: choice.slot, in: fleet, using: &random) else { return nil }
+    // Scoring the node again after this placement repeats the assignment.
+    work.spend(2 * grant.cost)
     var allocation = Allocation(id: AllocationID(using: &random), resources: grant.resources, metric: choice.metric)
     allocation.jobKey = request.job.key
     allocation.groupName = group.name

@@ -5,6 +5,8 @@ struct DeviceAllocator {
   private let node: NodeDetails
   private var occupancy: Occupancy
   private var preferences: [Double] = []
+  /// The estimated time spent so far, in nanoseconds, for `WorkBudget`.
+  private(set) var cost = 0
 
   init(_ node: NodeDetails, _ occupancy: Occupancy) {
     self.node = node
@@ -19,7 +21,9 @@ struct DeviceAllocator {
   mutating func take(_ demand: DeviceDemand) throws(ExhaustedResource) -> AllocatedDevice {
     var best: (device: AllocatedDevice, preference: Double)?
     for deviceGroup in node.devices where demand.accepts(deviceGroup.kind, deviceGroup.attributes) {
-      let free = deviceGroup.ids.filter { !occupancy.holdsDevice($0, of: deviceGroup.kind) }
+      let held = occupancy.deviceIDs(of: deviceGroup.kind)
+      let free = deviceGroup.ids.filter { !held.contains($0) }
+      cost += 1000 + 50 * (occupancy.devices.count + held.count + deviceGroup.ids.count)
       let preference = demand.preference(for: deviceGroup.kind, deviceGroup.attributes)
       guard free.count >= demand.count, preference > best?.preference ?? -.infinity else { continue }
       best = (AllocatedDevice(kind: deviceGroup.kind, ids: Array(free.prefix(demand.count))), preference)

@@ -7,9 +7,13 @@ struct PortAllocator {
   private let kind: NodeKind?
   /// Ports held by other allocations or already assigned to this one.
   private var taken: [ResourceClaim.Port]
-  /// Never assigned as dynamic ports: those in use on any address, and the group's static ports. The same number on two
-  /// addresses would be valid, but would look like a collision to users.
-  private var avoided: Set<Int>
+  /// The group's static ports, which are never assigned as dynamic ones.
+  private let wanted: Set<Int>
+  /// The numbers in `taken`, which are not assigned as dynamic ports on any address. The same number on two addresses
+  /// would be valid, but would look like a collision to users.
+  private var takenNumbers: Set<Int>
+  /// The estimated time spent so far, in nanoseconds, for `WorkBudget`.
+  private(set) var cost = 0
   /// The allocation's ports will answer on all addresses, so each must be free on all.
   private let mapsAllAddresses: Bool
 
@@ -19,13 +23,17 @@ struct PortAllocator {
     self.node = node
     self.kind = kind
     taken = occupancy.ports
-    avoided = Set(wanted.map(\.value)).union(taken.map(\.number))
+    self.wanted = Set(wanted.map(\.value))
+    takenNumbers = Set(occupancy.ports.map(\.number))
   }
 
   /// Binds a static port to the first address of its network on which it is free.
   mutating func take(_ request: PortRequest) throws(ExhaustedResource) -> AllocatedPort {
     let addresses = try addresses(for: request)
-    guard let address = addresses.first(where: { isFree(request, on: $0) }) else {
+    cost += 200 + 20 * node.addresses.count
+    let holders = takenNumbers.contains(request.value) ? taken.filter { $0.number == request.value } : []
+    if !holders.isEmpty { cost += taken.count + holders.count * addresses.count }
+    guard let address = addresses.first(where: { isFree(request, on: $0, holders: holders) }) else {
       throw .port(label: request.label, number: request.value)
     }
     return assign(request.value, on: address, to: request)
@@ -37,10 +45,17 @@ struct PortAllocator {
   {
     let range = node.dynamicPorts
     let start = random.below(range.count)
-    let addresses = try addresses(for: request)
+    var addresses = try self.addresses(for: request)
+    if addresses.count > 1 {
+      // Of the addresses that reserve the same ports, only the first can be chosen.
+      var seen: Set<PortRanges> = []
+      addresses = addresses.filter { seen.insert($0.reservedPorts).inserted }
+    }
+    cost += 200 + 100 * node.addresses.count
     for offset in 0..<range.count {
+      cost += 30 + 10 * addresses.count
       let port = range.lowerBound + (start + offset) % range.count
-      if !avoided.contains(port), !node.reservedPorts.contains(port),
+      if !takenNumbers.contains(port), !wanted.contains(port), !node.reservedPorts.contains(port),
         let address = addresses.first(where: { !$0.reservedPorts.contains(port) })
       {
         return assign(port, on: address, to: request)
@@ -49,10 +64,11 @@ struct PortAllocator {
     throw .dynamicPorts
   }
 
-  private func isFree(_ request: PortRequest, on address: NodeResources.Address) -> Bool {
+  private func isFree(_ request: PortRequest, on address: NodeResources.Address, holders: [ResourceClaim.Port]) -> Bool
+  {
     !node.reservedPorts.contains(request.value) && !address.reservedPorts.contains(request.value)
-      && !taken.contains {
-        $0.number == request.value && (mapsAllAddresses || $0.address == address.address || $0.address.isEmpty)
+      && !holders.contains {
+        (mapsAllAddresses || $0.address == address.address || $0.address.isEmpty)
           && !(request.ignoresCollision && $0.ignoresCollision)
       }
   }
@@ -66,7 +82,7 @@ struct PortAllocator {
     result.ignoresCollision = request.ignoresCollision
     taken.append(
       ResourceClaim.Port(address: result.hostIP, number: port, ignoresCollision: request.ignoresCollision))
-    avoided.insert(port)
+    takenNumbers.insert(port)
     return result
   }
 

@@ -8,6 +8,8 @@ struct ResourceDemand {
     var resources: AllocatedResources
     /// Device affinity score, from -1 to 1.
     var devicePreference = 0.0
+    /// The estimated time that choosing the ports and devices took, in nanoseconds.
+    var cost = 0
   }
 
   /// What one task needs, read from the job once for all placements.
@@ -156,6 +158,7 @@ struct ResourceDemand {
       grant.resources.lifecycles[task.name] = task.lifecycle
     }
     grant.devicePreference = deviceAllocator.preference
+    grant.cost = portAllocator.cost + deviceAllocator.cost
     return grant
   }
 
