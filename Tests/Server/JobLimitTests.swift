@@ -90,6 +90,40 @@ import Workload
     #expect(try refusal(["Constraints": .array(patterns)]).contains("regular expressions of a job are limited"))
   }
 
+  @Test func `what inner blocks inherit is limited before it is copied`() throws {
+    let long = JSONValue.string(String(repeating: "x", count: 1000))
+    let many: [JSONValue] = Array(repeating: [:], count: 9000)
+    let withSecret: JSONValue = ["Tasks": [["Secrets": [["Provider": long]]]]]
+    let service: JSONValue = ["Name": "${JOB}", "Checks": .array(many)]
+    let reason = "inner blocks inherit"
+    #expect(try refusal(["TaskGroups": .array(many + [withSecret])]).contains(reason))
+    #expect(try refusal(["Update": ["Unknown": long], "TaskGroups": .array(many)]).contains(reason))
+    #expect(try refusal(group: ["RestartPolicy": ["Mode": long], "Tasks": .array(many)]).contains(reason))
+    #expect(try refusal(["Name": long], group: ["Services": [service]]).contains(reason))
+    #expect(try refusal(["Name": long], task: ["Services": .array(many)]).contains(reason))
+    #expect(try refusal(task: ["Name": long, "ScalingPolicies": .array(many)]).contains(reason))
+  }
+
+  @Test func `implied constraints, proxies and paths are limited`() throws {
+    let names: [JSONValue] = (0...100).map { .string("n\($0)") }
+    let connect: JSONValue = ["SidecarService": [:]]
+    let secrets: [JSONValue] = names.map { ["Provider": $0] }
+    let tasks: [JSONValue] = names.map { ["Consul": ["Partition": $0]] }
+    let services: [JSONValue] = names.map { ["Name": $0, "Connect": connect] }
+    let checks: [JSONValue] = names.map { ["Path": $0, "Expose": true] }
+    let exposing: JSONValue = ["Connect": connect, "Checks": .array(checks)]
+    #expect(try refusal(task: ["Secrets": .array(secrets)]).contains("101 secret providers"))
+    #expect(try refusal(group: ["Tasks": .array(tasks)]).contains("101 Consul partitions"))
+    #expect(try refusal(group: ["Services": .array(services)]).contains("101 Connect sidecars"))
+    #expect(try refusal(group: ["Services": [exposing]]).contains("101 exposed checks"))
+  }
+
+  @Test func `an inherited block has few fields`() throws {
+    var policy = JSONObject()
+    for number in 0..<25 { policy["k\(number)"] = true }
+    #expect(try refusal(group: ["RestartPolicy": .object(policy)]).contains("25 fields; the limit is 24"))
+  }
+
   @Test func `secrets must fit into the memory`() throws {
     let text = try refusal(task: ["Resources": ["MemoryMB": 32, "SecretsMB": 33]])
     #expect(text.contains("SecretsMB value (33) cannot be larger than MemoryMB value (32)"))

@@ -17,10 +17,11 @@ extension Admission {
   public func exceededLimits(of job: JobDefinition) -> [String] {
     let bytes = job.byteCount
     var (count, canaries, total): (Int128, Int128, Int128) = (0, 0, 0)
+    let isSystem = job.typeName == "system"
     for group in job.groups {
       let wanted = Int128(max(0, group[exact: \.count]))
       // A system job's `canary` is a percentage of its nodes, and adds no allocations.
-      let extra = job.typeName == "system" ? 0 : Int128(max(0, group.update?[exact: \.canary] ?? 0))
+      let extra = isSystem ? 0 : Int128(max(0, group.update?[exact: \.canary] ?? 0))
       let ports = group.networks.flatMap(\.ports)
       count += wanted
       canaries += extra
@@ -70,7 +71,9 @@ extension Admission {
     let job = try JobFields.schema.read(posted)
     var shape = ShapeLimits()
     try shape.check(job, JobFields.schema, at: "Job")
-    return JobDefinition(job)
+    let definition = JobDefinition(job)
+    try ExpansionLimits.check(definition)
+    return definition
   }
 }
 
@@ -80,6 +83,7 @@ private struct ShapeLimits {
   private static let nameBytesMax = 1024
   private static let names: Set<String> = ["ID", "Label", "Name", "Namespace", "NodePool", "OnUpdate", "TaskName"]
   private static let inheritedBytesMax = 2048
+  private static let inheritedFieldsMax = 24
   private static let inherited: Set<String> = ["CheckRestart", "Migrate", "Reschedule", "RestartPolicy", "Update"]
   private static let fieldsMax = 256
   private static let blocksMax = 20_000
@@ -104,6 +108,8 @@ private struct ShapeLimits {
         inner = (schema, [member.value])
         guard Self.inherited.contains(field.name) else { break }
         try Self.limit(member.value.encodedByteCount, "bytes", to: Self.inheritedBytesMax, in: "\(path).\(field.name)")
+        let fieldCount = member.value.object?.members.count ?? 0
+        try Self.limit(fieldCount, "fields", to: Self.inheritedFieldsMax, in: "\(path).\(field.name)")
       case .blocks(let schema):
         inner = (schema, member.value.array ?? [])
         blocks += inner?.values.count ?? 0

@@ -13,10 +13,13 @@ extension Admission {
       $0[json: \.maxParallel] = merged.update[json: \.maxParallel]
       $0.stagger = merged.update.stagger
     }
+    // These are read once, because finding a field passes over all the unknown members of the job.
     let namespace = job.namespace
+    let name = job.name
+    let id = job.id
     job.changeEach(\.groups) { group in
-      var names = NameParts(job: merged.name, group: group.name)
-      var target: NameMap<String> = ["Group": names.group, "Job": merged.id, "Namespace": namespace]
+      var names = NameParts(job: name, group: group.name)
+      var target: NameMap<String> = ["Group": names.group, "Job": id, "Namespace": namespace]
       let count = group.has(\.count) ? group[exact: \.count] : 1
       group.change(\.scaling) { Self.prepareScaling(&$0, type: "horizontal", least: count, target: target) }
       if !isDraft { group.changeEach(\.services) { Self.prepareService(&$0, names: names, namespace: namespace) } }
