@@ -52,6 +52,18 @@ import Workload
     #expect(promoted.health?.isCanary == false && promoted.allocModifyIndex > canary.allocModifyIndex)
   }
 
+  @Test func `a promotion ignores unknown and repeated groups`() throws {
+    for version in ["old", "new"] { try deploy(version) }
+    let canary = try #require(live.last)
+    let deployment = try #require(canary.deploymentID)
+    let id = JSONValue.string("\(deployment)")
+    let name = JSONValue.string(canary.groupName)
+    _ = try server.call(.deploymentPromote, ["DeploymentID": id, "Groups": ["unknown"]])
+    #expect(server.state.allocation(canary.id)?.health?.isCanary == true)
+    _ = try server.call(.deploymentPromote, ["DeploymentID": id, "Groups": ["unknown", name, name]])
+    #expect(server.state.allocation(canary.id)?.health?.isCanary == false)
+  }
+
   @Test func `a stopped allocation of a system job is replaced`() throws {
     try server.run(type: "system")
     let old = try #require(live.first)

@@ -72,6 +72,13 @@ import Workload
     return try server.call(.jobRegister, ["Job": job, "Namespace": namespace])["Warnings"]?.string ?? ""
   }
 
+  @Test func `only the first names of a large job are looked up`() throws {
+    let others = (0..<30).map { "other\($0):80" }.joined(separator: " ")
+    let padding = String(repeating: "x", count: 200_000)
+    #expect(try warnings(.string("db:80 \(others) \(padding)"), port: nil).contains("has a dynamic port"))
+    #expect(try !warnings(.string("\(others) db:80 \(padding)"), port: nil).contains("has a dynamic port"))
+  }
+
   @Test func `a job is warned of names that cannot work, and of no others`() throws {
     for value: JSONValue in ["db:80", "postgres://user:secret@db/shop", "http://db.service.consul"] {
       #expect(try warnings(value, port: nil).contains("has a dynamic port"))

@@ -30,15 +30,16 @@ struct JobDiagnostics {
     if causes.isEmpty, let systemJobWithoutInstances { causes = [systemJobWithoutInstances] }
     let warnings = observed.groups.flatMap { [memoryKill(in: $0), changedVolume(of: $0), incompleteTemplate(in: $0)] }
     causes += (warnings + [deployments.waitingDiagnostic(isExplained: !causes.isEmpty)]).compactMap { $0 }
-    return causes.map(namingEmptyGroups)
+    guard !causes.isEmpty else { return [] }
+    let emptyGroups = job.details?.job.groups.filter { $0.count == 0 }.map { $0.name } ?? []
+    return causes.map { naming(emptyGroups: emptyGroups, in: $0) }
   }
 
   /// A count of zero is no problem by itself, but the failing instances may depend on that group.
-  private func namingEmptyGroups(in diagnostic: Diagnostic) -> Diagnostic {
+  private func naming(emptyGroups names: [String], in diagnostic: Diagnostic) -> Diagnostic {
     let kinds: [Diagnostic.Kind] = [
       .crashing, .stalled, .serviceUnhealthy, .checksFailing, .templateIncomplete, .deploymentFailed, .deploymentStuck,
     ]
-    let names = job.details?.job.groups.filter { $0.count == 0 }.map { $0.name } ?? []
     guard kinds.contains(diagnostic.kind), !names.isEmpty else { return diagnostic }
     let subject = names.count == 1 ? "Group \(listed(names)) is" : "Groups \(listed(names)) are"
     var extended = diagnostic
@@ -50,8 +51,9 @@ struct JobDiagnostics {
 
   private var unplaced: [Diagnostic] {
     guard let (evaluation, groups) = observed.unplaced else { return [] }
+    let byName = Dictionary(observed.groups.map { ($0.name, $0) }) { first, _ in first }
     return groups.map { name, metric in
-      let group = observed.groups.first { $0.name == name }
+      let group = byName[name]
       let missing = metric.unplacedCount(of: job.type)
       let wanted = max(missing, group?.count ?? (group?.live ?? 0) + missing)
       let summary = summary(missing, of: wanted, in: name, areAdded: group?.live ?? 0 >= wanted)
@@ -63,7 +65,7 @@ struct JobDiagnostics {
       diagnostic.remedy = remedy(forOversized: name, metric) ?? Self.remedy(for: metric)
       diagnostic.actions = [diagnostic.edit]
       if let node = nodes.unavailable(namedIn: metric.reason) { _ = suggestReactivation(node, in: &diagnostic) }
-      setVolumeCause(in: &diagnostic)
+      setVolumeCause(in: &diagnostic, use: group?.volumeUse)
       return diagnostic
     }
   }

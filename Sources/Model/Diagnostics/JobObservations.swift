@@ -406,14 +406,10 @@ final class JobObservations {
     }
     let age = now - run.job.submitTime
     guard age > (pastDurations.max() ?? .zero) * 2 else { return nil }
-    var time = job.prohibitsOverlap ? max(run.job.submitTime, job.submitTime) : run.job.submitTime
-    var launches = 0
+    let time = job.prohibitsOverlap ? max(run.job.submitTime, job.submitTime) : run.job.submitTime
     // Launches follow the calendar rather than an age that `ScanClock` can track, so the result must not be cached.
     now.expectChange(in: .zero)
-    while launches < Self.launchesMax, let launch = schedule.next(after: time)?.time, launch <= now.wall {
-      time = launch
-      launches += 1
-    }
+    let launches = schedule.launchCount(after: time, through: now.wall, limit: Self.launchesMax)
     // If runs may overlap, a long one blocks nothing. A run from `job periodic force` may also begin just before a
     // scheduled launch, so passing one launch is tolerated for longer.
     let gracePeriod: Interval = job.prohibitsOverlap ? .zero : launches > 1 ? .seconds(30) : .hours(1)

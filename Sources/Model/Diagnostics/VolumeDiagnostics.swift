@@ -77,9 +77,9 @@ extension JobDiagnostics {
   }
 
   /// Replaces the scheduler's reason if a volume of the group is only on unschedulable nodes.
-  func setVolumeCause(in diagnostic: inout Diagnostic) {
-    let group = observed.job.details?.job.groups.first { $0.name == diagnostic.group }
-    let live = Set(observed.groups.first { $0.name == diagnostic.group }?.volumeUse?.liveNames ?? [])
+  func setVolumeCause(in diagnostic: inout Diagnostic, use: VolumeUse?) {
+    let group = observed.job.details?.job.specification.group(diagnostic.group)
+    let live = Set(use?.liveNames ?? [])
     for request in group?.volumes.values ?? [] where request.type == "host" {
       // A `per_alloc` volume has one name for each allocation index. Only the first 16 are checked, to bound the work.
       let indexes = 0..<(request.isPerAllocation ? min(max(1, group?.count ?? 1), 16) : 1)

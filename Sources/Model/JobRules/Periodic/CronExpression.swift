@@ -34,11 +34,18 @@ public struct CronExpression: Sendable {
     guard clock < .max, let first = firstTime(from: nil) else { return nil }
     let start = CalendarTime(clamping: clock + 1)
     var year = start.year
+    // A month's length and first weekday decide its days. Each of those 28 shapes has a bit here once it has had no
+    // match, which keeps an expression that never matches from trying every day of the century.
+    var emptyShapes = 0
     while let chosen = years.next(from: year) {
       var month = chosen == start.year ? start.month : 1
       while let chosenMonth = months.next(from: month) {
         let isFirstMonth = chosen == start.year && chosenMonth == start.month
-        for day in days.days(in: chosenMonth, of: chosen) where !isFirstMonth || day >= start.day {
+        let extraDays: Int = CalendarTime.daysInMonth(chosen, chosenMonth) - 28
+        let shape: Int = 1 << (7 * extraDays + CalendarTime.weekday(chosen, chosenMonth, 1))
+        let matching: [Int] = emptyShapes & shape == 0 ? days.days(in: chosenMonth, of: chosen) : []
+        if matching.isEmpty { emptyShapes |= shape }
+        for day in matching where !isFirstMonth || day >= start.day {
           let isToday = isFirstMonth && day == start.day
           guard var time = isToday ? firstTime(from: start) : first else { continue }
           time.year = chosen

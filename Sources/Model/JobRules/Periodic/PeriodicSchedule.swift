@@ -57,6 +57,19 @@ public struct PeriodicSchedule: Sendable {
     expressions.compactMap { next($0, after: moment.unixSeconds) }.min { $0.unixSeconds < $1.unixSeconds }
   }
 
+  /// The number of launches in a period, up to `limit`. An expression that is not due in it is searched only once.
+  public func launchCount(after start: WallTime, through end: WallTime, limit: Int) -> Int {
+    var times: Set<Int64> = []
+    for expression in expressions {
+      var time = start.unixSeconds
+      while times.count < limit, let launch = next(expression, after: time), launch.unixSeconds <= end.unixSeconds {
+        time = launch.unixSeconds
+        times.insert(time)
+      }
+    }
+    return times.count
+  }
+
   /// Searches each period between clock changes separately, so a skipped time never launches and a repeated time
   /// launches twice.
   private func next(_ expression: CronExpression, after moment: Int64) -> Launch? {

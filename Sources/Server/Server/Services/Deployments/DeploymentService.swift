@@ -13,7 +13,9 @@ enum DeploymentService {
   static func promote(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
   {
     try change(request, "promote", .deploymentPromotion, &core, &effects) { body, deployment, change, state in
-      let names = body.promotesAll ? nil : body.groups
+      // Every server searches these names once for each group, so repeated and unknown ones are dropped.
+      let wanted = Set(body.groups)
+      let names: [String]? = body.promotesAll ? nil : deployment.groups.names.filter { wanted.contains($0) }
       if let text = deployment.promotionError(for: names) { throw JobRejection(text) }
       if let canary = deployment.regressedCanary(in: names, allocation: state.allocation) {
         throw JobRejection(

@@ -9,6 +9,8 @@ struct DiscoveryWarnings {
   private let job: JobDefinition
   private let state: StateStore
   private var hasClientWithoutConsul = false
+  private let jobBytes: Int
+  private var lookupBytesLeft = DiscoveryWarnings.lookupBytesMax
   private var hasConsul = false
   private var hasTaskDNS = false
   private var hasCatalogOnNodeAddress = false
@@ -19,6 +21,8 @@ struct DiscoveryWarnings {
   private static let linesMax = 8
   /// Small jobs are validated on the event loop, so the number of nodes and tasks examined is limited.
   private static let nodesMax = 64, tasksMax = 64
+  /// Looking up a name reads a whole job, so names beyond this many bytes of jobs get no warning about their ports.
+  private static let lookupBytesMax = 4 << 20
 
   /// One sentence for each problem.
   static func warnings(for job: JobDefinition, in state: StateStore) -> [String] {
@@ -28,11 +32,11 @@ struct DiscoveryWarnings {
     for (group, task) in job.groups.flatMap({ group in group.tasks.map { task in (group, task) } }).prefix(tasksMax) {
       let mentions = ServiceMentions(of: task)
       guard !mentions.names.isEmpty || mentions.catalogOption != nil else { continue }
-      let known = examiner ?? DiscoveryWarnings(job, state)
-      examiner = known
+      var known = examiner ?? DiscoveryWarnings(job, state)
       let hasOwnDNS = group.networks.first?.dns != nil || task.config["dns_servers"] != nil
       var problems = [known.catalogProblem(mentions)]
-      problems += mentions.names.map { name in known.problem(name, hasOwnDNS: hasOwnDNS) }
+      for name in mentions.names { problems.append(known.problem(name, hasOwnDNS: hasOwnDNS)) }
+      examiner = known
       if task.driver == "raw_exec" { problems.append(known.hostResolverProblem(mentions)) }
       for case let problem? in problems {
         let line = "task \(task.name.quoted) \(problem)"
@@ -56,6 +60,7 @@ struct DiscoveryWarnings {
   private init(_ job: JobDefinition, _ state: StateStore) {
     self.job = job
     self.state = state
+    jobBytes = job.byteCount
     _ = state.forEachNode(from: NodeID(high: 0, low: 0), limit: Self.nodesMax) { node in
       if node.attribute("consul.datacenter") != nil {
         hasConsul = true
@@ -102,7 +107,7 @@ struct DiscoveryWarnings {
       + "client's port 4653, use the driver exec"
   }
 
-  private func problem(_ name: ServiceMentions.Name, hasOwnDNS: Bool) -> String? {
+  private mutating func problem(_ name: ServiceMentions.Name, hasOwnDNS: Bool) -> String? {
     guard hasTaskDNS else {
       guard lacksConsul, name.domain != .plain, !hasOwnDNS else { return nil }
       return "uses \(name.text), but the clients are not the name servers of their tasks; unless the hosts resolve "
@@ -118,13 +123,15 @@ struct DiscoveryWarnings {
       }
     }
     let found = name.needsFixedPort ? blocks(of: name.service, in: target) : []
-    guard let first = found.first, found.allSatisfy(Self.hasDynamicPort) else { return nil }
+    guard let first = found.first, found.count <= Self.tasksMax, found.allSatisfy(Self.hasDynamicPort) else {
+      return nil
+    }
     return "connects to \(name.text), but the service \(name.service.quoted) has a dynamic port, and a name gives only "
       + "the address; make its port \(first.service.port.quoted) static, or read the port in a template"
   }
 
   /// The blocks that define a service: those of the submitted job, or else those of a running instance's group.
-  private func blocks(of name: String, in namespace: String) -> [(service: ServiceBlock, group: JobGroup)] {
+  private mutating func blocks(of name: String, in namespace: String) -> [(service: ServiceBlock, group: JobGroup)] {
     func matches(in group: JobGroup, ofJob jobName: String) -> [(service: ServiceBlock, group: JobGroup)] {
       func isNamed(_ service: ServiceBlock, task: String) -> Bool {
         let values = ["{NOMAD_JOB_NAME": jobName, "{NOMAD_GROUP_NAME": group.name, "{NOMAD_TASK_NAME": task]
@@ -135,6 +142,8 @@ struct DiscoveryWarnings {
       for task in group.tasks { all += Array(task.services).filter { service in isNamed(service, task: task.name) } }
       return all.map { service in (service, group) }
     }
+    lookupBytesLeft -= jobBytes
+    guard lookupBytesLeft >= 0 else { return [] }
     let own = namespace == self.namespace ? job.groups.flatMap { group in matches(in: group, ofJob: job.name) } : []
     guard own.isEmpty else { return own }
     let instance = state.services(named: ScopedName(name, in: namespace)).first
@@ -142,6 +151,8 @@ struct DiscoveryWarnings {
     guard namespace == self.namespace, let group = instance?.allocation.flatMap(state.allocation)?.group else {
       return []
     }
+    lookupBytesLeft -= group.byteCount
+    guard lookupBytesLeft >= 0 else { return [] }
     return matches(in: group, ofJob: instance?.jobID ?? "")
   }
 

@@ -242,6 +242,7 @@ struct JobAdmitter: Sendable {
     _ posted: JobDefinition, of request: JobRegisterRequest
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
     try JobFieldLimits.check(posted)
+    try JobBlockLimits.check(posted)
     let unused = request.isMerged ? request.unusedKeyWarnings : UnusedKeys(in: posted).warnings
     return try canonicalizeAndValidate(posted, isMerged: request.isMerged, adding: unused)
   }

@@ -30,9 +30,10 @@ struct ScalingService {
     let key = try query.jobKey()
     guard let job = query.state.job(key) else { return EncodedFields(reply: .jobScaleStatus, Untyped()) }
     let live = query.state.allocations(of: key).filter { !$0.isTerminal && $0.health?.isCanary != true }
+    let liveByGroup = Dictionary(grouping: live) { $0.groupName }
     let events = query.state.scalingEvents(of: key)
     let groups = job.groups.map { group in
-      let placed = live.filter { $0.groupName == group.name }
+      let placed = liveByGroup[group.name] ?? []
       let counts = EncodedFields { field in
         field.derived("Desired", group.count)
         field.derived("Events", events[group.name])

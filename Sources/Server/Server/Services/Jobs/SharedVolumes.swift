@@ -8,16 +8,14 @@ enum SharedVolumes {
 
   /// One sentence for each such group.
   static func warnings(for job: JobDefinition) -> [String] {
-    guard job.typeName == "service" else { return [] }
+    guard job.typeName == "service", !job.constraints.contains(where: isDistinctHosts) else { return [] }
     var lines: [String] = []
     for group in job.groups where lines.count < warningsMax {
       let count = group[exact: \.count]
       let canaries = group.update?[exact: \.canary] ?? 0
       guard count > 1 || canaries > 0, let volume = group.volumes.values.first(where: isUnguarded) else { continue }
       let hasStaticPort = group.networks.contains { !$0.reservedPorts.isEmpty }
-      let constraints = job.constraints + group.constraints
-      let hasDistinctHosts = constraints.contains { $0.operand == "distinct_hosts" && $0.right != "false" }
-      if hasStaticPort || hasDistinctHosts { continue }
+      if hasStaticPort || group.constraints.contains(where: isDistinctHosts) { continue }
       let writers = count > 1 ? "several instances" : "a canary and the old instance"
       lines.append(
         "in group \(group.name.quoted), \(writers) can write to the volume \(volume.source.quoted) at once, which "
@@ -25,6 +23,10 @@ enum SharedVolumes {
           + "the access_mode single-node-multi-writer")
     }
     return lines
+  }
+
+  private static func isDistinctHosts(_ constraint: Constraint) -> Bool {
+    constraint.operand == "distinct_hosts" && constraint.right != "false"
   }
 
   private static func isUnguarded(_ volume: VolumeRequest) -> Bool {
