@@ -50,6 +50,22 @@ import Wire
     #expect(failure(wide) == .tooLarge)
   }
 
+  @Test func `a registration repeats neither its node nor its links`() throws {
+    let server = try LoneServer()
+    var node: JSONObject = [
+      "ID": LoneServer.nodeID, "SecretID": "s", "Name": "n", "Datacenter": "d", "Attributes": ["a": "b"],
+      "Links": ["a": "b"],
+    ]
+    var request: JSONObject = ["Node": .object(node)]
+    _ = try server.call(.nodeRegister, request)
+    let members = request.members
+    request.members += members
+    #expect(throws: RPCErrorMessage.self) { try server.call(.nodeRegister, request) }
+    let links = node.members.filter { $0.name == "Links" }
+    node.members += links
+    #expect(throws: RPCErrorMessage.self) { try server.call(.nodeRegister, ["Node": .object(node)]) }
+  }
+
   @Test(arguments: [RPCMethod.jobDispatch, .nodeEmitEvents, .nodeUpdateAllocation, .serviceRegistrationUpsert])
   func `a request with very many small values is not decoded`(method: RPCMethod) throws {
     let list = JSONValue.array([JSONValue](repeating: .null, count: 70_000))

@@ -51,6 +51,21 @@ import Workload
     #expect(throws: RPCErrorMessage.self) { try register(16) }
   }
 
+  @Test func `unknown fields do not get around the size limit of services`() throws {
+    let server = try LoneServer()
+    _ = try server.addNode()
+    let allocation = try server.run()
+    func register(unknownBytes: Int) throws {
+      let service: JSONValue = [
+        "ID": "1", "ServiceName": "web", "Namespace": "default", "JobID": "web", "AllocID": allocation,
+        "NodeID": LoneServer.nodeID, "Future": .string(String(repeating: "a", count: unknownBytes)),
+      ]
+      _ = try server.call(.serviceRegistrationUpsert, ["Services": [service]])
+    }
+    try register(unknownBytes: 500)
+    #expect(throws: RPCErrorMessage.self) { try register(unknownBytes: 2000) }
+  }
+
   /// The warnings for a job that has `value` in its environment, on a client with these `DiscoveryAttribute`s.
   private func warnings(
     _ value: JSONValue, offers: [String] = [DiscoveryAttribute.taskDNS], port: Int64? = 80,

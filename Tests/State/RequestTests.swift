@@ -394,4 +394,20 @@ import Workload
       _ = try? state.prepareScheduler(body.bytes)
     }
   }
+
+  @Test func `events name their node once and have few details`() {
+    func refusal(nodes: [String], detailCount: Int) -> String? {
+      var details: NameMap<String> = [:]
+      for number in 0..<detailCount { details["\(number)"] = "x" }
+      var event = NodeEvent("message", at: Self.now)
+      event.details = details
+      var batch = NodeEventBatch()
+      for node in nodes { batch.events[node] = [Encoded(event)] }
+      let body = batch.packed
+      return error { () throws(RequestError) in try StateStore().prepareEvents(body.bytes) }
+    }
+    #expect(refusal(nodes: [Self.id], detailCount: 100) == nil)
+    #expect(refusal(nodes: [Self.id], detailCount: 200)?.contains("shorten its details") == true)
+    #expect(refusal(nodes: [Self.id, Self.id.uppercased()], detailCount: 1)?.contains("named twice") == true)
+  }
 }

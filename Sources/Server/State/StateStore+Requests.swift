@@ -111,6 +111,12 @@ extension StateStore {
     let request = try NodeEventBatch(request: body)
     guard !request.events.isEmpty else { throw .noEvents }
     if let empty = request.events.first(where: \.value.isEmpty) { throw .noEventsForNode(empty.name) }
+    // An ID has many spellings, and every server would copy the node's stored events once for each of them.
+    var seen: Set<NodeID> = []
+    for text in request.events.names {
+      guard let id = try? NodeID(text) else { continue }
+      guard seen.insert(id).inserted else { throw .coded(400, "node \(id) is named twice: join its lists of events") }
+    }
     for event in request.events.values.joined() { try Self.check(event) }
     return try Self.entry(.upsertNodeEvents, request, over: body)
   }
@@ -135,6 +141,12 @@ extension StateStore {
   static func check(_ event: Encoded<NodeEvent>) throws(RequestError) {
     try RequestError.checkSize(event.bytes.count, of: "a node event")
     try Shape.nodeEvent.check(event, named: "NodeEvent")
+    // Stored events are decoded for each change of their node and each query of the catalog.
+    let valuesMax = 256
+    let encoded = event.bytes
+    if let text = try? MessagePackText(of: encoded.bytes, limit: 0), text.valueCount > valuesMax {
+      throw .coded(400, "a node event has more than \(valuesMax) keys and values: shorten its details")
+    }
   }
 
   /// The statuses that a request may name; `disconnected` is set only by the leader.

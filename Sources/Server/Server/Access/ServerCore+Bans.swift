@@ -85,12 +85,25 @@ extension ServerCore {
     let node = try request.decoded(as: NodeRegistration.self).node
     if node.isEmptyValue { return nil }
     let record = node.bytes
+    try requireAtMostOne("Node", in: request.body)
+    try requireAtMostOne("Links", in: record.bytes)
     var links = try record.bytes.field("Links", or: NameMap<String>())
     let given = links
     change(&links)
     if nilIfSame, links == given { return nil }
     let linked = try [UInt8].patched(record.bytes) { $0.set("Links") { links.pack(into: &$0) } }
     return try [UInt8].patched(request.body) { $0.set("Node") { $0 += linked } }
+  }
+
+  /// A patch writes its value at each occurrence of the key, so repeating the key would multiply a large value.
+  private static func requireAtMostOne(_ key: String, in map: RawSpan) throws(WireError) {
+    var reader = MessagePackReader(map)
+    var count = 0
+    for _ in 0..<(try reader.readMapHeader()) {
+      if try reader.readString() == key { count += 1 }
+      try reader.skip()
+    }
+    guard count <= 1 else { throw .malformed }
   }
 }
 

@@ -96,7 +96,7 @@ extension DiscoveryService {
 
 extension ServiceRegistration {
   /// A copy without the fields that nomadd does not know, which `estimatedMemory` cannot count.
-  fileprivate var withKnownFieldsOnly: ServiceRegistration {
+  var withKnownFieldsOnly: ServiceRegistration {
     var copy = ServiceRegistration()
     copy.key = key
     copy.name = name

@@ -11,6 +11,8 @@ struct DiscoveryService {
   /// Every query of every client reads all registrations, also those that exceed the `CatalogBudget`.
   private static let bytesPerAllocationMax = 4 << 20
   private static let tagsMax = 1024
+  /// The room for fields of newer peers in one registration, which `estimatedMemory` does not count.
+  private static let unknownBytesMax = 1024
 
   let query: StateQuery
 
@@ -159,7 +161,11 @@ struct DiscoveryService {
     var sizes: [AllocationID: [String: Int]] = [:]
     for var new in posted {
       new.indexes = RecordIndexes()
-      try RequestError.checkSize(new.packed.count, of: "the registration of a service", limit: 256 << 10)
+      let byteCount = new.packed.count
+      try RequestError.checkSize(byteCount, of: "the registration of a service", limit: 256 << 10)
+      try RequestError.checkSize(
+        byteCount - new.withKnownFieldsOnly.packed.count, of: "the unknown part of a service's registration",
+        limit: Self.unknownBytesMax)
       try RequestError.checkSize(
         new.service.name.utf8.count, of: "the name of a service", limit: ServiceRegistration.nameBytesMax)
       try RequestError.checkSize(new.key.name.utf8.count, of: "the ID of a service", limit: 4 << 10)
