@@ -96,6 +96,13 @@ import Workload
     #expect(try failure([("Env", environment), ("Services", services)]).contains("the path exceeds 16384 bytes"))
   }
 
+  @Test(arguments: ["Meta", "CanaryMeta", "TaggedAddresses"])
+  func `the maps of a service have a limit`(field: String) throws {
+    let keys: [(String, Tree)] = (1000...1256).map { ("k\($0)", Tree.text("v")) }
+    let service: Tree = ["Name": "s", "Provider": "consul", field: .map(keys)]
+    #expect(try failure([("Services", [service])]).contains("can have 256 keys"))
+  }
+
   @Test func `numbering equal services counts as work`() throws {
     let service: Tree = ["Name": "s", "Provider": "nomad", "PortLabel": .text(String(repeating: "0", count: 4000))]
     #expect(try failure([("Services", .list(Array(repeating: service, count: 150)))]).contains("too much work"))

@@ -92,6 +92,26 @@ import Workload
     #expect(Self.read(&reader) == "d\n(waits)")
   }
 
+  @Test func `thousands of log files are listed once`() throws {
+    let place = try Place()
+    for number in 0..<5000 { try place.write("alloc/logs/web.stdout.\(number)", number % 2000 == 0 ? "a" : "") }
+    try place.write("alloc/logs/web.stdout.02000", "")
+    #expect(Self.read(place, Self.log()) == "aaa")
+  }
+
+  @Test func `the link targets in one path are limited`() throws {
+    let place = try Place()
+    try place.link("web/here", to: String(repeating: "./", count: 450) + ".")
+    let allocation = AllocationTree(place.path, Self.id)
+    let task = try TaskTree(TaskDirectory(place.path, TaskID(allocation: Self.id, task: "web")))
+    for (count, isFound) in [(9, true), (10, false)] {
+      let path = String(repeating: "/here", count: count)
+      let found = try? allocation.find("web" + path, for: "open")
+      #expect((found != nil) == isFound)
+      #expect((task.resolve(path) != nil) == isFound)
+    }
+  }
+
   @Test func `frames report where their bytes come from`() throws {
     let place = try Place()
     try place.write("alloc/logs/web.stdout.0", "ready\n")

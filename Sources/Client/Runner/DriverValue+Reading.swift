@@ -28,9 +28,14 @@ extension DriverValue {
     if case .text = self { ", but have string" } else { "" }
   }
 
+  /// Drivers compare the entries of lists with each other on the event loop. Only `args` is merely copied.
+  private static let entriesMax = 8192
+
   func texts(_ name: String) throws(TaskFailure) -> [String] {
     switch self {
     case .null: return []
+    case .list(let list) where list.count > Self.entriesMax && name != "args":
+      throw Self.typeError(name, "at most \(Self.entriesMax) entries are allowed")
     case .list(let list): return try list.map { value throws(TaskFailure) in try value.text(name) }
     default: throw Self.typeError(name, "list of string required" + actualTypeSuffix)
     }

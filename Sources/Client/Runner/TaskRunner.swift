@@ -99,6 +99,7 @@ public final class TaskRunner {
   private let loop: Loop
   private let settings: RunnerSettings
   private let checkContexts = CheckContexts()
+  private let checkLookups: CheckLookups
   /// The TLS credentials for future fetches of ephemeral disks.
   public var nodeCredentials: NodeCredentials? {
     get { hooks.nodeCredentials }
@@ -150,6 +151,7 @@ public final class TaskRunner {
     self.loop = loop
     self.settings = settings
     self.report = report
+    checkLookups = CheckLookups { name, completion in loop.resolve(name, completion: completion) }
     records = AllocationRecords(settings.allocationRecords, on: loop)
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
@@ -240,7 +242,7 @@ public final class TaskRunner {
         self?.report(id, .checked(number: number, $0))
       }
       checks[checkCount] = check
-      check.begin(in: tasks[id])
+      check.begin(in: tasks[id], lookups: checkLookups)
     case .write(let id, let file):
       do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {
         report(id, .notWritten(error))

@@ -27,10 +27,19 @@ struct TaskUsage: Sendable {
 
   let task: String
   let processes: [Process]
+  private let processesByID: [Int32: Process]
   /// Hundredths of a second since boot.
   let time: UInt64
   /// The counters of a container's cgroup, which are what its engine reports. Nil for plain processes.
   var containerCounters: [(name: String, value: Double)]?
+
+  init(task: String, processes: [Process], time: UInt64, containerCounters: [(name: String, value: Double)]? = nil) {
+    self.task = task
+    self.processes = processes
+    self.time = time
+    self.containerCounters = containerCounters
+    processesByID = Dictionary(processes.map { ($0.id, $0) }, uniquingKeysWith: { first, _ in first })
+  }
 
   func counter(_ name: String) -> Double? { containerCounters?.first { $0.name == name }?.value }
 
@@ -100,7 +109,9 @@ struct TaskUsage: Sendable {
         max(0, system - (last?.counter("cpu.system_time") ?? 0)) * 100 / elapsed
       )
     }
-    let before = last?.processes.filter { old in now.contains { $0.id == old.id && $0.start == old.start } } ?? []
+    let before: [Process] = now.compactMap { current in
+      last?.processesByID[current.id].flatMap { $0.start == current.start ? $0 : nil }
+    }
     let elapsed = Double(time &- (before.isEmpty ? min(first, time) : last?.time ?? 0))
     guard elapsed > 0 else { return (0, 0) }
     let sum = { (list: [Process], value: (Process) -> UInt64) in list.reduce(0.0) { $0 + Double(value($1)) } }

@@ -199,10 +199,15 @@ extension TaskRun {
 extension TaskPreparation {
   /// Docker's `port_map` does for the ports of a task what `to` does for those of a group.
   func mapping(_ ports: [AllocatedPort]) -> [AllocatedPort] {
-    guard let maps = task.config["port_map"].map({ DriverValue($0) }) else { return ports }
+    guard !ports.isEmpty, let maps = task.config["port_map"].map({ DriverValue($0) }) else { return ports }
+    var inner: [String: Int] = [:]
+    for map in [maps] + maps.elements where meter.admits(64 + 64 * map.members.count) {
+      for (label, value) in map.members {
+        if let number = value.wholeNumber { inner[label] = number }
+      }
+    }
     return ports.map { port in
-      let inner = ([maps] + maps.elements).compactMap { $0[port.label].wholeNumber }.last
-      return AllocatedPort(port.label, value: port.value, to: inner ?? port.to, hostIP: port.hostIP)
+      AllocatedPort(port.label, value: port.value, to: inner[port.label] ?? port.to, hostIP: port.hostIP)
     }
   }
 

@@ -13,6 +13,8 @@ struct ConsulService: Hashable, Sendable {
   /// The definitions of its checks, by their IDs. An ID changes with the definition, because Consul would otherwise
   /// keep the state of the old check for the new one.
   let checks: NameMap<JSONObject>
+  /// The keys of `checks`, by `ServiceCheck.id`.
+  private let checkIDs: NameMap<String>
   /// For each check that Consul runs, by its ID: how long after its registration it has a result at the latest.
   let resultDelays: NameMap<Interval>
   /// A checksum of the definition and the check IDs. It is stable across agent restarts.
@@ -80,6 +82,7 @@ struct ConsulService: Hashable, Sendable {
     if !block.kind.isEmpty { definition["Kind"] = .string(block.kind) }
     self.definition = definition
     var checks = NameMap<JSONObject>()
+    var checkIDs = NameMap<String>()
     var resultDelays = NameMap<Interval>()
     for (check, block) in zip(service.checks, block.checks) {
       let definition = Self.definition(check, block)
@@ -89,11 +92,13 @@ struct ConsulService: Hashable, Sendable {
       let suffix = String(Self.checksum(identity), radix: 16)
       let id = "\(Self.checkPrefix)\(check.id).\(suffix)"
       checks[id] = definition
+      checkIDs[check.id] = id
       guard check.request.kind != .script else { continue }
       let probes = max(1, block.successesBeforePassing, block.failuresBeforeCritical)
       resultDelays[id] = (check.interval + check.request.timeout) * Int(clamping: probes)
     }
     self.checks = checks
+    self.checkIDs = checkIDs
     self.resultDelays = resultDelays
     revision = Self.checksum(JSONValue.object(definition).text() + checks.names.joined())
   }
@@ -160,9 +165,7 @@ struct ConsulService: Hashable, Sendable {
 
   mutating func setScriptResult(_ outcome: CheckOutcome, of check: ServiceCheck) {
     let status = outcome.problem == nil ? "passing" : outcome.isWarning ? "warning" : "critical"
-    guard let id = checks.names.first(where: { Self.formerID(ofCheck: $0) == Self.checkPrefix + check.id }) else {
-      return
-    }
+    guard let id = checkIDs[check.id] else { return }
     // Without any output, a critical check would look like one that has not run yet.
     let output = outcome.output(of: .script)
     results[id] = ["Status": .string(status), "Output": .string(output.isEmpty ? outcome.problem ?? "" : output)]

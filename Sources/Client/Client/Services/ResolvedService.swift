@@ -46,6 +46,7 @@ struct ResolvedService: Hashable, Sendable {
     owner = TaskID(allocation: preparation.allocation.id, task: task)
     name = text(block.name)
     try Self.checkName(name, of: block)
+    try Self.checkKeyCounts(of: block)
     let suffix = "\(task.isEmpty ? "group-" + preparation.group.name : task)-\(name)-\(label)"
     let baseID =
       Self.idPrefix(of: owner.allocation) + (block.provider == "nomad" ? suffix : Self.removableInConsul(suffix))
@@ -97,6 +98,18 @@ struct ResolvedService: Hashable, Sendable {
       checks.append(defined)
     }
     if block.provider != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
+  }
+
+  /// These maps become JSON objects, where each key is compared with the others.
+  private static func checkKeyCounts(of block: ServiceBlock) throws(TaskFailure) {
+    let limit = 256
+    var counts: [Int] = [block.meta.count, block.canaryMeta.count, block.taggedAddresses.count]
+    for check in block.checks { counts.append(check.headers.count) }
+    guard block.provider != "nomad", counts.contains(where: { $0 > limit }) else { return }
+    throw TaskFailure(
+      .validation,
+      "service \(block.name.quoted): meta, canary_meta, tagged_addresses and a check's header can have \(limit) keys "
+        + "each; remove some")
   }
 
   /// Names of jobs and tasks bring in characters such as `_` and `/`, so this is laxer than the rule for job files.

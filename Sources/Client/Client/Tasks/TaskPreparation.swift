@@ -20,6 +20,7 @@ struct TaskPreparation {
   /// The variables of group-level blocks, without any task's `env` or `meta`.
   private(set) var groupVariables: Variables = [:]
   private(set) var variables: Variables = [:]
+  private(set) var ports: [AllocatedPort] = []
   /// The values of the `secret` blocks, for `env`, `config` and artifacts.
   private var secrets: Variables = [:]
 
@@ -42,6 +43,7 @@ struct TaskPreparation {
     }
     self.resources = resources
     optionalMeta = NameMap((job.parameterized?.optionalMeta ?? []).sorted().map { (name: $0, value: "") })
+    ports = resources.ports + mapping(Self.ports(of: allocated.networks))
     groupVariables = nomadVariables()
     var list = groupVariables
     if task.hasPrerequisites {
@@ -65,8 +67,6 @@ struct TaskPreparation {
   }
   /// The resources that the scheduler has allocated to this task.
   private var allocated: AllocatedResources.Task { resources.tasks[task.name] ?? AllocatedResources.Task() }
-
-  var ports: [AllocatedPort] { resources.ports + mapping(Self.ports(of: allocated.networks)) }
 
   /// `rendered` is the output of each template by position, and `written` the positions that are already on disk.
   func specification(rendered: [Int: String] = [:], written: Set<Int> = []) throws(TaskFailure) -> TaskSpecification {

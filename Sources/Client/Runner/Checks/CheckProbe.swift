@@ -29,6 +29,7 @@ final class CheckProbe {
   private let contexts: CheckContexts
   private var timer: DelayedCall?
   private var cancelScript: (() -> Void)?
+  private var cancelLookup: (() -> Void)?
   private var answer: [UInt8] = []
   /// The remaining addresses of the host name, which are tried in turn until one accepts the connection.
   private var otherHosts: ArraySlice<IPAddress> = []
@@ -43,7 +44,7 @@ final class CheckProbe {
   }
 
   /// Starts the check. Only a script check needs `task`, in which it runs.
-  func begin(in task: (any DriverTask)?) {
+  func begin(in task: (any DriverTask)?, lookups: CheckLookups) {
     timer = DelayedCall(on: loop, after: request.timeout) { [weak self, request] in
       self?.end("no answer within \(GoDuration.text(request.timeout))")
     }
@@ -53,7 +54,7 @@ final class CheckProbe {
     } else if let host = IPAddress(request.host) {
       connect(to: host)
     } else {
-      loop.resolve(request.host) { [weak self] in
+      cancelLookup = lookups.resolve(request.host) { [weak self] in
         if case .success(let hosts) = $0, let host = hosts.first {
           self?.otherHosts = hosts.dropFirst()
           self?.connect(to: host)
@@ -73,6 +74,8 @@ final class CheckProbe {
     timer = nil
     cancelScript?()
     cancelScript = nil
+    cancelLookup?()
+    cancelLookup = nil
   }
 
   private func connect(to host: IPAddress) {

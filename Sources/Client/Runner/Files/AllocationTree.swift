@@ -34,6 +34,8 @@ struct AllocationTree: Sendable {
 
   /// The limit on the components opened for one path, including the components of link targets.
   private static let stepsMax = 255
+  /// The limit on the link targets in one path. They are split on the event loop, and a `.` in them takes no step.
+  static let linkBytesMax = 8 << 10
 
   init(_ allocations: String, _ id: AllocationID) { root = "\(allocations)/\(id)" }
 
@@ -48,6 +50,7 @@ struct AllocationTree: Sendable {
     guard let top = OpenedFile(root, in: AT_FDCWD) else { throw .system(errno) }
     var current = top
     var rest = path.parts[...]
+    var linkBytes = 0
     var confinedLinks: [AllocationPath] = []
     func isAllowed(_ place: AllocationPath) -> Bool { confinedLinks.allSatisfy { Self.link(at: $0, mayLeadTo: place) } }
     for _ in 0...Self.stepsMax {
@@ -79,6 +82,8 @@ struct AllocationTree: Sendable {
         continue
       }
       guard links != .refused, var target = next.target else { throw .escapes }
+      linkBytes += target.utf8.count
+      guard linkBytes <= Self.linkBytesMax else { break }
       if links == .confined { confinedLinks.append(place) }
       if target.isAbsolutePath {
         guard let inside = target.path(below: root) ?? top.resolvedPath.flatMap({ target.path(below: $0) }),
@@ -88,6 +93,7 @@ struct AllocationTree: Sendable {
         target = inside
       }
       rest = (target.pathParts + Array(rest))[...]
+      guard rest.count <= Self.stepsMax else { break }
     }
     throw .system(ELOOP)
   }

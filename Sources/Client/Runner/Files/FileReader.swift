@@ -16,9 +16,10 @@ struct FileReader: Sendable {
 
   private let tree: AllocationTree
   let request: FileRequest
-  /// The log file being read, and the newest one when reading began.
+  /// The log file being read.
   private var number = 0
-  private var lastNumber = 0
+  /// The last listing of the log files. A task can create many, so the directory is not listed again for each of them.
+  private var listed: ArraySlice<Int> = []
   private var offset: Int64 = 0
   private var remaining: Int64
   private var hasBegun = false
@@ -67,7 +68,7 @@ struct FileReader: Sendable {
       for number in numbers { sizes.append(try openLog(path(task, stream, number))?.size ?? 0) }
       // A task can create sparse files of any size.
       let total = sizes.reduce(Int64(0)) { $0 + min($1, Int64.max - $0) }
-      lastNumber = last
+      listed = numbers[...]
       number = last
       offset = request.isFromEnd ? max(0, total - request.offset) : min(total, request.offset)
       skipsOldestOutput = offset > 0
@@ -96,11 +97,17 @@ struct FileReader: Sendable {
   }
 
   private mutating func readLog(_ task: String, _ stream: String) throws(FileFailure) -> Step {
+    var mayList = request.follows
     while true {
       let path = path(task, stream, number)
       if let file = try openLog(path), let step = readChunk(file, path) { return step }
-      guard request.follows || number < lastNumber else { return .ended(nil) }
-      guard let next = numbers(task, stream).first(where: { $0 > number }) else { return .waiting }
+      let current = number
+      if mayList, listed.last ?? 0 <= current {
+        listed = numbers(task, stream)[...]
+        mayList = false
+      }
+      listed = listed.drop { $0 <= current }
+      guard let next = listed.first else { return request.follows ? .waiting : .ended(nil) }
       // Lines may have been appended to this file before the next one was created.
       if let file = try openLog(path), let step = readChunk(file, path) { return step }
       number = next

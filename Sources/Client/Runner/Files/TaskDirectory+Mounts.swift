@@ -32,19 +32,20 @@ extension TaskDirectory {
       let full = (source.isAbsolutePath ? source : "\(task)/\(source)").canonicalPath
       guard let path = AllocationPath(host: full, allocation: allocation),
         let file = try? tree.resolve(path, links: .confined), file.kind == S_IFREG,
-        !paths.contains(file.path.description)
+        !paths.contains(ArraySlice(file.path.description.utf8))
       else { continue }
-      paths.append(file.path.description)
+      paths.append(ArraySlice(file.path.description.utf8))
     }
     // The list only grows, so overwriting it in place never loses an entry.
-    if paths != known { FileBytes.overwrite(mountedFiles, with: paths.flatMap { Array($0.utf8) + [0] }) }
+    if paths != known { FileBytes.overwrite(mountedFiles, with: paths.flatMap { Array($0) + [0] }) }
   }
 
-  func isMounted(_ path: AllocationPath) -> Bool { mountedPaths.contains(path.description) }
+  func isMounted(_ path: AllocationPath) -> Bool { mountedPaths.contains(ArraySlice(path.description.utf8)) }
 
-  private var mountedPaths: [String] {
+  /// These are read for each file that is written, so they are not decoded.
+  private var mountedPaths: [ArraySlice<UInt8>] {
     guard FileTree.status(mountedFiles) != nil else { return [] }
-    return (FileBytes.read(mountedFiles, maximum: 4 << 20) ?? "").fields(separatedBy: "\0").filter { !$0.isEmpty }
+    return (FileBytes.readAll(mountedFiles, maximum: 4 << 20) ?? []).split(separator: 0)
   }
 
   /// Adds the lines that the group's `/etc/hosts` lacks. Lines that containers have written are kept, unless the

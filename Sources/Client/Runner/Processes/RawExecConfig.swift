@@ -11,6 +11,9 @@ struct RawExecConfig {
   var deniedVariables: [String] = []
   var outOfMemoryScore = 0
 
+  /// The directories of `PATH` are searched on the event loop.
+  private static let searchedMax = 1024
+
   init(_ config: NameMap<DriverValue>) throws(TaskFailure) {
     for (name, value) in config {
       switch name {
@@ -40,11 +43,13 @@ struct RawExecConfig {
   func program(in directory: TaskDirectory, path: String?) throws(TaskFailure) -> String {
     var candidates = ["\(directory.task)/local/\(command)", "\(directory.task)/\(command)"]
     if command.isAbsolutePath { candidates.append(command) }
-    if !command.unicodeScalars.contains("/") {
+    if !command.unicodeScalars.contains("/"), command.utf8.count <= Int(PATH_MAX) {
       // The agent's `PATH` takes precedence over the task's.
       let own = unsafe getenv("PATH").map { unsafe String(cString: $0) }
       let paths = [own ?? "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", path ?? ""]
-      candidates += paths.joined(separator: ":").split(separator: ":").map { "\($0)/\(command)" }
+      candidates += paths.joined(separator: ":").split(separator: ":").prefix(Self.searchedMax).map {
+        "\($0)/\(command)"
+      }
     }
     for place in candidates {
       var status = stat()

@@ -44,6 +44,7 @@ struct TaskTree {
     let top = ResolvedPath(path: "/", file: root, view: nil)
     var ancestors: [ResolvedPath] = []
     var parts = path.pathParts[...]
+    var linkBytes = 0
     for _ in 0...Self.partsMax {
       let parent = ancestors.last ?? top
       guard let name = parts.popFirst() else { return parent }
@@ -59,6 +60,8 @@ struct TaskTree {
       }
       if target.isAbsolutePath { ancestors = [] }
       parts = (target.pathParts + parts)[...]
+      linkBytes += target.utf8.count
+      guard parts.count <= Self.partsMax, linkBytes <= AllocationTree.linkBytesMax else { return nil }
     }
     return nil
   }

@@ -120,7 +120,8 @@ private final class GrowingLog {
       written = first - plannedWrite[3]
       var number = plannedWrite[2] + 1
       while written < count, let size = size(of: number) {
-        written += size
+        // A task can create sparse files of any size.
+        written += min(size, count - written)
         number += 1
       }
     }
