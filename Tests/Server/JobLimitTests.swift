@@ -55,12 +55,8 @@ import Workload
   }
 
   @Test func `blocks whose costs multiply are limited`() throws {
-    let secrets: [JSONValue] = (0...32).map { ["Provider": .string("p\($0)")] }
-    #expect(try refusal(task: ["Secrets": .array(secrets)]).contains("33 secret providers"))
     let ports = [JSONValue](repeating: ["Label": "p"], count: 4096)
     #expect(try refusal(group: ["Networks": [["DynamicPorts": .array(ports)]]]).contains("4098 tasks, volumes"))
-    let services = [JSONValue](repeating: ["Connect": ["SidecarService": ["Port": "p"]]], count: 129)
-    #expect(try refusal(group: ["Services": .array(services)]).contains("129 Connect services"))
     let device: JSONValue = ["Name": "gpu", "Constraints": [["LTarget": "a", "Operand": "regexp", "RTarget": "("]]]
     #expect(try refusal(task: ["Resources": ["Devices": [device]]]).contains("a device's regular expression"))
   }

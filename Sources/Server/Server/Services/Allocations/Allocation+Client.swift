@@ -67,7 +67,7 @@ extension Allocation {
     let hasLeader = tasks.contains { $0.isLeader }
     let reported = taskStates()
     return tasks.contains { task in
-      let isMain = (task.lifecycle?.hook ?? .none) == .none
+      let isMain = task.lifecycle.map { $0.hook == .none } ?? true
       guard hasLeader ? task.isLeader : isMain, let state = reported[task.name] else { return false }
       return state.decodedEvents().contains { $0.type == TaskEventType.killing }
     }

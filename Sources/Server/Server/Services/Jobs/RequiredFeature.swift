@@ -18,6 +18,7 @@ enum RequiredFeature: Hashable {
 
   private static let builtInDrivers = ["docker", "podman", "exec", "raw_exec"]
   private static let builtInNetworks = ["", "host", "bridge", "none"]
+  private static let signalsMax = 32
 
   /// Describes the first required feature that no node has; nil if there is none. Reads the nodes only if the job
   /// requires such features.
@@ -40,12 +41,14 @@ enum RequiredFeature: Hashable {
     }
     if group.volumes.values.contains(where: { $0.type == "csi" }) { features.append(.storageVolume) }
     features += NomadOnlyFeature.needed(byServicesOf: group).map { .feature($0) }
-    for constraint in group.constraints where constraint.left == "${attr.os.signals}" {
-      if constraint.operand == "set_contains" {
-        features += constraint.right.split(whereSeparator: ", ".contains).map { .signal("\($0)") }
-      }
+    // Admission appends the constraint with the tasks' signals. The scheduler still checks any others.
+    let signals =
+      group.constraints.last { $0.left == "${attr.os.signals}" && $0.operand == "set_contains" }?.right ?? ""
+    features += signals.split(maxSplits: signalsMax, whereSeparator: ", ".contains).prefix(signalsMax).map {
+      .signal("\($0)")
     }
-    var all = features.map { (need: $0, place: "group \(group.name.quoted)") }
+    let place = "group \(group.name.quoted)"
+    var all = features.map { (need: $0, place: place) }
     for task in group.tasks {
       features = task.resources.devices.map { .device($0.name) }
       features += task.secrets.map { $0.provider }.filter { $0 != "nomad" && $0 != "vault" }.map { .secretProvider($0) }
