@@ -91,6 +91,8 @@ import Testing
     guard case .identify = api.handle(request, from: sender) else { throw APIFailure("the body was read") }
     sender.caller = Caller(address: .loopback, identity: .anonymous, rights: .none)
     #expect(status(of: api.handle(request, from: sender)) == 403)
+    request.body = Array(repeating: UInt8(ascii: "{"), count: 2049)
+    #expect(status(of: api.handle(request, from: sender)) == 403)
     sender.caller = Caller(address: .loopback, identity: .token(accessorID: "a"), rights: .management)
     #expect(status(of: api.handle(request, from: sender)) == 400)
   }

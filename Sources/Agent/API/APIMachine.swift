@@ -93,7 +93,7 @@ public struct APIMachine: Sendable {
   /// region knows, or an anonymous policy that allows jobs. Throws if the caller has neither. Returns false if the
   /// token is not resolved yet.
   private func mayParseBody(_ request: HTTPRequest, from sender: Sender) throws(APIFailure) -> Bool {
-    guard settings.hasACLs, request.body.count > Self.anonymousBodyBytesMax else { return true }
+    guard settings.hasACLs, Self.isTooLargeForAnonymous(request.body) else { return true }
     guard let caller = sender.caller else { return false }
     let jobSubmission = Permission.namespace([.submitJob, .registerJob, .planJob, .dispatchJob])
     guard caller.identity != .anonymous || caller.may(jobSubmission, on: Caller.Target(namespace: "*")) else {
@@ -102,7 +102,13 @@ public struct APIMachine: Sendable {
     return true
   }
 
+  /// Objects count too, because defaults expand each `{}` in a job to a whole block.
+  private static func isTooLargeForAnonymous(_ body: [UInt8]) -> Bool {
+    body.count > anonymousBodyBytesMax || body.count { $0 == UInt8(ascii: "{") } > anonymousObjectsMax
+  }
+
   private static let anonymousBodyBytesMax = 512 << 10
+  private static let anonymousObjectsMax = 2048
 
   /// Turns the agent's answer into HTTP.
   public func response(to answer: APIAnswer, for context: APIContext) -> HTTPResponse {
