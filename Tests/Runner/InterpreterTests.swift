@@ -46,8 +46,11 @@ import Workload
     }.get()
   }
 
-  private func task(_ name: String, _ script: String, namespace: String = "default") -> TaskSpecification {
+  private func task(_ name: String, _ script: String, namespace: String = "default", key: String? = nil)
+    -> TaskSpecification
+  {
     var task = RunnerHost.task(name, script)
+    if let key { task.config[key] = .text(script) }
     task.configWork = ConfigWork(
       owner: JobKey(namespace: namespace, id: name), config: task.config, variables: ["A": "a"], secrets: [:],
       host: TaskHost())
@@ -101,6 +104,17 @@ import Workload
     }
   }
 
+  @Test func `the lookups of a template count towards a limit in the agent`() throws {
+    var inputs = TemplateInputs()
+    inputs.environment = { name in "\(String(repeating: name + "/", count: 10_000).split(separator: "/").count)" }
+    try withInterpreter(seconds: 1) { interpreter in
+      let failure = #expect(throws: TaskFailure.self) {
+        try interpreter.render("{{range 10000}}{{env (print .)}}{{end}}", left: "", right: "", inputs)
+      }
+      #expect(failure?.text.contains("of processor time") == true)
+    }
+  }
+
   @Test(arguments: ["kill -KILL $$", "exit 127"])
   func `an interpreter that ends for another reason is no fault of the template`(prelude: String) throws {
     try withInterpreter(prelude: prelude) { interpreter in
@@ -108,14 +122,16 @@ import Workload
     }
   }
 
-  @Test func `a task starts with its evaluated config, and is recovered and stopped without one`() throws {
+  @Test(arguments: ["work_dir", "tty"])
+  func `a task starts with its evaluated config, and is recovered and stopped without one`(key: String) throws {
     let host = try RunnerHost()
     defer { host.end() }
     host.perform(.start(task("web", "echo ${upper(A)}; exec sleep 60")))
     #expect(host.wait(seconds: 60) { host.text("alloc/logs/web.stdout.0") == "A\n" && host.reports.contains(.started) })
     try host.begin()
-    let changed = task("web", "${unknown}")
+    let changed = task("web", "${unknown}", key: key)
     host.perform(.recover(changed))
+    #expect(host.reports.contains(.recovered) == (key != "tty"))
     host.perform(.stop(changed.id, signal: "SIGKILL", within: .seconds(5)))
     #expect(host.wait(seconds: 60) { host.exit != nil })
     #expect(host.exit?.signal == 9)

@@ -274,12 +274,22 @@ public final class TaskRunner {
     }
   }
 
+  /// The keys of `config` that drivers read for a task that already runs.
+  private static let recoveryKeys = ["advertise_ipv6_address", "cpuset_cpus", "image", "tty"]
+
   /// Whether the directive is put off until its task's `config` has been evaluated.
   private func waitsForConfig(_ directive: TaskDirective) -> Bool {
     switch directive {
     case .start(var task), .recover(var task):
       guard let work = task.configWork.take() else { return false }
       let isRecovered = if case .recover = directive { true } else { false }
+      if isRecovered {
+        // A running task has no Task API and cannot be stopped until it is recovered, so it waits only if it must.
+        guard Self.recoveryKeys.contains(where: { work.config[$0] != nil && task.config[$0] == nil }) else {
+          return false
+        }
+        dns.add(task)
+      }
       awaitingConfig[task.id] = (task, isRecovered, nil)
       interpreters.evaluate(work, for: task.id)
       return true
@@ -298,8 +308,8 @@ public final class TaskRunner {
     guard var waiting = awaitingConfig.removeValue(forKey: id) else { return }
     switch config {
     case .success(let config): waiting.task.config = config
-    // The task may still be running, and its driver finds it without `config`.
-    case .failure where waiting.isRecovered: break
+    case .failure(let failure) where waiting.isRecovered:
+      report(id, .message("Recovering the task without the expressions in its config: \(failure.text)", details: [:]))
     case .failure(let failure): return report(id, .failed(failure))
     }
     perform(waiting.isRecovered ? .recover(waiting.task) : .start(waiting.task))

@@ -59,7 +59,8 @@ def helpers(client, server):
     agents = (client.process.pid, server.process.pid)
     # The job parser and the interpreter exit when they are idle.
     return [number for number, command in processes().items()
-            if own.match(command) and number not in agents and not re.search(" (job-parser|task-interpreter) ", command)]
+            if own.match(command) and number not in agents
+            and not re.search(" (job-parser|task-interpreter) ", command)]
 
 
 def megabytes(numbers, field):

@@ -5,7 +5,8 @@ import Workload
 public struct ConfigWork: Hashable, Sendable {
   /// The job that this work counts against.
   public let owner: JobKey
-  let config: NameMap<DriverValue>
+  /// As the job has it.
+  public let config: NameMap<DriverValue>
   let variables: [String: String]
   let secrets: [String: String]
   let host: TaskHost

@@ -111,23 +111,25 @@ struct TaskPreparation {
     return result
   }
 
-  /// Sets `config`, or `configWork` if that needs an interpreter.
+  /// Sets `config`, and `configWork` if any of its keys needs an interpreter.
   private func addConfig(to specification: inout TaskSpecification) throws(TaskFailure) {
     let variables = Variables(uniqueKeysWithValues: specification.environment.map { ($0.name, $0.value) })
     let interpolation = interpolation(variables, seesSecrets: true)
     let config = DriverValue(task.config).members
-    var isPlain = true
-    let replaced = try config.mapTexts { text in
-      if isPlain, let replaced = interpolation.replacingPlainVariables(text) { return replaced }
-      isPlain = false
-      return text
+    var plain: [(name: String, value: DriverValue)] = []
+    for (name, value) in config {
+      var isPlain = true
+      let replaced = try NameMap([(name: name, value: value)]).mapTexts { text in
+        if isPlain, let replaced = interpolation.replacingPlainVariables(text) { return replaced }
+        isPlain = false
+        return text
+      }
+      if isPlain { plain += replaced }
     }
-    if isPlain {
-      specification.config = replaced
-    } else {
-      specification.configWork = ConfigWork(
-        owner: owner, config: config, variables: variables, secrets: secrets, host: host)
-    }
+    specification.config = NameMap(plain)
+    guard plain.count < config.count else { return }
+    specification.configWork = ConfigWork(
+      owner: owner, config: config, variables: variables, secrets: secrets, host: host)
   }
 
   // MARK: Variables

@@ -1,4 +1,5 @@
 import Base
+import JobFile
 import Templates
 import Workload
 
@@ -40,7 +41,12 @@ extension TaskRun {
     guard holdsSecrets, !text.isEmpty else { return text }
     guard templateSecrets.isComplete, !hasOversizedVariables else { return Self.withheldText }
     let runs = Set(alphanumericRuns(in: text.utf8))
-    let candidates = (templateSecrets.values + interpolatedSecrets).filter { value in
+    // HCL puts a value into `config` in its composed form.
+    let interpolated = interpolatedSecrets.flatMap { value in
+      let composed = value.normalized
+      return composed.utf8.elementsEqual(value.utf8) ? [value] : [value, composed]
+    }
+    let candidates = (templateSecrets.values + interpolated).filter { value in
       value.utf8.count >= TemplateSecrets.shortestBytes
         && alphanumericRuns(in: value.utf8.prefix(String.recognizedPrefixCount)).allSatisfy(runs.contains)
     }

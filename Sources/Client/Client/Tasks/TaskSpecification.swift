@@ -44,7 +44,7 @@ public struct TaskSpecification: Hashable, Sendable {
   public var user = ""
   /// The task's `config` block, which only the driver understands.
   public var config: NameMap<DriverValue> = [:]
-  /// If set, `config` is empty, and the I/O layer must replace it with the result of this work.
+  /// If set, `config` lacks the keys with expressions, and the I/O layer must replace it with this result.
   public var configWork: ConfigWork?
   /// Those of `HOME`, `LOGNAME` and `USER` that the job has set, and that the task's account must not replace.
   public var ownAccountVariables: [String] = []

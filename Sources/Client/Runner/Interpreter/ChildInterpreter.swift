@@ -1,4 +1,5 @@
 import Client
+import Glibc
 import JSON
 import Reactor
 import Templates
@@ -10,7 +11,9 @@ final class ChildInterpreter: Interpreter {
   private let command: [String]
   private let processorSecondsMax: Int
   private let isCancelled: () -> Bool
-  private var isTimerRunning = false
+  /// The processor time of this thread at which the current work ends; nil until its first request. Answering lookups
+  /// and reading results can cost the agent more than they cost the child.
+  private var deadlineMilliseconds: Int?
   private var failure: LimitedProcess.Failure?
 
   /// The work was not finished, for a reason that may pass.
@@ -28,7 +31,7 @@ final class ChildInterpreter: Interpreter {
   /// Runs the work of one task, whose requests share one limit on processor time.
   func run<Value>(_ work: (any Interpreter) -> Value) -> Result<Value, Interruption> {
     let isReused = process != nil
-    isTimerRunning = false
+    deadlineMilliseconds = nil
     let value = work(self)
     switch failure.take() {
     // What earlier jobs have left on the heap must not fail this one, so it gets a second try in a new process.
@@ -68,10 +71,11 @@ final class ChildInterpreter: Interpreter {
     -> InterpreterMessage
   {
     var message = request
-    if !isTimerRunning { message.processorSeconds = processorSecondsMax }
-    isTimerRunning = true
+    if deadlineMilliseconds == nil { message.processorSeconds = processorSecondsMax }
+    let deadline = deadlineMilliseconds ?? Self.threadMilliseconds() + 1000 * processorSecondsMax
+    deadlineMilliseconds = deadline
     do throws(LimitedProcess.Failure) {
-      while true {
+      while Self.threadMilliseconds() < deadline {
         let reply = try exchange(message)
         switch reply.kind {
         case .variable: message = InterpreterMessage(found: inputs.environment(reply.text))
@@ -81,6 +85,8 @@ final class ChildInterpreter: Interpreter {
         case .render, .evaluate, .value, .absent, .failure: return reply
         }
       }
+      process.take()?.stop()
+      throw .outOfTime
     } catch {
       failure = error
       let cause =
@@ -89,6 +95,12 @@ final class ChildInterpreter: Interpreter {
         : "has crashed, or takes more than \(LimitedProcess.memoryBytesMax >> 20) MiB of memory"
       throw TaskFailure(.setup, "the evaluation \(cause); simplify it")
     }
+  }
+
+  private static func threadMilliseconds() -> Int {
+    var used = timespec()
+    unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used)
+    return used.tv_sec * 1000 + used.tv_nsec / 1_000_000
   }
 
   private func exchange(_ message: InterpreterMessage) throws(LimitedProcess.Failure) -> InterpreterMessage {

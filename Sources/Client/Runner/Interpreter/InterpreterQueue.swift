@@ -145,7 +145,7 @@ final class InterpreterQueue {
     }
   }
 
-  /// Evaluates the first item, and further ones while that is quick. Returns their outcomes, and the process if it lives.
+  /// Evaluates the first item, and further ones while that is quick. Returns their outcomes, and any live process.
   private static func run(
     _ items: [Item], _ settings: RunnerSettings, reusing kept: LimitedProcess?
   ) -> ([Result<Outcome, ChildInterpreter.Interruption>], LimitedProcess?) {
@@ -157,6 +157,8 @@ final class InterpreterQueue {
       let interpreter = ChildInterpreter(settings, reusing: process) { !item.isWanted }
       outcomes.append(interpreter.run(item.evaluate))
       process = interpreter.process
+      // The outcome starts a task, and many starts in one turn would stall the event loop.
+      if case .config = item.work { break }
     }
     return (outcomes, process)
   }

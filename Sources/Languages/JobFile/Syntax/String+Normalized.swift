@@ -3,7 +3,7 @@ import Base
 
 extension String {
   /// Canonically composed text (NFC), as all job file strings are: `e` and a combining accent become one scalar.
-  var normalized: String {
+  public var normalized: String {
     // Scalars below U+0300, the first combining mark, are already in NFC.
     guard unicodeScalars.contains(where: { $0.value >= 0x300 }) else { return self }
     var result = String.UnicodeScalarView()
