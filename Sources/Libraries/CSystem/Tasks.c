@@ -14,8 +14,10 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/mount.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 int csystem_memory_file(const void *bytes, size_t count) {
@@ -178,6 +180,34 @@ int csystem_enter_mounts_of(int process) {
   int result = setns(file, CLONE_NEWNS);
   int error = errno;
   close(file);
+  errno = error;
+  return result;
+}
+
+// The kernel locks mounts whenever it copies them for another user namespace. A child makes such a copy, and this
+// process copies that one back, so it never leaves its own user namespace.
+int csystem_lock_mounts(void) {
+  pid_t child = fork();
+  if (child < 0) return -1;
+  if (child == 0) {
+    if (unshare(CLONE_NEWUSER | CLONE_NEWNS) != 0) _exit(errno);
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    raise(SIGSTOP);
+    _exit(EINTR);
+  }
+  int status;
+  while (waitpid(child, &status, WUNTRACED) < 0) {
+    if (errno != EINTR) return -1;
+  }
+  if (!WIFSTOPPED(status)) {
+    errno = WIFEXITED(status) ? WEXITSTATUS(status) : EINTR;
+    // These errors mean that the host gives the agent no user namespace.
+    return errno == EPERM || errno == EACCES || errno == EINVAL || errno == ENOSPC ? 0 : -1;
+  }
+  int result = csystem_enter_mounts_of(child) == 0 ? unshare(CLONE_NEWNS) : -1;
+  int error = errno;
+  kill(child, SIGKILL);
+  while (waitpid(child, NULL, 0) < 0 && errno == EINTR) continue;
   errno = error;
   return result;
 }

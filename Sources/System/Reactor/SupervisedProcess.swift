@@ -247,6 +247,10 @@ extension HostSystem {
   /// Moves this process, which must have one thread, into the mount namespace of another. Sets `errno` on failure.
   public static func enterMounts(of process: Int32) -> Bool { csystem_enter_mounts_of(process) == 0 }
 
+  /// Ties each mount of this process, which must have one thread, to its parent, unless the host has no user
+  /// namespaces. Sets `errno` on failure.
+  public static func lockMounts() -> Bool { csystem_lock_mounts() == 0 }
+
   /// Deletes a directory with all that is in it. Does not follow links or leave the file system; blocks.
   public static func removeTree(_ path: String) { unsafe csystem_remove_tree(path) }
 }

@@ -6,6 +6,7 @@ import os
 import pathlib
 import re
 import signal
+import socket
 import ssl
 import subprocess
 
@@ -100,6 +101,21 @@ def a_task_never_sees_the_agents_files(cluster):
     shell(f"chmod -R a+rX {CONFIGURATION} && chmod a+rx {DATA}")
     expect(cluster.run(f"find {CONFIGURATION} {DATA} -mindepth 1 | head -3"), "")
     expect(cluster.run(f"ls {CONFIGURATION} {DATA} 2>&- | head -3", "docker"), "")
+
+
+def the_covers_outlast_their_task(cluster):
+    path = DATA.parent / "receiver"
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver:
+        receiver.bind(str(path))
+        path.chmod(0o666)
+        send = (f"import os, socket; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect('{path}'); "
+                f"socket.send_fds(s, [b'x'], [os.open('{DATA.parent}', os.O_RDONLY)])")
+        expect(cluster.run(f'/usr/bin/python3 -c "{send}"'), "")
+        directory = socket.recv_fds(receiver, 1, 1)[1][0]
+    visible = [os.access(name, os.F_OK, dir_fd=directory) for name in (path.name, f"{DATA.name}/server")]
+    os.close(directory)
+    path.unlink()
+    expect(visible, [True, False])
 
 
 def a_task_that_is_not_root_has_no_rights_over_roots_files(cluster):
@@ -218,7 +234,7 @@ def a_jobs_templates_and_config_expressions_run_in_a_child_process(cluster):
 BY_DEFAULT = [
     a_jobs_templates_and_config_expressions_run_in_a_child_process,
     a_task_never_sees_the_agents_files, a_task_that_is_not_root_has_no_rights_over_roots_files,
-    a_task_has_its_users_groups, a_task_owns_what_the_agent_writes_for_it,
+    the_covers_outlast_their_task, a_task_has_its_users_groups, a_task_owns_what_the_agent_writes_for_it,
     a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own, a_job_stays_in_its_allocation,
     a_forbidden_path_that_is_made_of_a_secret_is_not_logged, no_secret_appears_in_a_log_at_any_level,
 ]

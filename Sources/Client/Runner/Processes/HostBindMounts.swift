@@ -127,6 +127,9 @@ struct HostBindMounts {
       if readOnly.contains(where: { point.path.path(below: $0) != nil }) { try Self.makeReadOnly(point) }
     }
     try SymlinkBarrier.raise(on: taskPaths, views: parent)
+    // When the task ends, the kernel takes unlocked mounts apart. A directory that the task has passed to another would
+    // then show what was covered.
+    guard HostSystem.lockMounts() else { throw TaskDirectory.failure("lock the task's mounts") }
   }
 
   private func bind(_ given: String, to place: String) throws(TaskFailure) {

@@ -36,6 +36,10 @@ int csystem_set_mounts_follow_links(const char *path, int follows);
 /// set.
 int csystem_enter_mounts_of(int process);
 
+/// Moves this process, which must have one thread, into a copy of its mount namespace in which no mount can be
+/// separated from its parent. Does nothing on a host without user namespaces. Returns 0, or -1 with errno set.
+int csystem_lock_mounts(void);
+
 /// The start time of a process as in its record; 0 if there is no such process.
 uint64_t csystem_process_start(int process);
 
