@@ -103,19 +103,34 @@ def a_task_never_sees_the_agents_files(cluster):
     expect(cluster.run(f"ls {CONFIGURATION} {DATA} 2>&- | head -3", "docker"), "")
 
 
-def the_covers_outlast_their_task(cluster):
+@contextlib.contextmanager
+def passed_directory(cluster, name):
+    """A descriptor of the directory, which an exec task has opened before its end."""
     path = DATA.parent / "receiver"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver:
         receiver.bind(str(path))
         path.chmod(0o666)
         send = (f"import os, socket; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect('{path}'); "
-                f"socket.send_fds(s, [b'x'], [os.open('{DATA.parent}', os.O_RDONLY)])")
+                f"socket.send_fds(s, [b'x'], [os.open('{name}', os.O_RDONLY)])")
         expect(cluster.run(f'/usr/bin/python3 -c "{send}"'), "")
         directory = socket.recv_fds(receiver, 1, 1)[1][0]
-    visible = [os.access(name, os.F_OK, dir_fd=directory) for name in (path.name, f"{DATA.name}/server")]
-    os.close(directory)
     path.unlink()
-    expect(visible, [True, False])
+    yield directory
+    os.close(directory)
+
+
+def the_covers_outlast_their_task(cluster):
+    with passed_directory(cluster, DATA.parent) as directory:
+        expect([os.access(name, os.F_OK, dir_fd=directory) for name in (DATA.name, f"{DATA.name}/server")],
+               [True, False])
+
+
+def a_passed_directory_shows_root_no_closed_files(cluster):
+    shell("install -d -m 710 -g more /etc/keys && echo key > /etc/keys/key && chmod 644 /etc/keys/key")
+    with passed_directory(cluster, "/etc") as directory:
+        expect([os.stat(name, dir_fd=directory).st_size > 0 for name in ("passwd", "only-root")], [True, False])
+        expect(os.access("keys/key", os.F_OK, dir_fd=directory), False)
+    expect(cluster.run("cat /etc/keys/key", task={"User": "app"}), "key")
 
 
 def a_task_that_is_not_root_has_no_rights_over_roots_files(cluster):
@@ -232,7 +247,7 @@ def a_jobs_templates_and_config_expressions_run_in_a_child_process(cluster):
 
 
 BY_DEFAULT = [
-    a_jobs_templates_and_config_expressions_run_in_a_child_process,
+    a_jobs_templates_and_config_expressions_run_in_a_child_process, a_passed_directory_shows_root_no_closed_files,
     a_task_never_sees_the_agents_files, a_task_that_is_not_root_has_no_rights_over_roots_files,
     the_covers_outlast_their_task, a_task_has_its_users_groups, a_task_owns_what_the_agent_writes_for_it,
     a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own, a_job_stays_in_its_allocation,

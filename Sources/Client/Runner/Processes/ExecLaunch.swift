@@ -71,8 +71,12 @@ struct ExecLaunch: LaunchSpecification {
     guard let user = HostUser(of: task) else { throw HostUser.unknown(task.user) }
     let bundle = "\(state)/bundles/\(name(task))"
     // The paths are resolved here, because some are relative to the agent's working directory.
-    let views = HostBindMounts(
+    var views = HostBindMounts(
       in: "\(bundle)/views", hiding: hiddenPaths.compactMap { OpenedFile(onHost: $0)?.resolvedPath })
+    let capabilities = try config.capabilities(isRoot: user.id == 0, within: restrictions).held
+    if user.id != 0, Set(capabilities).isDisjoint(with: ["dac_override", "dac_read_search", "setgid", "setuid"]) {
+      views.closedFiles = ClosedFiles(user: user.id, groups: [user.group] + user.groups)
+    }
     for path in [state, "\(state)/bundles", bundle, views.directory] {
       if unsafe mkdir(path, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
     }

@@ -75,6 +75,7 @@ struct ExecMounts {
     if let view = place.view, place.file == nil || !isDirectory {
       views.addMountPoint(HostBindMounts.Entry(path: view.path, isDirectory: isDirectory), to: view.number)
     }
+    if let view = place.view { views.addDestination(view.path, to: view.number) }
     return place.path
   }
 

@@ -37,6 +37,8 @@ struct HostBindMounts {
     let isReadOnly: Bool
     /// Where the runtime will mount something else inside the view.
     var mountPoints: [Entry] = []
+    /// The places of all mounts inside the view, also those that exist already, with the view as their root.
+    var destinations: [String] = []
   }
 
   struct Entry: Hashable {
@@ -55,6 +57,8 @@ struct HostBindMounts {
   private(set) var views: [View] = []
   /// Where the runtime finds the task's directory and the shared one.
   var taskPaths: [String] = []
+  /// Nil if the task may read every file.
+  var closedFiles: ClosedFiles?
 
   init(in directory: String, hiding hiddenPaths: [String]) {
     self.directory = directory
@@ -70,12 +74,16 @@ struct HostBindMounts {
   /// The runtime cannot make a mount point in a read-only view by itself.
   mutating func addMountPoint(_ entry: Entry, to number: Int) { views[number].mountPoints.append(entry) }
 
+  mutating func addDestination(_ path: String, to number: Int) { views[number].destinations.append("/" + path) }
+
   /// The arguments of `nomadd task-mounts` that create the views and then run `command`.
   func arguments(running command: [String]) -> [String] {
     var pairs = hiddenPaths.map { ["hide", $0] } + taskPaths.map { ["task", $0] }
+    if let closedFiles { pairs.append(["user", closedFiles.argument]) }
     for view in views {
       pairs.append([view.isReadOnly ? "ro" : "rw", view.source])
       pairs += view.mountPoints.map { [$0.isDirectory ? "directory" : "file", $0.path] }
+      pairs += view.destinations.map { ["destination", $0] }
     }
     return [directory] + pairs.joined() + ["--"] + command
   }
@@ -87,11 +95,18 @@ struct HostBindMounts {
     var hidden: [String] = []
     var taskPaths: [String] = []
     var views: [View] = []
+    var closedFiles: ClosedFiles?
     while let kind = rest.popFirst(), kind != "--" {
       guard let path = rest.popFirst() else { return nil }
       switch kind {
       case "hide": hidden.append(path)
       case "task": taskPaths.append(path)
+      case "user":
+        closedFiles = ClosedFiles(argument: path)
+        if closedFiles == nil { return nil }
+      case "destination":
+        guard let last = views.indices.last else { return nil }
+        views[last].destinations.append(path)
       case "directory", "file":
         guard let last = views.indices.last else { return nil }
         views[last].mountPoints.append(Entry(path: path, isDirectory: kind == "directory"))
@@ -100,6 +115,7 @@ struct HostBindMounts {
     }
     var result = HostBindMounts(in: directory, hiding: hidden)
     result.views = views
+    result.closedFiles = closedFiles
     result.taskPaths = taskPaths
     return rest.isEmpty ? nil : (result, Array(rest))
   }
@@ -117,7 +133,9 @@ struct HostBindMounts {
       for entry in view.mountPoints {
         try shadows.makeMountPoint(entry.path, isDirectory: entry.isDirectory, in: place)
       }
-      if view.isReadOnly { readOnly.append(place) }
+      guard view.isReadOnly else { continue }
+      try closedFiles?.cover(in: view, at: place, scratch: parent)
+      readOnly.append(place)
     }
     // Make each view read-only recursively in one call. The views left in the list, on older kernels, are remounted by
     // path below, which can race with a task that renames directories in the volume.
