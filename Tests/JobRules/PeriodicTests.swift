@@ -74,10 +74,11 @@ import Testing
   @Test func `rare days are found, and launches that coincide count once`() throws {
     let start = try Self.moment("2027-01-01T00:00:00Z")
     #expect(Self.schedule("0 0 * 2 5#5", zone: "UTC")?.next(after: start)?.text == "2036-02-29T00:00:00Z")
+    let end = try Self.moment("2027-01-03T00:00:00Z")
     let periodic = PeriodicBlock(["Specs": ["0 0 30 2 *", "@daily", "@hourly"]])
     let schedule = try #require(PeriodicSchedule(periodic, zones: Self.zones))
-    #expect(schedule.launchCount(after: start, through: start + .hours(48), limit: 100) == 48)
-    #expect(schedule.launchCount(after: start, through: start + .hours(48), limit: 10) == 10)
+    #expect(schedule.launchCount(after: start, through: end, limit: 100) == 48)
+    #expect(schedule.launchCount(after: start, through: end, limit: 10) == 10)
   }
 
   @Test func `zone names cannot escape their directory`() {
