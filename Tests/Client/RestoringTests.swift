@@ -39,6 +39,17 @@ import Workload
 
   private var status: ClientStatus? { world.client.core.allocations.machines[main.allocation]?.status.0 }
 
+  @Test func `a task that was adopted with the largest restart count can restart`() throws {
+    let player = try AllocationPlayer(TestAllocation())
+    var machine = player.machine
+    var state = TaskState(.running)
+    state.restarts = .max
+    machine.adopt(["main": state], at: player.now)
+    var run = machine.tasks[0]
+    run.restart(after: .zero, reason: "", at: player.now)
+    #expect(run.state.restarts == 0)
+  }
+
   @Test(arguments: [false, true])
   func `an allocation that the servers know to have ended never starts again`(wasRunning: Bool) throws {
     var player = try AllocationPlayer(TestAllocation(type: "batch"))

@@ -138,7 +138,8 @@ struct TaskRun: Hashable, Sendable {
   mutating func restart(after delay: Interval, reason: String, at now: Moment) {
     phase = .delayed(until: now.instant + delay)
     state.state = .pending
-    state.restarts += 1
+    // An adopted count comes from a report and can be any number. It wraps, because it also tells runs apart.
+    state.restarts &+= 1
     state.lastRestart = GoTime(now.wall)
     let text = "Task restarting in \(GoDuration.text(delay))"
     addEvent(
