@@ -291,6 +291,36 @@ import Workload
     #expect(server.machine.streams.tasks.isEmpty)
   }
 
+  @Test(arguments: [false, true])
+  func `an exec without a delegation token ends when it loses alloc-node-exec`(hadRight: Bool) {
+    var isAllowed: Bool?
+    server.drive { machine, _, _ in
+      let origin = machine.core.origin(ofLocal: .loopback)
+      var task = StreamTask(.local(LocalStreamID(number: 99)), .allocationsExec, from: origin)
+      task.grant = (developer, Caller.Target())
+      task.beganWithNodeExec = hadRight
+      var streams = StreamService()
+      let id = streams.insert(task)
+      isAllowed = streams.reader(of: id, &machine.core) != nil
+    }
+    #expect(isAllowed == !hadRight)
+  }
+
+  @Test func `a snapshot is not sent to a stream that was ended while it was packed`() {
+    let request = ["Region": "global", "AuthToken": LoneServer.management].packed
+    let stream = LocalStreamID(number: 99)
+    let start = server.streamed.count
+    server.drive { machine, now, effects in
+      machine.openStream(stream, .operatorSnapshotSave, request: request, at: now, effects: &effects)
+      machine.streams.pause(stream, true, &machine.core, &effects)
+      guard let id = machine.streams.task(ofCaller: stream) else { return }
+      machine.streams.failStream(id, 403, Denial.revoked.text, &machine.core, &effects)
+    }
+    server.drive { machine, _, effects in machine.streams.pause(stream, false, &machine.core, &effects) }
+    #expect(events(since: start).contains(Permission.denied))
+    #expect(!events(since: start).contains("sha-256="))
+  }
+
   @Test func `a management token that ends during a restore changes nothing`() throws {
     let start = server.open(.operatorSnapshotSave, [:], as: LoneServer.management).start
     let saved = Array(server.streamed[start...])

@@ -216,6 +216,8 @@ extension StreamService {
         let asked = Caller.Target(namespace: options.namespace)
         let target = core.target(task.method.permission.object, of: task.request.bytes, asked) ?? asked
         tasks[id]?.grant = (options.authToken, target)
+        tasks[id]?.beganWithNodeExec =
+          task.method == .allocationsExec && request.from.rights.allows(.allocNodeExec, in: target.namespace)
         permissionCheckAt = permissionCheckAt ?? core.now.instant + Self.reviewInterval
       }
       handler(&self, request, &core, &effects)
@@ -251,12 +253,7 @@ extension StreamService {
     else { return nil }
     let target = task.grant?.target ?? Caller.Target()
     // Only the node knows whether the task needs `alloc-node-exec`, and its delegation token keeps that right.
-    if task.method == .allocationsExec, !caller.rights.allows(.allocNodeExec, in: target.namespace),
-      let delegated = DelegationToken.verified(task.delegation, in: core.replica.state),
-      delegated.rules != DelegationToken.rules(for: task.method, in: target.namespace, of: caller.rights)
-    {
-      return nil
-    }
+    if task.beganWithNodeExec, !caller.rights.allows(.allocNodeExec, in: target.namespace) { return nil }
     return caller.may(task.method.permission, on: target) ? caller : nil
   }
 

@@ -128,6 +128,8 @@ extension StreamService {
     _ effects: inout Effects
   ) {
     isArchiving = false
+    // The stream may have ended meanwhile, for example because its token was deleted.
+    guard tasks[id]?.stage == .working else { return startQueued(&core, &effects) }
     switch result {
     case .failure(let error as SnapshotError):
       let text = "a snapshot of this state could not be restored (\(error)); please report this"

@@ -108,6 +108,8 @@ struct StreamTask: Sendable {
   let method: RPCMethod
   /// The token and the target with which the stream passed the ACL check. The stream ends when they no longer pass it.
   var grant: (token: String, target: Caller.Target)?
+  /// Whether this is an `exec` whose caller had `alloc-node-exec` when it began.
+  var beganWithNodeExec = false
   /// The delegation token that the node was sent instead of the caller's token; empty for none.
   var delegation = ""
   /// The connection of the node that serves the stream. The stream ends when that node's key is banned.
