@@ -221,6 +221,24 @@ import Testing
     #expect(!bench.machine.owns(ids[0]))
   }
 
+  @Test func `a local user who holds all streams keeps no member out`() {
+    var bench = Bench { $0.streamsMax = 4 }
+    let flood = (UInt32(1)...5).map { bench.accept(SocketAddress(.v4(0x7F00_0000 + $0), port: 1)) }
+    let member = bench.accept(SocketAddress(.v4(0x0A00_0002), port: 1))
+    #expect(bench.machine.owns(member))
+    #expect(flood.map { bench.machine.owns($0) } == [true, true, true, false, false])
+  }
+
+  @Test func `a host that fills the buffers keeps no member out`() {
+    var bench = Bench { $0.bufferedBytesMax = 4 }
+    let stranger = bench.accept(SocketAddress(.v4(0x0A00_0001), port: 1))
+    let member = bench.accept(SocketAddress(.v4(0x0A00_0002), port: 1))
+    bench.stream(stranger, [GossipMessageKind.label.rawValue, 9, 0, 0])
+    #expect(bench.machine.owns(stranger))
+    bench.stream(member, [6])
+    #expect(bench.machine.owns(member) && !bench.machine.owns(stranger))
+  }
+
   @Test func `gives up on a value above the limit`() {
     var bench = Bench()
     let id = bench.accept()

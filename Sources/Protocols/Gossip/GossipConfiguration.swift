@@ -115,7 +115,7 @@ public struct GossipConfiguration: Sendable {
   public var verifiesReplyAddresses = true
   /// With this many nodes on record, new ones are refused.
   public var nodesMax = 10_000
-  /// With this many streams open in either direction, inbound ones are refused.
+  /// Above this many streams in either direction, the host with the most inbound ones loses its newest.
   public var streamsMax = 128
   /// Inbound streams that one host may have open at once; loopback is exempt.
   public var streamsPerHostMax = 16

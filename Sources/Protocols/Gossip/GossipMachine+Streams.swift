@@ -32,15 +32,40 @@ extension GossipMachine {
     let isOverRate = !peer.host.isLoopback && !streamLimiter.take(1, from: peer.host, at: now)
     // Taking 0 only checks whether the host has used up its budget of decompressed bytes.
     let isOverBudget = !expansionLimiter.take(0, from: peer.host, at: now)
-    guard streams.count < configuration.streamsMax, !isHostFull, !isOverRate, !isOverBudget else {
+    guard !isHostFull, !isOverRate, !isOverBudget else {
       count(.limit)
       return effects.outbox.abort(id)
     }
-    count(\.streamsAccepted)
     streams.append(
       GossipStream(
         id: id, peer: peer, role: .inbound, deadline: now + configuration.streamTimeout,
         reader: StreamReader(expectsLabel: true)))
+    if streams.count > configuration.streamsMax, let largest = largestInboundStream(by: { _ in 1 }) {
+      evict(largest, effects: &effects)
+    }
+    if owns(id) { count(\.streamsAccepted) }
+  }
+
+  /// The largest inbound stream of the host that holds most. A stream proves the gossip key only with its last byte, so
+  /// refusing newcomers instead would let anybody keep the members out.
+  private func largestInboundStream(by amount: (GossipStream) -> Int) -> ConnectionID? {
+    var holdings: [(id: ConnectionID, host: IPAddress, amount: Int)] = []
+    for stream in streams where stream.role == .inbound {
+      // A local user can send from any loopback address.
+      let host: IPAddress = stream.peer.host.isLoopback ? .loopback : stream.peer.host
+      holdings.append((stream.id, host, amount(stream)))
+    }
+    return PerAddressCounter.largestConsumer(of: holdings)
+  }
+
+  private mutating func evict(_ id: ConnectionID, effects: inout Effects) {
+    count(.limit)
+    streams.removeAll { $0.id == id }
+    effects.outbox.abort(id)
+  }
+
+  private func canBuffer(_ byteCount: Int) -> Bool {
+    streams.reduce(byteCount) { $0 + $1.reader.buffer.count } <= configuration.bufferedBytesMax
   }
 
   /// A dial has succeeded: sends our state or the ping that the stream was opened for.
@@ -66,14 +91,16 @@ extension GossipMachine {
   public mutating func handleReceived(
     _ id: ConnectionID, _ bytes: RawSpan, at now: Instant, above: inout some GossipLayer, effects: inout Effects
   ) {
+    while !canBuffer(bytes.byteCount), owns(id), let largest = largestInboundStream(by: { $0.reader.buffer.count }) {
+      evict(largest, effects: &effects)
+    }
     guard let index = streams.firstIndex(where: { $0.id == id }) else { return }
     if streams[index].isJoin, streams[index].reader.buffer.isEmpty, let port = NonGossipService(answer: bytes) {
       effects.outbox.abort(id)
       return finish(streams.remove(at: index), .wrongPort(port), at: now, above: &above, effects: &effects)
     }
     do throws(StreamFailure) {
-      let buffered = streams.reduce(0) { $0 + $1.reader.buffer.count }
-      guard buffered + bytes.byteCount <= configuration.bufferedBytesMax else { throw .envelope(.tooLarge) }
+      guard canBuffer(bytes.byteCount) else { throw .envelope(.tooLarge) }
       try streams[index].reader.append(bytes)
       guard
         let message = try streams[index].reader.next(
