@@ -8,6 +8,10 @@ import Testing
 @Suite struct HostileRequestTests {
   let server = APIMachine(settings: APISettings(region: "global", isServer: true, isClient: true))
 
+  @Test func `a combining mark hides no markup`() {
+    #expect("<\u{301}".htmlEscaped == "&lt;\u{301}")
+  }
+
   @Test func `corrupted requests are answered or forwarded`() throws {
     var random = RandomSource(seed: 11)
     for entry in Corpus.lines("requests.jsonl") + Corpus.lines("answers.jsonl") {

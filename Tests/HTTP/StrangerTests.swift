@@ -23,6 +23,54 @@ import Testing
     #expect(bench.machine.isOpen(other) && flood.count(where: bench.machine.isOpen) == 1)
   }
 
+  private static let upgrade = "GET /a HTTP/1.1\r\nHost: h\r\nUpgrade: websocket\r\nSec-WebSocket-Key: k\r\n"
+
+  @Test func `a request that waits behind another counts`() {
+    var bench = bench()
+    let requests = "GET /a HTTP/1.1\r\nHost: h\r\n\r\nPUT /b HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\n"
+    let flood = (0..<5).map { _ in bench.accept() }
+    for id in flood { bench.feed(id, requests + Self.quarter) }
+    #expect(flood.count(where: bench.machine.isOpen) == 2)
+  }
+
+  @Test func `the head and the unfinished message of a WebSocket count`() throws {
+    var bench = bench()
+    let padding = String(repeating: "x", count: 50_000)
+    let frame = Array(WebSocket.frame(.data(Array(padding.utf8)), mask: [1, 2, 3, 4]).dropLast())
+    let flood = (0..<3).map { _ in bench.accept() }
+    for id in flood {
+      bench.feed(id, Self.upgrade + "X: \(padding)\r\n\r\n")
+      let (request, _) = try #require(bench.requests().first)
+      bench.machine.upgrade(request, acceptance: "a", awaitsMessage: true, at: bench.now, effects: &bench.effects)
+      bench.machine.handleReceived(id, frame.bytes, at: bench.now, effects: &bench.effects)
+    }
+    #expect(flood.count(where: bench.machine.isOpen) == 2)
+  }
+
+  @Test func `a WebSocket keeps nothing of a message that was read`() throws {
+    var reader = WebSocket(as: .client)
+    let frame = WebSocket.frame(.data([1]))
+    reader.append(frame.bytes)
+    #expect(try reader.next() == .data([1]))
+    #expect(try reader.next() == nil)
+    #expect(reader.heldBytes == 0)
+  }
+
+  @Test func `a connection has one request for a WebSocket at a time`() {
+    var bench = bench()
+    let id = bench.accept()
+    bench.feed(id, String(repeating: Self.upgrade + "\r\n", count: 3))
+    #expect(bench.requests().count == 1)
+  }
+
+  @Test func `a header counts with its decoded size`() {
+    var message = HTTPMessage()
+    message.appendHeaderName("X".utf8)
+    message.appendHeaderValue([UInt8](repeating: 0xFF, count: 10))
+    message.completeHead(contentLength: 0)
+    #expect(message.heldBytes == 31)
+  }
+
   @Test func `a request that is vouched for does not count, but the next one does`() {
     var bench = bench()
     let id = bench.accept()

@@ -315,14 +315,15 @@ public struct APIMachine: Sendable {
 extension String {
   var htmlEscaped: String {
     var text = ""
-    for character in self {
-      switch character {
+    // A `Character` could hide a bracket or quote, by joining it with a combining mark.
+    for scalar in unicodeScalars {
+      switch scalar {
       case "<": text += "&lt;"
       case ">": text += "&gt;"
       case "&": text += "&amp;"
       case "\"": text += "&#34;"
       case "'": text += "&#39;"
-      default: text.append(character)
+      default: text.unicodeScalars.append(scalar)
       }
     }
     return text

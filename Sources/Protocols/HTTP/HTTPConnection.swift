@@ -22,6 +22,8 @@ struct HTTPConnection {
   private var hasSentContinue = false
   private var input = Input.open
   private var upgraded: WebSocketState?
+  /// The size of the head of the last request for a WebSocket, which the owner keeps until the first message.
+  private var upgradeHeadBytes = 0
   /// The sequence number of the partial request being read: an upload that was dispatched before its body was complete.
   private var partialSequence: UInt64?
   /// The last chunk of a partial request's body, kept until `takeBody` returns it.
@@ -87,11 +89,12 @@ struct HTTPConnection {
     let sequence: UInt64
     var frames = WebSocket(as: .server)
     var awaitsMessage: Bool
+    var isForCommand = false
   }
 
   private struct Exchange {
     let sequence: UInt64
-    let isGet: Bool
+    let isConcurrent: Bool
     let isHead: Bool
     let minorVersion: Int
     var keepAlive: Bool
@@ -127,8 +130,18 @@ struct HTTPConnection {
     }
   }
 
-  /// Memory used by an unfinished request of an unauthenticated caller.
-  var unauthenticatedBytes: Int { trust == .authenticated ? 0 : parser.message.heldBytes }
+  /// Memory used by all input but an authenticated upload and the input of a command.
+  var unauthenticatedBytes: Int {
+    if let upgraded { return upgraded.isForCommand ? 0 : inputBytes }
+    return trust == .authenticated ? 0 : inputBytes
+  }
+
+  private var inputBytes: Int {
+    var bytes = parser.message.heldBytes + unparsedBytes.count
+    if let deferredRequest { bytes += deferredRequest.decodedHeadBytes + deferredRequest.body.count }
+    if let upgraded { bytes += upgraded.frames.heldBytes + (upgraded.awaitsMessage ? upgradeHeadBytes : 0) }
+    return bytes
+  }
 
   /// Returns the head of the incoming request when its body has become large, at most once per request.
   mutating func takeLargeRequestHead() -> HTTPRequest? {
@@ -148,10 +161,7 @@ struct HTTPConnection {
 
   /// Memory used by the peer's input and by queued responses.
   var heldBytes: Int {
-    let input =
-      parser.message.heldBytes + unparsedBytes.count + (deferredRequest?.body.count ?? 0)
-      + (upgraded?.frames.heldBytes ?? 0)
-    return exchanges.reduce(input) { sum, exchange in
+    exchanges.reduce(inputBytes) { sum, exchange in
       switch exchange.reply {
       case .awaited: sum
       case .complete(let head, let body): sum + head.count + body.count
@@ -378,16 +388,17 @@ struct HTTPConnection {
 
   private func mayDispatch(_ request: HTTPRequest) -> Bool {
     if exchanges.isEmpty { return true }
-    return request.method == .get && exchanges.count < Self.pipelinedMax && exchanges.allSatisfy(\.isGet)
+    return request.isConcurrent && exchanges.count < Self.pipelinedMax && exchanges.allSatisfy(\.isConcurrent)
   }
 
   private mutating func dispatch(
     _ request: HTTPRequest, minorVersion: Int, keepAlive: Bool, events: inout [HTTPEvent]
   ) {
     if exchanges.isEmpty { sentBytes = 0 }
+    if request.webSocketKey != nil { upgradeHeadBytes = request.decodedHeadBytes }
     exchanges.append(
       Exchange(
-        sequence: nextSequence, isGet: request.method == .get, isHead: request.method == .head,
+        sequence: nextSequence, isConcurrent: request.isConcurrent, isHead: request.method == .head,
         minorVersion: minorVersion, keepAlive: keepAlive))
     events.append(.request(HTTPRequestID(connection: id, sequence: nextSequence), request))
     nextSequence += 1
@@ -405,7 +416,7 @@ struct HTTPConnection {
     bytes.append(contentsOf: text.utf8)
     exchanges.append(
       Exchange(
-        sequence: nextSequence, isGet: false, isHead: false, minorVersion: 1, keepAlive: false,
+        sequence: nextSequence, isConcurrent: false, isHead: false, minorVersion: 1, keepAlive: false,
         reply: .complete(head: bytes, body: [])))
     nextSequence += 1
     endInput()
@@ -486,6 +497,7 @@ struct HTTPConnection {
 
   mutating func expectInput() {
     upgraded?.frames.framesPerReadMax = .max
+    upgraded?.isForCommand = true
   }
 
   mutating func closeWebSocket(_ status: WebSocket.Status, reason: String) {

@@ -102,6 +102,9 @@ struct HTTPMessage {
     }
     // Trims trailing spaces and tabs.
     while value.last == 0x20 || value.last == 0x09 { value.removeLast() }
-    headers.append(HTTPHeader(String(decoding: name, as: UTF8.self), String(decoding: value, as: UTF8.self).streamSafe))
+    let text = String(decoding: value, as: UTF8.self).streamSafe
+    // Each byte that is not valid UTF-8 has become three.
+    headBytes += max(0, text.utf8.count - value.count)
+    headers.append(HTTPHeader(String(decoding: name, as: UTF8.self), text))
   }
 }

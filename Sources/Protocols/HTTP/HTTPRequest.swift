@@ -111,3 +111,17 @@ public struct HTTPRequest: Hashable, Sendable {
     }
   }
 }
+
+extension HTTPRequest {
+  /// Whether the request may be open together with others of its connection. A WebSocket needs the connection alone.
+  var isConcurrent: Bool { method == .get && webSocketKey == nil }
+
+  /// The approximate memory of the head. The target is kept as sent, in parts, and decoded.
+  var decodedHeadBytes: Int {
+    var bytes = 3 * target.utf8.count
+    for header in headers {
+      bytes += MemoryLayout<HTTPHeader>.stride + header.name.utf8.count + header.value.utf8.count
+    }
+    return bytes
+  }
+}

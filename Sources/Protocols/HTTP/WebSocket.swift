@@ -55,7 +55,7 @@ public struct WebSocket: Sendable {
 
   private let side: Side
   private var buffer: [UInt8] = []
-  /// How much of `buffer` was read. `append` removes that part in one step, so that many small frames cost linear time.
+  /// How much of `buffer` was read. That part is removed in one step, so that many small frames cost linear time.
   private var offset = 0
   /// The parts of a message that is not complete yet.
   private var fragments: [UInt8] = []
@@ -68,8 +68,7 @@ public struct WebSocket: Sendable {
 
   /// Adds received bytes, in chunks of any size.
   public mutating func append(_ bytes: RawSpan) {
-    buffer.removeFirst(offset)
-    offset = 0
+    dropReadBytes()
     framesOfRead = 0
     buffer.append(contentsOf: bytes)
   }
@@ -93,7 +92,14 @@ public struct WebSocket: Sendable {
       default: throw Malformed()
       }
     }
+    dropReadBytes()
     return nil
+  }
+
+  /// The copy frees the storage of a long frame, which `heldBytes` would no longer count.
+  private mutating func dropReadBytes() {
+    if offset > 0 { buffer = Array(buffer[offset...]) }
+    offset = 0
   }
 
   private mutating func nextFrame() throws(Malformed) -> (isLast: Bool, opcode: UInt8, content: [UInt8])? {
