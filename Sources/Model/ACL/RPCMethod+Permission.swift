@@ -137,7 +137,9 @@ extension RPCMethod {
   /// Who may call this method while ACLs are off.
   public var audience: Audience {
     switch self {
-    case .keyringGet: .servers
+    // No token guards these calls between servers, which reveal keys, make tokens or change a client's disk.
+    case .keyringGet, .nomaddUseJoinToken, .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete:
+      .servers
     case .operatorRaftGetConfiguration: .anyone
     // The ACL management methods only respond that ACLs are disabled, so anyone may call them.
     default: permission == .management && service == .acl ? .anyone : permission.audience

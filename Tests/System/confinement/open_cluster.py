@@ -61,7 +61,9 @@ def changes_over_http_are_open_only_to_trusted_hosts(cluster):
 
 def rpcs_that_could_take_down_a_region_come_only_from_trusted_hosts(cluster):
     for method in ("Operator.RaftRemovePeerByID", "Operator.TransferLeadershipToPeer",
-                   "Operator.SchedulerSetConfiguration", "Operator.AutopilotSetConfiguration", "Job.Deregister"):
+                   "Operator.SchedulerSetConfiguration", "Operator.AutopilotSetConfiguration", "Job.Deregister",
+                   "Nomadd.UseJoinToken", "ClientHostVolume.Create", "ClientHostVolume.Register",
+                   "ClientHostVolume.Delete"):
         expect_in(cluster.refusal(method), "is not allowed from")
 
 
