@@ -8,6 +8,14 @@ import Testing
 @Suite struct HostileRequestTests {
   let server = APIMachine(settings: APISettings(region: "global", isServer: true, isClient: true))
 
+  @Test func `the access log keeps little of a waiting request`() throws {
+    let request = try HTTPRequest(method: .get, target: "/v1/jobs", headers: [HTTPHeader("X", "y")], body: [1, 2, 3])
+    let kept = try #require(request.keptForLog)
+    #expect(kept.headers.isEmpty && kept.body.count == 1 && kept.loggedTarget == "/v1/jobs")
+    let long = try HTTPRequest(method: .get, target: "/" + String(repeating: "x", count: 2000))
+    #expect(long.keptForLog == nil)
+  }
+
   @Test func `a combining mark hides no markup`() {
     #expect("<\u{301}".htmlEscaped == "&lt;\u{301}")
   }

@@ -39,6 +39,24 @@ import Wire
     #expect((1...10).contains { !ownCallsHaveRoom(seed: $0, callsMax: Forwards.countMax) })
   }
 
+  @Test func `the forwarded bodies of one address have a limit`() {
+    let world = World(World.configuration([1]), seed: 1)
+    let server = world.addServer(1, list: [1])
+    server.holds = [.jobAllocations]
+    world.run(.seconds(1))
+    var body: [UInt8] = []
+    body.packMapHeader(1)
+    body.pack("Padding")
+    body.pack(String(repeating: "x", count: 1 << 20))
+    for _ in 0..<33 {
+      _ = world.client.forward(
+        RPCMethod.jobAllocations.name, body: body, from: .loopback, deadline: world.now + .minutes(5), at: world.now,
+        effects: &world.clientEffects)
+      world.run(.milliseconds(500))
+    }
+    #expect(server.count(.jobAllocations) == 32)
+  }
+
   // MARK: Leaving the allocation
 
   /// The first seeded path that `resolve` accepts although the kernel, which reads bytes, would leave the directory.

@@ -68,7 +68,27 @@ import Testing
     message.appendHeaderName("X".utf8)
     message.appendHeaderValue([UInt8](repeating: 0xFF, count: 10))
     message.completeHead(contentLength: 0)
-    #expect(message.heldBytes == 31)
+    #expect(message.heldBytes == 31 + MemoryLayout<HTTPHeader>.stride)
+  }
+
+  @Test func `a snapshot counts until it is answered`() {
+    var bench = bench()
+    let head = "PUT /v1/operator/snapshot HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\n"
+    let flood = (0..<5).map { _ in bench.accept() }
+    for id in flood { bench.feed(id, head + Self.quarter) }
+    #expect(flood.count(where: bench.machine.isOpen) == 2)
+  }
+
+  @Test func `nothing is kept of a refused snapshot`() throws {
+    var bench = HTTPBench(limits: HTTPLimits())
+    let id = bench.accept()
+    let size = HTTPConnection.partialBytes
+    bench.feed(id, "PUT /v1/operator/snapshot HTTP/1.1\r\nHost: h\r\nContent-Length: \(size + 1)\r\n\r\n")
+    bench.feed(id, String(repeating: "x", count: size + 1), every: size)
+    let (request, _) = try #require(bench.requests().first)
+    bench.respond(request, HTTPResponse(status: 403))
+    let rest = bench.machine.takeBody(request, at: bench.now, effects: &bench.effects)
+    #expect(rest?.bytes == nil)
   }
 
   @Test func `a request that is vouched for does not count, but the next one does`() {

@@ -24,6 +24,16 @@ extension APIMachine {
 }
 
 extension HTTPRequest {
+  /// What the access log needs of a request, which may wait for minutes. Nil if its target is too long to keep.
+  public var keptForLog: HTTPRequest? {
+    guard target.utf8.count <= 1024 else { return nil }
+    var request = self
+    request.headers = []
+    // Redaction depends on whether there was a body.
+    request.body = body.isEmpty ? [] : [0]
+    return request
+  }
+
   /// The target for a log line. A query can hold a sign-in secret or a command with a password, so only the values of
   /// parameters that are known to be harmless are shown.
   public var loggedTarget: String {

@@ -57,8 +57,16 @@ extension AgentMachine {
   }
 
   private mutating func serve(_ id: HTTPRequestID, _ request: HTTPRequest) {
-    let isLogged = effects.log.minimum <= .debug
-    exchanges.begin(id, acceptsGzip: request.acceptsGzip, logEntry: isLogged ? (request, now.instant) : nil)
+    var logEntry: HTTPExchange.LogEntry?
+    if effects.log.minimum <= .debug {
+      if let kept = request.keptForLog {
+        logEntry = (kept, now.instant)
+      } else {
+        effects.log.log(
+          .debug, "http", "request started", ["method": request.method.rawValue, "path": request.loggedTarget])
+      }
+    }
+    exchanges.begin(id, acceptsGzip: request.acceptsGzip, logEntry: logEntry)
     route(id, request, sender(of: request))
   }
 

@@ -122,8 +122,6 @@ extension HTTPRequest {
   /// The approximate memory that the request occupies.
   var heldBytes: Int {
     let overheadBytes = 1024
-    return headers.reduce(overheadBytes + target.utf8.count + body.count) { sum, header in
-      sum + header.name.utf8.count + header.value.utf8.count
-    }
+    return overheadBytes + decodedHeadBytes + body.count
   }
 }

@@ -98,6 +98,8 @@ struct HTTPConnection {
     let isHead: Bool
     let minorVersion: Int
     var keepAlive: Bool
+    /// The part of a snapshot that the owner keeps until a server has checked the sender's token.
+    var uploadBytes = 0
     var reply = Reply.awaited
   }
 
@@ -133,7 +135,7 @@ struct HTTPConnection {
   /// Memory used by all input but an authenticated upload and the input of a command.
   var unauthenticatedBytes: Int {
     if let upgraded { return upgraded.isForCommand ? 0 : inputBytes }
-    return trust == .authenticated ? 0 : inputBytes
+    return trust == .authenticated ? 0 : inputBytes + (exchanges.first?.uploadBytes ?? 0)
   }
 
   private var inputBytes: Int {
@@ -321,10 +323,13 @@ struct HTTPConnection {
 
   private mutating func complete(_ message: HTTPMessage, events: inout [HTTPEvent]) {
     hasSentContinue = false
-    trust = .unknown
+    defer { trust = .unknown }
     guard let sequence = partialSequence else { return take(message, events: &events) }
     partialSequence = nil
-    if exchanges.first?.sequence == sequence { lastBodyChunk = (sequence, message.body) }
+    if exchanges.first?.sequence == sequence {
+      lastBodyChunk = (sequence, message.body)
+      if trust != .authenticated { exchanges[0].uploadBytes += message.body.count }
+    }
     if !message.keepAlive { endInput() }
   }
 
@@ -396,10 +401,11 @@ struct HTTPConnection {
   ) {
     if exchanges.isEmpty { sentBytes = 0 }
     if request.webSocketKey != nil { upgradeHeadBytes = request.decodedHeadBytes }
+    let isUncheckedUpload = trust != .authenticated && request.path.utf8.elementsEqual(HTTPMessage.snapshotPath)
     exchanges.append(
       Exchange(
         sequence: nextSequence, isConcurrent: request.isConcurrent, isHead: request.method == .head,
-        minorVersion: minorVersion, keepAlive: keepAlive))
+        minorVersion: minorVersion, keepAlive: keepAlive, uploadBytes: isUncheckedUpload ? request.body.count : 0))
     events.append(.request(HTTPRequestID(connection: id, sequence: nextSequence), request))
     nextSequence += 1
   }
@@ -566,6 +572,7 @@ struct HTTPConnection {
         effects.outbox.send(id, bytes: body)
         if !first.keepAlive { return close(effects: &effects) }
       }
+      if lastBodyChunk?.sequence == first.sequence { lastBodyChunk = nil }
       exchanges.removeFirst()
     }
   }

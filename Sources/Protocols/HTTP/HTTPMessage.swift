@@ -50,7 +50,7 @@ struct HTTPMessage {
   var hasBegun: Bool { !url.isEmpty || isHeadComplete || !headers.isEmpty || !name.isEmpty }
 
   /// Memory used by the unfinished message.
-  var heldBytes: Int { body.count + url.count + headBytes }
+  var heldBytes: Int { body.count + url.count + headBytes + headers.count * MemoryLayout<HTTPHeader>.stride }
   private var headBytes = 0
 
   /// Whether the sender waits for `100 Continue` before it sends the body.

@@ -117,8 +117,8 @@ extension HTTPRequest {
   var isConcurrent: Bool { method == .get && webSocketKey == nil }
 
   /// The approximate memory of the head. The target is kept as sent, in parts, and decoded.
-  var decodedHeadBytes: Int {
-    var bytes = 3 * target.utf8.count
+  public var decodedHeadBytes: Int {
+    var bytes = 3 * target.utf8.count + query.items.count * MemoryLayout<HTTPQuery.Item>.stride
     for header in headers {
       bytes += MemoryLayout<HTTPHeader>.stride + header.name.utf8.count + header.value.utf8.count
     }

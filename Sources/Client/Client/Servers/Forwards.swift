@@ -16,10 +16,20 @@ struct Forwards: Sendable {
 
   private var forwards: [ForwardID: Forward] = [:]
   private var countsByAddress = PerAddressCounter()
+  private var bytesByAddress = PerAddressCounter()
 
   /// The limit on forwarded calls in flight; further calls get an error.
   static let countMax = 2048
   private static let perAddressMin = 64
+  private static let bytesMax = 128 << 20
+  private static let smallBodyBytes = 8 << 10
+
+  /// Bodies are kept before any token is checked. An address may add a large one while it holds less than a quarter of
+  /// the limit. Tasks are exempt, because their tokens have been checked.
+  private func hasRoom(for body: [UInt8], from host: IPAddress?) -> Bool {
+    guard let host, !host.isTaskSocket, body.count > Self.smallBodyBytes else { return true }
+    return bytesByAddress.total < Self.bytesMax && bytesByAddress[host] < Self.bytesMax / 4
+  }
 
   /// Once half of the slots are taken, an address gets another only while it has less than its share. The last
   /// sixteenth is reserved for task API sockets, so that remote callers cannot starve tasks.
@@ -37,12 +47,15 @@ struct Forwards: Sendable {
     let id = core.makeForwardID()
     if core.isStopped || core.servers.isEmpty {
       end(id, .error(core.lastFailure.isEmpty ? "no servers" : "no servers: \(core.lastFailure)"), &core)
-    } else if !hasCapacity(for: host) {
+    } else if !hasCapacity(for: host) || !hasRoom(for: body, from: host) {
       let text = "this client agent is forwarding too many requests for this address; ask a server directly"
       end(id, .error(RPCErrorText.coded(429, text)), &core)
     } else {
       forwards[id] = Forward(method: method, body: body, deadline: deadline, host: host, queue: core.servers.addresses)
-      if let host { countsByAddress.add(1, to: host) }
+      if let host {
+        countsByAddress.add(1, to: host)
+        bytesByAddress.add(body.count, to: host)
+      }
       _ = tryNextServer(id, &core, &effects)
     }
     return id
@@ -95,7 +108,10 @@ struct Forwards: Sendable {
 
   @discardableResult private mutating func remove(_ id: ForwardID) -> Forward? {
     let forward = forwards.removeValue(forKey: id)
-    if let host = forward?.host { countsByAddress.add(-1, to: host) }
+    if let forward, let host = forward.host {
+      countsByAddress.add(-1, to: host)
+      bytesByAddress.add(-forward.body.count, to: host)
+    }
     return forward
   }
 }
