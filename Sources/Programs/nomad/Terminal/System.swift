@@ -125,7 +125,9 @@ final class NewFile {
 
   init(_ path: String, mode: mode_t = 0o600) throws(SystemError) {
     let temporary = path + ".tmp"
-    let descriptor = unsafe open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
+    // An existing file would keep its owner and mode, so another user could prepare one to receive a key or a snapshot.
+    unsafe unlink(temporary)
+    let descriptor = unsafe open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode)
     guard descriptor >= 0 else { throw SystemError(text: "open \(temporary): \(systemMessage(errno))") }
     self.path = path
     self.temporaryPath = temporary
