@@ -77,7 +77,7 @@ import Testing
 
   @Test(arguments: [
     "127.0.0.1", "0.0.0.0", "::1", "::ffff:127.0.0.1", "169.254.169.254", "localhost", "", "fd00:ec2::254",
-    "fd20:ce::254", "100.100.100.200", "168.63.129.16",
+    "fd20:ce::254", "100.100.100.200", "168.63.129.16", "fd00::1%2",
   ])
   func `no route leads to an address that is local to the proxy`(address: String) {
     #expect(NamespaceRoutes([instance(rule, address: address)], settings).backends.isEmpty)

@@ -43,7 +43,8 @@ struct AddressPolicy {
     var routable: [ServiceRegistrationView] = []
     var problem = IngressProblem.noAddress
     for instance in instances where instance.port > 0 || hasPortTag {
-      guard let address = IPAddress(instance.address),
+      // An IPv6 zone has a meaning on one host only, and would hide that the address is a proxy's.
+      guard let address = IPAddress(instance.address), !instance.address.contains("%"),
         !Self.hostLocalNetworks.contains(where: { $0.contains(address) })
       else { continue }
       if Self.metadataServices.contains(where: { $0.contains(address) }) {
