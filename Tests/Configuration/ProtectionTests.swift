@@ -64,6 +64,12 @@ import Testing
     }
   }
 
+  @Test(arguments: [("client.options", "\"user.denylist\""), ("plugin \"exec\".config", "denied_host_uids")])
+  func `two values for a driver option in one block stop the start`(block: String, key: String) throws {
+    #expect(refusal(file(block, "{\n\(key) = \"0\"\n\(key) = \"5\"\n}"), both)?.contains("set twice") == true)
+    _ = try accepted(file(block, "{\n\(key) = \"0\"\n\(key) = \"0\"\n}"), both)
+  }
+
   @Test func `no option is ignored whose setting is enforced or refused`() {
     let heeded = SettingBlock.agent.settings().filter {
       switch $0.setting.use {

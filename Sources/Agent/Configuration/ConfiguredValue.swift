@@ -103,9 +103,20 @@ struct ConfiguredValue: Sendable {
         }
         pairs.append(Pair(key: item.key, text: text, place: item.place))
       }
+      if path == "client.options" { try Self.refuseConflicts(among: pairs) }
       content = .map(pairs)
     case .block, .labelled, .unchecked:
       preconditionFailure("only settings are converted, not blocks")
+    }
+  }
+
+  /// Throws if one block gives a driver option two values, because using only the last could drop a restriction.
+  static func refuseConflicts(among options: [Pair]) throws(ConfigurationError) {
+    var seen: [String: Pair] = [:]
+    for option in options {
+      guard let earlier = seen.updateValue(option, forKey: option.key), earlier.text != option.text else { continue }
+      throw ConfigurationError(
+        "\(option.key) is set twice in this block, first at \(earlier.place); keep one", at: option.place)
     }
   }
 

@@ -43,6 +43,8 @@ extension Settings {
       if key == "docker.endpoint", let socket = value.scalarText { sockets[path, default: []].append(socket) }
       values.append(ConfiguredValue.Pair(key: key, text: value.scalarText ?? "", place: value.place))
     }
+    // `checkDriverOptions` has a more helpful error for several sockets.
+    try ConfiguredValue.refuseConflicts(among: values.filter { $0.key != "docker.endpoint" })
     engineSockets.merge(sockets) { _, later in later }
     // An empty `config` replaces `client.options`, but not an earlier block.
     let isFirstConfig = plugins[prefix + name] == nil && block.items.contains { $0.key == "config" }
