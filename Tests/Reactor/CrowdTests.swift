@@ -90,6 +90,42 @@ import Testing
     }
   }
 
+  @Test func `an address that lingers on closed streams makes room`() throws {
+    try Station.with { station in
+      let address = try station.listen()
+      station.network.streamsMax = 8
+      station.network.closeWithin = .minutes(10)
+      let greedy = (0..<6).map { _ in RawSocket() }
+      for peer in greedy { #expect(peer.connect(to: address.port, from: Self.address(2))) }
+      station.wait("a full table") { station.accepted.count == 6 }
+      for id in station.accepted { station.outbox.close(id) }
+      station.perform()
+      let honest = RawSocket()
+      #expect(honest.connect(to: address.port, from: Self.address(3)))
+      station.wait("room") { station.accepted.count == 7 }
+      #expect(station.network.closingCount == 3 && station.ends.isEmpty)
+      withExtendedLifetime((greedy, honest)) {}
+    }
+  }
+
+  @Test func `the unread queue of a closed stream costs no other stream its place`() throws {
+    try Station.with { station in
+      let address = try station.listen()
+      let greedy = try #require(station.makeStream(to: address))
+      let honest = try #require(station.makeStream(to: address))
+      station.outbox.pauseReading(greedy.client)
+      station.outbox.send(greedy.server, bytes: [UInt8](repeating: 1, count: 12 << 20))
+      station.outbox.close(greedy.server)
+      station.perform()
+      #expect(station.network.closingCount == 1)
+      station.network.totalQueuedBytesMax = 1 << 20
+      station.outbox.send(honest.server, bytes: [1])
+      station.perform()
+      #expect(station.network.closingCount == 0 && station.network.totalQueuedBytes == 0)
+      #expect(station.network.isOpen(honest.server))
+    }
+  }
+
   @Test func `streams leave descriptors for files`() {
     #expect(HostSystem.streams(withDescriptors: 1024) == 768)
     #expect(HostSystem.streams(withDescriptors: 65_536) == 65_280)

@@ -99,7 +99,7 @@ import Glibc
     guard !isClosed else { return }
     isClosed = true
     closeListeners()
-    for stream in Array(streams.values) + Array(closing.values) { stream.closeNow() }
+    for stream in allStreams { stream.closeNow() }
     deadlineTimer?.close()
     if spareDescriptor >= 0 { Glibc.close(spareDescriptor) }
   }
@@ -113,6 +113,9 @@ import Glibc
   }
 
   // MARK: Streams
+
+  /// Includes the closed streams, which hold descriptors and queues but count against no limit of their protocol.
+  private var allStreams: [StreamEndpoint] { Array(streams.values) + Array(closing.values) }
 
   /// Registers a connection that a listener has accepted, or closes it if the stream limit does not allow it.
   func accepted(_ descriptor: Int32, from: SocketAddress, on tag: ListenerTag) {
@@ -140,19 +143,27 @@ import Glibc
     let isPreferred = preferredHosts.contains(host)
     let limit = streamsMax - (isPreferred ? 0 : min(Self.reservedStreams, streamsMax / 4))
     if streams.count + closing.count < limit { return true }
-    guard isPreferred || streamsPerHost[host] < streamsPerHost.share(of: limit, atLeast: 1) else { return false }
-    let holdings = streams.values.compactMap { stream -> (id: ConnectionID, host: IPAddress, amount: Int)? in
+    // The share leaves dialed streams out, so that the busiest address is refused without a search of the table.
+    let share = streamsPerHost.share(of: streamsPerHost.total, atLeast: 1)
+    guard isPreferred || streamsPerHost[host] < share else { return false }
+    let holdings = allStreams.compactMap { stream -> (id: ConnectionID, host: IPAddress, amount: Int)? in
       guard let peer = stream.acceptedFrom, !preferredHosts.contains(peer) else { return nil }
       return (stream.id, peer, 1)
     }
     guard let largestConsumer = PerAddressCounter.largestConsumer(of: holdings),
-      let busiestHost = streams[largestConsumer]?.acceptedFrom,
+      let busiestHost = (streams[largestConsumer] ?? closing[largestConsumer])?.acceptedFrom,
       streamsPerHost[busiestHost] > streamsPerHost[host] + 1
     else { return false }
     // Close the heaviest address's newest streams, but no more than it has in excess of the new host.
     let count = min(Self.streamsEndedTogether, max(1, (streamsPerHost[busiestHost] - streamsPerHost[host]) / 2))
     let newest = holdings.filter { $0.host.network == busiestHost.network }.map(\.id).sorted(by: >).prefix(count)
-    for id in newest { if let stream = streams[id] { ended(stream, .local) } }
+    for id in newest {
+      if let stream = streams[id] {
+        ended(stream, .local)
+      } else if let stream = closing[id] {
+        stream.closeNow(reset: stream.heldBytes > 0)
+      }
+    }
     counters.streamsShed += newest.count
     return true
   }
@@ -160,12 +171,13 @@ import Glibc
   /// If the send queues together exceed their limit, ends the largest stream of the address that has most queued.
   func enforceQueueLimit() {
     guard totalQueuedBytes > totalQueuedBytesMax else { return }
-    let holdings = streams.values.map {
+    let holdings = allStreams.map {
       (id: $0.id, host: $0.acceptedFrom ?? .any4, amount: $0.acceptedFrom == nil ? 0 : $0.heldBytes)
     }
     guard let largestConsumer = PerAddressCounter.largestConsumer(of: holdings) else { return }
     counters.streamsOverflowed += 1
     streams[largestConsumer]?.endLater(.local)
+    if let stream = closing[largestConsumer] { stream.closeNow(reset: true) }
   }
 
   func dial(_ id: ConnectionID, _ address: SocketAddress, within limit: Interval) {
