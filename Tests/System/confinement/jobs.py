@@ -142,6 +142,13 @@ def a_task_that_is_not_root_has_no_rights_over_roots_files(cluster):
 
 def a_task_has_its_users_groups(cluster):
     expect(cluster.run("id -u; id -G", task={"User": "app"}).split(), ["4100", "4100", "4200"])
+    expect(cluster.run("id -G; grep Groups /proc/self/status").split(), ["65534", "Groups:"])
+    group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks"}}}
+    task = {"User": "app", "VolumeMounts": [{"Volume": "v", "Destination": "/etc/more"}]}
+    expect(cluster.run("id -G", task=task, group=group), "4100 4200")
+    task["VolumeMounts"][0]["Destination"] = "/etc"
+    expect_in(cluster.run("true", task=task, group=group), "failed: ")
+    (DISKS / "resolv.conf").unlink(missing_ok=True)
 
 
 def a_task_owns_what_the_agent_writes_for_it(cluster):

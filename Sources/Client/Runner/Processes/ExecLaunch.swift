@@ -81,7 +81,10 @@ struct ExecLaunch: LaunchSpecification {
       if unsafe mkdir(path, 0o700) != 0, errno != EEXIST { throw TaskDirectory.failure("create \(path)") }
     }
     pins.release()
+    let groupFile = user.supplementaryGroups.isEmpty ? nil : GroupFile.source(in: sortedHostPaths)
+    if groupFile != nil { try RuntimePaths.makeMountPoints(["etc"], in: directory) }
     var mounts = try mounts(of: task, in: directory, views)
+    mounts.groupFile = groupFile
     unsafe unlink(entrypointMarker(task))
     if Self.needsEntrypoint(config, user) { try addEntrypoint(of: task, to: &mounts) }
     var writer = JSONWriter()
@@ -174,12 +177,14 @@ struct ExecLaunch: LaunchSpecification {
       "noNewPrivileges": true,
       "terminal": false,
       "user": [
-        "additionalGids": .array(user.groups.map { .integer(Int64($0)) }), "gid": .integer(Int64(user.group)),
+        // Without the primary group this is empty for most users, and then nothing depends on the `GroupFile`.
+        "additionalGids": .array(user.supplementaryGroups.map { .integer(Int64($0)) }),
+        "gid": .integer(Int64(user.group)),
         "uid": .integer(Int64(user.id)), "umask": 0o022,
       ],
     ]
     return [
-      "hooks": SymlinkBarrier.hooks(root: mounts.root, offered: mounts.offeredRuntimePaths, in: mounts.views.directory),
+      "hooks": SymlinkBarrier.hooks(for: mounts),
       "linux": [
         "cgroupsPath": .string("/\(ControlGroup.parentName)/\(name(task))"),
         "maskedPaths": [

@@ -11,6 +11,8 @@ struct ExecMounts {
   private(set) var tree: TaskTree
   /// The places among the `RuntimePaths` at which the task gets the host's paths of the same names.
   private(set) var offeredRuntimePaths: [String] = []
+  /// The host's path of the `GroupFile`, if the task must have it.
+  var groupFile: String?
   let root: String
 
   /// Begins with the mounts that every task has. The runtime finds the task's directory at `root`, and the shared one
@@ -19,7 +21,7 @@ struct ExecMounts {
     self.root = root
     self.views = views
     self.views.taskPaths = [root, shared]
-    try RuntimePaths.makeMountPoints(in: directory)
+    try RuntimePaths.makeMountPoints(["alloc", "dev", "proc", "sys"], in: directory)
     tree = try TaskTree(directory, hiding: views.hiddenPaths)
     let safe = ["nosuid", "noexec", "nodev"]
     append("/proc", "proc", "proc", safe)

@@ -39,6 +39,9 @@ struct HostUser {
   /// ignored, because the inherited descriptor still works.
   func takeOwnership(ofPipe descriptor: Int32) { _ = fchown(descriptor, id, gid_t.max) }
 
+  /// The user's groups without the primary one.
+  var supplementaryGroups: [UInt32] { groups.filter { $0 != group } }
+
   /// The user's primary and supplementary groups.
   var groups: [UInt32] {
     var count: Int32 = 64

@@ -15,14 +15,14 @@ enum RuntimePaths {
   /// Whether a mount at `place` would provide one of the paths.
   static func areCovered(by place: String) -> Bool { all.contains { $0.path(below: place) != nil } }
 
-  /// Makes the mount points that every task has, so that only root can rename or replace them.
-  static func makeMountPoints(in directory: TaskDirectory) throws(TaskFailure) {
+  /// Makes mount points in the task's directory, so that only root can rename or replace them.
+  static func makeMountPoints(_ names: [String], in directory: TaskDirectory) throws(TaskFailure) {
     let root = try directory.open("")
     defer { withExtendedLifetime(root) {} }
     guard unsafe chown(root.descriptorPath, getuid(), .max) == 0, unsafe chmod(root.descriptorPath, 0o1777) == 0 else {
       throw TaskDirectory.failure("set the sticky bit of \(directory.task)")
     }
-    for name in ["alloc", "dev", "proc", "sys"] {
+    for name in names {
       guard unsafe mkdirat(root.descriptor, name, 0o755) == 0 || errno == EEXIST else {
         throw TaskDirectory.failure("create \(directory.task)/\(name)")
       }

@@ -19,14 +19,18 @@ enum SymlinkBarrier {
   /// The hook's variable with `ExecMounts.offeredRuntimePaths`. It is no argument, because the hook may be the program
   /// of an earlier version.
   private static let offeredVariable = "NOMADD_OFFERED"
+  /// The hook's variable with `ExecMounts.groupFile`.
+  private static let groupFileVariable = "NOMADD_GROUP_FILE"
 
-  /// The hooks of the runtime's specification. `directory` is that of the `HostBindMounts`.
-  static func hooks(root: String, offered: [String], in directory: String) -> JSONValue {
-    let words = ["nomadd", HostBindMounts.subcommand, liftFlag, root]
+  /// The hooks of the runtime's specification.
+  static func hooks(for mounts: ExecMounts) -> JSONValue {
+    let words = ["nomadd", HostBindMounts.subcommand, liftFlag, mounts.root]
+    var variables = ["\(offeredVariable)=\(mounts.offeredRuntimePaths.joined(separator: ","))"]
+    if let file = mounts.groupFile { variables.append("\(groupFileVariable)=\(file)") }
     let hook: JSONValue = [
       "args": .array(words.map { .string($0) }),
-      "env": [.string("\(offeredVariable)=\(offered.joined(separator: ","))")],
-      "path": .string(program(in: directory)),
+      "env": .array(variables.map { .string($0) }),
+      "path": .string(program(in: mounts.views.directory)),
     ]
     return ["createRuntime": [hook]]
   }
@@ -65,6 +69,8 @@ enum SymlinkBarrier {
     guard RuntimePaths.areIntact(in: MountPoint.parse(table), root: resolvedRoot, offered: offered.optionList),
       OpenedFile("\(root)/dev/null", in: AT_FDCWD)?.kind == S_IFCHR
     else { throw TaskFailure(.setup, "a link has led a mount to a path that the runtime relies on") }
+    let groupFile = unsafe getenv(groupFileVariable).map { unsafe String(cString: $0) } ?? ""
+    if !groupFile.isEmpty { try GroupFile.require(groupFile, in: root) }
     guard set(root, followsLinks: true) else { throw TaskDirectory.failure("let the task follow links") }
   }
 
