@@ -1,5 +1,6 @@
 import Base
 import JSON
+import Server
 import Testing
 import Wire
 

@@ -9,6 +9,7 @@ import signal
 import socket
 import ssl
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import Agent, eventually, expect, expect_in, request, sandbox, shell, wait
 from harness.engines import Engine
@@ -105,24 +106,27 @@ def a_task_never_sees_the_agents_files(cluster):
 
 @contextlib.contextmanager
 def passed_directory(cluster, name):
-    """A descriptor of the directory, which an exec task has opened before its end."""
+    """A descriptor of the directory, from an exec task that runs until the end of the block."""
     path = DATA.parent / "receiver"
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as receiver:
-        receiver.bind(str(path))
+    send = (f"import os, socket; s = socket.socket(socket.AF_UNIX); s.connect('{path}'); "
+            f"socket.send_fds(s, [b'x'], [os.open('{name}', os.O_RDONLY)]); s.recv(1)")
+    with ThreadPoolExecutor() as pool, socket.create_server(str(path), family=socket.AF_UNIX) as listener:
         path.chmod(0o666)
-        send = (f"import os, socket; s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect('{path}'); "
-                f"socket.send_fds(s, [b'x'], [os.open('{name}', os.O_RDONLY)])")
-        expect(cluster.run(f'/usr/bin/python3 -c "{send}"'), "")
-        directory = socket.recv_fds(receiver, 1, 1)[1][0]
-    path.unlink()
-    yield directory
-    os.close(directory)
+        listener.settimeout(120)
+        output = pool.submit(cluster.run, f'/usr/bin/python3 -c "{send}"')
+        with listener.accept()[0] as connection:
+            path.unlink()
+            directory = socket.recv_fds(connection, 1, 1)[1][0]
+            yield directory
+            os.close(directory)
+        expect(output.result(), "")
 
 
 def the_covers_outlast_their_task(cluster):
     with passed_directory(cluster, DATA.parent) as directory:
-        expect([os.access(name, os.F_OK, dir_fd=directory) for name in (DATA.name, f"{DATA.name}/server")],
-               [True, False])
+        kept = os.dup(directory)
+    expect([os.access(name, os.F_OK, dir_fd=kept) for name in (DATA.name, f"{DATA.name}/server")], [True, False])
+    os.close(kept)
 
 
 def a_passed_directory_shows_root_no_closed_files(cluster):
