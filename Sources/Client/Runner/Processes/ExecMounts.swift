@@ -50,7 +50,21 @@ struct ExecMounts {
 
   /// Mounts a file that the agent provides for the task, read-only.
   mutating func addFile(_ source: String, at destination: String) throws(TaskFailure) {
-    append(try prepare(destination, for: source, isDirectory: false), "bind", source, ["bind", "ro"])
+    var fileSystem = statvfs()
+    guard unsafe statvfs(source, &fileSystem) == 0 else { throw TaskDirectory.failure("mount \(source)") }
+    let options = Self.fileOptions(keeping: UInt(fileSystem.f_flag))
+    append(try prepare(destination, for: source, isDirectory: false), "bind", source, options)
+  }
+
+  /// For `ro` the runtime mounts a file again, with only the named flags. The kernel refuses that if it would clear a
+  /// flag of a locked mount. `statvfs` reports these `flags` with the values that `mount` takes.
+  static func fileOptions(keeping flags: UInt) -> [String] {
+    var options = ["bind", "ro"]
+    for (name, flag) in [("nosuid", MS_NOSUID), ("nodev", MS_NODEV), ("noexec", MS_NOEXEC)]
+    where flags & UInt(flag) != 0 {
+      options.append(name)
+    }
+    return options
   }
 
   /// Returns the destination without links, and ensures that the runtime can mount something there.
