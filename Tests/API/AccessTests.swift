@@ -91,7 +91,11 @@ import Testing
     guard case .identify = api.handle(request, from: sender) else { throw APIFailure("the body was read") }
     sender.caller = Caller(address: .loopback, identity: .anonymous, rights: .none)
     #expect(status(of: api.handle(request, from: sender)) == 403)
-    request.body = Array(repeating: UInt8(ascii: "{"), count: 2049)
+    let braces = [UInt8](repeating: UInt8(ascii: "{"), count: 2049)
+    // The first string is still open at the braces, and the second is closed.
+    request.body = Array(#"["\""#.utf8) + braces
+    #expect(status(of: api.handle(request, from: sender)) == 400)
+    request.body = Array(#"["\\","#.utf8) + braces
     #expect(status(of: api.handle(request, from: sender)) == 403)
     sender.caller = Caller(address: .loopback, identity: .token(accessorID: "a"), rights: .management)
     #expect(status(of: api.handle(request, from: sender)) == 400)

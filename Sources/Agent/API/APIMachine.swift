@@ -104,7 +104,26 @@ public struct APIMachine: Sendable {
 
   /// Objects count too, because defaults expand each `{}` in a job to a whole block.
   private static func isTooLargeForAnonymous(_ body: [UInt8]) -> Bool {
-    body.count > anonymousBodyBytesMax || body.count { $0 == UInt8(ascii: "{") } > anonymousObjectsMax
+    body.count > anonymousBodyBytesMax || objectCount(in: body) > anonymousObjectsMax
+  }
+
+  /// Braces in strings do not count, because a job's templates and its source can have thousands.
+  private static func objectCount(in json: [UInt8]) -> Int {
+    var count = 0
+    var isInString = false
+    var isEscaped = false
+    for byte in json {
+      if isEscaped {
+        isEscaped = false
+      } else if byte == UInt8(ascii: "\"") {
+        isInString.toggle()
+      } else if isInString {
+        isEscaped = byte == UInt8(ascii: "\\")
+      } else if byte == UInt8(ascii: "{") {
+        count += 1
+      }
+    }
+    return count
   }
 
   private static let anonymousBodyBytesMax = 512 << 10
