@@ -108,6 +108,8 @@ struct AgentStart {
     // Lock the directory before binding ports. If the same agent is started twice, a port conflict would mislead.
     let directory = try DataDirectory(configuration)
     defer { withExtendedLifetime(directory) {} }
+    // Check after the directory is made, because another user could make it in between.
+    try PlantedPaths.refuse(in: configuration)
     let quarantineWarnings = try StartFailure.reporting { () throws(DurableError) in
       try DamagedFiles.quarantineWrongFileTypes(of: configuration)
     }

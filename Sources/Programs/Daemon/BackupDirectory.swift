@@ -37,6 +37,7 @@ final class BackupDirectory: BackupStore {
   func write(_ name: String, about bytes: Int, content: ((RawSpan) throws -> Void) throws -> Void) throws {
     try strippingRemedy {
       try SmallFile.makeDirectory(files.path)
+      try PlantedPaths.refuse(files.path)
       if bytes > 0, let free = files.freeBytes, free < bytes + Self.reservedBytes {
         let needed = (bytes + Self.reservedBytes) >> 20
         throw SpoolError("\(files.path) has \(free >> 20) MiB free, and \(needed) are needed; free disk space")

@@ -120,6 +120,23 @@ def only_the_operating_system_user_reads_the_data_directory_and_an_allocations(c
     expect([name for name in public if re.search("key|token|secure", name)], [])
 
 
+def a_path_that_another_user_has_planted_is_refused(cluster):
+    shared = pathlib.Path(sandbox.HOME) / "sticky"
+    planted, own = shared / "planted", shared / "own"
+    planted.mkdir(parents=True)
+    shared.chmod(0o1777)
+    (planted / "agent.hcl").write_text('datacenter = "planted"\n')
+    os.chown(planted, 65534, 65534)
+    for words in (["init", "--no-start"], ["--server", "--bootstrap-expect", "1"]):
+        for config, data in ((planted, own / "data"), (own, planted / "data")):
+            own.mkdir(exist_ok=True)
+            command = [f"{joining.PROGRAMS}/nomadd", *words, "--bind", "127.0.0.1"]
+            command += ["--config", config, "--data-dir", data]
+            result = subprocess.run(command, capture_output=True, text=True, timeout=60)
+            expect_in(result.stderr, f"{planted} belongs to user 65534")
+    expect(list(shared.rglob("*.pem")), [])
+
+
 def a_snapshot_or_the_raft_log_gives_nothing_once_its_secrets_are_replaced(cluster):
     """The steps of the guide. The task keeps running, and goes on reading its variables."""
     api, allocation = cluster.api, cluster.allocation()
@@ -283,6 +300,7 @@ def the_node_of_a_disk_neither_redirects_nor_sends_too_many_files(cluster):
 ALL = [
     without_any_secret_a_stranger_learns_little, a_tasks_secrets_api_sock_needs_a_valid_token_on_every_path,
     only_the_operating_system_user_reads_the_data_directory_and_an_allocations,
+    a_path_that_another_user_has_planted_is_refused,
     a_snapshot_or_the_raft_log_gives_nothing_once_its_secrets_are_replaced,
     a_node_returns_to_a_snapshot_from_before_its_new_secret,
     a_ban_ends_all_that_a_key_has_obtained, a_disk_is_fetched_only_from_the_key_of_its_node,

@@ -130,6 +130,7 @@ extension SetUp {
     guard let data = given.dataDirectory else { return }
     // Tasks that run as other users must be able to traverse the data directory to reach their directories.
     try writer().makeDirectory(data, mode: given.isClient && geteuid() == 0 ? 0o711 : 0o700, .agent)
+    try PlantedPaths.refuse(data)
   }
 
   func prepareServerDirectory() throws(StartFailure) {

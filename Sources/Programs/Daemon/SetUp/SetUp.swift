@@ -55,6 +55,7 @@ struct SetUp {
           + "depend on it; set the clock first")
     }
     commandLock = SetUpCommandLock(in: directory.path)
+    try PlantedPaths.refuse(directory.path)
     for warning in flags.warnings { printText("Warning: " + warning, to: STDERR_FILENO) }
     do throws(ConfigurationError) { options = try SettingsDraft(continuing: directory.options) } catch {
       throw StartFailure(sentence: "\(error); correct that file, or remove it and give its options again")
@@ -145,6 +146,7 @@ struct SetUp {
   func checkBeforeChanging() throws {
     let given = try checkedConfiguration()
     _ = try ResolvedAddresses(given)
+    try PlantedPaths.refuse(in: given)
     for path in [directory.tls, given.serverDirectory, given.clientDirectory].compactMap({ $0 }) {
       var existing = path
       while !SmallFile.exists(existing) { existing = existing.parentDirectory }
