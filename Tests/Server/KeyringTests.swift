@@ -64,6 +64,17 @@ import Workload
       try server.refusal(.allocationSignIdentities, ["Identities": wanted, "AuthToken": token]) == "Permission denied")
   }
 
+  @Test(arguments: ["nomad_task", "nomad_service"])
+  func `only a task's identity can pass for the default one`(claim: String) throws {
+    try server.addNode(isOurs: true)
+    let id = try server.run(task: ["Identity": ["Env": true]])
+    var content: JSONObject = ["nomad_allocation_id": id, "aud": "consul.io", "sub": "global:default:web:g:t:default"]
+    content[claim] = .string("t")
+    let token = try JWT.sign([content], with: try RootKey(server.state.activeRootKey)).joined()
+    let isMeantForAPI = JWT(token)?.verified(in: server.state)?.isMeantForAPI
+    #expect(isMeantForAPI == (claim == "nomad_task"))
+  }
+
   @Test func `a default identity is not stored, and is the same at every fetch, also after a rotation`() throws {
     try server.addNode(isOurs: true)
     let id = try server.run(task: ["Identity": ["Env": true]])

@@ -24,6 +24,10 @@ def no_named_identity_passes_for_the_default(server):
     task = TASK | {"Identities": [{"Name": "a:default", "Audience": ["vault.io"]}]}
     job = {"ID": "named", "TaskGroups": [GROUP | {"Tasks": [task]}]}
     expect_in(server.request("/v1/jobs", {"Job": job}, "PUT")[2].decode(), "mistaken for the default")
+    services = {"Services": [{"Name": "web", "Provider": "nomad", "Identity": task["Identities"][0]}]}
+    for group in (GROUP | services, GROUP | {"Tasks": [TASK | services]}):
+        job = {"ID": "named", "TaskGroups": [group]}
+        expect_in(server.request("/v1/jobs", {"Job": job}, "PUT")[2].decode(), "mistaken for the default")
 
 
 def a_denial_that_would_deny_nothing_is_refused(server):

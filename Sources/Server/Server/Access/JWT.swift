@@ -108,7 +108,9 @@ struct IdentityClaims: Sendable {
     clientKey = claims[Self.clientKeyClaim]?.string
     nodeCreateIndex = claims[Self.nodeCreateIndexClaim]?.integer.map { UInt64(clamping: $0) }
     let audiences = (claims["aud"]?.array ?? [claims["aud"] ?? .null]).compactMap(\.string)
-    isMeantForAPI = audiences.isEmpty || audiences.contains("nomadproject.io") || text("sub").hasSuffix(":default")
+    // Only a task has a default identity, but a service's identity may have that name too.
+    let isDefault = text("sub").hasSuffix(":default") && text("nomad_service").isEmpty
+    isMeantForAPI = audiences.isEmpty || audiences.contains("nomadproject.io") || isDefault
     notBefore = claims["nbf"]?.integer ?? 0
     expiry = claims["exp"]?.integer ?? .max
   }

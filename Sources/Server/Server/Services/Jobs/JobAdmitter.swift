@@ -268,7 +268,8 @@ struct JobAdmitter: Sendable {
     var errors = validationResult.errors + PublicPorts.refusals(of: job)
     // The default identity is accepted by the API whatever its audience, and is recognised by this suffix of its `sub`
     // claim.
-    let identities = job.groups.flatMap { $0.tasks }.flatMap { $0.identities }
+    var identities = job.groups.flatMap { $0.tasks }.flatMap { $0.identities }
+    for group in job.groups { identities += group.allServices.compactMap(\.identity) }
     for identity in identities where identity.name.hasSuffix(":default") {
       errors.append("the identity \(identity.name.quoted) would be mistaken for the default one; give it another name")
     }
