@@ -132,6 +132,15 @@ import Workload
     #expect(text.contains("the agent sets NOMAD_NAMESPACE"))
   }
 
+  @Test func `a job cannot hide its namespace from plugins`() throws {
+    for arguments in [Tree.map([("A", "x\0")]), Tree.map([("A\0", "x")])] {
+      let network: Tree = ["Mode": "cni/lab", "CNI": ["Args": arguments]]
+      let player = try AllocationPlayer(TestAllocation(group: [("Networks", [network])]))
+      let text = player.machine.network.failure?.text ?? ""
+      #expect(text.contains("has a NUL"))
+    }
+  }
+
   @Test func `a restart waits until the network is confirmed`() throws {
     var player = try running()
     player.exit("main", 1)

@@ -108,6 +108,10 @@ extension AllocationMachine {
       guard !isClaimed else { throw TaskFailure(.setup, "the agent sets \(name); remove it from cni { args }") }
       request.arguments[name] = preparation.groupVariables[name]
     }
+    // `CNI_ARGS` would end at a NUL, before the arguments that the agent sets.
+    for (name, value) in request.arguments where name.utf8.contains(0) || value.utf8.contains(0) {
+      throw TaskFailure(.setup, "the CNI argument \(name.quoted) has a NUL; remove it")
+    }
     try meter.check()
     return request
   }
