@@ -101,6 +101,18 @@ import Testing
     #expect(status(of: api.handle(request, from: sender)) == 400)
   }
 
+  @Test(arguments: ["PUT /v1/jobs", "PUT /v1/job/a", "PUT /v1/job/a/plan", "PUT /v1/validate/job"], [128, 129])
+  func `an overlong namespace is not copied into a job`(line: String, length: Int) throws {
+    let api = APIMachine(settings: serverSettings)
+    let name = String(repeating: "n", count: length)
+    let expected: Int? = length > 128 ? 400 : nil
+    for (inQuery, inBody) in [(name, ""), ("", name)] {
+      var posted = try request("\(line)?namespace=\(inQuery)")
+      posted.body = Array(#"{"Namespace":"\#(inBody)","Job":{"ID":"a"}}"#.utf8)
+      #expect(status(of: api.handle(posted, from: Sender(posted))) == expected)
+    }
+  }
+
   private func status(of outcome: APIOutcome) -> Int? {
     if case .respond(let response) = outcome { response.status } else { nil }
   }

@@ -15,6 +15,9 @@ extension APIRequest {
     Route(.write, "/v1/validate/job", .rpc(.jobValidate, validate), "Checks a job."),
   ]
 
+  /// No namespace has a longer name.
+  private static let namespaceBytesMax = 128
+
   /// Lists all jobs, or the jobs of the node pool in the path.
   func jobs() throws(APIFailure) -> RouteAction {
     var request = JobListRequest()
@@ -63,6 +66,10 @@ extension APIRequest {
     let region = [text("region"), posted.region, job.region].first { !$0.isEmpty } ?? "global"
     parameters.region = region == "global" ? settings.region : region
     parameters.namespace = [text("namespace"), posted.namespace, job.namespace].first { !$0.isEmpty } ?? "default"
+    // `Admission.read` has not seen a namespace from outside the job, and each scaling policy gets a copy of it.
+    guard parameters.namespace.utf8.count <= Self.namespaceBytesMax else {
+      throw APIFailure("the namespace has more than \(Self.namespaceBytesMax) bytes; correct its name", status: 400)
+    }
     job.region = parameters.region
     job.namespace = parameters.namespace
     request.job = Admission().submitted(job)
