@@ -19,7 +19,6 @@ import Wire
 
   @Test func `only the end of a text makes it a denial`() {
     #expect(RPCErrorCode(parsingDenial: "rpc error: ACL token not found") == .tokenNotFound)
-    #expect(RPCErrorCode(parsingDenial: "rpc error: ACL token expired") == .tokenExpired)
     #expect(RPCErrorCode(parsingDenial: "Permission denied is not a valid name") == nil)
   }
 

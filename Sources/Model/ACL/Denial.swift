@@ -25,7 +25,7 @@ public struct Denial: Hashable, Sendable {
 
   /// Whether an error that has come from another agent, or from another state machine of this agent, is a denial.
   public static func isDenial(_ errorText: String) -> Bool {
-    RPCErrorCode(parsingDenial: errorText) != nil
+    RPCErrorCode(parsingDenial: errorText) == .permissionDenied
   }
 
   /// Whether the text also begins as a denial does. Another error can end like one by repeating a caller's words.

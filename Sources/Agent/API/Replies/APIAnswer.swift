@@ -25,7 +25,7 @@ public enum APIAnswer: Hashable, Sendable {
 public struct APIFailure: Error, Hashable, Sendable {
   /// The body of the response, as plain text.
   public var text: String
-  /// `nil` lets the text decide: 403 for `Permission denied` and for an unknown or expired token, else 500.
+  /// `nil` lets the text decide: 403 for `Permission denied` and `ACL token not found`, else 500.
   public var status: Int?
 
   /// A failure with this body. Without a `status`, `httpStatus` chooses one.

@@ -56,7 +56,7 @@ public enum RPCErrorCode: String, CaseIterable, Hashable, Sendable {
     return nil
   }
 
-  /// Recognizes only the errors that refuse a caller's token. Like Nomad's agents, it matches the end of the text.
+  /// Recognizes only the two errors that Nomad's agents turn into HTTP 403. Like them, it matches the end of the text.
   public init?(parsingDenial text: String) {
     guard let code = Self.denials.first(where: { text.hasSuffix($0.rawValue) }) else { return nil }
     self = code
@@ -67,6 +67,6 @@ public enum RPCErrorCode: String, CaseIterable, Hashable, Sendable {
 
   /// Bounds the work for a long list of validation errors, which has no code.
   private static let searchedBytesMax = 2048
-  private static let denials: [Self] = [.permissionDenied, .tokenNotFound, .tokenExpired]
+  private static let denials: [Self] = [.permissionDenied, .tokenNotFound]
   private static let codesByFirstByte = Dictionary(grouping: allCases, by: \.rawValue.utf8.first)
 }

@@ -131,7 +131,8 @@ struct ACLReplication {
         failed(position, RequestError(error).text, core, &effects)
       }
     case .refused(let text):
-      if syncs[position].table == .tokens, Denial.isDenial(text) {
+      if syncs[position].table == .tokens, Denial.isDenial(text) || text.hasSuffix(RPCErrorCode.tokenExpired.rawValue)
+      {
         isRefused = true
         deleteCopyOfOwnToken(&core, &effects)
       }
