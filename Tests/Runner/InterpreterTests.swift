@@ -75,7 +75,7 @@ import Workload
       "<<range service `none`>><<end>>", "<<nomadVarExists `gone`>>", "<<secret `p` `a=b`>><<key `k`>>",
       "\n<<toUpper `a`>>", "\n\n<<end>>", "<<parseInt (env `A`)>>",
     ]
-    try withInterpreter { interpreter in
+    try withInterpreter { interpreter throws in
       for flag in [false, true] {
         inputs.usesConsul = flag
         inputs.failsOnMissingKey = flag
@@ -90,7 +90,7 @@ import Workload
 
   @Test func `a template that takes too much memory ends only its interpreter`() throws {
     let large = "{{$a := sprig_repeat 1000 `x`}}" + String(repeating: "{{$b := sprig_repeat 8000 $a}}", count: 4)
-    try withInterpreter(prelude: "ulimit -d 24000") { interpreter in
+    try withInterpreter(prelude: "ulimit -d 24000") { interpreter throws in
       #expect(try output(of: "{{add 1 2}}", in: interpreter) == "3")
       #expect(try output(of: large, in: interpreter).contains("MiB of memory"))
       #expect(try output(of: "{{add 1 2}}", in: interpreter) == "3")
@@ -98,7 +98,7 @@ import Workload
   }
 
   @Test func `the templates of a task share a limit on processor time`() throws {
-    try withInterpreter(seconds: 1) { interpreter in
+    try withInterpreter(seconds: 1) { interpreter throws in
       #expect(try output(of: "{{range 20000}}{{end}}", times: 100_000, in: interpreter).contains("of processor time"))
       #expect(try output(of: "{{add 1 2}}", in: interpreter) == "3")
     }
@@ -107,7 +107,7 @@ import Workload
   @Test func `the lookups of a template count towards a limit in the agent`() throws {
     var inputs = TemplateInputs()
     inputs.environment = { name in "\(String(repeating: name + "/", count: 10_000).split(separator: "/").count)" }
-    try withInterpreter(seconds: 1) { interpreter in
+    try withInterpreter(seconds: 1) { interpreter throws in
       let failure = #expect(throws: TaskFailure.self) {
         try interpreter.render("{{range 10000}}{{env (print .)}}{{end}}", left: "", right: "", inputs)
       }
@@ -117,7 +117,7 @@ import Workload
 
   @Test(arguments: ["kill -KILL $$", "exit 127"])
   func `an interpreter that ends for another reason is no fault of the template`(prelude: String) throws {
-    try withInterpreter(prelude: prelude) { interpreter in
+    try withInterpreter(prelude: prelude) { interpreter throws in
       #expect(throws: ChildInterpreter.Interruption.self) { try output(of: "a", in: interpreter) }
     }
   }

@@ -283,7 +283,8 @@ audit {
 }
 client {
   enabled = true
-  options = { "user.denylist" = "root,daemon", "env.denylist" = "BACKUP_PASSWORD", "driver.denylist" = "docker" }
+  options = { "user.denylist" = "root,daemon", "env.denylist" = "BACKUP_PASSWORD",
+              "driver.denylist" = "docker,podman" }
   host_volume "etc" { path = "/etc" }
   host_network "public" { interface = "public" }
   network_interface = "eth0"
