@@ -340,6 +340,19 @@ import Workload
     }
   }
 
+  @Test func `nothing is stored under another spelling of a namespace`() throws {
+    _ = try server.call(.namespaceUpsertNamespaces, ["Namespaces": [["Name": "Kx"]]])
+    let job = #expect(throws: RPCErrorMessage.self) {
+      try server.call(.jobRegister, registration("a", ["Namespace": "\u{212A}x"]))
+    }
+    #expect(job?.text.contains("nonexistent namespace") == true)
+    let volume = #expect(throws: RPCErrorMessage.self) {
+      try server.call(.hostVolumeCreate, ["Volume": ["Name": "v", "Namespace": "\u{212A}x", "PluginID": "mkdir"]])
+    }
+    #expect(volume?.text.contains("no such namespace") == true)
+    _ = try server.call(.jobRegister, registration("a", ["Namespace": "Kx"]))
+  }
+
   @Test func `a blocking query is checked again when it wakes`() throws {
     let policy = try server.policy(#"namespace "default" { policy = "read" }"#)
     let token = try server.token(policies: [policy])

@@ -258,7 +258,7 @@ struct JobAdmitter: Sendable {
     let patternErrors = Pattern.errors(
       in: Admission.regularExpressions(in: job), of: "a job", sizeMax: Pattern.sizePerJobMax)
     let validationContext = ValidationContext(
-      hasNamespace: { [state] in state.hasNamespace($0) },
+      hasNamespace: { [state] in state.hasNamespace(spelled: $0) },
       hasNodePool: { [state] in $0.isEmpty || state.nodePool($0) != nil }, zones: zones,
       regularExpressionError: { patternErrors[$0] })
     var validationResult = admission.validationResult(on: job, in: validationContext)

@@ -102,6 +102,12 @@ struct NamespaceService {
   }
 }
 
+extension StateStore {
+  /// Whether a namespace has exactly these bytes as its name. `String` takes the Kelvin sign for a "K", but a record
+  /// that was stored with that spelling would match no glob of a policy, and so be hidden from its readers.
+  func hasNamespace(spelled name: String) -> Bool { namespace(name)?.name.utf8.elementsEqual(name.utf8) == true }
+}
+
 extension RequestError {
   /// Refuses settings that we do not know: they would be restrictions that nothing enforces.
   static func refuse(_ others: EncodedFields, in noun: String) throws(RequestError) {

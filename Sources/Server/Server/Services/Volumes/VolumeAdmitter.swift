@@ -85,7 +85,9 @@ struct VolumeAdmitter {
         errors.append("invalid constraint: \(text)")
       }
     }
-    if !query.state.hasNamespace(site.namespace) { errors.append("no such namespace \(site.namespace.quoted)") }
+    if !query.state.hasNamespace(spelled: site.namespace) {
+      errors.append("no such namespace \(site.namespace.quoted)")
+    }
     return errors
   }
 
