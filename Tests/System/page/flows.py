@@ -390,6 +390,8 @@ def hostile(browser, cluster, folder):
         expect(browser.count("main :is(img, script, [href^=javascript])"), 0)
         browser.audit()
 
+    browser.go("jobs/web@default/logs?type=address=https://example.com")
+    browser.sees("nomad job logs -f web")
     browser.look("light", 390, 844)
     browser.go("")
     check(name, "Task __proto__ exits")

@@ -73,7 +73,8 @@ function summary(allocation) {
     verdictList(state.overview.Verdicts.filter(verdict => verdict.AllocationID === ID)),
     more.some(([, value]) => value) && facts(more),
     checks.length > 0 && section('Checks', null, table('Checks', checks, [
-      {title: 'Check', cell: check => [check.Check, h('small', check.Service)]},
+      // A node can send any JSON here, and `h` takes an object outside a list for the element's attributes.
+      {title: 'Check', cell: check => [check.Check, h('small', [check.Service])]},
       {title: 'State', cell: ({Status}) => status({success: 'good', failure: 'bad'}[Status] ?? 'busy', Status)},
       {title: 'Output', class: 'text', cell: check => check.Output},
     ])),

@@ -102,8 +102,10 @@ function problems(log) {
 /** The logs of `job`, which has `ID` and `Namespace`, or of one of its allocations. `controls` go in the toolbar. */
 export function logView(job, {tasks, allocation, controls}) {
   const view = keep('log view', () => ({filter: '', isPattern: false, frozen: null, drawn: DRAWN_LINES}));
+  // The stream becomes an option of the command to copy, so a link must not choose it freely.
+  const type = ['stdout', 'stderr'].find(name => name === parameter('type')) ?? '';
   const parameters = {
-    allocation, task: parameter('task'), type: parameter('type'),
+    allocation, task: parameter('task'), type,
     ended: Boolean(allocation) || parameter('ended'), tail: allocation ? 131072 : 32768,
   };
   const log = keep(`log ${job.Namespace} ${job.ID} ${JSON.stringify(parameters)}`, () => {
