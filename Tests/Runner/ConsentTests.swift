@@ -114,6 +114,15 @@ import Workload
     #expect(text.contains("without options"))
   }
 
+  @Test(arguments: ["/dev", "/proc/a", "/sys/a", "/dev/shm", "/tmp"])
+  func `a tmpfs needs consent at the same targets as a directory`(target: String) {
+    let mount = DriverValue.map(["target": .text(target), "type": .text("tmpfs")])
+    let isAllowed = ["/dev/shm", "/tmp"].contains(target)
+    #expect((refusal("docker", "mount", mount) == nil) == isAllowed)
+    #expect((refusal("podman", "tmpfs", Self.list(target)) == nil) == isAllowed)
+    #expect(refusal("docker", "mount", mount, with: ["docker.volumes.enabled": "true"]) == nil)
+  }
+
   private func podmanDevice(_ value: DriverValue) -> DriverValue {
     guard case .map(let block) = value, let path = block["host_path"] else { return value }
     return .list([path])

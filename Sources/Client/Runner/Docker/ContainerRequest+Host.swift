@@ -53,7 +53,7 @@ extension ContainerRequest {
     let isForbidden = { (target: String) in !AllowedValues.has(mountTarget: target, isPodman: isPodman) }
     let own =
       config.volumes.map { (key: "volumes", target: $0.fields(separatedBy: ":")[1]) }
-      + config.mounts.filter { $0.type == "bind" }.map { (key: "mount", target: $0.target) }
+      + config.mounts.filter { ["bind", "tmpfs"].contains($0.type) }.map { (key: "mount", target: $0.target) }
     for (key, target) in own where isForbidden(target) {
       throw .notAllowedByOperator("the target \(target.quoted) is not allowed", key: key)
     }
