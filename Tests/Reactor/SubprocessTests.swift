@@ -23,6 +23,12 @@ import Testing
     #expect(!call.isSuccess && call.errors.contains(reason))
   }
 
+  @Test func `a NUL byte in an argument or a variable is refused`() {
+    for call in [ProgramCall(["true", "a\0b"]), ProgramCall(["true"], environment: ["WORD=a\0b"])] {
+      #expect(!call.isSuccess && call.errors.contains("NUL byte"))
+    }
+  }
+
   @Test(arguments: [("exit 3", 3), ("kill -TERM $$", 143)])
   func `the exit code is a shell's`(script: String, code: Int32) throws {
     #expect(try Subprocess(["sh", "-c", script]).wait(within: .seconds(30)) == code)

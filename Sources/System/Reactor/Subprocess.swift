@@ -16,6 +16,10 @@ public struct Subprocess: Sendable {
     isDetached: Bool = false
   ) throws(LoopError) {
     guard let program = command.first else { throw LoopError(-EINVAL, "no program was given") }
+    // A C string ends at a NUL, so the program would get another text than the caller has checked.
+    guard !(command + environment).contains(where: { $0.utf8.contains(0) }) else {
+      throw LoopError(-EINVAL, "cannot start \(program) with a NUL byte in an argument or a variable")
+    }
     var words: [UnsafeMutablePointer<CChar>?] = unsafe command.map { unsafe strdup($0) }
     var variables: [UnsafeMutablePointer<CChar>?] = unsafe environment.map { unsafe strdup($0) }
     var next = unsafe environ
