@@ -17,6 +17,7 @@ import Testing
     (#"acl/auth-method {"Config":{"BoundAudience":["a"]}}"#, "did you mean BoundAudiences?"),
     (#"acl/auth-method {"BoundIssuer":["a"]}"#, #"unknown key "BoundIssuer""#),
     (#"acl/auth-method {"Config":{"boundissuer":["a"],"BoundIssuer":null}}"#, #"duplicate key "BoundIssuer""#),
+    (#"acl/auth-method {"Config":{"ClaimMappings":{"a":"b","a":"c"}}}"#, #"duplicate key "a" in ClaimMappings"#),
     (#"acl/binding-rule {"Selecter":"a"}"#, "Selecter"), (#"acl/token {"TTL":"1h"}"#, "TTL"),
     (#"acl/policy/p {"Name":"p","JobACL":{"Namespace":"a","Job":"j"}}"#, #""Job" in JobACL"#),
     (#"acl/role {"Policies":[{"Name":"a","Namespace":"b"}]}"#, "Namespace"),

@@ -86,7 +86,12 @@ struct PostedBody {
       for one in elements { try pack(one, as: element, at: path, into: &out) }
     case (.map(let element), .object(let object)):
       out.packMapHeader(object.members.count)
+      var seen = Set<String>()
       for member in object.members {
+        if isStrict, !seen.insert(member.name).inserted {
+          let key = String(member.name.prefix(128))
+          throw APIFailure("duplicate key \(key.quoted) in \(path.last?.name ?? type); write it once", status: 400)
+        }
         out.pack(member.name)
         try pack(member.value, as: element, at: path, into: &out)
       }
