@@ -79,6 +79,18 @@ import Testing
     }
   }
 
+  @Test func `no overview is begun for a query that servers refuse unchecked`() throws {
+    var settings = serverSettings
+    settings.hasACLs = true
+    let api = APIMachine(settings: settings)
+    let long = String(repeating: "a", count: 70_000)
+    let cases: [(region: String, token: String, expected: Int?)] = [("a", "a", nil), (long, "a", 400), ("a", long, 403)]
+    for (region, token, expected) in cases {
+      let asked = try request("GET /v1/overview?region=\(region)")
+      #expect(status(of: api.handle(asked, from: Sender(asked, handshake: token))) == expected)
+    }
+  }
+
   @Test(arguments: ["PUT /v1/jobs", "PUT /v1/var/a", "POST /v1/acl/login"])
   func `no large body is parsed before its sender is known`(line: String) throws {
     var settings = serverSettings

@@ -160,6 +160,18 @@ private struct Stage {
     #expect(stage.calls.map(\.method).contains(.allocationList))
   }
 
+  @Test mutating func `logs wait for a leader, but not for an unknown region`() {
+    let id = HTTPRequestID(connection: ConnectionID(number: 1), sequence: 0)
+    let watch = APIWatch(subject: .logs(APIWatch.Logs(job: "a")), options: QueryOptions(region: "other"))
+    stage.machine.handleRequest(id, watch, .plain, at: stage.now)
+    stage.settle()
+    stage.answer(.failure(APIFailure(rpcError: "No cluster leader")))
+    stage.wait(.seconds(2))
+    #expect(stage.refusals.isEmpty)
+    stage.answer(.failure(APIFailure(rpcError: "No path to region")))
+    #expect(stage.refusals[1] != nil)
+  }
+
   @Test mutating func `one address cannot have more than its share`() {
     let share = UInt64(DashboardMachine.sessionsMax / 4)
     for viewer in 0...share { stage.watch(viewer, token: "\(viewer)") }

@@ -208,6 +208,8 @@ final class LogSession: DashboardSession {
   private func fail(_ failure: APIFailure, _ outbox: inout DashboardOutbox) {
     if failure.isDenial { return end(failure.asDenial, &outbox) }
     guard request.follows else { return end(failure, &outbox) }
+    // No server checks a token for an unknown region, so anybody could keep such a session for ever.
+    if failure.code == .noPathToRegion, sentSources == nil { return end(failure, &outbox) }
     nextQueryAt = outbox.now.instant + Self.retry
     options.minQueryIndex = 0
     // Source 0 stands for the whole session rather than one task.

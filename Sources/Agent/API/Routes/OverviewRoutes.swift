@@ -1,3 +1,4 @@
+import ACL
 import Base
 import HTTP
 import Wire
@@ -39,7 +40,14 @@ extension APIRequest {
     return try watch(.logs(logs))
   }
 
+  private static let watchTargetBytesMax = 8 << 10
+
   private func watch(_ subject: APIWatch.Subject) throws(APIFailure) -> RouteAction {
+    // Servers refuse an oversized query before they check its token. A session would take that for an outage, and stay.
+    guard http.target.utf8.count <= Self.watchTargetBytesMax else {
+      throw APIFailure("the URL has more than \(Self.watchTargetBytesMax) bytes; shorten it", status: 400)
+    }
+    if settings.hasACLs, token.utf8.count > Caller.tokenBytesMax { throw .forbidden(.invalidToken) }
     let given = try parameters()
     var options = QueryOptions(region: given.region, allowStale: true)
     options.namespace = given.namespace
