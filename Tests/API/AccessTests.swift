@@ -103,6 +103,10 @@ import Testing
     guard case .identify = api.handle(request, from: sender) else { throw APIFailure("the body was read") }
     sender.caller = Caller(address: .loopback, identity: .anonymous, rights: .none)
     #expect(status(of: api.handle(request, from: sender)) == 403)
+    for (element, expected) in [(" null,", 403), (#""a": null,"#, 400)] {
+      request.body = Array(("[" + String(repeating: element, count: 2049)).utf8)
+      #expect(status(of: api.handle(request, from: sender)) == expected)
+    }
     let braces = [UInt8](repeating: UInt8(ascii: "{"), count: 2049)
     // The first string is still open at the braces, and the second is closed.
     request.body = Array(#"["\""#.utf8) + braces

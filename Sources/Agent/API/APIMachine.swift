@@ -108,10 +108,12 @@ public struct APIMachine: Sendable {
   }
 
   /// Braces in strings do not count, because a job's templates and its source can have thousands.
+  /// A `null` in a list counts, because it can be read as a record with all its defaults.
   private static func objectCount(in json: [UInt8]) -> Int {
     var count = 0
     var isInString = false
     var isEscaped = false
+    var previous: UInt8 = 0
     for byte in json {
       if isEscaped {
         isEscaped = false
@@ -121,7 +123,10 @@ public struct APIMachine: Sendable {
         isEscaped = byte == UInt8(ascii: "\\")
       } else if byte == UInt8(ascii: "{") {
         count += 1
+      } else if byte == UInt8(ascii: "n"), previous != UInt8(ascii: ":") {
+        count += 1
       }
+      if byte > UInt8(ascii: " ") { previous = byte }
     }
     return count
   }
