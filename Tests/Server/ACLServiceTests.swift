@@ -215,6 +215,16 @@ import Wire
     #expect(refusal(.aclLogin, ["AuthMethodName": "m", "LoginToken": .string(unsignedJWT("{}"))]).contains(expected))
   }
 
+  @Test func `a failed fetch does not discard the cached keys`() throws {
+    try call(.aclUpsertAuthMethods, method(["JWKSURL": "https://a"]))
+    let lookup = Lookup.document(url: "https://a", authorities: "")
+    server.lookups[lookup] = Array("{}".utf8)
+    let token = unsignedJWT("{}")
+    #expect(refusal(.aclLogin, ["AuthMethodName": "m", "LoginToken": .string(token)]).contains("no known key"))
+    server.failLookup(lookup)
+    #expect(refusal(.aclLogin, ["AuthMethodName": "m", "LoginToken": .string(token)]).contains("no known key"))
+  }
+
   @Test func `another spelling is not the bound issuer or audience`() throws {
     var settings = AuthMethod.Settings()
     settings.issuers = ["K"]

@@ -161,6 +161,10 @@ final class LoneServer {
     effects.log.drain { _ in }
   }
 
+  func failLookup(_ lookup: Lookup) {
+    machine.lookedUp(lookup, .failure(RPCErrorMessage("unreachable")), at: now, effects: &effects)
+  }
+
   private func carryOut(_ event: ServerEvent) {
     switch event {
     case .answered(let id, let result): answers[id.number] = result

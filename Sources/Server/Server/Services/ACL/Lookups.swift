@@ -23,7 +23,9 @@ struct Lookups {
   private static let waitingMax = 256
   private static let failureLife = Interval.seconds(5)
 
-  private var answers: [Lookup: (answer: Lookup.Answer, at: Instant)] = [:]
+  private var answers: [Lookup: (bytes: [UInt8], at: Instant)] = [:]
+  /// Kept apart from `answers`, or anybody could discard the keys of an issuer that is down by causing a lookup.
+  private var failures: [Lookup: (error: RPCErrorMessage, at: Instant)] = [:]
   /// The unfinished lookups with the requests that wait for each, oldest first. The first `runningMax` are running.
   private var pending: [(lookup: Lookup, requests: [RequestTable.RetainedRequest])] = []
 
@@ -32,10 +34,9 @@ struct Lookups {
   mutating func answer(
     to lookup: Lookup, within age: Interval, for request: borrowing AuthorizedRequest, _ core: inout ServerCore
   ) throws(RequestError) -> Lookup.Answer? {
-    if let known = answers[lookup] {
-      let life = if case .success = known.answer { age } else { min(age, Self.failureLife) }
-      if core.now.instant <= known.at + life { return known.answer }
-    }
+    let now = core.now.instant
+    if let known = answers[lookup], now <= known.at + age { return .success(known.bytes) }
+    if let known = failures[lookup], now <= known.at + min(age, Self.failureLife) { return .failure(known.error) }
     let position = pending.firstIndex { $0.lookup == lookup } ?? pending.count
     if position == pending.count {
       pending.append((lookup, []))
@@ -55,7 +56,11 @@ struct Lookups {
   {
     let now = core.now.instant
     answers = answers.filter { now <= $0.value.at + Self.lifeMax }
-    answers[lookup] = (answer, now)
+    failures = failures.filter { $0.key != lookup && now <= $0.value.at + Self.failureLife }
+    switch answer {
+    case .success(let bytes): answers[lookup] = (bytes, now)
+    case .failure(let error): failures[lookup] = (error, now)
+    }
     guard let position = pending.firstIndex(where: { $0.lookup == lookup }) else { return [] }
     let finished = pending.remove(at: position)
     // Start the lookup that has just moved up into the running positions.
