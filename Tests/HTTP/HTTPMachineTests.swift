@@ -398,6 +398,17 @@ struct HTTPBench {
     #expect(bench.requests().count == 1)
   }
 
+  @Test func `a stream has no body in answer to HEAD`() {
+    var bench = HTTPBench()
+    let id = bench.accept()
+    bench.feed(id, "HEAD / HTTP/1.1\r\nHost: a\r\n\r\n")
+    let request = bench.requests()[0].0
+    bench.machine.beginStreaming(request, status: 200, headers: [], at: bench.now, effects: &bench.effects)
+    bench.machine.stream(request, [0x61], at: bench.now, effects: &bench.effects)
+    bench.machine.endStreaming(request, at: bench.now, effects: &bench.effects)
+    #expect(bench.sent(id) == "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n")
+  }
+
   @Test func `a stream to an old client does not promise to keep the connection`() {
     var bench = HTTPBench()
     let id = bench.accept()

@@ -457,7 +457,8 @@ struct HTTPConnection {
     edit(sequence) { exchange in
       guard case .awaited = exchange.reply else { return }
       // Only the end of the connection can end a stream to an HTTP/1.0 client.
-      if exchange.minorVersion == 0 { exchange.keepAlive = false }
+      // The sender of a `HEAD` cannot see the end of a stream, so its next request could wait for ever.
+      if exchange.minorVersion == 0 || exchange.isHead { exchange.keepAlive = false }
       var bytes: [UInt8] = []
       bytes.appendHead(
         status: status, headers: headers, minorVersion: exchange.minorVersion,
@@ -469,7 +470,7 @@ struct HTTPConnection {
   mutating func stream(_ sequence: UInt64, _ chunk: [UInt8]) {
     if upgraded?.sequence == sequence { return send(.data(chunk)) }
     edit(sequence) { exchange in
-      guard case .streaming(var bytes, ended: false) = exchange.reply else { return }
+      guard !exchange.isHead, case .streaming(var bytes, ended: false) = exchange.reply else { return }
       // Releases the enum's reference to `bytes`, so that appending does not copy them.
       exchange.reply = .awaited
       bytes.reserveCapacity(chunk.count + 16)
@@ -481,7 +482,7 @@ struct HTTPConnection {
   mutating func endStreaming(_ sequence: UInt64) {
     edit(sequence) { exchange in
       guard case .streaming(var bytes, ended: false) = exchange.reply else { return }
-      if exchange.minorVersion > 0 { bytes.append("0\r\n\r\n") }
+      if exchange.minorVersion > 0, !exchange.isHead { bytes.append("0\r\n\r\n") }
       exchange.reply = .streaming(bytes, ended: true)
     }
   }
