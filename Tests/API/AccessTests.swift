@@ -84,7 +84,9 @@ import Testing
     settings.hasACLs = true
     let api = APIMachine(settings: settings)
     let long = String(repeating: "a", count: 70_000)
-    let cases: [(region: String, token: String, expected: Int?)] = [("a", "a", nil), (long, "a", 400), ("a", long, 403)]
+    let cases: [(region: String, token: String, expected: Int?)] = [
+      ("a", "a", nil), (long, "a", 400), ("a", long, 403),
+    ]
     for (region, token, expected) in cases {
       let asked = try request("GET /v1/overview?region=\(region)")
       #expect(status(of: api.handle(asked, from: Sender(asked, handshake: token))) == expected)
