@@ -121,6 +121,24 @@ private struct ContainerWorld {
     }
   }
 
+  @Test func `advertise_ipv6_address may be text, as the result of an expression is`() {
+    let networks: JSONValue = ["six": ["IPAddress": "172.18.0.2", "GlobalIPv6Address": "fd00::2"]]
+    let description: JSONValue = ["State": ["Running": true], "NetworkSettings": ["Networks": networks]]
+    for (text, host) in [("true", "fd00::2"), ("false", "172.18.0.2")] {
+      var task = RunnerHost.task("t", "")
+      task.wantsAddress = true
+      task.config["advertise_ipv6_address"] = .text(text)
+      var machine = ContainerMachine(task, wantsProcess: false)
+      machine.recover(exit: nil)
+      machine.handle(.success(description), to: .inspect, at: .start)
+      var hosts: [String] = []
+      while let directive = machine.nextDirective() {
+        if case .report(.network(.container(let address))) = directive { hosts.append(address.host) }
+      }
+      #expect(hosts == [host])
+    }
+  }
+
   @Test func `a leftover container is replaced, and the exit is stored before the container goes`() {
     var world = ContainerWorld()
     world.container = .exited(1)

@@ -422,7 +422,7 @@ struct ContainerMachine {
       if wantsProcess { process = id }
       directives.append(.watchProcess(id))
     }
-    let prefersIPv6 = task.config["advertise_ipv6_address"] == .bool(true)
+    let prefersIPv6 = (try? task.config["advertise_ipv6_address"]?.flag("advertise_ipv6_address")) == true
     if task.wantsAddress, let address = ContainerAddress(description, prefersIPv6: prefersIPv6) {
       directives.append(.report(.network(.container(address))))
     }
