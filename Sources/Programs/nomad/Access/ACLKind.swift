@@ -122,6 +122,15 @@ extension Invocation {
     throw ClientError(text: "-\(option.rawValue) is empty and would restrict nothing; give it a value, or leave it out")
   }
 
+  /// Refuses `-namespace` for an object that grants policies. The option limits the built-in policies of a token, so
+  /// users expect the same here, and would grant those policies in all namespaces.
+  func refuseNamespace(for noun: String) throws(ClientError) {
+    guard try PolicyResolver.namespace(of: self) != nil else { return }
+    throw ClientError(
+      text: "-namespace would not limit this \(noun); leave it out, and grant a policy for that namespace alone, whose "
+        + "rules 'nomad acl policy ready -namespace' prints")
+  }
+
   /// The text of a file, or of standard input for `-`.
   func text(ofFile path: String, failing: String) throws(ClientError) -> String {
     do throws(SystemError) {

@@ -192,6 +192,7 @@ enum BindingRuleCommands {
     _ old: RequestBody<BindingRuleField>, merging: Bool, _ call: Invocation, _ client: APIClient
   ) throws(ClientError) -> Int32 {
     try call.refuseEmpty(.selector)
+    try call.refuseNamespace(for: "binding rule")
     let changed = fields.filter { !merging || !call.flags.string($0.option).isEmpty }
     guard !changed.isEmpty else {
       return call.failWithUsage("Please provide at least one update for the ACL binding rule")

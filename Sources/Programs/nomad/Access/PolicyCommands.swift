@@ -160,6 +160,7 @@ enum RoleCommands {
   private static func replace(_ old: RequestBody<ACLRoleField>, _ call: Invocation, _ client: APIClient)
     throws(ClientError) -> Int32
   {
+    try call.refuseNamespace(for: "role")
     let flags = call.flags
     guard !flags.string(.name).isEmpty else {
       return call.fail("ACL role name must be specified using the -name flag")
@@ -175,6 +176,7 @@ enum RoleCommands {
   }
 
   private static func update(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    try call.refuseNamespace(for: "role")
     var role = try kind.current(call, client)
     if call.flags.bool(.noMerge) { return try replace(role, call, client) }
     guard [FlagName.name, .description, .policy].contains(where: call.flags.isGiven) else {
