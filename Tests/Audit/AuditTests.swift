@@ -90,6 +90,15 @@ extension AuditEntry {
     #expect(entry(.allocationsExec, ["Action": "wipe", "Cmd": ["ls"]]).object["program"] == nil)
   }
 
+  @Test func `a URL in the place of a program is recorded without its password`() {
+    #expect(entry(.allocationsExec, ["Cmd": ["postgres://ada:hush@db"]]).object["program"] == "postgres")
+  }
+
+  @Test func `the line of a token names its roles`() {
+    let created = entry(.aclUpsertTokens, [:]).answered(["Tokens": [["Roles": [["Name": "operators"]]]]])
+    #expect(created.object["roles"] == "operators")
+  }
+
   @Test func `a line says when, who, from where, what, to what and how it ended`() {
     #expect(
       entry(.jobDeregister, ["JobID": "a\nb", "Purge": true, "Region": "west"]).settled(.done).text

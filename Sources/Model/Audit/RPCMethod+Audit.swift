@@ -86,7 +86,10 @@ extension RPCMethod {
     case .jobDispatch: ["dispatched": "DispatchedJobID"]
     case .hostVolumeCreate, .hostVolumeRegister: ["volume": "Volume.ID"]
     case .aclBootstrap, .aclUpsertTokens:
-      ["accessor": "Tokens.AccessorID", "type": "Tokens.Type", "policies": "Tokens.Policies"]
+      [
+        "accessor": "Tokens.AccessorID", "type": "Tokens.Type", "policies": "Tokens.Policies",
+        "roles": "Tokens.Roles.Name",
+      ]
     case .aclLogin: ["token": "ACLToken.Name", "accessor": "ACLToken.AccessorID"]
     case .aclExchangeOneTimeToken: ["token": "Token.Name", "accessor": "Token.AccessorID"]
     case .aclUpsertBindingRules: ["binding_rule": "ACLBindingRules.ID"]
@@ -105,8 +108,8 @@ extension AuditEntry {
     }
     // An action runs the command that its job defines, whatever else the request names.
     if method == .allocationsExec, object["job_action"] == nil, let word = body.values(at: "Cmd").first?.string {
-      // Arguments can be passwords, even when they were joined to the program's name by mistake.
-      setObjectField("program", String(word.prefix(256).prefix { !$0.isWhitespace && $0 != "=" }))
+      // Arguments can be passwords, even when they were joined to the program's name, or a URL took its place.
+      setObjectField("program", String(word.prefix(256).prefix { !$0.isWhitespace && $0 != "=" && $0 != ":" }))
     }
     if let region = body.values(at: "Region").first?.string, region != ownRegion { setObjectField("region", region) }
   }
