@@ -82,6 +82,7 @@ import Testing
     ("/v1/v1/acl//token/48f37e7b-0000", "/v1/acl/token/REDACTED"),
     ("http://user:password@host/v1/jobs", "/v1/jobs"), ("/ui/#ott=48f37e7b", "/ui/"),
     ("/v1/acl/tokens?prefix=48f37e7b", "/v1/acl/tokens?prefix=REDACTED"),
+    ("/ui/&ott=48f37e7b", "/ui/&REDACTED"), ("/ui/?namespace=a?ott=48f37e7b", "/ui/?namespace=REDACTED"),
     ("/v1/jobs?48f37e7b-0000&stale&c2VjcmV0==", "/v1/jobs?REDACTED&stale&REDACTED"),
   ])
   func `a secret in the wrong place of a target is not logged`(target: String, logged: String) throws {

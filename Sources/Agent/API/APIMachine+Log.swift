@@ -40,13 +40,16 @@ extension HTTPRequest {
     // A target in absolute form can have a password.
     let sent =
       target.hasPrefix("/") ? String(target.prefix { $0 != "?" && $0 != "#" }) : self.path.percentEncoded(isPath: true)
-    let path = pathHasTokenAccessor ? Self.tokenPath + "REDACTED" : sent
+    // A parameter that was appended with the wrong separator is part of the path, or of the value before it.
+    let shown = sent.contains("&") ? String(sent.prefix { $0 != "&" }) + "&REDACTED" : sent
+    let path = pathHasTokenAccessor ? Self.tokenPath + "REDACTED" : shown
     guard !query.text.isEmpty else { return path }
     let pairs = query.text.split(separator: "&").map { pair -> String in
       let name = pair.prefix { $0 != "=" }
       // A secret passed without `name=` appears as a parameter name.
       guard name.allSatisfy({ $0.isLowercase || $0 == "_" }) else { return "REDACTED" }
       if name == "prefix", path.hasSuffix("/acl/tokens") { return "prefix=REDACTED" }
+      if pair.dropFirst(name.count + 1).contains("=") { return String(name) + "=REDACTED" }
       return name == pair || Self.loggedParameters.contains(name) ? String(pair) : name + "=REDACTED"
     }
     return path + "?" + pairs.joined(separator: "&")
