@@ -64,7 +64,7 @@ KNOWN = {
         ("*", r"^process (-\('Gid', '0 0 0 0'|-\('Groups', ''|\+\('(Gid|Groups)', '(65534 ?|1 ?)+')",
          "on purpose: the groups of its user, not root's"),
         ("user-daemon working-directory-and-user",
-         r"^stdout (-.*(gid=0\(root\)|root /local/x)|\+.*(groups=\d+\((daemon|nogroup)\)|daemon /local/x))$",
+         r"^stdout (-.*(gid=0\(root\)|root /local/x)|\+.*(gid=\d+\((daemon|nogroup)\)|daemon /local/x))$",
          "on purpose: the groups of its user, not root's"),
         ("root mounts", "stdout", "the host's directories are mounted; there is no private/ or executor.out"),
         ("writes", "/(bin|etc)/x", "on purpose: the host's directories are mounted read-only, not copied"),
