@@ -205,6 +205,11 @@ public final class OperationScenario: Scenario {
     servers = servers.map { $0 === agent ? fresh : $0 }
     simulation.start(fresh)
     demandHealthy()
+    guard isRenamed, simulation.random.chance(0.5) else { return }
+    // The operator tidies up, so that a member who has left shares its address with a voter.
+    _ = simulation.request(fresh, "PUT", "/v1/agent/force-leave?node=\(agent.plan.name).global")
+    simulation.run(until: simulation.now + .seconds(5))
+    demandHealthy()
   }
 
   /// Join addresses for a server added later.
