@@ -342,8 +342,8 @@ final class TaskProblem {
     }
     if need.reason == .absentVariable {
       guard isPlain else { return "Correct the path in the template." }
-      return
-        "Create it with 'nomad var put -namespace=\(need.namespace) \(need.path) KEY=VALUE', or correct the template."
+      let path = need.path.hasPrefix("-") ? "-- \(need.path)" : need.path
+      return "Create it with 'nomad var put -namespace=\(need.namespace) \(path) KEY=VALUE', or correct the template."
     }
     // A periodic or dispatched child has the workload identity of its parent, so paths and policies name the parent.
     let job = allocation.job.flatMap { $0.parentID.isEmpty ? nil : $0.parentID } ?? allocation.jobKey.id
