@@ -14,12 +14,16 @@ import Wire
     for plugin in ["firewall", "host-local", "loopback", "portmap"] {
       attributes["plugins.cni.version." + plugin] = "1.5.0"
     }
-    if let alsoAt { attributes[PublicAddress.attribute] = .string(alsoAt) }
+    if let alsoAt {
+      attributes[alsoAt.contains(":") ? PublicAddress.ipv6Attribute : PublicAddress.attribute] = .string(alsoAt)
+    }
     let offered: JSONValue = [["Family": "ipv4", "Alias": "default", "Address": .string(address)]]
     let resources: JSONValue = [
       "Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": 4000], "Disk": ["DiskMB": .integer(diskMB)],
-      "Networks": [["Mode": "host", "Device": "eth0", "IP": .string(address)], ["Mode": "bridge"]],
-      "NodeNetworks": [["Mode": "host", "Device": "eth0", "Addresses": offered], ["Mode": "bridge"]],
+      "Networks": [["Mode": "host", "Device": "eth0", "IP": .string(address)], ["Mode": "bridge"], ["Mode": "cni/a"]],
+      "NodeNetworks": [
+        ["Mode": "host", "Device": "eth0", "Addresses": offered], ["Mode": "bridge"], ["Mode": "cni/a"],
+      ],
     ]
     let node: JSONValue = [
       "ID": id, "SecretID": id, "Name": "box", "Datacenter": "dc1", "Status": "ready",
@@ -42,6 +46,12 @@ import Wire
     let reply = try server.call(.jobPlan, ["Job": ["ID": "web", "TaskGroups": [group]]])
     #expect((reply["FailedTGAllocs"]?.object?.members.isEmpty != false) == fits)
     return reply["Warnings"]?.string ?? ""
+  }
+
+  @Test(arguments: ["cni/a", "bridge", "host"])
+  func `a public IPv6 address counts for the networks of the operator`(mode: String) throws {
+    let said = try warnings(address: "10.0.0.7", alsoAt: "2001:db8::7", mode: mode)
+    #expect(said.contains("may answer on a public address") == (mode == "cni/a"))
   }
 
   @Test(arguments: ["203.0.113.7", "10.0.0.7"])

@@ -61,11 +61,12 @@ extension AgentConfiguration {
     throws(StartFailure)
   {
     let all = host.interfaces
-    // The bridge maps ports for IPv4 only.
-    let publicInterface = all.first { $0.address.isPublic && $0.address.networkBytes.count == 4 }
-    description.attributes.removeAll { $0.name == PublicAddress.attribute }
-    if client.rules.publishesPortsEverywhere, let publicInterface {
-      description.attributes.append(NodeAttribute(PublicAddress.attribute, "\(publicInterface.address)"))
+    for (name, byteCount) in [(PublicAddress.attribute, 4), (PublicAddress.ipv6Attribute, 16)] {
+      let publicInterface = all.first { $0.address.isPublic && $0.address.networkBytes.count == byteCount }
+      description.attributes.removeAll { $0.name == name }
+      if client.rules.publishesPortsEverywhere, let publicInterface {
+        description.attributes.append(NodeAttribute(name, "\(publicInterface.address)"))
+      }
     }
     if let text = node.interface {
       let name = try host.interface(text)

@@ -5,6 +5,8 @@ public enum PublicAddress {
   /// The node attribute with the public address. Absent if the node has none, or maps each port only on the port's own
   /// address.
   public static let attribute = "unique.network.public-address"
+  /// The same for IPv6. The bridge maps no ports there, but a network `cni/NAME` may.
+  public static let ipv6Attribute = "unique.network.public-ipv6-address"
 }
 
 extension IPAddress {

@@ -55,8 +55,10 @@ function exposure(allocation, address) {
   if (isPublic(address)) return [' ', status('warn', 'Public address')];
   const mode = allocation.AllocatedResources.Shared.Networks?.[0]?.Mode || 'host';
   if (['host', 'none'].includes(mode) || !state.overview.Nodes.some(node => node.ID === allocation.NodeID)) return null;
-  const other = load(path`node/${allocation.NodeID}`, every(60)).data?.Attributes?.['unique.network.public-address'];
-  return other && [' ', status('warn', `Also on the public address ${other}`)];
+  const attributes = load(path`node/${allocation.NodeID}`, every(60)).data?.Attributes ?? {};
+  const other = attributes['unique.network.public-address'], ipv6 = attributes['unique.network.public-ipv6-address'];
+  if (other) return [' ', status('warn', `Also on the public address ${other}`)];
+  return ipv6 && mode.startsWith('cni/') ? [' ', status('warn', `May also be on the public address ${ipv6}`)] : null;
 }
 
 function summary(allocation) {

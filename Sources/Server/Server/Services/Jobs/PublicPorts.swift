@@ -60,13 +60,15 @@ enum PublicPorts {
     let exposure = publicNetworks(for: job.definition, in: state)
     var lines: [String] = []
     for group in groups where !hasNoNetwork(group) {
-      let isMapped = !["", "host", "none"].contains(group.networks.first?.mode ?? "")
+      let mode = group.networks.first?.mode ?? ""
+      let isMapped =
+        (exposure.mapsIPv4 && !["", "host", "none"].contains(mode)) || (exposure.mapsIPv6 && mode.hasPrefix("cni/"))
       let networks = group.networks + group.tasks.flatMap { $0.resources.networks }
       for port in networks.flatMap({ $0.ports }) where !seen.contains([group.name, port.label]) {
         let name = port.hostNetwork.isEmpty ? "default" : port.hostNetwork
         let isPublic = name.contains("${") ? !exposure.networks.isEmpty : exposure.networks.contains(name)
         // A node that maps ports on all its addresses has no other host network than the default one.
-        guard isPublic || (isMapped && exposure.mapsAllAddresses && name == "default") else { continue }
+        guard isPublic || (isMapped && name == "default") else { continue }
         lines.append(
           "Port \(port.label.quoted) of group \(group.name.quoted) may answer on a public address if the group is "
             + "placed on a node that has one. If it is meant to be private, give it a private host_network.")
@@ -78,21 +80,23 @@ enum PublicPorts {
   /// The host networks that have a public address on the job's possible nodes, and whether any of those nodes maps all
   /// ports on a public address.
   private static func publicNetworks(for job: JobDefinition, in state: StateStore)
-    -> (networks: Set<String>, mapsAllAddresses: Bool)
+    -> (networks: Set<String>, mapsIPv4: Bool, mapsIPv6: Bool)
   {
     let pool = job.nodePool.isEmpty ? "default" : job.nodePool
     let datacenters = Set(job.datacenters)
     let isAnywhere = datacenters.isEmpty || datacenters.contains { $0.contains("*") }
     var networks: Set<String> = []
-    var mapsAllAddresses = false
+    var mapsIPv4 = false
+    var mapsIPv6 = false
     state.forEachNode { node in
       guard isAnywhere || datacenters.contains(node.datacenter), let profile = NodeProfile(node),
         pool == "all" || pool == profile.pool
       else { return }
       networks.formUnion(profile.resources.addresses.filter { IPAddress($0.address)?.isPublic == true }.map(\.alias))
-      if profile.attributes[PublicAddress.attribute] != nil { mapsAllAddresses = true }
+      if profile.attributes[PublicAddress.attribute] != nil { mapsIPv4 = true }
+      if profile.attributes[PublicAddress.ipv6Attribute] != nil { mapsIPv6 = true }
     }
-    return (networks, mapsAllAddresses)
+    return (networks, mapsIPv4, mapsIPv6)
   }
 
   /// Whether the group has no network at all. A container's own `network_mode` overrides the mode of its group.
