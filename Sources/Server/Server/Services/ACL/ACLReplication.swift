@@ -131,8 +131,7 @@ struct ACLReplication {
         failed(position, RequestError(error).text, core, &effects)
       }
     case .refused(let text):
-      if syncs[position].table == .tokens, Denial.isDenial(text) || text.hasSuffix(RPCErrorCode.tokenExpired.rawValue)
-      {
+      if syncs[position].table == .tokens, Denial.isDenial(text) || text.hasSuffix(RPCErrorCode.tokenExpired.rawValue) {
         isRefused = true
         deleteCopyOfOwnToken(&core, &effects)
       }
