@@ -241,7 +241,12 @@ def a_servers_key_ends_with_a_rotation_without_that_server(servers, clients):
     command.wait()
     for server in (first, second):
         server.restart()
+    # The restarts may have driven the client to the thief again.
+    stolen.stop()
+    wait("client1 on the list", lambda: "client1" in rotate(first, "--dry-run").partition("do not get")[0], 120)
+    stolen.start("--config", str(stolen.config))
     output = wait("the end", lambda: rotate(first, "--yes"), 120)
+    expect_in(output, "on 2 of the servers and 1 of the clients")
     expect_in(output.partition("These hosts are excluded")[2], "server3", "client2", "nomadd join")
 
     expect((stolen.files(), (stolen.data / "server/ca-key.pem").read_text()), stolen_files)
