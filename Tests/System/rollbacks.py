@@ -80,7 +80,15 @@ def a_founder_leaves_no_majority():
     founder.ask("nomad var put -force later a=b")
     put_back_disk(founder)
     founder.start()
-    eventually(lambda: expect_in(founder.run("nomad operator quorum || true"), "has grown since", "raft recover"), 120)
+
+    def has_stepped_down():
+        report = founder.run("nomad operator quorum || true")
+        # Once it has stepped down, it may vote for the other server before anybody has read the advice.
+        if f"The leader is {second.address}" in report:
+            report = founder.journal.read_text()
+        expect_in(report, "has grown since", "raft recover")
+
+    eventually(has_stepped_down, 120)
     second.kill()
     second.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
     second.start()
