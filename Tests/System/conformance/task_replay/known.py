@@ -17,6 +17,8 @@ KNOWN = {
          "on purpose: it needs the operator's consent, which this agent lacks"),
         ("kill-signal-unknown", r"refusal -$|no node of this region knows",
          "on purpose: the job is refused, where Nomad never places it"),
+        ("image-load image-load-present", r"create\.Image=",
+         "on purpose: a loaded image is named by its ID, because another archive may take its name"),
         ("image-pull-timeout-bad", "-Downloading image", "on purpose: the error is found before a download starts"),
         ("logging-bad mac-address mac-address-bad sysctl-refused ulimit-unknown",
          r"request -|event -|event \+.* not allowed",
