@@ -83,6 +83,7 @@ KNOWN = {
         ("*", r"attr\.consul\.grpc|needs Consul Connect", "needs Consul Connect"),
         ("*", "needs support for CSI plugins", "on purpose: a CSI plugin is refused, as nomadd has no CSI"),
         ("0927 0930 0957", "bind source path does not exist", "mounts a path that only its owner's machine has"),
+        ("0927", "looking up container to share net", "joins the network of a sibling that has not been created"),
     ],
 }
 
