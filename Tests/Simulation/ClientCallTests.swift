@@ -1,8 +1,9 @@
 import Base
 import Server
-import Simulator
 import Testing
 import Wire
+
+@testable import Simulator
 
 /// Requests that a client answers over the connection that it opened.
 @Suite struct ClientCallTests {
@@ -18,6 +19,21 @@ import Wire
       let answer = try story.ask(server, .clientStatsStats, ("NodeID", client.nodeID))
       #expect(answer.bytes == expected, "\(server.plan.name)")
     }
+  }
+
+  @Test(arguments: [false, true])
+  func `a new client can be called at once over a follower that lags behind its registration`(hasACLs: Bool) throws {
+    let story = Story { $0.adjust = { $0.acl.isEnabled = hasACLs } }
+    try story.form()
+    let position = try #require(story.servers.firstIndex { $0 !== story.leader })
+    let follower = story.servers[position]
+    follower.diskHangsUntil = story.simulation.now + .milliseconds(500)
+    let client = story.addClient(of: position)
+    story.simulation.start(client)
+    try story.wait("the registration") { client.client?.status.isRegistered ?? false }
+    let node = try NodeID(client.nodeID)
+    try #require(follower.server?.state.node(node) == nil)
+    #expect(follower.hasSession(of: node))
   }
 
   @Test func `a client without a connection is reported as having no path`() throws {

@@ -255,6 +255,7 @@ extension ServerMachine {
   ) {
     switch outcome {
     case .reply(let range):
+      core.rememberClient(registeredBy: relay)
       core.clients.recordAnswer(to: relay, error: nil)
       if acl.holdUntilReplicated(batch.bytes(range), to: relay, core) { return }
       core.respond(relay.caller, &effects) { $0.append(contentsOf: batch.bytes(range)) }

@@ -13,6 +13,9 @@ import Reactor
 /// The command always asks a server, because only the cluster knows where its servers are and whether it still needs
 /// this host's data. A host that holds a credential of that cluster authenticates with it, and spends no token use.
 struct JoinCommand {
+  /// How long a running client may be unseen before it is restarted. No server sees a client while it changes servers.
+  private static let clientReconnectTimeout = Interval.seconds(2)
+
   private let token: JoinToken
   private var setUp: SetUp
   private let queries: JoinQueries
@@ -141,7 +144,8 @@ struct JoinCommand {
     // An agent that is in the cluster has current addresses and keys, so its files are not changed.
     var isPresent = false
     if isMember, let details = grant.details, try setUp.isAgentRunning(), let agent = try identity() {
-      isPresent = try queries.membershipFailure(of: agent, credential, key: admission.key) == nil
+      let timeout = role == .client ? Self.clientReconnectTimeout : .zero
+      isPresent = try queries.membershipFailure(of: agent, credential, key: admission.key, within: timeout) == nil
       if isPresent, role == .server {
         isPresent =
           try queries.localServerMismatch(from: details, credential, key: admission.key) == nil

@@ -72,11 +72,11 @@ struct JoinQueries {
     return try dialer.admission(for: key)
   }
 
-  /// Nil if a server sees the agent in the cluster now; otherwise the failure that the servers report.
-  func membershipFailure(of agent: AgentIdentity, _ credential: JoinDialer.Credential, key: PrivateKey) throws
-    -> JoinFailure?
-  {
-    let dialer = try sendRequest(credential, key: key, for: .confirmation(of: agent), retryTimeout: .zero)
+  /// Nil if a server sees the agent in the cluster within `timeout`; otherwise the failure that the servers report.
+  func membershipFailure(
+    of agent: AgentIdentity, _ credential: JoinDialer.Credential, key: PrivateKey, within timeout: Interval = .zero
+  ) throws -> JoinFailure? {
+    let dialer = try sendRequest(credential, key: key, for: .confirmation(of: agent), retryTimeout: timeout)
     if case .failure(let failure) = dialer.outcome { return failure }
     return nil
   }

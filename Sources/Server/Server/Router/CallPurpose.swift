@@ -25,6 +25,8 @@ struct Relay: Sendable {
   var isBlocking = false
   /// Whether the request is a restart by a caller who may not read the job, and so not its health checks.
   var hidesChecks = false
+  /// Whether the request is a registration that a client of this region has sent over its own connection.
+  var isDirectRegistration = false
   var tried: [SocketAddress] = []
   var deadline = Instant.start
   /// Deadline for waiting for another leader.

@@ -181,12 +181,23 @@ extension ServerCore {
     if showsSecret {
       let secret = names?.secret ?? request.body.text(at: "SecretID")
       if clients.knows(session) { return clients.recordSecret(secret, stored: stored, of: id, on: session) }
-      // With ACLs, a node that is not in our state yet is remembered by a later request.
+      // With ACLs, a node that is not in our state yet is remembered only after the leader has accepted it.
       guard stored.map({ $0 == secret }) ?? !configuration.acl.isEnabled else { return }
     } else if configuration.acl.isEnabled {
       // Without ACLs, heartbeats are checked on arrival.
       guard (try? caller(presenting: request.options.authToken, from: origin(of: session)))?.node == id else { return }
     }
     clients.sessionOpened(session, by: id, secret: stored, at: now.wall)
+  }
+
+  /// Remembers the connection of a client whose forwarded registration the leader has accepted. The client's next
+  /// requests may arrive before this server has applied the registration, and would not identify it then.
+  mutating func rememberClient(registeredBy relay: Relay) {
+    guard relay.isDirectRegistration, case .remote(_, let session) = relay.caller, !clients.knows(session),
+      rpc.peer(of: session) != nil
+    else { return }
+    let body = relay.body
+    guard let names = try? NodeService.Names(ofRegistration: body.bytes), let id = try? NodeID(names.id) else { return }
+    clients.sessionOpened(session, by: id, secret: names.secret, at: now.wall)
   }
 }

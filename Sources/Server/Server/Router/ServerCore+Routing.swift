@@ -200,6 +200,7 @@ extension ServerCore {
     relay.method = request.method
     relay.name = request.name
     relay.region = region
+    relay.isDirectRegistration = request.method == .nodeRegister && !request.options.forwarded && region.isEmpty
     relay.host = host(of: request.caller)
     relay.deadline = now.instant + wait
     relay.holdUntil = now.instant + Self.rpcHoldTimeout
