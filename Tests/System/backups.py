@@ -65,8 +65,13 @@ def a_servers_backup_holds_everything_and_is_private(options):
         theirs.run(options.peer, ["operator", "snapshot", "restore", str(unpacked / "snapshot.snap")])
         theirs.token = server.token
         expect(eventually(lambda: theirs.ask("var/late"))["Items"], {"secret": "late"})
+        redacted = str(unpacked / "redacted.snap")
+        theirs.run(options.peer, ["operator", "snapshot", "save", "-redact", redacted])
         theirs.kill()
         print("Nomad has restored its snapshot, with the token and the variable")
+        rebuild = ["init", "--from-backup", redacted, "--no-start", "--bind", "127.0.0.3",
+                   "--config", f"{unpacked}/config", "--data-dir", f"{unpacked}/data"]
+        expect_in(server.run(options.nomadd, rebuild, status=1), "is redacted")
 
 
 def command(options):

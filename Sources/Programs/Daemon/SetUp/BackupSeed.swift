@@ -71,6 +71,10 @@ struct BackupSeed {
     do { state = try StateStore(snapshot: bytes, index: saved.index.value) } catch {
       throw StartFailure(sentence: "the state in the backup \(path) cannot be decoded (\(error)); name another file")
     }
+    guard !state.isRedacted else {
+      throw StartFailure(
+        sentence: "the snapshot \(path) is redacted and lacks its root keys; name one that was saved without -redact")
+    }
     guard saved.index.value < Int64.max, saved.term.value < Int64.max else {
       throw StartFailure(sentence: "the backup \(path) has an impossible index or term; name another file")
     }

@@ -246,7 +246,7 @@ extension StreamService {
     case .failure(let error as SnapshotError):
       failRestore(id, "failed to read snapshot file: state.bin cannot be decoded (\(error))", &core, &effects)
     case .failure(let error): failRestore(id, "\(error)", &core, &effects)
-    case .success(let snapshot) where snapshot.isRedacted:
+    case .success(let snapshot) where snapshot.state.value.isRedacted:
       core.discard(snapshot.state.value)
       let reason = "the snapshot is redacted and lacks its root keys; restore one that was saved without -redact"
       failRestore(id, reason, &core, &effects)
@@ -327,14 +327,16 @@ extension StreamService {
   }
 }
 
+extension StateStore {
+  /// Whether Nomad's CLI has removed the secrets of the root keys, which it notes in their IDs.
+  public var isRedacted: Bool { rootKeys.contains { $0.isExternal && $0.key.hasSuffix("[REDACTED]") } }
+}
+
 /// The content of an archive that is intact.
 struct UnpackedSnapshot: Sendable {
   /// Records as a follower would be sent them.
   let bytes: Spool
   let state: Box<StateStore>
-
-  /// Whether Nomad's CLI has removed the secrets of the root keys, which it notes in their IDs.
-  var isRedacted: Bool { state.value.rootKeys.contains { $0.isExternal && $0.key.hasSuffix("[REDACTED]") } }
 
   /// Validates and decodes an archive before any state is changed. Blocks the calling thread.
   ///
