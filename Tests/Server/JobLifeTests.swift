@@ -380,6 +380,33 @@ import Workload
     #expect(Self.running("web", server) == (isKilled ? 1 : 0))
   }
 
+  @Test(arguments: [true, false])
+  func `a killed poststart task leaves sysbatch work lost unless it is a sidecar`(isSidecar: Bool) throws {
+    let server = try LoneServer()
+    try Self.register(server)
+    let main: JSONObject = ["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]]
+    var follower = main
+    follower["Name"] = .string("after")
+    follower["Lifecycle"] = .object(["Hook": "poststart", "Sidecar": .bool(isSidecar)])
+    var job = Self.job()
+    job["Type"] = .string("sysbatch")
+    job["TaskGroups"] = .array([["Name": "g", "Count": 1, "Tasks": [.object(main), .object(follower)]]])
+    _ = try server.call(.jobRegister, ["Job": .object(job)])
+    let id = try #require(server.state.allocations(of: JobKey(id: "web")).first).id
+    try Self.report(server, id, "running")
+    _ = try server.call(.nodeUpdateStatus, ["NodeID": .string(Self.nodeID), "Status": "down"])
+    _ = try server.call(.jobEvaluate, ["JobID": "web"])
+    try Self.register(server)
+    let tasks: JSONValue = [
+      "t": ["State": "dead", "Events": [["Type": "Terminated"]]],
+      "after": ["State": "dead", "Events": [["Type": "Killing"]]],
+    ]
+    let report: JSONValue = ["ID": .string("\(id)"), "ClientStatus": "complete", "TaskStates": tasks]
+    _ = try server.call(.nodeUpdateAllocation, ["Alloc": [report]])
+    let expected: ClientStatus = isSidecar ? .complete : .lost
+    #expect(server.state.allocation(id)?.clientStatus == expected)
+  }
+
   @Test func `a redacted snapshot is refused and leaves the jobs alone`() throws {
     let server = try LoneServer()
     var key = WrappedRootKey()

@@ -67,8 +67,8 @@ extension Allocation {
     let hasLeader = tasks.contains { $0.isLeader }
     let reported = taskStates()
     return tasks.contains { task in
-      let isMain = task.lifecycle.map { $0.hook == .none } ?? true
-      guard hasLeader ? task.isLeader : isMain, let state = reported[task.name] else { return false }
+      let isWork = task.lifecycle.map { $0.hook == .none || $0.hook == .poststart && !$0.isSidecar } ?? true
+      guard hasLeader ? task.isLeader : isWork, let state = reported[task.name] else { return false }
       return state.decodedEvents().contains { $0.type == TaskEventType.killing }
     }
   }
