@@ -78,8 +78,11 @@ def main():
     nomadd, nomad, count = f"{options.bin}/nomadd", f"{options.bin}/nomad", options.count
     first = server(nomadd, 1, "bootstrap_expect = 1")
     first.await_root_key()
-    subprocess.run([f"{options.bin}/nomad-bench", "scale", "-address", "127.0.0.1:4647", "-jobs", "1", "-count",
-                    str(count), "-nodes", str(max(10, count // 30)), "-steps", "list"], check=True)
+    table = subprocess.check_output(
+        [f"{options.bin}/nomad-bench", "scale", "-address", "127.0.0.1:4647", "-jobs", "1", "-count", str(count),
+         "-nodes", str(max(10, count // 30)), "-steps", "list"], text=True)
+    print(table)
+    expect_in(table, "| nomadd ")
     # What does not compress makes the archive long enough to be sent, stored and restored in pieces.
     for number in range(200):
         first.ask(f"var/noise/{number}", {"Items": {"noise": random.randbytes(30_000).hex()}}, "PUT")

@@ -35,7 +35,7 @@ final class LoneServer {
   }
 
   /// The name of the program, without its directory.
-  var program: String { String(command.first?.split(separator: "/").last ?? "") }
+  private var program: String { String(command.first?.split(separator: "/").last ?? "") }
 
   /// `RssAnon` in bytes; 0 while it does not run.
   var memory: Int { process?.anonymousBytes ?? 0 }

@@ -30,7 +30,7 @@ struct ScaleCommand {
       """,
     options: [
       Option("agent", .string, "<command>", "Starts the agent. Default: the nomadd next to this program."),
-      Option("beside", .string, "<command>", "Starts an agent to compare with, such as \"nomad agent\"."),
+      Option("beside", .string, "<command>", "Starts an agent to compare with, such as \"/opt/nomad agent\"."),
       Option("steps", .string, "<list>", default: "deliver,list,backup,restart", "With commas between them, or all."),
       Option(
         "nodes", .integer(1...20_000), "<n>", default: "1000",

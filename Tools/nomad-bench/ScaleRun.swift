@@ -52,8 +52,9 @@ final class ScaleRun {
 
   /// The program's name and version, for the head of a column.
   func agentName() throws -> String {
-    let build = try api.ask([.init("/v1/agent/self")])[0]["member"]["Tags"]["build"].text ?? ""
-    return server?.program == "nomad" ? "Nomad \(build)" : server?.program ?? "server"
+    let tags = try api.ask([.init("/v1/agent/self")])[0]["member"]["Tags"]
+    // The program's file name does not tell, because nomadd's own `nomad agent` starts nomadd.
+    return tags["nomadd"].text == nil ? "Nomad \(tags["build"].text ?? "")" : "nomadd"
   }
 
   func measure() throws -> [(figure: Figure, value: Double)] {
