@@ -36,6 +36,13 @@ import Testing
     print("conformance: templates: \(agreed) of \(examples.count) agree")
   }
 
+  @Test(arguments: [TemplateQuery.Kind.vaultWrite, .vaultCertificate])
+  func `the name of a write to Vault says nothing about its body`(kind: TemplateQuery.Kind) {
+    var query = TemplateQuery(kind, "pki/issue/web")
+    query.choice = #"{"password":"1234"}"#
+    #expect(query.description == "\(kind.rawValue)(pki/issue/web)")
+  }
+
   private func judge(_ example: JSONValue) -> CaseResult {
     let options = example["options"] ?? .null
     let fails = example["error"]?.string != nil
@@ -44,7 +51,9 @@ import Testing
         example["template"]?.string ?? "", left: options["left"]?.string ?? "", right: options["right"]?.string ?? ""
       ).render(inputs(example))
       if let first = rendering.unansweredQueries.min() {
-        return example["waits"]?.string?.hasPrefix("Missing: \(first)") == true ? .agrees : fails ? .accepted : .differs
+        // Nomad also shows a hash of what is written to Vault, which nomadd leaves out on purpose.
+        let waits = example["waits"]?.string?.replacing(#/ -> [0-9a-f]{8}\)/#, with: ")")
+        return waits?.hasPrefix("Missing: \(first)") == true ? .agrees : fails ? .accepted : .differs
       }
       let text = try rendering.result.get()
       let variables = options["env"]?.bool == true ? try EnvironmentFile.parse(text) : []

@@ -1,5 +1,4 @@
 import Base
-import Crypto
 import JSON
 
 /// Functions that read Vault. Their queries are answered with Vault's JSON.
@@ -113,12 +112,5 @@ extension TemplateQuery {
   public var isSecret: Bool {
     if kind == .consul { return name.hasPrefix("kv/") }
     return isVault || kind == .variable || kind == .file || kind == .identity
-  }
-
-  /// A short hash that stands for a write's body in task events, because the body may be secret.
-  var digest: String {
-    let pairs = (try? JSONValue(parsing: Array(choice.utf8)))?.object?.members ?? []
-    let text = pairs.map { "\($0.name)=\(GoFormat.quoted($0.value.string ?? ""))" }.joined()
-    return (Digest.sha1.of(Array(text.utf8)) ?? []).prefix(4).hexadecimal
   }
 }

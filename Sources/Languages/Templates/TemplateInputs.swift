@@ -97,10 +97,10 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
   static let countMax = 256
   static let byteCountMax = 512
 
+  /// The query's name in events and logs. It has no hash of a write's body, from which a password could be guessed.
   public var description: String {
     if kind == .consul { return label }
     if kind == .vaultToken { return kind.rawValue }
-    if kind == .vaultWrite { return "\(kind.rawValue)(\(name) -> \(digest))" }
     if isLocal || isVault || kind == .identity { return "\(kind.rawValue)(\(name))" }
     return "\(kind.rawValue)(\(name)@\(kind == .variable || kind == .variables ? namespace + "." : "")\(region))"
   }
