@@ -117,7 +117,7 @@ public struct TaskRestrictions: Sendable {
       throw TaskFailure(
         .hook,
         "validate: the image could run as \(denied), which is disallowed by user.denylist in client.options; set the "
-          + "task's user to a number, such as \"65534\"")
+          + "task's user to a number with a group, such as \"65534:65534\"")
     }
     // A user that the host lacks is reported when the process starts.
     guard let user else { return }
