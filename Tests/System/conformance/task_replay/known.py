@@ -52,9 +52,8 @@ KNOWN = {
         ("info-error", ENDING, "on purpose: a start does not ask for /info"),
         ("log-reader-gone", "logs -", "on purpose: no line is logged twice"),
         ("mode-none mode-none-no-docker", ENDING, "on purpose: the group runs, where Nomad fails"),
-        # With other events than the recorded ones, the replay cannot tell when to stop the job, so `Killing` may move.
         ("restart-and-signal",
-         r"valid signal|-Signaling|\+(Received|Task Setup|Started)|code (-1|\+0)|answer \+$|Killing: Sent",
+         r"valid signal|-Signaling|\+(Received|Task Setup|Started)|code (-1|\+0)|answer \+$",
          "`USR1` is taken for `SIGUSR1`; an unknown signal is refused with different wording, and leaves no event"),
         ("start-error-conflict", "event|stop", "the recording has a stop that overtakes a start, which is a race"),
         ("start-while-engine-away", "event", "on purpose: the restart policy applies, where Nomad gives up"),

@@ -117,6 +117,9 @@ class Life:
                           for each in self.node.events(self.allocation) if each["Type"] != "Alloc Unhealthy"}
         return [(task, kind, text) for task, _, kind, text in self.seen]
 
+    def count_starts(self):
+        return sum(kind == "Started" for _, kind, _ in self.events())
+
     def play(self):
         if not self.case.get("job"):
             time.sleep(self.steps[-1]["t"] + 2)
@@ -135,6 +138,9 @@ class Life:
                 time.sleep(min(step["t"] - last, 1.5))
                 last = step["t"]
                 self.act(step["do"])
+        # On a busy machine, Podman has taken more than half a minute for a stop.
+        if wanted and wanted[-1][1] == "Killed":
+            longest = 240
         await_quietly(lambda: not self.events() or all(
             state["State"] == "dead" for state in self.allocation["TaskStates"].values()), longest)
         requests = self.node.engine.requests
@@ -186,7 +192,11 @@ class Life:
             self.expect("logs", commands.recorded_logs(result), lambda: commands.logs(agent, self.allocation, verb), 3)
         elif verb.startswith("alloc"):
             wait("the task", lambda: agent.running(self.job))
+            starts = self.count_starts()
             self.answer = commands.run(agent, self.allocation, action)
+            if verb == "alloc restart":
+                # The recording lacks its first events, so their number does not tell when the restart is over.
+                wait("the restart", lambda: self.count_starts() > starts)
         elif verb == "answer":
             self.found += commands.compare(result, self.answer)
         elif verb.startswith("GET http"):
