@@ -55,10 +55,19 @@ import Workload
       "NodeResources": ["Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": 4000], "Disk": ["DiskMB": 10000]],
       "Drivers": ["raw_exec": ["Detected": true, "Healthy": true]], "Links": ["nomadd.key": "other"],
     ]
+    let request: JSONObject = ["Node": node, "AuthToken": "", "Forwarded": .bool(!isDirect), "FormerSecretIDs": former]
+    send(.nodeRegister, request, over: connection)
+  }
+
+  private func send(_ method: RPCMethod, _ request: JSONObject, over connection: ConnectionID) {
     var bytes: [UInt8] = []
-    (["Seq": 1, "ServiceMethod": "Node.Register"] as JSONObject).packJob(into: &bytes)
-    bytes += server.encode(["Node": node, "AuthToken": "", "Forwarded": .bool(!isDirect), "FormerSecretIDs": former])
-    send(bytes, over: connection)
+    (["Seq": 1, "ServiceMethod": .string(method.name)] as JSONObject).packJob(into: &bytes)
+    send(bytes + server.encode(request), over: connection)
+  }
+
+  private func sendHeartbeat(with token: String, over connection: ConnectionID) {
+    let request: JSONObject = ["NodeID": LoneServer.nodeID, "Status": "ready", "AuthToken": .string(token)]
+    send(.nodeUpdateStatus, request, over: connection)
   }
 
   private func ban(_ key: String = "aaaaaaaaaaaaaaaa") throws {
@@ -98,6 +107,39 @@ import Workload
     #expect(try !isConnected())
     register(over: second, secret: newSecret, former: [LoneServer.secret], isDirect: true)
     #expect(try isConnected())
+  }
+
+  private func isRevoked(_ connection: NodeConnection) -> Bool {
+    var result = false
+    server.drive { machine, _, _ in result = machine.core.isRevoked(connection) }
+    return result
+  }
+
+  enum LaterProof: CaseIterable { case nothing, wrongSecret, secret, newIdentity }
+
+  @Test(arguments: LaterProof.allCases)
+  func `a connection that has shown only an identity is not the node's once that has ended`(proof: LaterProof) throws {
+    let identity = try nodeIdentity()
+    let rootKey = try #require(server.state.activeRootKey).key
+    sendHeartbeat(with: identity, over: stolen)
+    _ = try server.call(.keyringRotate, [:])
+    server.pass(.seconds(61))
+    switch proof {
+    case .nothing: break
+    case .newIdentity: sendHeartbeat(with: try nodeIdentity(), over: stolen)
+    case .secret, .wrongSecret:
+      let shown = JSONValue.string(proof == .secret ? secret : newSecret)
+      let request: JSONObject = ["NodeID": LoneServer.nodeID, "SecretID": shown, "AuthToken": .string(identity)]
+      send(.nodeGetClientAllocations, request, over: stolen)
+    }
+    let id = try #require(node).id
+    let session = try #require(server.machine.core.clients.session(of: id)).id
+    let stream = NodeConnection(node: id, session: session, keyName: node?.keyName)
+    #expect(try isConnected() && !isRevoked(stream))
+    #expect(isRevoked(NodeConnection(node: try NodeID(newSecret), session: session, keyName: nil)))
+    _ = try server.call(.keyringDelete, ["KeyID": .string(rootKey), "Force": true])
+    let isProven = proof == .secret || proof == .newIdentity
+    #expect(try isRevoked(stream) != isProven && isConnected() == isProven)
   }
 
   @Test func `the leader refuses a banned key that another server has let through`() throws {

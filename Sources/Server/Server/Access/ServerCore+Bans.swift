@@ -26,10 +26,15 @@ extension ServerCore {
     return replica.state.variable(ban) != nil
   }
 
-  /// Whether the node's current key is neither `key` nor the key of `session`.
-  func hasReplaced(_ key: String, ofNode id: NodeID, without session: SessionID) -> Bool {
-    guard let present = replica.state.keyName(ofNode: id) else { return false }
-    return present != key && present != keyName(of: session)
+  /// Whether the connection has stopped being its node's: by a ban, by the end of the secret or identity that it has
+  /// shown, or because the node has registered with another key since.
+  mutating func isRevoked(_ connection: NodeConnection) -> Bool {
+    if isBanned(connection.session) || replica.state.isBanned(connection.node) { return true }
+    if authenticatedNode(of: connection.session) != connection.node { return true }
+    guard let former = connection.keyName, let present = replica.state.keyName(ofNode: connection.node) else {
+      return false
+    }
+    return present != former && present != keyName(of: connection.session)
   }
 
   /// Refuses whatever arrives over a session with a banned key.

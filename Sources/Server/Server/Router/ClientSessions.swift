@@ -14,8 +14,11 @@ struct ClientSessions: Sendable {
     var since: WallTime
     var trust = SessionTrust.unproven
     /// The node secrets that this session is valid for: the one stored when the session was recorded, and at most one
-    /// other that the client has sent since. Empty if the node was not known yet, which is allowed only without ACLs.
+    /// other that the client has sent since. Empty if the session has shown only `identity`, or if the node was not
+    /// known yet, which is allowed only without ACLs.
     var secrets: [String]
+    /// The signed identity on which the session rests for as long as it has not shown the node's secret.
+    var identity: String?
   }
 
   enum SessionTrust: Hashable, Sendable {
@@ -78,6 +81,18 @@ struct ClientSessions: Sendable {
     sessionsByNode[node, default: []].append(session)
   }
 
+  /// The signed identity of a session that has not shown its node's secret.
+  func identity(of session: SessionID) -> String? { clients[session]?.identity }
+
+  mutating func setIdentity(_ identity: String, of node: NodeID, on session: SessionID) {
+    if clients[session]?.node == node { clients[session]?.identity = identity }
+  }
+
+  /// The sessions of `node` that rest on a signed identity.
+  func identities(of node: NodeID) -> [(session: SessionID, identity: String)] {
+    sessionsByNode[node]?.compactMap { session in identity(of: session).map { (session, $0) } } ?? []
+  }
+
   /// Records a secret that the client has sent (`shown`), so that its session stays valid when that secret replaces the
   /// `stored` one. It need not be verified here, because it has no effect until the node's record has it.
   mutating func recordSecret(_ shown: String, stored: String?, of node: NodeID, on session: SessionID) {
@@ -85,13 +100,18 @@ struct ClientSessions: Sendable {
       shown == stored || shown.utf8.count == NodeID.textLength
     else { return }
     clients[session]?.secrets = client.secrets.filter { $0 == stored } + [shown]
+    if shown == stored { clients[session]?.identity = nil }
   }
 
-  /// Forgets the sessions of `node` that have not presented its current `secret`.
+  /// Forgets the sessions of `node` that have presented neither its current `secret` nor an identity.
   mutating func forgetSessions(of node: NodeID, without secret: String) {
     for session in sessionsByNode[node] ?? [] {
-      guard let secrets = clients[session]?.secrets, !secrets.isEmpty, !secrets.contains(secret) else { continue }
-      sessionEnded(session)
+      guard let client = clients[session], !client.secrets.isEmpty else { continue }
+      if client.secrets.contains(secret) {
+        clients[session]?.identity = nil
+      } else if client.identity == nil {
+        sessionEnded(session)
+      }
     }
   }
 
@@ -116,6 +136,14 @@ struct ClientSessions: Sendable {
   }
 }
 
+/// The session over which a stream was opened to a node.
+struct NodeConnection: Sendable {
+  let node: NodeID
+  let session: SessionID
+  /// The name of the key that was on the node's record then.
+  let keyName: String?
+}
+
 extension ServerCore {
   static let pushTimeout = Interval.seconds(5)
 
@@ -138,16 +166,25 @@ extension ServerCore {
     return clients.acceptedSession(of: node, except: session)
   }
 
-  /// The node as which this session has authenticated with that node's current secret.
+  /// The node as which this session has authenticated with that node's current secret, or a valid identity.
   mutating func authenticatedNode(of session: SessionID) -> NodeID? {
     if let node = clients.node(of: session) { dropStaleSessions(of: node) }
     return clients.node(of: session)
   }
 
   /// When a node's secret is replaced, or another host registers its ID after a purge, the connections that were opened
-  /// with the former secret must not go on getting its `alloc exec` sessions.
+  /// with the former secret must not go on getting its `alloc exec` sessions. Nor must those whose identity has ended.
   private mutating func dropStaleSessions(of node: NodeID) {
     if let secret = replica.state.node(node)?.secretID { clients.forgetSessions(of: node, without: secret) }
+    for (session, identity) in clients.identities(of: node) where !isValid(identity, for: node) {
+      clients.sessionEnded(session)
+    }
+  }
+
+  /// Whether a heartbeat with `token` proves that it comes from the node.
+  private mutating func isValid(_ token: String, for node: NodeID) -> Bool {
+    guard configuration.acl.isEnabled else { return authenticator.isCredential(token, of: node, in: replica.state) }
+    return (try? caller(presenting: token, from: origin(ofLocal: .any4)))?.node == node
   }
 
   /// Tells connected nomadd clients about a new server list at once. All others learn it with their next heartbeat, and
@@ -172,22 +209,35 @@ extension ServerCore {
   /// Remembers over which connection a client can be called, if the request comes from the client itself.
   mutating func rememberClient(_ request: borrowing Request) {
     guard case .remote(_, let session) = request.caller, !request.options.forwarded else { return }
-    let showsSecret = request.method == .nodeRegister || request.method == .nodeGetClientAllocations
-    guard showsSecret || request.method == .nodeUpdateStatus && !clients.knows(session) else { return }
+    if request.method == .nodeUpdateStatus { return rememberClient(byHeartbeat: request, over: session) }
+    guard request.method == .nodeRegister || request.method == .nodeGetClientAllocations else { return }
     let names = request.method == .nodeRegister ? try? NodeService.Names(ofRegistration: request.body) : nil
     guard let id = try? NodeID(names?.id ?? request.body.text(at: .nodeID)) else { return }
     // The connection will get the node's `alloc exec` sessions, and may ask about its delegation tokens.
     let stored = replica.state.node(id)?.secretID
-    if showsSecret {
-      let secret = names?.secret ?? request.body.text(at: "SecretID")
-      if clients.knows(session) { return clients.recordSecret(secret, stored: stored, of: id, on: session) }
-      // With ACLs, a node that is not in our state yet is remembered only after the leader has accepted it.
-      guard stored.map({ $0 == secret }) ?? !configuration.acl.isEnabled else { return }
-    } else if configuration.acl.isEnabled {
-      // Without ACLs, heartbeats are checked on arrival.
-      guard (try? caller(presenting: request.options.authToken, from: origin(of: session)))?.node == id else { return }
-    }
+    let secret = names?.secret ?? request.body.text(at: "SecretID")
+    if clients.knows(session) { return clients.recordSecret(secret, stored: stored, of: id, on: session) }
+    // With ACLs, a node that is not in our state yet is remembered only after the leader has accepted it.
+    guard stored.map({ $0 == secret }) ?? !configuration.acl.isEnabled else { return }
     clients.sessionOpened(session, by: id, secret: stored, at: now.wall)
+  }
+
+  /// A heartbeat identifies a new session, and renews the identity of one that has shown no secret.
+  private mutating func rememberClient(byHeartbeat request: borrowing Request, over session: SessionID) {
+    let token = request.options.authToken
+    if clients.knows(session), clients.identity(of: session) ?? token == token { return }
+    guard let id = try? NodeID(request.body.text(at: .nodeID)) else { return }
+    let isProven = isValid(token, for: id)
+    // Without ACLs, heartbeats are checked on arrival.
+    guard isProven || !configuration.acl.isEnabled else { return }
+    let stored = replica.state.node(id)?.secretID
+    let showsIdentity = isProven && token != stored
+    clients.sessionOpened(session, by: id, secret: showsIdentity ? nil : stored, at: now.wall)
+    if showsIdentity {
+      clients.setIdentity(token, of: id, on: session)
+    } else if isProven {
+      clients.recordSecret(token, stored: stored, of: id, on: session)
+    }
   }
 
   /// Remembers the connection of a client whose forwarded registration the leader has accepted. The client's next

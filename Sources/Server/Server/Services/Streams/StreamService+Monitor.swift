@@ -122,8 +122,8 @@ extension StreamService {
         let delegated = try core.delegate(method, request.body.bytes, of: request.from, to: node, over: session)
         tasks[id]?.request = delegated.body
         tasks[id]?.delegation = delegated.token
-        tasks[id]?.nodeSession = session
-        if let name = core.replica.state.keyName(ofNode: node) { tasks[id]?.nodeKey = (node, name) }
+        let keyName = core.replica.state.keyName(ofNode: node)
+        tasks[id]?.nodeConnection = NodeConnection(node: node, session: session, keyName: keyName)
       } catch {
         return failStream(id, RequestError(error), &core, &effects)
       }

@@ -265,11 +265,7 @@ extension StreamService {
     for id in granted {
       // A restored snapshot brings its own tokens, and only the leader knows when that has happened.
       if tasks[id]?.isSnapshot == true, tasks[id]?.stage == .relaying { continue }
-      var isRevoked = tasks[id]?.nodeSession.map { core.isBanned($0) } ?? false
-      if !isRevoked, let session = tasks[id]?.nodeSession, let key = tasks[id]?.nodeKey {
-        isRevoked = core.hasReplaced(key.name, ofNode: key.node, without: session)
-        if core.replica.state.isBanned(key.node) { isRevoked = true }
-      }
+      let isRevoked = tasks[id]?.nodeConnection.map { core.isRevoked($0) } ?? false
       guard isRevoked || reader(of: id, &core).map({ filters[id]?.isAllowed($0) ?? true }) != true else { continue }
       let denial = isRevoked ? Denial.unexplained : .revoked
       if tasks[id]?.stage == .relaying {

@@ -112,10 +112,8 @@ struct StreamTask: Sendable {
   var beganWithNodeExec = false
   /// The delegation token that the node was sent instead of the caller's token; empty for none.
   var delegation = ""
-  /// The connection of the node that serves the stream. The stream ends when that node's key is banned.
-  var nodeSession: SessionID?
-  /// The node of `nodeSession`, and the name of its key when the stream began.
-  var nodeKey: (node: NodeID, name: String)?
+  /// The connection of the node that serves the stream. The stream ends when that is no longer the node's.
+  var nodeConnection: NodeConnection?
   var stage = Stage.request
   /// Received but not yet consumed.
   var input: [UInt8] = []
