@@ -29,6 +29,12 @@ extension AgentMachine {
     client?.setSecurity(rpc, servesHTTPS: https != nil, at: now.instant, effects: &effects)
   }
 
+  /// Call it after `setSecurity` if the new certificate has another key.
+  public mutating func handleKeyReplaced(at now: Moment) {
+    self.now = now
+    client?.handleKeyReplaced(at: now.instant, effects: &effects)
+  }
+
   /// Logs a TLS failure. Each kind has its own message, so that rate limiting one kind does not hide the others.
   mutating func report(_ failure: TLSFailure, with peer: SocketAddress, isHTTP: Bool) {
     let message: StaticString =

@@ -153,6 +153,11 @@ struct ClientCore: Sendable {
 
   func isConnected(to address: SocketAddress) -> Bool { sessions.contains { $0.peer == address } }
 
+  /// Whether the newest connection to the server uses TLS.
+  func isSecured(to address: SocketAddress) -> Bool {
+    sessions.last { $0.peer == address }.flatMap { rpc.certificate(of: $0.id) } != nil
+  }
+
   /// Closes the connections to one address, or all. Their calls fail.
   mutating func endSessions(with address: SocketAddress? = nil, _ effects: inout Effects) {
     for session in sessions where address == nil || session.peer == address {

@@ -254,6 +254,11 @@ public struct ClientMachine: Sendable {
     heartbeats.markNodeChanged(core)
   }
 
+  /// Call it after `setSecurity` if the new certificate has another key.
+  public mutating func handleKeyReplaced(at now: Instant, effects: inout Effects) {
+    if advanceClock(at: now) { heartbeats.registerNewKey(&core, &effects) }
+  }
+
   /// Handles a new driver fingerprint. Re-registers the node if anything changed.
   public mutating func setDrivers(_ list: [NodeDriver], at now: Instant, effects: inout Effects) {
     guard advanceClock(at: now), list != heartbeats.drivers else { return }

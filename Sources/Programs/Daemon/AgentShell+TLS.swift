@@ -35,6 +35,11 @@ extension AgentShell {
     agent.settings.description = configuration.agent.description
     if endsPlainRPC { network.endPlainStreams(acceptedOn: .rpc) }
     if let certificates {
+      if tls.rpc {
+        let key = certificates.certificate.publicKey.name
+        if let keyName, keyName != key { agent.handleKeyReplaced(at: loop.moment) }
+        keyName = key
+      }
       logAndWatchExpiry(certificates)
     } else {
       agent.watchExpiry(of: nil, authority: nil, at: loop.moment)

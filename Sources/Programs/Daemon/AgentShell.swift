@@ -17,6 +17,8 @@ import Workload
 /// on the network, the disk and the log. Everything runs on the loop's thread, except for blocking work.
 final class AgentShell: LoopDelegate {
   var configuration: AgentConfiguration
+  /// The name of the TLS key from the start, or from the last reload with `tls.rpc`.
+  var keyName: String?
   /// Resolves the same command line again, with the current content of the configuration files.
   let reread: () -> CommandLineOutcome
   let loop: Loop

@@ -161,6 +161,7 @@ struct AgentStart {
     shell.agent.enrollment = membership.machines
     logStartupBanner(resolved, &shell.agent.effects.log)
     if let certificates {
+      shell.keyName = certificates.certificate.publicKey.name
       shell.logAndWatchExpiry(certificates)
     } else {
       shell.agent.watchExpiry(of: nil, authority: nil, at: loop.moment)

@@ -125,6 +125,11 @@ public struct RPCMachine: Sendable {
     close(slot, .ended, effects: &effects)
   }
 
+  /// Closes every connection, also those that are still being dialed. The resulting events are reported to the owner.
+  public mutating func closeAll(effects: inout Effects) {
+    for slot in slots.values.sorted() { close(slot, .ended, effects: &effects) }
+  }
+
   // MARK: Connections
 
   func sessionID(_ slot: Int) -> SessionID { SessionID(slot: connections.name(slot)) }

@@ -3,6 +3,7 @@ import concurrent.futures
 import contextlib
 import dataclasses
 import pathlib
+import re
 import socket
 import ssl
 
@@ -123,6 +124,7 @@ def upgrade(site):
     client = site.client("client", servers[0]).start()
     leader = site.formed(servers, [client])
     term, hosts = leader.raft()["term"], [leader, client, *(server for server in servers if server is not leader)]
+    node = leader.ask("nodes")[0]["ID"]
     certificates = {host: authority.issue("client" if host is client else "server") for host in hosts}
 
     def change(**changes):
@@ -132,18 +134,30 @@ def upgrade(site):
                 eventually(lambda: asked.ask("jobs"), 5)
             expect([server.raft()["term"] for server in servers], [term] * 3)
 
+    def expect_key_on_record():
+        loaded = re.findall(r"using a TLS certificate.*key=(\w+)", client.log.read_text())[-1]
+        eventually(lambda: expect((leader.ask(f"node/{node}")["Links"] or {}).get("nomadd.key"), loaded))
+        return loaded
+
     with site.check("every agent gets TLS by a reload, the leader first, without an election"):
         change(rpc_upgrade_mode=True, http=False, verify_https_client=False)
         plain = socket.create_connection((leader.address, 4647), timeout=10)
         expect(ping(plain), "answered")
     with site.check("the end of the upgrade ends plain connections, again without an election"):
-        change()
+        change(http=False, verify_https_client=False)
         expect(plain.recv(1), b"")
         expect(ping(socket.create_connection((leader.address, 4647))), "closed")
         expect(site.formed(servers, [client]), leader)
-        node = leader.ask("nodes")[0]["ID"]
+        first_key = expect_key_on_record()
+        change()
         eventually(lambda: expect(leader.ask(f"node/{node}")["TLSEnabled"], True))
         expect([server.raft()["term"] for server in servers], [term] * 3)
+    with site.check("a ban finds a node whose key a reload has replaced"):
+        client.secure(authority.issue("client")).reload()
+        key = expect_key_on_record()
+        expect(key == first_key, False)
+        leader.ask(f"var/nomadd/banned/{key}", {"Items": {"reason": "stolen"}}, "PUT")
+        eventually(lambda: expect_in(str(leader.ask(f"node/{node}")["Events"]), "Node key banned"))
 
 
 CHECKED = """job "checked" {

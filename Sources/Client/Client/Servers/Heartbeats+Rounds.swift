@@ -200,7 +200,13 @@ extension Heartbeats {
   ) {
     if !response.schedulingEligibility.isEmpty { eligibility = response.schedulingEligibility }
     let latency = round.map { core.now - $0.startedAt } ?? .zero
-    if kind == .registration, let round { registeredRevision = round.nodeRevision }
+    if kind == .registration, let round {
+      registeredRevision = round.nodeRevision
+      isRegisteredWithKey = core.isSecured(to: address)
+    } else if !isRegisteredWithKey, core.isSecured(to: address) {
+      // TLS was turned on by a reload, and a ban would not find the node without its key.
+      markNodeChanged(core)
+    }
     announcedStatus = round?.nodeStatus ?? announcedStatus
     // Servers that were asked earlier have had at least `hedgeDelay` to accept the connection.
     let earlier = round?.asked.prefix { $0 != address } ?? []

@@ -46,6 +46,8 @@ struct Heartbeats: Sendable {
   private(set) var nodeRevision = 0
   /// The last `nodeRevision` that the servers have accepted.
   var registeredRevision = 0
+  /// Whether that registration went over TLS, so that the servers could record the node's key.
+  var isRegisteredWithKey = false
   /// The revision of a registration that a slow server may still apply, overwriting a later one.
   var inFlightRevision: Int?
   private(set) var nodeStatus = Node.ready
@@ -106,6 +108,14 @@ struct Heartbeats: Sendable {
   mutating func markNodeChanged(_ core: ClientCore) {
     nodeRevision += 1
     if core.status.isRegistered, round == nil { nextRound = core.now }
+  }
+
+  /// Registers the node again, over new connections. Servers record a node's TLS key only at its registration, and a
+  /// ban finds the node by that record.
+  mutating func registerNewKey(_ core: inout ClientCore, _ effects: inout Effects) {
+    markNodeChanged(core)
+    restartRound(&core, &effects)
+    core.rpc.closeAll(effects: &effects)
   }
 
   /// Asks for a new identity with a heartbeat that is sent at once.
