@@ -230,16 +230,29 @@ def a_disk_is_fetched_only_from_the_key_of_its_node(cluster):
     spare.config.mkdir(parents=True)
     (spare.config / "own.hcl").write_text((cluster.client.config / "own.hcl").read_text())
     spare.set_up("join", cluster.server.token("client"))
+    hold = pathlib.Path(sandbox.HOME, "hold")
 
-    def move(machine):
+    def replace_the_sources_secret():
+        wait("the replacement", lambda: "Waiting for the ephemeral disk" in str(api.ask("job/walker/allocations")))
+        node = next(each["ID"] for each in api.ask("nodes") if each["Name"] == spare.name)
+        registrations = spare.log.read_text().count("node registration complete")
+        cluster.server.nomad("node", "identity", "renew", node)
+        wait("the new secret", lambda: spare.log.read_text().count("node registration complete") > registrations)
+        hold.unlink()
+
+    def move(machine, meanwhile=lambda: None):
         """Returns the nodes that the disk has been on, and the events of the task."""
         script = f"echo {machine.name} >> ../alloc/data/trail; touch local/{machine.name}; exec sleep 600"
         task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "sh", "args": ["-c", script]}}
+        # The poststop task keeps the disk from moving for as long as the file `hold` exists.
+        holder = {"Name": "holder", "Driver": "raw_exec", "Lifecycle": {"Hook": "poststop"},
+                  "Config": {"command": "sh", "args": ["-c", f"while [ -e {hold} ]; do sleep 0.2; done"]}}
         place = {"LTarget": "${node.unique.name}", "Operand": "=", "RTarget": machine.name}
         before = {each["ID"] for each in api.ask("allocations")}
         api.ask("jobs", {"Job": {"ID": "walker", "TaskGroups": [{
-            "Name": "g", "Tasks": [task], "Constraints": [place],
+            "Name": "g", "Tasks": [task, holder], "Constraints": [place],
             "EphemeralDisk": {"Migrate": True, "Sticky": True}}]}})
+        meanwhile()
         found = wait("the task", lambda: [each for each in api.ask("job/walker/allocations")
                                           if each["ID"] not in before and each["ClientStatus"] == "running"], 120)[0]
         directory = machine.data / "alloc" / found["ID"]
@@ -248,7 +261,8 @@ def a_disk_is_fetched_only_from_the_key_of_its_node(cluster):
 
     try:
         move(spare)
-        expect(move(cluster.client)[0], ["spare", "worker"])
+        hold.touch()
+        expect(move(cluster.client, replace_the_sources_secret)[0], ["spare", "worker"])
         # The server's certificate is as valid as that of the node which has the disk.
         subprocess.check_call([*spare.inside, "iptables", "-t", "nat", "-A", "OUTPUT", "-p", "tcp", "-d",
                                cluster.client.address, "-j", "DNAT", "--to-destination", cluster.server.address])

@@ -8,13 +8,34 @@ enum DiskMigrationPhase: Hashable, Sendable {
   case undecided
   /// The disk is on another node and may still be written to. -> locating, done
   case awaitingEnd
-  /// The servers are being asked for the other node's HTTP address. -> located, done
+  /// The servers are being asked for the other node's HTTP address. -> located, renewingToken, done
   case locating(node: String)
   /// -> fetching
-  case located(url: String, token: String, nodeKey: String)
-  /// -> done
+  case located(DiskSource)
+  /// -> renewingToken, done
   case fetching
+  /// A transfer has failed, and the servers are being asked for the present migrate token. -> awaitingEnd, done
+  case renewingToken
   case done
+}
+
+/// Where an ephemeral disk is fetched from. The other node can change its address, secret and key at any time.
+struct DiskSource: Hashable, Sendable {
+  let url: String
+  let token: String
+  let nodeKey: String
+}
+
+/// After a failed transfer the source is looked up again a few times, and the transfer is repeated if it has changed.
+struct DiskRetry: Hashable, Sendable {
+  var triedSource: DiskSource?
+  var failure = ""
+  /// Replaces the token from the list of allocations, which is not sent again when another node's secret changes.
+  var renewedToken: String?
+  var remainingLookups = 5
+
+  /// The pause before each lookup, in which the other node can register its change.
+  static let pause = Interval.seconds(3)
 }
 
 /// Downloads before tasks start, and the outcomes of all hooks.
@@ -53,11 +74,13 @@ extension AllocationMachine {
       } else {
         finishDisk(failure: "allocation \(previous) is not on this node, and migrate is not set", at: now)
       }
-    case .located(let url, let token, let nodeKey):
+    case .located(let source):
       disk = .fetching
+      diskRetry.triedSource = source
+      let names = tasks.map(\.task.name)
       // Every hook belongs to a task, so the first task stands in for the allocation.
-      out.append(hook(.fetchDisk(url: url, token: token, nodeKey: nodeKey, tasks: tasks.map(\.task.name)), of: 0))
-    case .awaitingEnd, .locating, .fetching, .done: break
+      out.append(hook(.fetchDisk(url: source.url, token: source.token, nodeKey: source.nodeKey, tasks: names), of: 0))
+    case .awaitingEnd, .locating, .fetching, .renewingToken, .done: break
     }
     return disk == .done
   }
@@ -66,6 +89,13 @@ extension AllocationMachine {
     disk = .done
     isChanged = true
     if let failure { addDiskEvent("Starting with an empty ephemeral disk: \(failure)", at: now) }
+  }
+
+  /// Looks the disk's source up again, or gives up with the failure of the last transfer.
+  mutating func retryDisk(at now: Moment) {
+    guard diskRetry.remainingLookups > 0 else { return finishDisk(failure: diskRetry.failure, at: now) }
+    diskRetry.remainingLookups -= 1
+    disk = .renewingToken
   }
 
   private mutating func addDiskEvent(_ text: String, at now: Moment) {
@@ -157,7 +187,9 @@ extension AllocationMachine {
       finishRun(index, .failure, at: now, &effects)
     case .diskFetched(let failure):
       hasFetchedDisk = failure == nil
-      finishDisk(failure: failure, at: now)
+      guard let failure, disk == .fetching else { return finishDisk(failure: failure, at: now) }
+      diskRetry.failure = failure
+      retryDisk(at: now)
     case .answered(let query, .success(let text)):
       handle(.success(.string(text)), to: query, of: tasks[index].task.name)
     case .answered(let query, .failure(let error)):

@@ -82,6 +82,7 @@ struct AllocationMachine: Sendable {
   /// There are changes to report and to store.
   var isChanged = true
   var disk = DiskMigrationPhase.undecided
+  var diskRetry = DiskRetry()
   /// Garbage collection skips the allocation until this time. Set when another node reads its ephemeral disk.
   var diskKeptUntil: Instant?
   /// Set with `diskKeptUntil`: an agent that drains its node before it exits stays until then.

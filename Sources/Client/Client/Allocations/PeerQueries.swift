@@ -9,6 +9,8 @@ enum PeerSubject: Hashable {
   case allocation(AllocationID)
   /// The HTTP address of the node that has that disk.
   case node(String)
+  /// The token for that disk, after a transfer has failed.
+  case migrateToken
   /// The job's other allocations, which take turns to restart after a template has changed.
   case siblings(JobKey)
 }
@@ -16,6 +18,7 @@ enum PeerSubject: Hashable {
 extension AllocationMachine {
   var peerSubject: PeerSubject? {
     if case .locating(let node) = disk { return .node(node) }
+    if disk == .renewingToken { return .migrateToken }
     if disk == .awaitingEnd { return allocation.previousAllocation.map { .allocation($0) } }
     return restartTurn.isWaiting ? .siblings(job.specification.key) : nil
   }
@@ -49,7 +52,8 @@ struct PeerQueries: Sendable {
     }
     for (id, subject) in wanted where entries[id] == nil {
       let backoff = Backoff(minimum: .seconds(1), maximum: .seconds(15))
-      entries[id] = (subject, BlockingQuery(backoff: backoff, nextAt: core.now))
+      let pause = subject == .migrateToken ? DiskRetry.pause : .zero
+      entries[id] = (subject, BlockingQuery(backoff: backoff, nextAt: core.now + pause))
     }
     var freeCalls = Self.callsMax - entries.values.count { $0.query.call != nil }
     for id in entries.keys.sorted() where entries[id]?.query.isDue(at: core.now) == true {
@@ -61,27 +65,28 @@ struct PeerQueries: Sendable {
   private mutating func start(_ id: AllocationID, _ core: inout ClientCore, _ effects: inout Effects) {
     guard let subject = entries[id]?.subject else { return }
     var options = core.queryOptions()
-    let (method, field, value): (RPCMethod, StaticString, String)
+    let method: RPCMethod
+    let request: EncodedFields
     switch subject {
     case .allocation(let other):
       method = .allocationGetAllocation
-      field = "AllocID"
-      value = "\(other)"
+      request = EncodedFields("AllocID", "\(other)")
     case .node(let node):
       method = .nodeGetNode
-      field = "NodeID"
-      value = node
+      request = EncodedFields("NodeID", node)
+    case .migrateToken:
+      method = .nodeGetClientAllocations
+      request = EncodedFields(of: NodeRequest(core.persisted.nodeID, secretID: core.persisted.secretID))
     case .siblings(let job):
       method = .jobAllocations
-      field = "JobID"
-      value = job.id
+      request = EncodedFields("JobID", job.id)
       // Nomad's servers do not let a node's token read jobs, but without ACLs an anonymous request may.
       options.namespace = job.namespace
       options.authToken = core.configuration.acl.isEnabled ? core.token : ""
     }
     entries[id]?.query.sendQuery(method.name, options, wait: Self.wait, for: .peerQuery(id), &core, &effects) {
       options, bytes in
-      EncodedFields(field, value).pack(with: options, into: &bytes)
+      request.pack(with: options, into: &bytes)
     }
   }
 
@@ -137,11 +142,13 @@ struct PeerQueryReply: Record {
   var httpAddress = ""
   var servesHTTPS = false
   var attributes: NameMap<String> = [:]
+  var migrateTokens: NameMap<String> = [:]
 
   mutating func declare(_ field: inout Fields) {
     field.converted(ReplyField.alloc.name, allocations.first) { if let one = $0 { allocations = [one] } }
     field(ReplyField.allocations.name, &allocations)
     field.embed(&meta)
+    field("MigrateTokens", &migrateTokens)
     field.group(ReplyField.node.name) { field in
       field("Attributes", &attributes)
       field("HTTPAddr", &httpAddress)
@@ -166,6 +173,9 @@ extension AllocationMachine {
     guard subject == peerSubject else { return }
     switch subject {
     case .siblings: break
+    case .migrateToken:
+      diskRetry.renewedToken = reply.migrateTokens["\(id)"]
+      disk = .awaitingEnd
     case .allocation:
       guard let previous = reply.allocations.first, let node = previous.nodeID else {
         return finishDisk(failure: "the previous allocation no longer exists", at: now)
@@ -181,8 +191,10 @@ extension AllocationMachine {
       }
       if let refusal = reply.diskRefusal(needsHTTPS: needsHTTPS) { return finishDisk(failure: refusal, at: now) }
       let origin = (reply.servesHTTPS ? "https://" : "http://") + reply.httpAddress
-      let key = reply.attributes[NodeKey.attribute] ?? ""
-      disk = .located(url: "\(origin)/v1/client/allocation/\(previous)/snapshot", token: token, nodeKey: key)
+      let source = DiskSource(
+        url: "\(origin)/v1/client/allocation/\(previous)/snapshot", token: diskRetry.renewedToken ?? token,
+        nodeKey: reply.attributes[NodeKey.attribute] ?? "")
+      if source == diskRetry.triedSource { retryDisk(at: now) } else { disk = .located(source) }
     }
   }
 }
