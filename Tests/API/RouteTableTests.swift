@@ -2,6 +2,7 @@ import ACL
 import Base
 import Foundation
 import HTTP
+import JobRules
 import Testing
 import Wire
 
@@ -25,6 +26,17 @@ import Wire
       for request in try route.examples() {
         let found = try RouteTable.find(request)?.route
         #expect(found?.path.text == route.path.text && found?.verbs == route.verbs, "\(request.target)")
+      }
+    }
+  }
+
+  @Test func `a job ID is refused exactly if its path leads to another row`() throws {
+    let prefix = "/v1/job/*id"
+    for route in RouteTable.routes where route.path.text.hasPrefix(prefix) {
+      let ending = route.path.text.dropFirst(prefix.count)
+      for id in ["web\(ending)", "web\(ending)-2", "web\(ending.dropFirst())"] {
+        let found = try? RouteTable.find(try request("DELETE /v1/job/" + id))
+        #expect((JobPath.problem(withID: id) == nil) == (found?.route.path.text == prefix), "\(id)")
       }
     }
   }

@@ -49,6 +49,11 @@ import Workload
     return try server.call(.variablesApply, ["Op": op, "Var": .object(variable)], as: token)
   }
 
+  @Test func `a policy that could not be deleted by its name is refused`() throws {
+    let policy: JSONValue = ["Name": "self", "Rules": #"node { policy = "read" }"#]
+    #expect(try server.refusal(.aclUpsertPolicies, ["Policies": [policy]]).contains("reserves the name"))
+  }
+
   @Test(arguments: ["nomadd/join/1/1", "nomadd/banned/0123456789abcdef"], ["set", "delete"])
   func `only management changes the uses of join tokens and bans`(path: String, op: String) throws {
     let writer = try server.token(

@@ -26,6 +26,12 @@ import Workload
     #expect(try server.refusal(.jobRegister, preserving).contains("job_max_total_size"))
   }
 
+  @Test(arguments: ["web/summary", "web/periodic/force", ".", ".."])
+  func `a job that could not be stopped by its ID is refused`(id: String) throws {
+    #expect(try server.refusal(.jobRegister, registration(id)).contains("choose another ID"))
+    _ = try server.call(.jobRegister, registration(id + "-2"))
+  }
+
   @Test func `a job is not scaled while it is deployed`() throws {
     _ = try server.call(.jobRegister, registration("web", ["Type": "service"], group: ["Update": ["MaxParallel": 1]]))
     server.pass(.seconds(1))

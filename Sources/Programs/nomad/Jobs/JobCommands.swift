@@ -1,5 +1,6 @@
 import Flags
 import HTTP
+import JobRules
 
 /// The subcommands of `nomad job`, and their short names.
 enum JobCommands {
@@ -101,6 +102,9 @@ enum JobStopCommand {
 
   private static func stop(_ argument: String, _ client: APIClient, _ call: Invocation) -> Int32 {
     guard let match = JobLookup.find(argument, client, call) else { return 1 }
+    if let problem = JobPath.problem(withID: match.id) {
+      return call.fail("Error deregistering job: \(problem); stop it by sending it to /v1/jobs with \"Stop\": true")
+    }
     return call.attempt("Error deregistering job") {
       let job = try match.client.get(match.path, as: JobView.self)
       ImpactWarnings(match.client, call).warn { check throws(ClientError) in try check.warningsForStopping(job) }

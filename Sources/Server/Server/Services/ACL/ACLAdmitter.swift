@@ -118,7 +118,7 @@ struct ACLAdmitter {
 
   // MARK: Policies and roles
 
-  func policy(_ posted: ACLPolicy, _: ACLPolicy?) throws(RequestError) -> ACLPolicy {
+  func policy(_ posted: ACLPolicy, _ old: ACLPolicy?) throws(RequestError) -> ACLPolicy {
     // The size is limited because every server parses the rules on its event loop.
     try RequestError.checkSize(posted.rules.utf8.count, of: "the text of the rules", limit: 256 << 10)
     var mistake = ""
@@ -127,6 +127,7 @@ struct ACLAdmitter {
     try refuse([
       invalid(name: posted.name), (!mistake.isEmpty, "failed to parse rules: \(mistake)"),
       invalid(description: posted.description),
+      (posted.name == "self" && old == nil, "the HTTP API reserves the name 'self'; choose another"),
       (job.namespace.isEmpty && !job.job.isEmpty, "namespace must be set to set job ID"),
       (job.job.isEmpty && !job.group.isEmpty, "job ID must be set to set group"),
       (job.group.isEmpty && !job.task.isEmpty, "group must be set to set task"),

@@ -244,7 +244,12 @@ struct JobAdmitter: Sendable {
     try JobFieldLimits.check(posted)
     try JobBlockLimits.check(posted)
     let unused = request.isMerged ? request.unusedKeyWarnings : UnusedKeys(in: posted).warnings
-    return try canonicalizeAndValidate(posted, isMerged: request.isMerged, adding: unused)
+    let (job, errors, warnings) = try canonicalizeAndValidate(posted, isMerged: request.isMerged, adding: unused)
+    // A job that already has such an ID can be stopped only by registering it again.
+    guard let problem = JobPath.problem(withID: job.id), state.job(job.key) == nil else {
+      return (job, errors, warnings)
+    }
+    return (job, errors + ["\(problem); choose another ID"], warnings)
   }
 
   private func canonicalizeAndValidate(
