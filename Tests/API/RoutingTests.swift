@@ -166,6 +166,10 @@ extension HTTPResponse {
     ("PUT /v1/operator/autopilot/health", 404, "Invalid method"),
     // Agent
     ("PUT /v1/agent/join", 400, "missing address to join"),
+    (
+      "PUT /v1/agent/join?address=nj1.s.x@a", 400,
+      "this is a join token, not an address; run `nomadd join` with it on the new host"
+    ),
     ("PUT /v1/agent/force-leave", 400, "missing node to force leave"),
     ("PUT /v1/agent/force-leave?node=a&prune=x", 400, "invalid prune value"),
     ("GET /v1/agent/servers", 501, "Invalid method"), ("PUT /v1/agent/servers?address=a", 501, "Invalid method"),

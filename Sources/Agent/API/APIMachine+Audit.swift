@@ -34,9 +34,9 @@ extension APIMachine {
     guard method == nil else { return routeEntry }
     routeEntry.setObjectField("agent", settings.name)
     routeEntry.setObjectField("member", request.query.first("node") ?? "")
-    // Join addresses with `=`, such as `exec=...`, are left out because they can hold credentials.
-    routeEntry.setObjectField(
-      "servers", request.query.all("address").prefix(8).filter { !$0.contains("=") }.joined(separator: ","))
+    // An address with `=`, such as `exec=...`, can hold credentials, and one with `@` may be a join token.
+    let addresses = request.query.all("address").prefix(8).filter { !$0.contains("=") && !$0.contains("@") }
+    routeEntry.setObjectField("servers", addresses.joined(separator: ","))
     if case .detach(let region, _)? = call { routeEntry.setObjectField("region", region) }
     return routeEntry
   }

@@ -80,6 +80,8 @@ def over_http(leader, follower, client, ada):
         agent.ask("jobs")
     holds(only(leader, variable="app/follower"), via="rpc", forwarded=True, name="ada", outcome="done")
     holds(only(leader, variable="app/client"), via="rpc", forwarded=None, name="ada", outcome="done")
+    expect(leader.request(f"/v1/agent/join?address=nj1.s.{HUSH}@10.0.0.1", b"", "PUT")[0], 400)
+    holds(only(leader, action="PUT /v1/agent/join"), outcome="failed", servers=None)
     # These are answered with 200, and do nothing.
     leader.ask("agent/force-leave?node=nobody", method="PUT")
     holds(only(leader, member="nobody"), outcome="failed")

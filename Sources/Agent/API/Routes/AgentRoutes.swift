@@ -70,6 +70,10 @@ extension APIRequest {
   private func join() throws(APIFailure) -> RouteAction {
     let addresses = query.all("address")
     if addresses.isEmpty { throw APIFailure("missing address to join", status: 400) }
+    // An address that fails is logged, and a join token is a secret.
+    if addresses.contains(where: { $0.hasPrefix("nj1.") }) {
+      throw APIFailure("this is a join token, not an address; run `nomadd join` with it on the new host", status: 400)
+    }
     return .call(.join(addresses))
   }
 
