@@ -6,7 +6,9 @@ import json
 import os
 import re
 import subprocess
+import threading
 
+from conformance.task_replay import engine as relay
 from harness import Failure, eventually, expect, expect_in, fetch, sandbox, shell, wait
 
 from .site import BRIDGE, HOLD, container_task, shows
@@ -287,6 +289,34 @@ def expect_own_images(site, folder):
     eventually(lambda: expect([job.output(task=name) for name in "xyz"], ["x\n", "y\n", "z\n"]))
 
 
+def expect_removal_despite_a_late_answer(site, artifact):
+    """The image is loaded again after the engine has removed it, but before the agent has heard of that."""
+    removed, loaded = threading.Event(), threading.Event()
+
+    def answer(request):
+        if not relay.route(request.line).startswith("DELETE /images/") or removed.is_set():
+            return None
+        site.engine.request("/images/packed:1", method="DELETE")
+        removed.set()
+        loaded.wait(300)
+        return 200, "[]"
+
+    engine = relay.Engine(f"{site.home}/late.sock")
+    engine.answer = answer
+    agent = site.start_agent("late", f"""plugin "docker" {{
+        config {{
+          endpoint = "unix://{engine.path}"
+          gc {{ image_delay = "2s" }}
+        }}
+    }}""")
+    site.run("true", agent, task=artifact, image="packed:1", load="image.bin")
+    wait("the first removal", removed.is_set)
+    site.run("true", agent, task=artifact, image="packed:1", load="image.bin")
+    loaded.set()
+    wait("the second removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
+    agent.kill()
+
+
 @shows("load")
 def an_image_is_loaded_from_an_archive(site):
     site.engine.add_image("packed:1", "ENV PACKED=yes")
@@ -305,6 +335,7 @@ def an_image_is_loaded_from_an_archive(site):
             for config in [forms[0] | {"force_pull": True}, *forms]:
                 expect(site.run("echo $PACKED", task=artifact, **config), "yes")
                 wait("the image's removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
+            expect_removal_despite_a_late_answer(site, artifact)
             # The node has busybox:1, which must not stand in for what the archive lacks.
             expect_in(site.refusal(task=artifact, load="image.bin", force_pull=True), "does not contain the image")
             wait("the removal of the other image", lambda: site.engine.request("/images/packed:1/json")[0] == 404)

@@ -24,6 +24,8 @@ final class DockerGarbageCollector {
   private let engine: DockerEngine
   /// The images that this client has fetched, by ID, with the names under which it fetched them.
   private var images: NameMap<(lastUse: Instant, names: [String])> = [:]
+  /// The images whose removal has begun since they were last fetched.
+  private var removedImages: Set<String> = []
   private var volumes: Set<String>
   /// Before this, tasks may still be waiting to be recovered.
   private let recoveryEndsAt: Instant
@@ -49,8 +51,11 @@ final class DockerGarbageCollector {
   func adopt(image: String, named name: String) {
     guard settings.docker.imageDelay != nil else { return }
     images[image] = (loop.now, (images[image]?.names ?? []).filter { $0 != name } + [name])
+    removedImages.remove(image)
     storeImages()
   }
+
+  func isRemoving(_ image: String) -> Bool { removedImages.contains(image) }
 
   func recordUse(of image: String) { images[image]?.lastUse = loop.now }
 
@@ -153,6 +158,7 @@ final class DockerGarbageCollector {
     guard let delay = settings.docker.imageDelay else { return }
     for (image, entry) in images where entry.lastUse + max(delay, Self.interval(settings)) <= loop.now {
       recordUse(of: image)
+      removedImages.insert(image)
       remove(image: image, names: entry.names[...], hasRemovedName: false)
     }
   }
@@ -193,6 +199,8 @@ final class DockerGarbageCollector {
   }
 
   private func forget(image: String) {
+    // A task may have fetched the image again before the engine answered, and that copy must be removed too.
+    guard removedImages.remove(image) != nil else { return }
     images[image] = nil
     storeImages()
   }

@@ -183,7 +183,8 @@ final class ImageStore {
     }
     engine.sendRequest("GET", "/images/json") { [self] list in
       guard !isClosed else { return }
-      let known = list.json?.array?.compactMap { $0["Id"]?.string }
+      // An image that is being removed can still be listed, but is not the operator's.
+      let known = list.json?.array?.compactMap { $0["Id"]?.string }.filter { !garbageCollector.isRemoving($0) }
       upload(path, directory, refuse) { [self] result in
         let body: [UInt8] = (try? result.get())?.body ?? []
         let lines = body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
