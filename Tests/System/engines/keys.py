@@ -289,17 +289,26 @@ def expect_own_images(site, folder):
     eventually(lambda: expect([job.output(task=name) for name in "xyz"], ["x\n", "y\n", "z\n"]))
 
 
-def expect_removal_despite_a_late_answer(site, artifact):
-    """The image is loaded again after the engine has removed it, but before the agent has heard of that."""
-    removed, loaded = threading.Event(), threading.Event()
+def expect_no_collision_with_a_removal(site, artifact):
+    """A task needs an image whose removal the engine has been asked for, and carries out at the worst moment."""
+    asked, due, removed = threading.Event(), threading.Event(), threading.Event()
+    worst_moment = None
 
     def answer(request):
-        if not relay.route(request.line).startswith("DELETE /images/") or removed.is_set():
-            return None
-        site.engine.request("/images/packed:1", method="DELETE")
-        removed.set()
-        loaded.wait(300)
-        return 200, "[]"
+        route = relay.route(request.line)
+        if route.startswith("DELETE /images/") and not asked.is_set():
+            asked.set()
+            due.wait(300)
+            site.engine.request("/images/packed:1", method="DELETE")
+            removed.set()
+            return 200, "[]"
+        if route == worst_moment and asked.is_set() and not due.is_set():
+            method, path = request.line.split()
+            status, body = site.engine.request(path, request.body or None, method)
+            due.set()
+            removed.wait(300)
+            return status, body.decode()
+        return None
 
     engine = relay.Engine(f"{site.home}/late.sock")
     engine.answer = answer
@@ -309,11 +318,20 @@ def expect_removal_despite_a_late_answer(site, artifact):
           gc {{ image_delay = "2s" }}
         }}
     }}""")
-    site.run("true", agent, task=artifact, image="packed:1", load="image.bin")
-    wait("the first removal", removed.is_set)
-    site.run("true", agent, task=artifact, image="packed:1", load="image.bin")
-    loaded.set()
-    wait("the second removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
+    config = {"task": artifact, "image": "packed:1", "load": "image.bin"}
+    for worst_moment, is_forced in (("POST /images/load", True), ("GET /images/packed:1/json", False)):
+        for event in (asked, due, removed):
+            event.clear()
+        site.run("true", agent, **config)
+        wait("the first removal", asked.is_set)
+        job = site.start("true", agent, force_pull=is_forced, **config)
+        wait("the download", (job.directory / "t/local/image.bin").exists)
+        # An agent that waits for the removal sends nothing, so only time can show that it waits.
+        has_collided = due.wait(2)
+        due.set()
+        job.end()
+        expect(has_collided, False)
+        wait("the second removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
     agent.kill()
 
 
@@ -335,7 +353,7 @@ def an_image_is_loaded_from_an_archive(site):
             for config in [forms[0] | {"force_pull": True}, *forms]:
                 expect(site.run("echo $PACKED", task=artifact, **config), "yes")
                 wait("the image's removal", lambda: site.engine.request("/images/packed:1/json")[0] == 404)
-            expect_removal_despite_a_late_answer(site, artifact)
+            expect_no_collision_with_a_removal(site, artifact)
             # The node has busybox:1, which must not stand in for what the archive lacks.
             expect_in(site.refusal(task=artifact, load="image.bin", force_pull=True), "does not contain the image")
             wait("the removal of the other image", lambda: site.engine.request("/images/packed:1/json")[0] == 404)

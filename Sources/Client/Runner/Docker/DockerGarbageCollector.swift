@@ -24,8 +24,9 @@ final class DockerGarbageCollector {
   private let engine: DockerEngine
   /// The images that this client has fetched, by ID, with the names under which it fetched them.
   private var images: NameMap<(lastUse: Instant, names: [String])> = [:]
-  /// The images whose removal has begun since they were last fetched.
-  private var removedImages: Set<String> = []
+  private let locks: ImageLocks
+  private var isSweepingImages = false
+  private var isClosed = false
   private var volumes: Set<String>
   /// Before this, tasks may still be waiting to be recovered.
   private let recoveryEndsAt: Instant
@@ -34,7 +35,8 @@ final class DockerGarbageCollector {
 
   private static let intervalMin = Interval.seconds(2)
 
-  init(_ settings: RunnerSettings, on loop: Loop) {
+  init(_ settings: RunnerSettings, locks: ImageLocks, on loop: Loop) {
+    self.locks = locks
     self.loop = loop
     self.settings = settings
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
@@ -51,11 +53,8 @@ final class DockerGarbageCollector {
   func adopt(image: String, named name: String) {
     guard settings.docker.imageDelay != nil else { return }
     images[image] = (loop.now, (images[image]?.names ?? []).filter { $0 != name } + [name])
-    removedImages.remove(image)
     storeImages()
   }
-
-  func isRemoving(_ image: String) -> Bool { removedImages.contains(image) }
 
   func recordUse(of image: String) { images[image]?.lastUse = loop.now }
 
@@ -67,6 +66,7 @@ final class DockerGarbageCollector {
   }
 
   func close() {
+    isClosed = true
     timer?.cancel()
     request?.cancel()
   }
@@ -155,53 +155,70 @@ final class DockerGarbageCollector {
   private func sweepImages(_ containers: [JSONValue]) {
     for container in containers { recordUse(of: container["ImageID"]?.string ?? "") }
     for image in heldImages.values { recordUse(of: image) }
-    guard let delay = settings.docker.imageDelay else { return }
-    for (image, entry) in images where entry.lastUse + max(delay, Self.interval(settings)) <= loop.now {
+    guard let delay = settings.docker.imageDelay, !isSweepingImages else { return }
+    isSweepingImages = true
+    removeImages(unusedFor: max(delay, Self.interval(settings)), at: loop.now)
+  }
+
+  /// Each image is chosen when its turn has come, because a task may use it while the removal waits for a load.
+  private func removeImages(unusedFor delay: Interval, at sweep: Instant) {
+    locks.serialize { [self] endTurn in
+      guard !isClosed, let (image, entry) = images.first(where: { $0.value.lastUse + delay <= sweep }) else {
+        isSweepingImages = false
+        return endTurn()
+      }
       recordUse(of: image)
-      removedImages.insert(image)
-      remove(image: image, names: entry.names[...], hasRemovedName: false)
+      locks.remove(entry.names) { release in
+        remove(image: image, names: entry.names[...], fetching: entry.names.filter(locks.isFetching)) { [self] isDone in
+          if isDone { forget(entry.names, of: image) }
+          release()
+          endTurn()
+          removeImages(unusedFor: delay, at: sweep)
+        }
+      }
     }
   }
 
   /// Removes each of `names` that still refers to the image; the engine deletes the image with its last name. This
   /// keeps an image that the operator has tagged with another name. It also removes an image that was pulled under two
   /// names, which a removal by ID would not.
-  private func remove(image: String, names: ArraySlice<String>, hasRemovedName: Bool) {
+  ///
+  /// `completion` gets false if the image is left for a later collection: after a failure, or because it has one of the
+  /// names that tasks are `fetching`.
+  private func remove(
+    image: String, names: ArraySlice<String>, fetching: [String], hasRemovedName: Bool = false,
+    completion: @escaping (Bool) -> Void
+  ) {
     guard let name = names.first else {
-      return hasRemovedName ? forget(image: image) : removeIfUntagged(image: image)
+      return hasRemovedName ? completion(true) : removeIfUntagged(image: image, completion: completion)
+    }
+    let next = { [self] (hasRemoved: Bool) in
+      remove(
+        image: image, names: names.dropFirst(), fetching: fetching, hasRemovedName: hasRemoved, completion: completion)
     }
     engine.sendRequest("GET", "/images/\(name)/json") { [self] result in
-      // Any failure other than 404 leaves the image for a later collection.
-      guard (result.failure?.status ?? 404) == 404 else { return }
-      guard result.json?["Id"]?.string == image else {
-        return remove(image: image, names: names.dropFirst(), hasRemovedName: hasRemovedName)
-      }
-      engine.sendRequest("DELETE", "/images/\(name)") { [self] in
-        if $0.failure == nil { remove(image: image, names: names.dropFirst(), hasRemovedName: true) }
-      }
+      guard (result.failure?.status ?? 404) == 404 else { return completion(false) }
+      guard result.json?["Id"]?.string == image else { return next(hasRemovedName) }
+      guard !fetching.contains(name) else { return completion(false) }
+      engine.sendRequest("DELETE", "/images/\(name)") { $0.failure == nil ? next(true) : completion(false) }
     }
   }
 
   /// Removes an image that has lost all the names under which this client fetched it, unless it has another tag. When
   /// removing by ID, Docker 20.10.24 and Podman 4.3.1 and 5.8.2 also delete the last tag, which this client did not
   /// create.
-  private func removeIfUntagged(image: String) {
+  private func removeIfUntagged(image: String, completion: @escaping (Bool) -> Void) {
     engine.sendRequest("GET", "/images/\(image)/json") { [self] result in
-      guard let description = result.json, result.failure == nil else {
-        if result.failure?.status == 404 { forget(image: image) }
-        return
-      }
-      guard description["RepoTags"]?.array?.isEmpty ?? true else { return forget(image: image) }
-      engine.sendRequest("DELETE", "/images/\(image)") { [self] in
-        if ($0.failure?.status ?? 404) == 404 { forget(image: image) }
-      }
+      guard let description = result.json else { return completion(result.failure?.status == 404) }
+      guard description["RepoTags"]?.array?.isEmpty ?? true else { return completion(true) }
+      engine.sendRequest("DELETE", "/images/\(image)") { completion(($0.failure?.status ?? 404) == 404) }
     }
   }
 
-  private func forget(image: String) {
-    // A task may have fetched the image again before the engine answered, and that copy must be removed too.
-    guard removedImages.remove(image) != nil else { return }
-    images[image] = nil
+  private func forget(_ names: [String], of image: String) {
+    // A task may have pulled the image under another name meanwhile, which a later collection must remove.
+    images[image]?.names.removeAll(where: names.contains)
+    if images[image]?.names.isEmpty == true { images[image] = nil }
     storeImages()
   }
 

@@ -26,8 +26,7 @@ final class ImageStore {
   private let allocations: String
   private let engine: DockerEngine
   private var pulls: [ImagePull.Key: ImagePull] = [:]
-  /// The queue of archive loads. Only the first is in progress.
-  private var loads: [() -> Void] = []
+  private let locks = ImageLocks()
   private var isClosed = false
 
   private static let ignoredLoad = "Ignored in config: load (the node has the image; force_pull loads it anyway)"
@@ -37,11 +36,23 @@ final class ImageStore {
     self.settings = settings.docker
     allocations = settings.allocations
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
-    garbageCollector = DockerGarbageCollector(settings, on: loop)
+    garbageCollector = DockerGarbageCollector(settings, locks: locks, on: loop)
   }
 
   /// `emitEvent` receives messages for task events.
   func provide(
+    _ config: DockerConfig, in directory: TaskDirectory, emitEvent: @escaping (String) -> Void,
+    completion: @escaping Completion
+  ) {
+    locks.fetch(config.image) { [self] release in
+      fetchInTurn(config, in: directory, emitEvent: emitEvent) { result in
+        release()
+        completion(result)
+      }
+    }
+  }
+
+  private func fetchInTurn(
     _ config: DockerConfig, in directory: TaskDirectory, emitEvent: @escaping (String) -> Void,
     completion: @escaping Completion
   ) {
@@ -51,14 +62,12 @@ final class ImageStore {
     // The engine reports only the name of a loaded image, and any other archive may take that name. So no load begins
     // before the previous one has its image's ID.
     let enqueue = { [self] in
-      loads.append { [self] in
-        fetch(config, in: directory, emitEvent: emitEvent) { [self] result in
-          loads = Array(loads.dropFirst())
-          if let next = loads.first { next() }
+      locks.serialize { [self] endTurn in
+        fetch(config, in: directory, emitEvent: emitEvent) { result in
+          endTurn()
           completion(result)
         }
       }
-      if loads.count == 1, let only = loads.first { only() }
     }
     let image = DockerImage(config.image)
     guard config.hostArchive.isEmpty, !image.isLatest, !config.flags.contains("force_pull") else { return enqueue() }
@@ -121,7 +130,7 @@ final class ImageStore {
     garbageCollector.close()
     for pull in pulls.values { pull.cancel() }
     pulls = [:]
-    loads = []
+    locks.close()
   }
 
   private func inspect(_ image: DockerImage, then next: @escaping (LocalImage?, HTTPRequestFailure?) -> Void) {
@@ -183,16 +192,16 @@ final class ImageStore {
     }
     engine.sendRequest("GET", "/images/json") { [self] list in
       guard !isClosed else { return }
-      // An image that is being removed can still be listed, but is not the operator's.
-      let known = list.json?.array?.compactMap { $0["Id"]?.string }.filter { !garbageCollector.isRemoving($0) }
+      let known = list.json?.array?.compactMap { $0["Id"]?.string }
       upload(path, directory, refuse) { [self] result in
         let body: [UInt8] = (try? result.get())?.body ?? []
         let lines = body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
         // Docker 20.10.24 answers 200 before it reads the archive, and puts an error into the body.
         let errors = lines.compactMap { $0["error"]?.string }
         if let error = result.failure?.text ?? errors.first { return fail(error) }
-        adopt(Self.loadedImages(in: lines)[...], besides: known) { found in
-          if found.isEmpty { fail("the engine found no image in it") } else { completion(.success(found)) }
+        adopt(Self.loadedImages(in: lines)[...], besides: known) { found, failure in
+          guard !found.isEmpty else { return fail(failure?.text ?? "the engine found no image in it") }
+          completion(.success(found))
         }
       }
     }
@@ -206,14 +215,16 @@ final class ImageStore {
   }
 
   /// Inspects the loaded images in turn, and hands those whose IDs are not in `known` to the garbage collector.
+  /// `next` also gets the first failure of a lookup.
   private func adopt(
     _ images: ArraySlice<DockerImage>, besides known: [String]?, found: [LocalImage] = [],
-    then next: @escaping ([LocalImage]) -> Void
+    failure: HTTPRequestFailure? = nil, then next: @escaping ([LocalImage], HTTPRequestFailure?) -> Void
   ) {
-    guard let image = images.first else { return next(found) }
-    inspect(image) { [self] fresh, _ in
+    guard let image = images.first else { return next(found, failure) }
+    inspect(image) { [self] fresh, newFailure in
       if let fresh, known?.contains(fresh.id) == false { garbageCollector.adopt(image: fresh.id, named: image.name) }
-      adopt(images.dropFirst(), besides: known, found: fresh.map { found + [$0] } ?? found, then: next)
+      let found = fresh.map { found + [$0] } ?? found
+      adopt(images.dropFirst(), besides: known, found: found, failure: failure ?? newFailure, then: next)
     }
   }
 
