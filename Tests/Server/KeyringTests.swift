@@ -205,6 +205,25 @@ import Workload
     #expect(try server.call(.variablesRead, ["Path": "v99"])["Data"]?["Items"]?["x"] == "1")
   }
 
+  @Test func `an inactive key that encrypts variables is not removed, not even by force`() throws {
+    _ = try server.call(.variablesApply, ["Op": "set", "Var": ["Path": "a", "Items": ["x": "1"]]])
+    let removal: JSONObject = ["KeyID": .string(try #require(server.state.activeRootKey).key), "Force": true]
+    _ = try server.call(.keyringRotate, [:])
+    #expect(try server.refusal(.keyringDelete, removal).contains("rotate -full"))
+    #expect(try server.call(.variablesRead, ["Path": "a"])["Data"]?["Items"]?["x"] == "1")
+  }
+
+  @Test(arguments: [false, true]) func `only a full rotation cancels prepublished keys`(isFull: Bool) throws {
+    _ = try server.call(.keyringRotate, [:])
+    let publication = try #require(server.state.activeRootKey).metadata.createTime + .seconds(30)
+    for _ in 0..<2 { _ = try server.call(.keyringRotate, ["PublishTime": .integer(publication.unixNanoseconds)]) }
+    _ = try server.call(.keyringRotate, ["Full": .bool(isFull)])
+    let rotated = try #require(server.state.activeRootKey).key
+    server.pass(.minutes(1))
+    #expect((server.state.activeRootKey?.key == rotated) == isFull)
+    #expect(Set(server.state.rootKeys.map(\.state)) == ["active", "inactive"])
+  }
+
   @Test func `the end of a rotation does not bring back a key that is being removed`() throws {
     _ = try server.call(.variablesApply, ["Op": "set", "Var": ["Path": "a", "Items": ["x": "1"]]])
     let old = try #require(server.state.activeRootKey).key

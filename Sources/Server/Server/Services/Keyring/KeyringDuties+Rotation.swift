@@ -10,6 +10,7 @@ extension KeyringDuties {
   private static let clockCheckInterval = Interval.minutes(1)
   /// A requested key that is still not in the state after this time is requested again.
   private static let keyRequestTimeout = Interval.minutes(10)
+  private static let retryPause = Interval.minutes(1)
   /// How soon a key is looked at again while an entry that concerns it is pending.
   private static let pendingCheckInterval = Interval.milliseconds(100)
 
@@ -18,6 +19,7 @@ extension KeyringDuties {
     guard !core.replica.state.unsupportedTables.contains(.variables) else { return }
     do {
       for key in core.replica.state.rootKeys where key.state == "prepublished" {
+        if Self.isCancelled(key, in: core.replica.state) { return try change(key, to: "inactive", &core, &effects) }
         let wait = timeToPublication(of: key, at: core.now)
         if wait <= .zero { return try change(key, to: "active", &core, &effects) }
         deadline = earliest(deadline, core.now.instant + min(wait, Self.clockCheckInterval))
@@ -28,8 +30,14 @@ extension KeyringDuties {
       try requestNextKey(&core)
     } catch {
       effects.log.log(.error, "nomad.keyring", "cannot finish a rotation", ["error": RequestError(error).text])
-      deadline = core.now.instant + .minutes(10)
+      deadline = core.now.instant + Self.retryPause
     }
+  }
+
+  /// Whether a full rotation has begun since the key was prepublished. Such a rotation is the remedy for stolen keys,
+  /// so no earlier key may become active after it.
+  private static func isCancelled(_ key: WrappedRootKey, in state: StateStore) -> Bool {
+    state.rootKeys.contains { $0.state == "rekeying" && $0.metadata.indexes.modify > key.metadata.indexes.create }
   }
 
   /// Requests the next key after half of the active key's lifetime. The new key is prepublished for the other half

@@ -184,6 +184,9 @@ struct KeyringDuties: Service {
     let data = try core.entry(.rootKeyUpsert, message)
     if let caller {
       core.propose(data, .fields(EncodedFields(reply: .key, message.key.metadata)), caller, &effects)
+      // A prepublished key waits for this entry, which may cancel it.
+      let waiting = core.replica.state.rootKeys.filter { $0.state == "prepublished" }
+      core.recordChange(to: waiting.map { .rootKeyUse($0.key) })
     } else if awaitsFirstKey || message.key.state == "prepublished" && core.region.isEstablished {
       core.proposeInternal(data, &effects)
     }

@@ -78,14 +78,19 @@ struct KeyringService {
     let id = try query.field(.keyID)
     guard let key = query.state.rootKey(id) else { throw RequestError.refused("root key not found") }
     if key.isActive { throw RequestError.refused("active root key cannot be deleted - call rotate first") }
+    let isForced = try query.decoded(as: KeyDeletion.self).isForced
+    let inUse = "root key in use, cannot delete"
     // An operator may force the deletion of a stolen key in haste, which must not make variables unreadable.
-    if key.state == "rekeying", query.state.variables.contains(where: { $0.keyID == id }) {
-      throw RequestError.refused("variables are still being moved from this root key; try again when it is inactive")
+    if query.state.variables.contains(where: { $0.keyID == id }) {
+      if key.state == "rekeying" {
+        throw RequestError.refused(
+          "variables are still being moved from this root key; try again when it is inactive. If it stays rekeying, "
+            + "purge the variable that the leader's log names")
+      }
+      let remedy = ": it encrypts variables; run `nomad operator root keyring rotate -full -now` first"
+      throw RequestError.refused(isForced ? inUse + remedy : inUse)
     }
-    if try !query.decoded(as: KeyDeletion.self).isForced {
-      let isUsed = query.state.hasAllocations(signedWith: id) || query.state.variables.contains { $0.keyID == id }
-      if isUsed { throw RequestError.refused("root key in use, cannot delete") }
-    }
+    if !isForced, query.state.hasAllocations(signedWith: id) { throw RequestError.refused(inUse) }
     return EncodedFields(.keyID, id)
   }
 }
