@@ -40,6 +40,24 @@ import Wire
     ["OneTimeSecretID": try call(.aclUpsertOneTimeToken, as: token.secretID)["OneTimeToken"]?["OneTimeSecretID"] ?? ""]
   }
 
+  @Test func `the first token of a replaced CA does not return with a snapshot without ACLs`() throws {
+    let next = "22222222-2222-2222-2222-222222222222"
+    server.drive { $0.authorityReplaced(secrets: (next, nil), at: $1, effects: &$2) }
+    _ = try server.restore(records: LoneServer().snapshotRecords(), as: Self.secret)
+    #expect(refusal(.aclListTokens).contains("Permission denied"))
+    try call(.aclListTokens, as: next)
+  }
+
+  @Test(arguments: ["self", ""]) func `a snapshot with a token that could not be deleted is refused`(id: String) throws
+  {
+    var token = try makeToken()
+    token.accessorID = id
+    let tokenRecord: UInt8 = 12
+    let answer = try server.restore(records: server.snapshotRecords() + [tokenRecord] + token.packed, as: Self.secret)
+    #expect(answer.contains("the snapshot was edited"))
+    #expect(server.state.access.tokens[id] == nil)
+  }
+
   @Test func `the first leader makes the configured token before anybody can bootstrap`() throws {
     #expect(server.state.access.token(secret: Self.secret)?.isManagement == true)
     let index = server.state.bootstrapIndex

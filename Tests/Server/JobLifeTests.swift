@@ -412,21 +412,9 @@ import Workload
     var key = WrappedRootKey()
     key.metadata.id = "ffffffff-2222-4333-8444-555555555555 [REDACTED]"
     let rootKeyRecord: UInt8 = 30
-    var state: [UInt8] = []
-    try server.state.writeSnapshot { state.append(contentsOf: $0) }
-    state += [rootKeyRecord] + key.packed
-    let metadata = SnapshotArchiveMetadata(
-      index: 77, term: 2, configuration: RaftConfiguration(), configurationIndex: 1, unixMilliseconds: 0)
-    var writer = SnapshotArchive.Writer(into: Spool())
-    try writer.add(state.bytes)
-    let archive = try writer.finish(metadata, checksum: Digest.sha256.of(state), unixSeconds: 0).inMemory
-    var upload: [UInt8] = []
-    StreamChunk.encode(archive, isLast: true, into: &upload)
+    let state = try server.snapshotRecords() + [rootKeyRecord] + key.packed
     _ = try server.call(.jobRegister, ["Job": .object(Self.job())])
-    let (stream, start) = server.open(.operatorSnapshotRestore, [:], as: "")
-    server.drive { $0.sendStream(stream, upload, at: $1, effects: &$2) }
-    server.pass(.seconds(1))
-    #expect(String(decoding: server.streamed[start...], as: UTF8.self).contains("the snapshot is redacted"))
+    #expect(try server.restore(records: state).contains("the snapshot is redacted"))
     #expect(server.state.job(JobKey(id: "web")) != nil)
   }
 

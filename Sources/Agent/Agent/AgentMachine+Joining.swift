@@ -46,8 +46,16 @@ extension AgentMachine {
     self.now = now
     enrollment.renewal?.handleStored(update, failure: failure, at: now.instant, effects: &effects)
     enrollment.acceptor?.handleStored(update, failure: failure, effects: &effects)
-    if failure == nil, update.dropsFormerAuthority { server?.authorityReplaced(at: now, effects: &effects) }
+    if failure == nil, update.dropsFormerAuthority { authorityReplaced(by: update.authority) }
     checkExpiries()
+  }
+
+  private mutating func authorityReplaced(by authority: ClusterAuthority?) {
+    var secrets: (management: String?, signIn: String?) = (nil, nil)
+    do { secrets = try (authority?.managementSecret(), authority?.signInSecret()) } catch {
+      effects.log.log(.error, "agent", "cannot derive the first management token of the new CA", ["error": "\(error)"])
+    }
+    server?.authorityReplaced(secrets: secrets, at: now, effects: &effects)
   }
 
   /// Takes over a connection that `nomadd join` or a certificate renewal has made to the RPC port.

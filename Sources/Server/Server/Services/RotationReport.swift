@@ -87,8 +87,15 @@ extension ServerMachine {
   }
 
   /// The server has taken the last step of a CA rotation, and so needs a new backup.
-  public mutating func authorityReplaced(at now: Moment, effects: inout Effects) {
+  ///
+  /// `secrets` follow from the new CA, and bootstrap the ACLs if a state without them is restored. Those of the former
+  /// CA are never accepted again for that, even if the new ones are nil.
+  public mutating func authorityReplaced(
+    secrets: (management: String?, signIn: String?), at now: Moment, effects: inout Effects
+  ) {
     core.advance(to: now)
+    core.authenticator.initialSecret = nil
+    if core.configuration.initialManagementSecret != nil { acl.rotatedSecrets = secrets }
     backups.authorityReplaced(core)
     processEvents(&effects)
   }

@@ -10,6 +10,8 @@ import Workload
 struct ACLService: Service {
   var lookups = Lookups()
   var replication = ACLReplication()
+  /// Replaces the configuration's initial secrets, which follow from the CA that the server has started with.
+  var rotatedSecrets: (management: String?, signIn: String?)?
   private var collectAt: Instant?
   /// When the leader next records in the state whether ACL replication is failing; nil in the authoritative region.
   private var recordStopAt: Instant?
@@ -46,9 +48,9 @@ struct ACLService: Service {
     collectAt = core.now.instant + Self.collectionInterval
     recordStopAt = core.now.instant + Self.recordStopInterval
     guard ACLAuthority.isLocalRegion(core) else { return replication.start(&core, &effects) }
-    guard let secret = core.configuration.initialManagementSecret, core.replica.state.bootstrapIndex == 0 else {
-      return
-    }
+    let configuration = core.configuration
+    let secrets = rotatedSecrets ?? (configuration.initialManagementSecret, configuration.initialSignInSecret)
+    guard let secret = secrets.management, core.replica.state.bootstrapIndex == 0 else { return }
     if Self.hasLostAuthoritativeRegion(core) {
       return effects.log.log(
         .error, "nomad.acl",
@@ -58,7 +60,7 @@ struct ACLService: Service {
     // Bootstrap before any request is served, so that no unauthenticated caller can do it first.
     let message = Self.bootstrap(secret, core, &effects)
     core.proposeInternal(MessageType.aclBootstrap.entry(message), &effects)
-    if let secret = core.configuration.initialSignInSecret {
+    if let secret = secrets.signIn {
       var signInToken = OneTimeToken()
       signInToken.accessorID = message.token.accessorID
       signInToken.secretID = secret

@@ -1,4 +1,5 @@
 import ACL
+import ACLRecords
 import Archive
 import Base
 import Crypto
@@ -250,6 +251,10 @@ extension StreamService {
       core.discard(snapshot.state.value)
       let reason = "the snapshot is redacted and lacks its root keys; restore one that was saved without -redact"
       failRestore(id, reason, &core, &effects)
+    case .success(let snapshot) where snapshot.hasForgedAccessIDs:
+      core.discard(snapshot.state.value)
+      let reason = "an ACL object has an ID that no server gives out, so the snapshot was edited; restore another"
+      failRestore(id, reason, &core, &effects)
     case .success(let snapshot):
       do throws(RaftError) {
         let index = try core.region.raft.barrier(at: core.now.instant, effects: &effects)
@@ -332,11 +337,25 @@ extension StateStore {
   public var isRedacted: Bool { rootKeys.contains { $0.isExternal && $0.key.hasSuffix("[REDACTED]") } }
 }
 
+extension ACLTables {
+  /// Whether an object has an ID or a name that the API does not give out, and so might not be able to delete.
+  fileprivate var hasForgedIDs: Bool {
+    let ids = tokens.allKeys + roles.allKeys + bindingRules.allKeys
+    let names = policies.allKeys + authMethods.allKeys
+    return ids.contains { RecordID<ACLToken>($0) == nil } || names.contains { !$0.isName(allowing: "-") }
+  }
+}
+
+extension ACLTable {
+  fileprivate var allKeys: [String] { filter { _ in true }.map(\.key) }
+}
+
 /// The content of an archive that is intact.
 struct UnpackedSnapshot: Sendable {
   /// Records as a follower would be sent them.
   let bytes: Spool
   let state: Box<StateStore>
+  let hasForgedAccessIDs: Bool
 
   /// Validates and decodes an archive before any state is changed. Blocks the calling thread.
   ///
@@ -358,6 +377,7 @@ struct UnpackedSnapshot: Sendable {
       // A spool reports a full disk only when it is read. Read it now, so that the error does not first appear in Raft.
       try bytes.forEachChunk { _ in }
     }
+    hasForgedAccessIDs = state.access.hasForgedIDs
     self.bytes = bytes
     self.state = Box(state)
   }
