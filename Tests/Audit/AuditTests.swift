@@ -235,7 +235,7 @@ extension AuditEntry {
 
   private mutating func take(at now: Moment, failure: String? = nil) -> [String] {
     guard let lines = queue.takeBatch(at: now)?.lines else { return [] }
-    queue.finishWrite(failure == nil ? lines.count : 0, failure: failure, at: now.instant)
+    queue.finishWrite(except: failure == nil ? [] : lines, failure: failure, at: now.instant)
     return lines.map { String(decoding: $0.bytes, as: UTF8.self) }
   }
 

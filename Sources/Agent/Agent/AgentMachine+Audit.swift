@@ -163,12 +163,11 @@ extension AgentMachine {
   /// The lines to write off the loop, after which `auditWritten` must be called; nil if there is nothing to do now.
   public mutating func takeAuditBatch(at now: Moment) -> AuditBatch? { audit.queue.takeBatch(at: now) }
 
-  /// Reports that the first `count` lines of the batch were written. `failure` is the error for the rest, which are
-  /// retried.
-  public mutating func auditWritten(_ count: Int, failure: String?, at now: Moment) {
+  /// Reports that the batch was written, except for `unwritten`, which is retried. `failure` is the error.
+  public mutating func auditWritten(except unwritten: [AuditBatch.Line], failure: String?, at now: Moment) {
     self.now = now
     let hasFailed = audit.queue.failure != nil
-    audit.queue.finishWrite(count, failure: failure, at: now.instant)
+    audit.queue.finishWrite(except: unwritten, failure: failure, at: now.instant)
     if failure != nil {
       reportAuditFailure(hasChanged: !hasFailed)
     } else if hasFailed {

@@ -93,10 +93,12 @@ public struct AuditQueue: Sendable {
     return AuditBatch(lines: lines, time: now.wall)
   }
 
-  /// Reports the end of a write: the first `count` lines are on the disk, and `failure` says why the others are not.
-  public mutating func finishWrite(_ count: Int, failure: String?, at now: Instant) {
-    for line in lines.prefix(count) { bytes[line.priority.rawValue] -= line.bytes.count }
-    lines.removeFirst(min(count, lines.count))
+  /// Reports the end of a write. The lines in `unwritten` stay in the queue, and `failure` says why.
+  public mutating func finishWrite(except unwritten: [AuditBatch.Line], failure: String?, at now: Instant) {
+    let batch = 0..<(writingCount ?? 0)
+    for line in lines[batch] { bytes[line.priority.rawValue] -= line.bytes.count }
+    for line in unwritten { bytes[line.priority.rawValue] += line.bytes.count }
+    lines.replaceSubrange(batch, with: unwritten)
     writingCount = nil
     stallsAt = nil
     self.failure = failure

@@ -14,10 +14,10 @@ extension AgentShell {
     thread.submit {
       var file = file
       let result = file.write(batch)
-      return (file: file, count: result.count, failure: result.failure)
+      return (file: file, unwritten: result.unwritten, failure: result.failure)
     } completion: { [unowned self] result in
       auditLog?.file = result.file
-      agent.auditWritten(result.count, failure: result.failure, at: loop.moment)
+      agent.auditWritten(except: result.unwritten, failure: result.failure, at: loop.moment)
     }
   }
 

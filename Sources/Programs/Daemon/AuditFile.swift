@@ -20,9 +20,10 @@ struct AuditFile: Sendable {
 
   private var sizeMax: Int { settings.rotateBytes > 0 ? settings.rotateBytes : AuditSettings.defaultRotateBytes }
 
-  /// Returns the number of lines that need no retry, and the error if there was one.
-  mutating func write(_ batch: AuditBatch) -> (count: Int, failure: String?) {
+  /// Returns the lines that must be tried again, and the error if there was one.
+  mutating func write(_ batch: AuditBatch) -> (unwritten: [AuditBatch.Line], failure: String?) {
     var count = 0
+    var skipped: [AuditBatch.Line] = []
     var failure: String?
     var overflow: AppendedFile?
     do throws(AppendedFile.Failure) {
@@ -40,17 +41,22 @@ struct AuditFile: Sendable {
           try file.append(line.bytes)
           usedBytes[line.priority, default: 0] += line.bytes.count
           if line.priority == .change { firstChangeAt = min(firstChangeAt ?? batch.time, batch.time) }
+        } else if skipped.isEmpty {
+          // A failed overflow write must not hold up the `.change` lines behind it.
+          do throws(AppendedFile.Failure) { try append(line, to: &overflow) } catch {
+            failure = failure ?? error.text
+            skipped.append(line)
+          }
         } else {
-          // A failed overflow write is not retried, because it would hold up the `.change` lines behind it.
-          do throws(AppendedFile.Failure) { try append(line, to: &overflow) } catch { failure = failure ?? error.text }
+          skipped.append(line)
         }
         count += 1
       }
       try file.synchronize()
     } catch {
-      return (count, error.text)
+      return (skipped + batch.lines[count...], error.text)
     }
-    return (count, failure)
+    return (skipped, failure)
   }
 
   private mutating func beginFile() {

@@ -193,6 +193,19 @@ def flooded(follower, ada):
     expect({file.stat().st_mode & 0o777 for file in files(follower)}, {0o600})
 
 
+def unwritable_overflow(follower, ada):
+    """Attempts beyond their share wait for their own file, and hold up no change."""
+    overflow = follower.data / "audit/audit-overflow.log"
+    overflow.unlink()
+    overflow.mkdir()
+    for _ in range(80):
+        put(follower, "other/" + "y" * 100, ada["SecretID"])
+    put(follower, "app/past", ada["SecretID"])
+    wait("the change", lambda: "app/past" in (follower.data / "audit/audit.log").read_text())
+    overflow.rmdir()
+    eventually(lambda: expect(len(entries(follower, variable="other/" + "y" * 100)), 80))
+
+
 def unwritable(leader, agent, ada, command):
     folder = agent.data / "audit"
     shutil.rmtree(folder)
@@ -229,6 +242,7 @@ def every_write_and_every_exec_leaves_a_line(programs):
     print("each write and each exec has its line, and no line has a secret")
     flooded(follower, ada)
     print("attempts push no change out, and the files are bounded")
+    unwritable_overflow(follower, ada)
     for each in (follower, client):
         unwritable(leader, each, ada, command)
     print("a log that cannot be written is reported, and its lines follow")
