@@ -170,6 +170,7 @@ extension HTTPResponse {
       "PUT /v1/agent/join?address=nj1.s.x@a", 400,
       "this is a join token, not an address; run `nomadd join` with it on the new host"
     ),
+    ("DELETE /v1/job/j/versions/a%2Fversions%2Fb/tag", 400, "a tag's name cannot contain a slash"),
     ("PUT /v1/agent/force-leave", 400, "missing node to force leave"),
     ("PUT /v1/agent/force-leave?node=a&prune=x", 400, "invalid prune value"),
     ("GET /v1/agent/servers", 501, "Invalid method"), ("PUT /v1/agent/servers?address=a", 501, "Invalid method"),

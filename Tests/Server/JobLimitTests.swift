@@ -26,6 +26,12 @@ import Workload
     #expect(try server.refusal(.jobRegister, preserving).contains("job_max_total_size"))
   }
 
+  @Test(arguments: ["a/b", ".", "..", "a\0"])
+  func `a tag that could not be removed by its name is refused`(name: String) throws {
+    let request: JSONObject = ["JobID": "web", "Name": .string(name), "Tag": ["Name": .string(name)]]
+    #expect(try server.refusal(.jobTagVersion, request).contains("usable in a URL"))
+  }
+
   @Test(arguments: ["web/summary", "web/periodic/force", ".", ".."])
   func `a job that could not be stopped by its ID is refused`(id: String) throws {
     #expect(try server.refusal(.jobRegister, registration(id)).contains("choose another ID"))

@@ -205,6 +205,12 @@ import Workload
     #expect(try server.call(.variablesRead, ["Path": "v99"])["Data"]?["Items"]?["x"] == "1")
   }
 
+  @Test(arguments: ["/a", "a//b", "/"]) func `a new variable's path has no empty segment`(path: String) throws {
+    _ = try server.call(.keyringRotate, [:])
+    let request: JSONObject = ["Op": "set", "Var": ["Path": .string(path), "Items": ["x": "1"]]]
+    #expect(try server.refusal(.variablesApply, request).contains("invalid path"))
+  }
+
   @Test func `an inactive key that encrypts variables is not removed, not even by force`() throws {
     _ = try server.call(.variablesApply, ["Op": "set", "Var": ["Path": "a", "Items": ["x": "1"]]])
     let removal: JSONObject = ["KeyID": .string(try #require(server.state.activeRootKey).key), "Force": true]

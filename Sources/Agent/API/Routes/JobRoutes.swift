@@ -173,6 +173,9 @@ extension APIRequest {
   }
 
   private func tag() throws(APIFailure) -> RouteAction {
+    // Routes match the decoded path, where a part of a name with slashes would count as a part of the job's ID.
+    let sentName = http.target.prefix { $0 != "?" }.split(separator: "/").dropLast().last ?? ""
+    if sentName.lowercased().contains("%2f") { throw APIFailure("a tag's name cannot contain a slash", status: 400) }
     var request = VersionTagChange()
     if http.method != .delete {
       let body = try PostedBody(http.body, type: "TagVersionRequest")

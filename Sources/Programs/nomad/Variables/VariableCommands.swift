@@ -256,6 +256,10 @@ enum VariableCommands {
 
   private static func conflict(_ index: Int64, _ stored: VariableView, _ call: Invocation) -> Int32 {
     let current = stored.modifyIndex
+    // The servers answer with an empty variable if only a lock is in the way.
+    guard current != String(index) else {
+      return call.fail("The variable is locked. Try again when its holder has released the lock, or it has expired.")
+    }
     let text =
       "Your provided check-index (\(index)) does not match the server-side index (\(current)). The server-side item "
       + "was last updated on \(stored.modifyTime.text). If you are sure you want to perform this "

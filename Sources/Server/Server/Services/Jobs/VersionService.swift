@@ -33,6 +33,9 @@ enum VersionService {
     let name = message.name
     let description = message.tag?.description ?? ""
     if name.isEmpty { throw RequestError.invalid("a version tag needs a name") }
+    if message.tag != nil, name == "." || name == ".." || name.utf8.contains(where: { "/\0".utf8.contains($0) }) {
+      throw RequestError.invalid("a tag's name must be usable in a URL: not . or .., and without a slash or NUL")
+    }
     guard max(name.utf8.count, description.utf8.count) <= Self.tagBytesMax else {
       throw RequestError.invalid("the name and description of a tag are limited to \(Self.tagBytesMax) bytes each")
     }

@@ -62,6 +62,9 @@ struct VariableService {
     let key = ScopedName(posted.key.name, in: namespace.isEmpty ? query.namespace : namespace)
     try query.caller.require(operation.deletes ? .destroy : .write, onVariable: key)
     try Self.check(key)
+    if "/\(key.name)".contains("//"), query.state.variable(key) == nil {
+      throw RequestError.invalid("invalid path \(key.name.quoted): it cannot begin with a slash, or have two in a row")
+    }
     // Variables that control the enrollment of agents, such as key bans, need a management token.
     if JoinService.owns(key) { try query.caller.require(.management) }
     if !operation.deletes { try JoinService.checkBan(key) }
