@@ -55,6 +55,42 @@ def five_machines(forming, variables, tokens, ban):
     stolen.kill()
 
 
+@recipe(firewall=block("TRUSTED="), replacing=block("server1# OLD="))
+def the_remedies_for_a_stolen_management_token_need_the_thief_shut_out(firewall, replacing):
+    """The firewall keeps a thief out, and neither his lock nor the former CA's token lasts"""
+    cluster = form(1, 1)
+    server, thief, plain = cluster.servers[0], Host("thief"), Host("plain")
+    hosts, stolen = [server, *cluster.clients], secret(server)
+
+    def steal(host, command):
+        login = f"NOMAD_ADDR=https://{host.address}:4646 NOMAD_SKIP_VERIFY=true NOMAD_TOKEN={stolen}"
+        return thief.attempt(f"{login} {command}")
+
+    (thief.root / "lock.json").write_text('{"Lock": {"TTL": "24h"}}')
+    expect(steal(server, "nomad operator api -X PUT /v1/var/held?lock-acquire <lock.json")[0], 0)
+    for host in hosts:
+        expect_in(steal(host, "nomad acl token list")[1], "management")
+        firewall.run(host, {"10.0.0.1, 10.0.0.2": ", ".join(each.address for each in hosts)})
+        expect(steal(host, "timeout 2 nomad acl token list")[0], 124)
+    server.run("nomadd rotate-ca --yes")
+    replacing.play(by_name(server))
+    expect_in(server.run("nomad var purge held", 1), "is locked")
+    release = json.dumps({"Lock": {"ID": server.api("/v1/var/held")["Lock"]["ID"]}})
+    server.run(f"echo '{release}' | nomad operator api -X PUT /v1/var/held?lock-release\nnomad var purge held")
+    cluster.check()
+    for host in hosts:
+        host.run("nft delete table inet theft")
+        expect_in(steal(host, "nomad acl token list")[1], "Permission denied")
+
+    plain.run("setsid nomadd --server --bootstrap-expect 1 >log 2>&1 </dev/null & echo $! >pid")
+    plain.ask("nomad namespace apply plain")
+    plain.run("nomad operator snapshot save plain.snap\nkill $(cat pid)")
+    shutil.copy(plain.root / "plain.snap", server.root)
+    server.run("nomad operator snapshot restore plain.snap\nnomadd init")
+    expect_in(server.ask("nomad namespace list"), "plain")
+    is_refused(server, stolen)
+
+
 @recipe(replacing=block("server1# OLD="), joining=block("server1# nomadd join-token server…server3# nomadd join"))
 def a_server_was_lost(replacing, joining):
     """A wiped and a replaced server come back, and the deleted first management token does not"""
@@ -228,4 +264,4 @@ def replacing_the_ca(rotating):
 
 
 PARTS = [all_servers_were_lost, a_server_was_lost, five_machines, a_second_region, only_a_snapshot_is_left,
-         replacing_the_ca]
+         replacing_the_ca, the_remedies_for_a_stolen_management_token_need_the_thief_shut_out]
