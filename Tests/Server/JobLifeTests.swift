@@ -89,6 +89,18 @@ import Workload
     #expect(["low", "a", "b"].map { Self.running($0, server) } == [0, 1, 0])
   }
 
+  @Test(arguments: ["service", "system"]) func `a plan warns of preemption`(type: String) throws {
+    let server = try LoneServer { $0.scheduler = SchedulerConfiguration(preempting: ["service", "system"]) }
+    try Self.register(server)
+    var job = Self.job(memory: 900, id: "high", priority: 90)
+    job["Type"] = .string(type)
+    func warnings() throws -> String { try server.call(.jobPlan, ["Job": .object(job)])["Warnings"]?.string ?? "" }
+    #expect(try !warnings().contains("preempt"))
+    _ = try server.call(.jobRegister, ["Job": .object(Self.job(memory: 900, id: "low", priority: 10))])
+    server.pass(.seconds(1))
+    #expect(try warnings().contains("would preempt 1 of"))
+  }
+
   @Test(arguments: [false, true]) func `services are removed with their allocation`(isNodeLost: Bool) throws {
     let server = try LoneServer()
     try Self.register(server)

@@ -62,6 +62,10 @@ struct JobDryRuns {
     if !waiting.isEmpty { waiting.removeFirst().begin(&core) }
     var warnings = warnings
     if plan.isPartial { warnings.append("Only \(plan.placed.count) allocations were simulated.") }
+    if !plan.evicted.isEmpty {
+      // The victims are not named, because they may belong to namespaces that the caller cannot read.
+      warnings.append("This job would preempt \(plan.evicted.count) of the allocations of lower-priority jobs.")
+    }
     for line in warnings { reply.warnings += (reply.warnings.isEmpty ? "" : "\n") + line }
     var diff = diff
     reply.annotations = plan.evaluation.annotations ?? PlanAnnotations()
