@@ -247,6 +247,20 @@ def a_second_region(founding):
     cluster.check()
 
 
+@recipe()
+def a_forgotten_region_is_not_left_out_silently():
+    """A region that was down during a restart still blocks the CA's rotation, whichever of two it is"""
+    home, west = form(1, 0).servers[0], Host("west")
+    west.run(f"nomadd init --bootstrap-expect 1 --region west --federate-with {home.token('server')}")
+    west.ask("nomad var list")
+    for server, other, region in ((home, west, "west"), (west, home, "global")):
+        other.kill()
+        server.run("systemctl restart nomadd")
+        server.ask("nomad var list")
+        expect_in(server.run("nomadd rotate-ca --yes", 1), f"--without {region}")
+    expect_in(west.run("nomadd rotate-ca --yes --without global").partition("are excluded")[2], "global")
+
+
 @recipe(rotating=block("server1# nomadd rotate-ca"))
 def replacing_the_ca(rotating):
     """The CA is replaced under the packaged services, and the client that was away returns with one join"""
@@ -264,4 +278,5 @@ def replacing_the_ca(rotating):
 
 
 PARTS = [all_servers_were_lost, a_server_was_lost, five_machines, a_second_region, only_a_snapshot_is_left,
-         replacing_the_ca, the_remedies_for_a_stolen_management_token_need_the_thief_shut_out]
+         replacing_the_ca, the_remedies_for_a_stolen_management_token_need_the_thief_shut_out,
+         a_forgotten_region_is_not_left_out_silently]

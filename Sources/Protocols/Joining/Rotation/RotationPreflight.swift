@@ -58,7 +58,10 @@ public struct RotationPreflight: Sendable {
     }
     others = named
     var findings = Findings(excluded: excluded + excludedBefore)
-    findings.addServers(Array(zip([ownRow] + asked, answers)))
+    let forgotten = own.servers.filter(\.address.isEmpty).map {
+      ($0, OrderAnswer.unreachable("its address is unknown"))
+    }
+    findings.addServers(Array(zip([ownRow] + asked, answers)) + forgotten)
     findings.addClients()
     if named.map(\.address) != asked.map(\.address) {
       findings.temporaryBlockers.append("the list of servers keeps changing")

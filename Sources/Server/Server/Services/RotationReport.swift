@@ -23,6 +23,7 @@ extension ServerMachine {
     report.region = own.name
     report.hasLeader = core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp
     report.servers = serversForRotation
+    report.servers += forgottenRegions(besides: report.servers)
     if query.wantsNodes { core.replica.state.forEachNode { report.nodes.append(ServerReport.Node($0)) } }
     for (session, node) in core.clients.sessions {
       guard let peer = core.rpc.certificate(of: session) else { continue }
@@ -79,6 +80,20 @@ extension ServerMachine {
       rows.append(row)
     }
     return rows
+  }
+
+  /// A row without an address for each federated region that has no server in `known`. Gossip forgets failed servers,
+  /// at the latest in a restart, but their region still holds the CA's key.
+  private func forgottenRegions(besides known: [ServerReport.Server]) -> [ServerReport.Server] {
+    let federated =
+      JoinService.replicatingRegions(in: core.replica.state) + [core.configuration.acl.authoritativeRegion]
+    let forgotten = Set(federated).subtracting(known.map(\.region) + [core.configuration.region.name])
+    return forgotten.filter { $0.isName(allowing: "-_.") }.sorted().map { region in
+      var row = ServerReport.Server()
+      row.name = region
+      row.region = region
+      return row
+    }
   }
 
   /// Whether this server replicates the ACLs of another region when it leads.
