@@ -148,6 +148,24 @@ extension RotationWorld.Host {
     #expect(!world["s1"].accepts(thief))
   }
 
+  @Test func `an order cannot plant a CA that the server could not read back or pass on`() throws {
+    let world = try RotationWorld(servers: 1, clients: 1)
+    let sound = try world.plan().successor().certificate
+    var damaged = sound.der
+    damaged[damaged.count - 1] ^= 1
+    let large = try CertificateAuthority.create(
+      subject: sound.subject, permittedDomains: (0..<20).map { "host\($0).example" }, from: world.now.wall,
+      for: .hours(1))
+    for der in [damaged, large.certificate.der] {
+      let request = OrderRequest(
+        address: world["s1"].address, serverKey: nil, pins: [world.first.pin], signer: world.first.authority.key,
+        order: RotationOrder(step: .trust, authority: der))
+      #expect(try world.give([request])[0].clause.contains("names no CA"))
+      try world.start(world["s1"])
+      #expect(world["s1"].trusted.count == 1)
+    }
+  }
+
   @Test func `a server's own key gives no order`() throws {
     let world = try RotationWorld(servers: 2, clients: 0)
     let order = RotationOrder(step: .trust, authority: try world.plan().successor().certificate.der)

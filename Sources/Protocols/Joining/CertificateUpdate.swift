@@ -46,7 +46,7 @@ public struct CertificateUpdate: Sendable {
   init(_ grant: JoinGrant, trusting known: [Certificate], at now: WallTime) throws(CryptoError) {
     let signer = try Certificate(der: grant.authority)
     let offered = try grant.trustedAuthorities()
-    guard offered.allSatisfy(\.isClusterAuthority), offered.contains(where: { $0.pin == signer.pin }) else {
+    guard offered.allSatisfy(\.isAcceptableAuthority), offered.contains(where: { $0.pin == signer.pin }) else {
       throw CryptoError("the server has sent a list of CAs that is not a cluster's")
     }
     certificate = try Certificate(der: grant.certificate)

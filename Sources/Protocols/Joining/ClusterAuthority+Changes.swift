@@ -6,6 +6,8 @@ extension ClusterAuthority {
   /// The most CAs that can be trusted at once, since all must fit into one response to a joining host. An abandoned
   /// rotation leaves its CA trusted until a later rotation finishes.
   static let trustedMax = 6
+  /// The size limit of a CA in DER, so that `trustedMax` of them fit into that response. Ours have about 415 bytes.
+  static let certificateBytesMax = 512
   /// How long a server extends a CA that has expired.
   static let gracePeriod = Interval.hours(30 * 24)
 

@@ -129,6 +129,12 @@ extension Certificate {
   /// checked.
   public var isClusterAuthority: Bool { isAuthority && isRenewable && subject == issuer }
 
+  /// Whether an agent may store this CA when another host sends it: the agent can read it back at its next start, and
+  /// pass it on to joining hosts.
+  var isAcceptableAuthority: Bool {
+    isClusterAuthority && der.count <= ClusterAuthority.certificateBytesMax && isSigned(by: self)
+  }
+
   /// The fingerprint of the public key. It identifies a CA, whose certificate may be reissued with other dates.
   var pin: [UInt8] { publicKey.fingerprint }
 

@@ -271,7 +271,7 @@ public struct JoinDialer: Sendable {
       // A rotation keeps every other kind of CA, as one that the operator has added, and no host reports those.
       let offered = try grant.trustedAuthorities()
       let bundled = try Certificate.all(inPEM: grant.authorityKey + authority.pem)
-      guard (offered + bundled).allSatisfy(\.isClusterAuthority) else {
+      guard (offered + bundled).allSatisfy(\.isAcceptableAuthority) else {
         throw CryptoError("it has a list of CAs that is not a cluster's")
       }
       if case .token(let token) = credential, token.terms.role == .server {

@@ -123,7 +123,7 @@ extension JoinAcceptor {
     guard authority.trusted.contains(where: { $0.pin == sender }) else { throw JoinFailure(Self.untrusted) }
     guard order.step != .survey else { return report(on: id, for: order) }
     guard rotation.adopting == nil else { throw JoinFailure("it is carrying out another order") }
-    guard let next = try? Certificate(der: order.authority), next.isClusterAuthority else {
+    guard let next = try? Certificate(der: order.authority), next.isAcceptableAuthority else {
       throw JoinFailure("the order names no CA of a cluster")
     }
     // Only orders for the newest CA are carried out, so two rotations cannot leave the servers with different CAs.
