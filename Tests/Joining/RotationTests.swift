@@ -166,6 +166,19 @@ extension RotationWorld.Host {
     }
   }
 
+  @Test func `the key of an excluded client is left out under all its names`() throws {
+    let world = try RotationWorld(servers: 1, clients: 3)
+    world["c1"].key = world["c2"].key
+    #expect(try world.survey(without: ["c2"]).included.map(\.name) == ["s1", "c3"])
+  }
+
+  @Test func `the advice to exclude a client names its key`() throws {
+    let world = try RotationWorld(servers: 1, clients: 0)
+    let client = try world.add("two words", .client, of: world.first)
+    client.canRotate = false
+    #expect(try world.obstacle().hasSuffix("--without \(client.key.publicKey.name)"))
+  }
+
   @Test func `a server's own key gives no order`() throws {
     let world = try RotationWorld(servers: 2, clients: 0)
     let order = RotationOrder(step: .trust, authority: try world.plan().successor().certificate.der)

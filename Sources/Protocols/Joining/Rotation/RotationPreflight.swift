@@ -95,6 +95,8 @@ private struct Findings {
   var awaitsClients = false
   /// The reports of the servers on the list. Reports of other servers are not trusted.
   private var reports: [ServerReport] = []
+  /// The keys of the hosts that `--without` names. One key can serve several nodes, and is left out for all of them.
+  private var excludedKeys: Set<[UInt8]> = []
 
   private static let excludedReason = "--without names it"
 
@@ -140,7 +142,7 @@ private struct Findings {
       if bestReport == nil {
         blockers.append(
           "no server of the region \(region.quoted) takes part, so that region would be cut off; bring its servers "
-            + "back, or accept that with --without \(region)")
+            + "back, or accept that with --without \(Self.argument(region))")
       } else if voters > 0, votes * 2 <= voters {
         blockers.append(
           "only \(votes) of the \(voters) voters of the region \(region.quoted) would take part, which is no quorum; "
@@ -176,6 +178,8 @@ private struct Findings {
         sessions[session.node, default: []].append(session)
       }
     }
+    let clients = reports.flatMap { report in report.sessions.map { Machine($0, in: report.region) } }
+    excludedKeys = Set((list.leftOut + clients).filter(isExcluded).map(\.key))
     var seen: Set<String> = []
     for report in reports {
       let liveNodeNames = Set(report.nodes.filter { !$0.isDown }.map(\.name))
@@ -198,6 +202,8 @@ private struct Findings {
       let machine = Machine(session, in: region)
       if isExcluded(machine) {
         list.add(machine, leftOutBecause: Self.excludedReason)
+      } else if excludedKeys.contains(session.key) {
+        list.add(machine, leftOutBecause: "--without names another node with its key")
       } else if session.isBanned {
         list.add(machine, leftOutBecause: "its key is banned")
       } else if !node.canRotate {
@@ -229,7 +235,13 @@ private struct Findings {
     list.add(machine, leftOutBecause: clause)
     blockers.append(
       "the \(machine.role.rawValue) \(machine.name) (\(machine.address)) cannot take part: \(clause). To exclude it, "
-        + "add --without \(machine.name)")
+        + "add --without \(Self.argument(machine.identifier))")
+  }
+
+  /// A name from another host, as an argument that the operator may paste into a shell; a placeholder unless it is
+  /// a plain word.
+  private static func argument(_ name: String) -> String {
+    name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) } ? name : "NAME"
   }
 }
 
