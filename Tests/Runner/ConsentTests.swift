@@ -251,8 +251,13 @@ import Workload
       "Config": ["Labels": ["PODMAN_SYSTEMD_UNIT": "podman.service"]], "HostConfig": ["Tmpfs": ["/run": "rw,nodev"]],
     ]
     #expect(PodmanAdditions.refusal(ofContainer: ordinary) == nil)
-    #expect(PodmanAdditions.refusal(ofImage: ["Annotations": ["org.systemd.property.Description": "'a'"]]) != nil)
-    #expect(PodmanAdditions.refusal(ofImage: ["Annotations": ["org.opencontainers.image.version": "1"]]) == nil)
+    func accepts(_ image: JSONValue) -> [Bool] {
+      [true, false].map { PodmanAdditions.refusal(ofImage: image, isOldPodman: $0) == nil }
+    }
+    #expect(accepts(["Annotations": ["org.systemd.property.Description": "'a'"]]) == [false, true])
+    #expect(accepts(["Annotations": ["org.opencontainers.image.version": "1"]]) == [true, true])
+    #expect(accepts(["Config": ["Env": ["A=1", "B="]]]) == [true, true])
+    #expect(accepts(["Config": ["Env": ["not a variable"]]]) == [false, false])
   }
 
   @Test func `a job cannot replace the label that names its allocation`() {

@@ -49,6 +49,9 @@ public struct HTTPClient {
     return response(parser.takeMessage())
   }
 
+  /// The response so far, once its head is complete. That is the whole response to `HEAD`, whatever length it declares.
+  public var head: HTTPResponse? { parser.message.isHeadComplete ? response(parser.message) : nil }
+
   /// Removes and returns the decoded body bytes of an incomplete response with status 200, for endless streams. `nil`
   /// while the head is incomplete, and for other responses.
   public mutating func takePartialBody() -> [UInt8]? {

@@ -35,9 +35,18 @@ def podmans_systemd_mode_needs_consent(site):
     expect_in(site.refusal(task=script, command="/local/systemd"), "systemd mode", "allow_privileged")
 
 
+def before_podman_5_a_working_directory_is_canonical(site):
+    for directory in ("/bin", "/tmp/new/deeper", "/local"):
+        expect(site.run("pwd", work_dir=directory), directory)
+    if site.engine.is_podman and site.engine.version.startswith("4."):
+        for directory in ("/bin/.", "/bin/busybox"):
+            expect_in(site.refusal(work_dir=directory), "not a canonical path", "allow_privileged")
+
+
 def files_of_a_task_do_not_replace_what_the_runtime_relies_on(site):
     expect_in(site.refusal(volumes=["local:/sys/firmware"]), 'the target "/sys/firmware"', "volumes.enabled")
 
 
 ALL = [a_tmpfs_starts_empty_and_is_mounted_by_the_agent, a_tmpfs_that_the_engine_mounts_starts_empty_too,
-       podmans_systemd_mode_needs_consent, files_of_a_task_do_not_replace_what_the_runtime_relies_on]
+       podmans_systemd_mode_needs_consent, files_of_a_task_do_not_replace_what_the_runtime_relies_on,
+       before_podman_5_a_working_directory_is_canonical]

@@ -63,6 +63,7 @@ final class DockerEngine {
     }
     let request = EndpointRequest(on: loop, stream: stream, completion: completion)
     request.connectionErrorPrefix = connectionErrorPrefix
+    request.expectsOnlyHead = method == "HEAD"
     request.begin(
       socket, HTTPClient.request(method, path, host: "docker", headers: headers, body: content), within: limit)
     return request
@@ -95,6 +96,8 @@ final class DockerEngine {
 final class EndpointRequest {
   /// Delivers an error status as a normal response, for callers that need its headers.
   var acceptsAnyStatus = false
+  /// Set this for `HEAD`, whose response may declare the length of a body that does not follow.
+  var expectsOnlyHead = false
   /// Names the peer in connection errors, since the system's error message does not.
   var connectionErrorPrefix = ""
   /// The `CONNECT` that asks a proxy for a tunnel, before TLS begins. Set it before `begin`.
@@ -212,7 +215,7 @@ final class EndpointRequest {
   private func received(_ bytes: [UInt8]) {
     var offset = 0
     do throws(HTTPClient.Failure) {
-      let response = try parser.parse(bytes.bytes, from: &offset)
+      let response = try parser.parse(bytes.bytes, from: &offset) ?? (expectsOnlyHead ? parser.head : nil)
       if let stream, response == nil, let part = parser.takePartialBody(), !part.isEmpty { stream(part) }
       if let response { deliver(response) }
     } catch {

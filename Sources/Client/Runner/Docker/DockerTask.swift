@@ -312,13 +312,40 @@ final class DockerTask: DriverTask {
     }
     inspectAndCheck(PodmanAdditions.path(ofContainer: machine.container), by: PodmanAdditions.refusal(ofContainer:)) {
       [self] container in
-      guard request.isOldPodman else { return next() }
       guard let path = PodmanAdditions.path(ofImageIn: container) else {
         let refusal = TaskFailure(.driver, "Podman has not reported the container's image", isFinal: false)
         return step { $0.handleStartRefused(refusal) }
       }
-      inspectAndCheck(path, by: PodmanAdditions.refusal(ofImage:)) { _ in next() }
+      let refusal = { PodmanAdditions.refusal(ofImage: $0, isOldPodman: request.isOldPodman) }
+      inspectAndCheck(path, by: refusal) { [self] _ in
+        guard request.isOldPodman else { return next() }
+        guard let paths = PodmanAdditions.pathsToWorkingDirectory(ofContainer: container) else {
+          return step { $0.handleStartRefused(PodmanAdditions.workingDirectoryRefusal) }
+        }
+        requireDirectories(paths[...], failed: failed, then: next)
+      }
     }
+  }
+
+  /// Rejects the start if the container has something other than a directory at one of these paths.
+  private func requireDirectories(
+    _ paths: ArraySlice<String>, failed: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void,
+    then next: @escaping () -> Void
+  ) {
+    guard let path = paths.first else { return next() }
+    let target = "/containers/\(machine.container)/archive?path=\(path.percentEncoded())"
+    let request = engine.sendRequest("HEAD", target) { [self] result in
+      guard machine.isStarting else { return }
+      guard case .success(let response) = result else { return failed(result) }
+      guard response.status < 500 else {
+        return failed(.failure(HTTPRequestFailure(status: response.status, text: "cannot inspect \(path.quoted)")))
+      }
+      guard PodmanAdditions.showsDirectoryOrNothing(response) else {
+        return step { $0.handleStartRefused(PodmanAdditions.workingDirectoryRefusal) }
+      }
+      requireDirectories(response.status == 404 ? [] : paths.dropFirst(), failed: failed, then: next)
+    }
+    request.acceptsAnyStatus = true
   }
 
   /// Fails the start if a host port is in use. This is checked only now, when any leftover container of this task has

@@ -38,11 +38,50 @@ enum PodmanAdditions {
 
   /// Like `refusal(ofContainer:)`, for the container's image. Podman 4.3.1 passes an image's annotations to the
   /// runtime, which obeys annotations with these prefixes. Podman 5.8.2 passes none.
-  static func refusal(ofImage description: JSONValue) -> TaskFailure? {
+  static func refusal(ofImage description: JSONValue, isOldPodman: Bool) -> TaskFailure? {
+    // The OCI image specification allows only entries of the form NAME=VALUE.
+    let variables = (description["Config"]?["Env"]?.array ?? []).compactMap(\.string)
+    if let malformed = variables.first(where: { !$0.utf8.contains(UInt8(ascii: "=")) }) {
+      return refusal("the image's malformed variable \(String(malformed.prefix(100)).quoted)")
+    }
+    guard isOldPodman else { return nil }
     let prefixes = ["org.systemd.", "run.oci.", "org.criu.", "cdi.k8s.io"]
     let names = (description["Annotations"]?.object?.members ?? []).map(\.name)
     return names.first { name in prefixes.contains { name.utf8.starts(with: $0.utf8) } }
       .map { refusal("the image's annotation \($0.quoted)") }
+  }
+
+  // MARK: The working directory
+
+  static let workingDirectoryRefusal = refusal("before Podman 5, a working directory that is not a canonical path")
+  /// Each level costs a request.
+  private static let depthMax = 32
+
+  /// The paths in the image that lead to the container's working directory, outermost first. Empty if that lies in a
+  /// mount, and nil if it is not written canonically.
+  static func pathsToWorkingDirectory(ofContainer description: JSONValue) -> [String]? {
+    let directory = (description["Config"]?["WorkingDir"]?.string ?? "").utf8
+    let names = directory.split(separator: UInt8(ascii: "/")).map { String(decoding: $0, as: UTF8.self) }
+    // Podman reads the path of a stat request as a pattern.
+    let isLiteral = !directory.contains { "*?[\\".utf8.contains($0) }
+    guard isLiteral, names.count <= depthMax, !names.contains(".."), !names.contains(".") else { return nil }
+    let paths = names.indices.map { "/" + names[...$0].joined(separator: "/") }
+    let mounts = (description["Mounts"]?.array ?? []).compactMap { $0["Destination"]?.string?.utf8 }
+    let isInMount = mounts.contains { mount in
+      directory.starts(with: mount) && paths.contains { $0.utf8.elementsEqual(mount) }
+    }
+    return isInMount ? [] : paths
+  }
+
+  /// Whether the response to `HEAD /containers/NAME/archive` shows a directory or nothing at all.
+  static func showsDirectoryOrNothing(_ response: HTTPResponse) -> Bool {
+    guard let header = response.headers.first(named: "x-docker-container-path-stat") else {
+      return response.status == 404
+    }
+    // The mode is Go's `FileMode`. A header that cannot be read shows no directory.
+    let directoryBit: Int64 = 1 << 31
+    let status = (try? Base64.decodeFromURL(header.utf8)).flatMap(EndpointRequest.json)
+    return (status?["mode"]?.integer ?? 0) & directoryBit != 0
   }
 
   private static func refusal(_ subject: String) -> TaskFailure {
