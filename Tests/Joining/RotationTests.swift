@@ -166,10 +166,40 @@ extension RotationWorld.Host {
     }
   }
 
-  @Test func `the key of an excluded client is left out under all its names`() throws {
+  @Test(arguments: [true, false])
+  func `the key of an excluded client is left out under all its names`(isConnected: Bool) throws {
     let world = try RotationWorld(servers: 1, clients: 3)
     world["c1"].key = world["c2"].key
-    #expect(try world.survey(without: ["c2"]).included.map(\.name) == ["s1", "c3"])
+    world["c2"].isUp = isConnected
+    for word in ["c2", "node-of-c2", world["c2"].key.publicKey.name] {
+      let list = try world.survey(without: [word])
+      #expect(list.included.map(\.name) == ["s1", "c3"])
+      #expect(try world.survey(before: Array(list.excludedKeys)).included == list.included)
+    }
+  }
+
+  @Test func `a client that was away stays out of a later run under another name`() throws {
+    let world = try RotationWorld(servers: 1, clients: 1)
+    world["c1"].isUp = false
+    let list = try world.survey()
+    try world.add("renamed", .client, of: world.first).key = world["c1"].key
+    #expect(try world.survey(before: list.exclusions).included == list.included)
+  }
+
+  @Test func `the former node of a client neither excludes it nor passes for excluded`() throws {
+    let world = try RotationWorld(servers: 1, clients: 2)
+    world["c1"].key = world["c2"].key
+    world["c1"].isUp = false
+    let list = try world.survey()
+    #expect(list.leftOut.map(\.reason) == ["it is away: its node is down, but its key stays valid as that of c2"])
+    #expect(try world.survey(before: list.exclusions).included.map(\.name) == ["s1", "c2"])
+  }
+
+  @Test func `a server is not excluded while another has its key`() throws {
+    let world = try RotationWorld(servers: 3, clients: 0)
+    world["s3"].key = world["s2"].key
+    let failure = #expect(throws: JoinFailure.self) { try world.survey(without: ["s3"]) }
+    #expect(failure.map { "\($0)".contains("the server s2 has the same key") } == true)
   }
 
   @Test func `the advice to exclude a client names its key`() throws {

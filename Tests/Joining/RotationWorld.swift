@@ -163,6 +163,7 @@ final class RotationWorld {
       node.name = host.name
       node.isDown = !host.isUp
       node.canRotate = host.canRotate
+      node.keyName = host.key.publicKey.name
       report.nodes.append(node)
       guard host.isUp, server.accepts(host), host.accepts(server) else { continue }
       let peer = Self.peer(host, seenBy: server.trusted)

@@ -109,8 +109,8 @@ private struct RotateCommand {
     }
 
     // `--prepare` distributes no key, so hosts that are merely unreachable need not be excluded yet.
-    let absent = flags.bool("prepare") ? [] : list.leftOut.map(\.identifier)
-    let named = before + flags.strings("without")
+    let absent = flags.bool("prepare") ? [] : list.exclusions
+    let named = before + flags.strings("without") + list.excludedKeys
     var authority = current
     if let shared, !flags.bool("prepare") {
       // Hosts trust only a few CAs at once, so repeated interruptions must not pile them up.
@@ -250,7 +250,7 @@ private struct RotateCommand {
     let rows =
       [head]
       + machines.map {
-        [$0.role.rawValue, $0.name, $0.region, $0.address, $0.key.isEmpty ? "-" : $0.keyName, $0.reason]
+        [$0.role.rawValue, $0.name, $0.region, $0.address, $0.keyName.isEmpty ? "-" : $0.keyName, $0.reason]
       }
     let widths = head.indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
     return rows.map { row in

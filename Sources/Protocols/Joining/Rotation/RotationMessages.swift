@@ -111,6 +111,8 @@ public struct ServerReport: Record, Sendable {
     public var isDown = false
     /// Whether the node has `CertificateRenewal.attribute`.
     public var canRotate = false
+    /// `PublicKey.name` of the key that has last registered the node; empty if none is on record.
+    public var keyName = ""
 
     public init() {}
 
@@ -119,6 +121,7 @@ public struct ServerReport: Record, Sendable {
       field("CanRotate", &canRotate)
       field("Down", &isDown)
       field("ID", &id)
+      field("KeyName", &keyName, .omitEmpty)
       field("Name", &name)
     }
   }

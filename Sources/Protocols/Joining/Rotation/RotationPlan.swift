@@ -12,7 +12,8 @@ public struct RotationPlan: Record, Sendable {
   private var authority = ""
   /// The fingerprint of the newest CA that this server trusted before.
   private var predecessor: [UInt8] = []
-  /// The arguments of `--without`. A host that was left out once stays out, even if it is reachable in the next run.
+  /// The arguments of `--without`, and the keys that they have matched. A host that was left out once stays out, even if
+  /// it is reachable or has another name in the next run.
   public var excluded: [String] = []
   /// The `keyName` of each server that may have received the new CA's key. It is stored before the key is sent.
   public var recipients: [String] = []
@@ -63,11 +64,13 @@ public struct RotationList: Sendable {
     public var key: [UInt8] = []
     /// The ID of a client's node.
     var node = ""
+    /// For a client that was not reached, the name of the key that has registered its node, if that is on record.
+    var recordedKeyName = ""
     /// Why the host is left out, as a clause; empty if it is not.
     public var reason = ""
 
-    /// `PublicKey.name` of the host's key; empty if the host was not reached.
-    public var keyName: String { key.prefix(8).hexadecimal }
+    /// `PublicKey.name` of the host's key; empty if that is unknown.
+    public var keyName: String { key.isEmpty ? recordedKeyName : key.prefix(8).hexadecimal }
 
     /// The argument for `--without` that names this host and, if possible, no other.
     public var identifier: String { role == .server ? "\(name).\(region)" : key.isEmpty ? node : keyName }
@@ -92,6 +95,13 @@ public struct RotationList: Sendable {
       self.init(.server, name: server.name, region: server.region, address: server.address)
     }
 
+    /// A client as the state describes it.
+    init(_ record: ServerReport.Node, in region: String) {
+      self.init(.client, name: record.name, region: region, address: record.address)
+      node = record.id
+      recordedKeyName = JoinAcceptor.printable(record.keyName)
+    }
+
     /// The client at the other end of a session.
     init(_ session: ServerReport.Session, in region: String) {
       self.init(.client, name: session.name, region: region, address: session.address)
@@ -104,6 +114,9 @@ public struct RotationList: Sendable {
   public var included: [Machine] = []
   /// The hosts that do not get the new CA, and are excluded by the last step.
   public var leftOut: [Machine] = []
+  /// The names of the keys of the hosts that `--without` names. Hosts choose their own names, and one key can serve
+  /// several nodes, so it is the key that is left out.
+  public internal(set) var excludedKeys: Set<String> = []
   /// The Raft configurations in which the included servers were found to be a quorum.
   var raftMembers: Set<RaftMember> = []
   /// The fingerprints of the CAs whose certificates the included hosts have shown.
@@ -118,6 +131,12 @@ public struct RotationList: Sendable {
       address = server.address
       isVoter = server.isVoter
     }
+  }
+
+  /// The arguments of `--without` that keep all of `leftOut` out of a later run, and none of `included`.
+  public var exclusions: [String] {
+    let clientKeys = Set(leftOut.filter { $0.role == .client }.map(\.keyName))
+    return leftOut.map(\.identifier) + clientKeys.subtracting(included.map(\.keyName) + [""]).sorted()
   }
 
   mutating func add(_ machine: Machine, leftOutBecause reason: String? = nil) {

@@ -62,7 +62,7 @@ public struct RotationPreflight: Sendable {
       ($0, OrderAnswer.unreachable("its address is unknown"))
     }
     findings.addServers(Array(zip([ownRow] + asked, answers)) + forgotten)
-    findings.addClients()
+    findings.addClients(newlyExcluded: excluded)
     if named.map(\.address) != asked.map(\.address) {
       findings.temporaryBlockers.append("the list of servers keeps changing")
     }
@@ -95,8 +95,6 @@ private struct Findings {
   var awaitsClients = false
   /// The reports of the servers on the list. Reports of other servers are not trusted.
   private var reports: [ServerReport] = []
-  /// The keys of the hosts that `--without` names. One key can serve several nodes, and is left out for all of them.
-  private var excludedKeys: Set<[UInt8]> = []
 
   private static let excludedReason = "--without names it"
 
@@ -167,7 +165,8 @@ private struct Findings {
     return isPartlyRotated ? ofRegion.contains(where: \.hasLeader) : ofRegion.allSatisfy(\.hasLeader)
   }
 
-  mutating func addClients() {
+  /// `newlyExcluded` are the arguments of this run. The plan has the keys that those of earlier runs have matched.
+  mutating func addClients(newlyExcluded: [String]) {
     let servers = Set((list.included + list.leftOut).map { [$0.name, $0.region] })
     var serverNodeIDs = Set(reports.map(\.ownNode))
     var sessions: [String: [ServerReport.Session]] = [:]
@@ -179,7 +178,10 @@ private struct Findings {
       }
     }
     let clients = reports.flatMap { report in report.sessions.map { Machine($0, in: report.region) } }
-    excludedKeys = Set((list.leftOut + clients).filter(isExcluded).map(\.key))
+    let records = reports.flatMap { report in report.nodes.map { Machine($0, in: report.region) } }
+    let named =
+      (list.leftOut + clients).filter(isExcluded) + records.filter { newlyExcluded.contains(where: $0.isNamed) }
+    list.excludedKeys = Set(named.map(\.keyName)).subtracting([""])
     var seen: Set<String> = []
     for report in reports {
       let liveNodeNames = Set(report.nodes.filter { !$0.isDown }.map(\.name))
@@ -194,6 +196,20 @@ private struct Findings {
         }
       }
     }
+    noteSharedKeys()
+  }
+
+  /// Makes sure that no host passes for excluded while its key gets the new CA under another name.
+  private mutating func noteSharedKeys() {
+    let included = Dictionary(list.included.map { ($0.keyName, $0) }) { first, _ in first }
+    for (position, machine) in list.leftOut.enumerated() {
+      guard let other = included[machine.keyName] else { continue }
+      list.leftOut[position].reason += ", but its key stays valid as that of \(other.name)"
+      guard list.excludedKeys.contains(machine.keyName) else { continue }
+      blockers.append(
+        "\(machine.name) is to be left out, but the \(other.role.rawValue) \(other.name) has the same key. To exclude "
+          + "both, add --without \(other.keyName)")
+    }
   }
 
   private mutating func add(_ node: ServerReport.Node, _ sessions: [ServerReport.Session], in region: String) {
@@ -202,7 +218,7 @@ private struct Findings {
       let machine = Machine(session, in: region)
       if isExcluded(machine) {
         list.add(machine, leftOutBecause: Self.excludedReason)
-      } else if excludedKeys.contains(session.key) {
+      } else if list.excludedKeys.contains(machine.keyName) {
         list.add(machine, leftOutBecause: "--without names another node with its key")
       } else if session.isBanned {
         list.add(machine, leftOutBecause: "its key is banned")
@@ -221,8 +237,7 @@ private struct Findings {
   }
 
   private mutating func add(unconnected node: ServerReport.Node, in region: String) {
-    var machine = Machine(.client, name: node.name, region: region, address: node.address)
-    machine.node = node.id
+    let machine = Machine(node, in: region)
     if isExcluded(machine) { return list.add(machine, leftOutBecause: Self.excludedReason) }
     awaitsClients = awaitsClients || !node.isDown
     list.add(

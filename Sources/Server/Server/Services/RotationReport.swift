@@ -24,7 +24,10 @@ extension ServerMachine {
     report.hasLeader = core.region.isEstablished || core.region.raft.leader != nil && core.region.raft.hasCaughtUp
     report.servers = serversForRotation
     report.servers += forgottenRegions(besides: report.servers)
-    if query.wantsNodes { core.replica.state.forEachNode { report.nodes.append(ServerReport.Node($0)) } }
+    if query.wantsNodes {
+      let state = core.replica.state
+      state.forEachNode { report.nodes.append(ServerReport.Node($0, keyName: state.keyName(ofNode: $0.id))) }
+    }
     for (session, node) in core.clients.sessions {
       guard let peer = core.rpc.certificate(of: session) else { continue }
       if query.prompted.contains(peer.keyFingerprint) {
@@ -134,8 +137,9 @@ extension ServerMachine {
 }
 
 extension ServerReport.Node {
-  fileprivate init(_ node: Workload.Node) {
+  fileprivate init(_ node: Workload.Node, keyName: String?) {
     self.init()
+    self.keyName = keyName ?? ""
     id = node.idAsRegistered.lowercased()
     name = node.name
     address = node.address
