@@ -105,10 +105,7 @@ final class HookRunner {
       let request = queue.removeFirst()
       let id = request.task
       let outcome = request.diskTasks.isEmpty ? HookOutcome.downloaded : HookOutcome.diskFetched
-      var command = ProcessCommand(
-        program: settings.supervisor.first ?? "", arguments: ["task-fetcher"], directory: "/",
-        environment: settings.fetching.environment)
-      command.environment[FetchRequest.variable] = request.text
+      let command = request.command(settings)
       do throws(TaskFailure) {
         if settings.confinesTasks, request.diskTasks.isEmpty {
           try TaskDirectory(settings.allocations, id).mountSecrets(megabytes: nil)

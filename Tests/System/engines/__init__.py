@@ -11,11 +11,12 @@ import time
 
 from harness import Failure, sandbox
 
-from . import accidents, bridges, confined, direct_output, keys, leftovers, logins, output, surroundings
+from . import accidents, archives, bridges, confined, direct_output, keys, leftovers, logins, output, surroundings
 from .site import Site
 
 # These keep to their own jobs. The others kill programs or count what the engine has.
 SIDE_BY_SIDE = output.SIDE_BY_SIDE + direct_output.SIDE_BY_SIDE + surroundings.ALL + confined.ALL + accidents.ALL
+SIDE_BY_SIDE += archives.ALL
 ALONE = surroundings.ALONE + leftovers.ALL + output.ALONE + direct_output.ALONE + accidents.ALONE + bridges.ALONE
 LONG_ALONE = accidents.LONG_ALONE + bridges.LONG_ALONE
 # These run side by side too, and start more containers than all the others together.

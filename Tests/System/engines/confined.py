@@ -39,7 +39,7 @@ def before_podman_5_a_working_directory_is_canonical(site):
     for directory in ("/bin", "/tmp/new/deeper", "/local"):
         expect(site.run("pwd", work_dir=directory), directory)
     if site.engine.is_podman and site.engine.version.startswith("4."):
-        for directory in ("/bin/.", "/bin/busybox"):
+        for directory in ("/bin/.", "/bin/busybox", "bin"):
             expect_in(site.refusal(work_dir=directory), "not a canonical path", "allow_privileged")
 
 

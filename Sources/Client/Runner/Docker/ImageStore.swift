@@ -23,10 +23,13 @@ final class ImageStore {
   private(set) var podmanVersion: Int?
   private let loop: Loop
   private let settings: DockerSettings
-  private let allocations: String
+  private let runnerSettings: RunnerSettings
   private let engine: DockerEngine
   private var pulls: [ImagePull.Key: ImagePull] = [:]
   private let locks = ImageLocks()
+  /// The process that copies an archive. There is one at most, because loads take turns.
+  private var repacking: ProgramRun?
+  private var repackCount = 0
   private var isClosed = false
 
   private static let ignoredLoad = "Ignored in config: load (the node has the image; force_pull loads it anyway)"
@@ -34,7 +37,7 @@ final class ImageStore {
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.loop = loop
     self.settings = settings.docker
-    allocations = settings.allocations
+    runnerSettings = settings
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     garbageCollector = DockerGarbageCollector(settings, locks: locks, on: loop)
   }
@@ -130,6 +133,7 @@ final class ImageStore {
     garbageCollector.close()
     for pull in pulls.values { pull.cancel() }
     pulls = [:]
+    repacking.take()?.cancel()
     locks.close()
   }
 
@@ -186,14 +190,22 @@ final class ImageStore {
   private func load(
     _ path: String, _ directory: TaskDirectory, completion: @escaping (Result<[LocalImage], TaskFailure>) -> Void
   ) {
-    let refuse = { (text: String) in completion(.failure(TaskFailure(.driver, text))) }
-    let fail = { (reason: String) in
-      completion(.failure(TaskFailure(.driver, "cannot load the image archive \(path): \(reason)", isFinal: false)))
+    repack(path, directory) { [self] result in
+      switch result {
+      case .success(let copy): upload(copy, of: path, completion: completion)
+      case .failure(let failure): completion(.failure(failure))
+      }
     }
+  }
+
+  private func upload(
+    _ copy: OpenedFile, of path: String, completion: @escaping (Result<[LocalImage], TaskFailure>) -> Void
+  ) {
+    let fail = { (reason: String) in completion(.failure(Self.failure(loading: path, reason))) }
     engine.sendRequest("GET", "/images/json") { [self] list in
       guard !isClosed else { return }
       let known = list.json?.array?.compactMap { $0["Id"]?.string }
-      upload(path, directory, refuse) { [self] result in
+      engine.upload(copy, to: "/images/load?quiet=1") { [self] result in
         let body: [UInt8] = (try? result.get())?.body ?? []
         let lines = body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
         // Docker 20.10.24 answers 200 before it reads the archive, and puts an error into the body.
@@ -228,43 +240,41 @@ final class ImageStore {
     }
   }
 
-  /// `path` is relative to the task's directory, or a file of the host.
-  private func upload(
-    _ path: String, _ directory: TaskDirectory, _ fail: @escaping (String) -> Void,
-    _ finish: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
+  /// Has a child process write an `ImageArchive` into an unnamed file. `path` is relative to the task's directory, or a
+  /// file of the host.
+  private func repack(
+    _ path: String, _ directory: TaskDirectory, completion: @escaping (Result<OpenedFile, TaskFailure>) -> Void
   ) {
-    let full = path.isAbsolutePath ? path : "\(directory.task)/\(path)"
-    loop.submitWork { [allocations] () -> Result<OpenedFile, TaskFailure> in
-      Result { () throws(TaskFailure) in
-        try Self.open(full, mayLeave: path.isAbsolutePath, directory, allocations: allocations)
+    let fail = { (reason: String) in completion(.failure(Self.failure(loading: path, reason))) }
+    var request = FetchRequest(directory.id, Artifact(source: path, destination: ""), runnerSettings)
+    request.isImageArchive = true
+    let limit = runnerSettings.fetching.httpTimeout
+    repackCount += 1
+    // The suffix `.hook` makes the next agent's `HookRunner` kill the process if it is left over.
+    let record = "\(runnerSettings.records)/\(directory.id.allocation).image.\(repackCount).hook"
+    do throws(TaskFailure) {
+      guard let copy = OpenedFile(temporaryAt: "\(directory.allocation).image.tar") else {
+        throw TaskDirectory.failure("create a temporary file")
       }
-    } completion: { [self] result in
-      guard !isClosed else { return }
-      switch result {
-      case .success(let file): engine.upload(file, to: "/images/load?quiet=1", completion: finish)
-      case .failure(let failure): fail("unable to open image archive: open \(full): \(failure.text)")
+      repacking = try ProgramRun(
+        request.command(runnerSettings), output: fcntl(copy.descriptor, F_DUPFD_CLOEXEC, 0), within: limit,
+        record: record, runnerSettings.supervisor, on: loop
+      ) { [self] result, errors in
+        repacking = nil
+        switch result {
+        case .success(0): completion(.success(copy))
+        case .success(Int(ImageArchive.unreadableExitCode)): completion(.failure(TaskFailure(.driver, errors)))
+        case .success(-1): fail("not finished within \(GoDuration.text(limit))")
+        case .success(let code): fail(errors.isEmpty ? "exit status \(code)" : errors)
+        case .failure(let error): fail(error.text)
+        }
       }
+    } catch {
+      fail(error.text)
     }
   }
 
-  /// Opens an archive. With `mayLeave` it may be outside the allocation, but never in another allocation.
-  private static func open(_ path: String, mayLeave: Bool, _ directory: TaskDirectory, allocations: String)
-    throws(TaskFailure) -> OpenedFile
-  {
-    let found: OpenedFile
-    do throws(AllocationTree.Failure) {
-      if let inside = AllocationPath(host: path, allocation: directory.allocation) {
-        found = try directory.tree.resolve(inside, links: .confined)
-      } else {
-        guard mayLeave, let allocationsRoot = OpenedFile(onHost: allocations)?.resolvedPath else { throw .escapes }
-        guard let file = OpenedFile(onHost: path) else { throw .system(errno) }
-        guard let place = file.resolvedPath, place.path(below: allocationsRoot) == nil else { throw .escapes }
-        found = file
-      }
-    } catch {
-      throw TaskFailure(.driver, error.reason.lowercased())
-    }
-    guard let file = found.readable() else { throw TaskFailure(.driver, "not a regular file that the agent may read") }
-    return file
+  private static func failure(loading path: String, _ reason: String) -> TaskFailure {
+    TaskFailure(.driver, "cannot load the image archive \(path): \(reason)", isFinal: false)
   }
 }

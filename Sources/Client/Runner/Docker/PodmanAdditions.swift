@@ -62,7 +62,8 @@ enum PodmanAdditions {
   static func pathsToWorkingDirectory(ofContainer description: JSONValue) -> [String]? {
     let directory = (description["Config"]?["WorkingDir"]?.string ?? "").utf8
     let names = directory.split(separator: UInt8(ascii: "/")).map { String(decoding: $0, as: UTF8.self) }
-    // Podman reads the path of a stat request as a pattern.
+    guard directory.isEmpty || directory.first == UInt8(ascii: "/") else { return nil }
+    // A path that could be read as a pattern might not be the one that is inspected.
     let isLiteral = !directory.contains { "*?[\\".utf8.contains($0) }
     guard isLiteral, names.count <= depthMax, !names.contains(".."), !names.contains(".") else { return nil }
     let paths = names.indices.map { "/" + names[...$0].joined(separator: "/") }

@@ -16,6 +16,8 @@ struct FetchRequest {
   var credentials: NodeCredentials?
   /// The SHA-256 of the other node's public key, in Base64; empty if that node has not named its key.
   var nodeKey = ""
+  /// Whether the source is the path of an `ImageArchive`.
+  var isImageArchive = false
 
   static let variable = "NOMADD_FETCH"
 
@@ -46,6 +48,16 @@ struct FetchRequest {
     diskTasks = json["disk"]?.array?.compactMap(\.string) ?? []
     credentials = NodeCredentials(json["credentials"])
     nodeKey = text("nodeKey")
+    isImageArchive = json["image"]?.bool == true
+  }
+
+  /// The command that carries out this request.
+  func command(_ settings: RunnerSettings) -> ProcessCommand {
+    var command = ProcessCommand(
+      program: settings.supervisor.first ?? "", arguments: ["task-fetcher"], directory: "/",
+      environment: settings.fetching.environment)
+    command.environment[Self.variable] = text
+    return command
   }
 
   var text: String {
@@ -59,7 +71,7 @@ struct FetchRequest {
       "insecure": .bool(artifact.isInsecure), "downloadBytes": .integer(limits.downloadBytesMax),
       "unpackedBytes": .integer(limits.unpackedBytesMax), "unpackedFiles": .integer(limits.unpackedFilesMax),
       "disk": .array(diskTasks.map(JSONValue.string)), "credentials": credentials?.json ?? .null,
-      "nodeKey": .string(nodeKey),
+      "nodeKey": .string(nodeKey), "image": .bool(isImageArchive),
     ]
     return json.text()
   }

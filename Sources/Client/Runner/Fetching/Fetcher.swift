@@ -4,7 +4,7 @@ import Glibc
 import Reactor
 import Workload
 
-/// `nomadd task-fetcher`: fetches one artifact or disk, and reports failures on standard error.
+/// `nomadd task-fetcher`: fetches one artifact, disk or image archive, and reports failures on standard error.
 public func runFetcher() -> Int32 {
   do throws(TaskFailure) {
     guard let text = unsafe getenv(FetchRequest.variable), let request = FetchRequest(unsafe String(cString: text))
@@ -12,12 +12,26 @@ public func runFetcher() -> Int32 {
       throw TaskFailure(.setup, "this command is for internal use by the agent")
     }
     unsafe unsetenv(FetchRequest.variable)
-    try Fetcher(request).fetch()
+    umask(0o022)
+    unsafe setenv("LC_ALL", "C.UTF-8", 1)
+    guard request.isImageArchive else {
+      try Fetcher(request).fetch()
+      return 0
+    }
+    let archive: ImageArchive
+    do throws(TaskFailure) { archive = try ImageArchive(request) } catch {
+      return report(error, exitCode: ImageArchive.unreadableExitCode)
+    }
+    try archive.repack()
     return 0
   } catch {
-    _ = FileBytes.write(Array((error.text + "\n").utf8), to: STDERR_FILENO)
-    return 1
+    return report(error, exitCode: 1)
   }
+}
+
+private func report(_ failure: TaskFailure, exitCode: Int32) -> Int32 {
+  _ = FileBytes.write(Array((failure.text + "\n").utf8), to: STDERR_FILENO)
+  return exitCode
 }
 
 /// Runs `curl`, `git` and `bsdtar` in a directory that no task can reach, inspects the result, and moves it into place.
@@ -50,18 +64,21 @@ struct Fetcher {
   }
 
   func fetch() throws(TaskFailure) {
-    umask(0o022)
-    unsafe setenv("LC_ALL", "C.UTF-8", 1)
     try directory.build([])
     // Outside the allocation's directory: anywhere inside, another task's template could plant a git hook.
     let stage = directory.allocation + Self.stagingInfix + request.task.task
-    HostSystem.removeTree(stage)
     defer { HostSystem.removeTree(stage) }
-    guard unsafe mkdir(stage, 0o700) == 0, unsafe chdir(stage) == 0,
-      unsafe mkdir(Self.tree, 0o755) == 0
-    else { throw TaskDirectory.failure("create \(stage)") }
+    try Self.enter(stage)
     if request.diskTasks.isEmpty { try fetchArtifact(in: stage) } else { try fetchDisk() }
     try synchronise()
+  }
+
+  /// Makes `stage` the private working directory, with nothing in it but an empty `tree`.
+  static func enter(_ stage: String) throws(TaskFailure) {
+    HostSystem.removeTree(stage)
+    guard unsafe mkdir(stage, 0o700) == 0, unsafe chdir(stage) == 0, unsafe mkdir(tree, 0o755) == 0 else {
+      throw TaskDirectory.failure("create \(stage)")
+    }
   }
 
   /// Waits until the fetched files are on disk. The agent never repeats a fetch that has succeeded, so a power cut
@@ -134,7 +151,7 @@ struct Fetcher {
       // `bsdtar` takes an empty file for an archive without entries.
       guard !magic.isEmpty else { throw TaskFailure(.setup, "expected an archive, but the download is empty") }
       // File modes are preserved, except that `FileTree.inspect` clears the setuid and setgid bits.
-      try unpack(["-p", "--no-same-owner"])
+      try Self.unpack(Self.download, ["-p", "--no-same-owner"])
         .run(watching: Self.tree, bytesMax: limits.unpackedBytesMax, filesMax: limits.unpackedFilesMax)
       if magic == Self.gzipMagic { try gunzip(to: "/dev/null") }
       // An entry `./` has the mode of the directory that was packed, which is often a private temporary one.
@@ -154,9 +171,8 @@ struct Fetcher {
   }
 
   /// By default `bsdtar` rejects `..` and paths through links, and treats absolute paths as relative.
-  private func unpack(_ options: [String]) -> FetchTool {
-    FetchTool(
-      ["bsdtar", "-xf", Self.download, "-C", Self.tree] + options + ["--no-xattrs", "--no-acls", "--no-fflags"])
+  static func unpack(_ archive: String, _ options: [String]) -> FetchTool {
+    FetchTool(["bsdtar", "-xf", archive, "-C", tree] + options + ["--no-xattrs", "--no-acls", "--no-fflags"])
   }
 
   /// The part of the tree that the source names; each component may be a pattern.
@@ -208,7 +224,7 @@ struct Fetcher {
   /// bits are removed, so that another node cannot grant privileges here.
   private func fetchDisk() throws(TaskFailure) {
     try getDiskWithRetries()
-    try unpack(["-p", "--numeric-owner"])
+    try Self.unpack(Self.download, ["-p", "--numeric-owner"])
       .run(watching: Self.tree, bytesMax: request.limits.unpackedBytesMax, filesMax: request.limits.unpackedFilesMax)
     let names = FileTree.names(in: Self.tree)
     // Even an unused disk has its directories.

@@ -16,7 +16,7 @@ public func runArchiver(arguments: [String]) -> Int32 {
   }
 }
 
-/// Writes an ephemeral disk as a tar archive in the POSIX format. Blocks.
+/// Writes an ephemeral disk, or another directory, as a tar archive in the POSIX format. Blocks.
 ///
 /// Tasks may change the disk meanwhile, including tasks of other jobs that were handed a descriptor. So each entry is
 /// opened once, from the descriptor of its directory and without following a link, and its content and metadata come
@@ -42,16 +42,28 @@ struct DiskArchive {
   }
 
   private static let blockBytes = 512
+  private static let end = [UInt8](repeating: 0, count: 2 * blockBytes)
   private static let chunkBytes = 64 << 10
   /// Each level holds two descriptors, and a process may have as few as 1024.
   private static let nestingMax = 400
 
+  private let keepsOwners: Bool
   private let output: ([UInt8]) -> Bool
   /// The first path of each file that has several hard links.
   private var firstPaths: [Inode: [UInt8]] = [:]
 
-  /// `output` receives the archive in chunks. It returns false and sets `errno` on failure.
-  init(output: @escaping ([UInt8]) -> Bool) { self.output = output }
+  /// `output` receives the archive in chunks. It returns false and sets `errno` on failure. Without `keepsOwners`, all
+  /// entries belong to root.
+  init(keepsOwners: Bool = true, output: @escaping ([UInt8]) -> Bool) {
+    self.keepsOwners = keepsOwners
+    self.output = output
+  }
+
+  /// Writes the whole archive of one directory. It begins with the entry `./`, so no name can make it look compressed.
+  mutating func write(directory: OpenedFile) throws(TaskFailure) {
+    try add(directory, as: Array(".".utf8), depth: 0)
+    try put(Self.end)
+  }
 
   /// Writes the whole archive. Devices and sockets are left out, and so are `alloc/data` and `local` if they are no
   /// longer directories.
@@ -61,7 +73,7 @@ struct DiskArchive {
       else { continue }
       try add(top, as: Array(path.description.utf8), depth: 0)
     }
-    try put([UInt8](repeating: 0, count: 2 * Self.blockBytes))
+    try put(Self.end)
   }
 
   private mutating func add(_ entry: OpenedFile, as path: [UInt8], depth: Int) throws(TaskFailure) {
@@ -142,10 +154,11 @@ struct DiskArchive {
     }
     // Without this, `bsdtar` fails on a long name that is not UTF-8.
     if !records.isEmpty { records = Self.record("hdrcharset", Array("BINARY".utf8)) + records }
+    let (user, group) = keepsOwners ? (status.st_uid, status.st_gid) : (0, 0)
     // For each numeric field: its pax key, its value, its offset in the header, and its count of octal digits.
     let numbers = [
-      ("mode", Int(status.st_mode & 0o7777), 100, 7), ("uid", Int(status.st_uid), 108, 7),
-      ("gid", Int(status.st_gid), 116, 7), ("size", size, 124, 11), ("mtime", status.st_mtim.tv_sec, 136, 11),
+      ("mode", Int(status.st_mode & 0o7777), 100, 7), ("uid", Int(user), 108, 7),
+      ("gid", Int(group), 116, 7), ("size", size, 124, 11), ("mtime", status.st_mtim.tv_sec, 136, 11),
     ]
     for (key, number, offset, digits) in numbers {
       let fits = number >= 0 && number < 1 << (3 * digits)

@@ -38,6 +38,12 @@ final class OpenedFile: Sendable {
     self.init(descriptor: unsafe open(name, Self.pathOnly | O_CLOEXEC), path: .root)
   }
 
+  /// Creates an empty file for reading and writing, and removes its name. Returns nil and sets `errno` on failure.
+  convenience init?(temporaryAt name: String) {
+    self.init(descriptor: unsafe open(name, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0o600), path: .root)
+    guard unsafe unlink(name) == 0 else { return nil }
+  }
+
   deinit {
     // Preserve `errno`, because this value may be destroyed between a failed call and the check of its error.
     let code = errno

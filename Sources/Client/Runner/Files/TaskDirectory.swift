@@ -11,14 +11,15 @@ import Workload
 ///     <allocation>/<task>/{local,secrets,tmp} of each task
 struct TaskDirectory: Sendable {
   let tree: AllocationTree
-  private let name: String
+  let id: TaskID
+  private var name: String { id.task }
 
   /// Relative to a task's directory, like all paths that a job names.
   static let logs = "../alloc/logs"
 
   init(_ root: String, _ id: TaskID) {
     tree = AllocationTree(root, id.allocation)
-    name = id.task
+    self.id = id
   }
 
   /// Host paths, for programs and messages. The agent itself uses `open`.
