@@ -1,16 +1,21 @@
-"""Image archives, which the agent unpacks and packs anew before the engine gets them."""
+"""What the agent checks in image archives, and in the images that they hold."""
 import contextlib
 import hashlib
 import io
 import json
+import pathlib
+import shutil
 import subprocess
 import tarfile
+import threading
 
-from harness import expect, expect_in, fetch, sandbox, wait
+from harness import expect, expect_in, fetch, wait
 
 ADDRESS = "127.0.0.1:8001"
 TASK = {"Artifacts": [{"GetterSource": f"http://{ADDRESS}/image.bin", "RelativeDest": "local/"}]}
 CONFIG = {"image": "repacked:1", "load": "image.bin", "force_pull": True}
+# The checks share that address and that name.
+TURN = threading.Lock()
 
 
 def pack(members, compression=""):
@@ -19,6 +24,7 @@ def pack(members, compression=""):
     with tarfile.open(fileobj=output, mode=f"w:{compression}") as archive:
         for name, value in members.items():
             entry = tarfile.TarInfo(name)
+            entry.mode = 0o755
             if isinstance(value, bytes):
                 entry.size = len(value)
                 archive.addfile(entry, io.BytesIO(value))
@@ -32,17 +38,19 @@ def digest(content):
     return "sha256:" + hashlib.sha256(content).hexdigest()
 
 
-def layer_and_config(site, word):
-    """The parts of a busybox image whose variable WORD has this value."""
-    layer = subprocess.check_output(["tar", "-cC", f"{sandbox.HOME}/image", "."])
-    config = {"architecture": site.engine.ask("/version")["Arch"], "os": "linux", "config": {"Env": [f"WORD={word}"]},
+def layer_and_config(site, word, extra=None, **settings):
+    """The parts of a busybox image whose variable WORD has this value. `extra` are more members for its layer."""
+    busybox = pathlib.Path(shutil.which("busybox")).read_bytes()
+    layer = pack({"bin/sh": busybox, **(extra or {})})
+    config = {"architecture": site.engine.ask("/version")["Arch"], "os": "linux",
+              "config": {"Env": [f"WORD={word}"], **settings},
               "rootfs": {"type": "layers", "diff_ids": [digest(layer)] * 2}}
     return layer, json.dumps(config).encode()
 
 
-def docker_members(site, word):
+def docker_members(site, word, extra=None, **settings):
     """The repeated layer is a link, as `docker save` writes it."""
-    layer, config = layer_and_config(site, word)
+    layer, config = layer_and_config(site, word, extra, **settings)
     manifest = [{"Config": "config.json", "RepoTags": [CONFIG["image"]], "Layers": ["1/layer.tar", "2/layer.tar"]}]
     return {"1/layer.tar": layer, "2/layer.tar": (tarfile.SYMTYPE, "../1/layer.tar"), "config.json": config,
             "manifest.json": json.dumps(manifest).encode()}
@@ -68,9 +76,9 @@ def served_archive(site):
     """Yields the file that `TASK` downloads."""
     file = site.home / "archives/image.bin"
     file.parent.mkdir(exist_ok=True)
-    file.write_text("ready")
-    with subprocess.Popen(["busybox", "httpd", "-f", "-p", ADDRESS, "-h", file.parent]) as server:
+    with TURN, subprocess.Popen(["busybox", "httpd", "-f", "-p", ADDRESS, "-h", file.parent]) as server:
         try:
+            file.write_text("ready")
             wait("the web server", lambda: fetch(f"http://{ADDRESS}/image.bin"))
             yield file
         finally:
@@ -94,8 +102,23 @@ def an_image_archive_is_held_to_the_rules_for_artifacts(site):
             file.write_bytes(pack(members | {"unused": extra}, "gz"))
             expect_in(site.refusal(task=TASK, **CONFIG), "cannot load the image archive", reason)
         expect_in(site.refusal(**CONFIG), "unable to open image archive", "no such file")
-        expect(site.engine.request(f"/images/{CONFIG['image']}/json")[0], 404)
         expect_all_forms_to_load(site, file)
 
 
-ALL = [an_image_archive_is_held_to_the_rules_for_artifacts]
+def an_image_has_the_usual_system_files_and_a_valid_health_check(site):
+    with served_archive(site) as file:
+        linked = {"store/passwd": b"root:x:0:0::/:/bin/sh\n", "etc/passwd": (tarfile.SYMTYPE, "/store/passwd")}
+        file.write_bytes(pack(docker_members(site, "linked", linked, Healthcheck={"Test": ["UNKNOWN", "true"]})))
+        job = site.start("echo $WORD", task=TASK, **CONFIG).finish()
+        expect([job.output(), "not checked" in job.events()], ["linked\n", False])
+        if not site.engine.is_podman:
+            expect_in(job.events(), "HEALTHCHECK is malformed")
+            return
+        for volumes in ({}, {"/etc": {}}):
+            members = docker_members(site, "refused", {"etc/group": (tarfile.DIRTYPE, "")}, Volumes=volumes)
+            file.write_bytes(pack(members))
+            expect_in(site.refusal(task=TASK, **CONFIG), "/etc/group is not a regular", "allow_privileged")
+
+
+ALL = [an_image_archive_is_held_to_the_rules_for_artifacts,
+       an_image_has_the_usual_system_files_and_a_valid_health_check]

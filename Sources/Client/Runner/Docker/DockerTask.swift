@@ -318,11 +318,43 @@ final class DockerTask: DriverTask {
       }
       let refusal = { PodmanAdditions.refusal(ofImage: $0, isOldPodman: request.isOldPodman) }
       inspectAndCheck(path, by: refusal) { [self] _ in
-        guard request.isOldPodman else { return next() }
-        guard let paths = PodmanAdditions.pathsToWorkingDirectory(ofContainer: container) else {
-          return step { $0.handleStartRefused(PodmanAdditions.workingDirectoryRefusal) }
+        checkRootFileSystem(failed: failed) { [self] in
+          guard request.isOldPodman else { return next() }
+          guard let paths = PodmanAdditions.pathsToWorkingDirectory(ofContainer: container) else {
+            return step { $0.handleStartRefused(PodmanAdditions.workingDirectoryRefusal) }
+          }
+          requireDirectories(paths[...], failed: failed, then: next)
         }
-        requireDirectories(paths[...], failed: failed, then: next)
+      }
+    }
+  }
+
+  /// Has Podman mount the container's files, and rejects the start if `ContainerRoot` finds an irregularity.
+  private func checkRootFileSystem(
+    failed: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void, then next: @escaping () -> Void
+  ) {
+    // A rootless Podman has only its user's rights, and mounts where the agent cannot look.
+    if let owner = OpenedFile(onHost: settings.socket)?.status?.st_uid, owner != 0 { return next() }
+    let name = machine.container
+    engine.sendRequest("POST", PodmanAdditions.path(ofContainer: name, action: "mount")) { [self] result in
+      guard machine.isStarting else { return }
+      guard case .success(let response) = result else { return failed(result) }
+      let path = String(decoding: response.body.prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self)
+      loop.submitWork { () -> (isVisible: Bool, irregularity: String?) in
+        let root = ContainerRoot(at: path)
+        return (root != nil, root?.irregularity)
+      } completion: { [self] found in
+        engine.sendRequest("POST", PodmanAdditions.path(ofContainer: name, action: "unmount")) { [self] result in
+          guard machine.isStarting else { return }
+          if let subject = found.irregularity {
+            return step { $0.handleStartRefused(PodmanAdditions.refusal(subject)) }
+          }
+          guard result.failure == nil else { return failed(result) }
+          if !found.isVisible {
+            report(.message("The image's files were not checked: the agent cannot read Podman's storage", details: [:]))
+          }
+          next()
+        }
       }
     }
   }
@@ -405,6 +437,10 @@ final class DockerTask: DriverTask {
         var config = config
         // Use the image's ID, because another archive may take its name before the container is created.
         if !config.hostArchive.isEmpty || config.texts["load"]?.isEmpty == false { config.image = image.id }
+        if !image.hasValidHealthCheck, !config.hasNoHealthCheck, machine.isPreparing {
+          config.hasNoHealthCheck = true
+          report(.message("The image's HEALTHCHECK is malformed, and is turned off", details: [:]))
+        }
         let request = ContainerRequest(
           specification: specification, config: config, settings: settings, directory: directory,
           readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },

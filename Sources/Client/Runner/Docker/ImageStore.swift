@@ -14,6 +14,14 @@ final class ImageStore {
     let user: String
     let entrypoint: [JSONValue]
     let command: [JSONValue]
+    /// The `Test` of the image's `HEALTHCHECK`; empty if it has none.
+    var healthCheck: [JSONValue] = []
+
+    /// Whether `healthCheck` has one of the forms that the engine's API documents.
+    var hasValidHealthCheck: Bool {
+      guard let kind = healthCheck.first, kind != "NONE" else { return true }
+      return (kind == "CMD" || kind == "CMD-SHELL") && healthCheck.count > 1
+    }
   }
 
   typealias Completion = (Result<LocalImage, TaskFailure>) -> Void
@@ -149,7 +157,7 @@ final class ImageStore {
       let found = id.map {
         LocalImage(
           id: $0, user: config?["User"]?.string ?? "", entrypoint: config?["Entrypoint"]?.array ?? [],
-          command: config?["Cmd"]?.array ?? [])
+          command: config?["Cmd"]?.array ?? [], healthCheck: config?["Healthcheck"]?["Test"]?.array ?? [])
       }
       next(found, result.failure)
     }

@@ -5,8 +5,10 @@ import HTTP
 /// Checks the settings that Podman adds to a container on its own, based on the command and the image. Docker's API
 /// cannot turn them off, so the container is inspected through Podman's own API between its creation and its start.
 enum PodmanAdditions {
-  /// The API path that inspects a container.
-  static func path(ofContainer name: String) -> String { "/v4.0.0/libpod/containers/\(name)/json" }
+  /// The API path of an action on a container, by default its inspection.
+  static func path(ofContainer name: String, action: String = "json") -> String {
+    "/v4.0.0/libpod/containers/\(name)/\(action)"
+  }
 
   /// The API path that inspects the described container's image by ID. The container is created by the image's name,
   /// under which another job may have put another image since that name was looked up.
@@ -85,7 +87,7 @@ enum PodmanAdditions {
     return (status?["mode"]?.integer ?? 0) & directoryBit != 0
   }
 
-  private static func refusal(_ subject: String) -> TaskFailure {
+  static func refusal(_ subject: String) -> TaskFailure {
     TaskFailure(.driver, "\(subject) needs allow_privileged in the client's plugin \"docker\"")
   }
 }

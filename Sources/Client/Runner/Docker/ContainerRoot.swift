@@ -1,0 +1,60 @@
+import Base
+import Client
+import Glibc
+
+/// The root file system of a container that has not started, without the container's mounts. Blocks.
+///
+/// The engine and the runtime prepare some of its paths from the host, so those must be what they are in any Linux.
+struct ContainerRoot {
+  private let root: OpenedFile
+
+  private static let mountPoints = ["dev", "proc", "sys"]
+  private static let userDatabases = ["/etc/passwd", "/etc/group"]
+  /// The kernel's limit for one path.
+  private static let linksMax = 40
+  /// Each level holds a descriptor.
+  private static let depthMax = 64
+
+  /// Nil if the agent sees no files at this path of the host, as when the engine has mounted them in another namespace.
+  init?(at path: String) {
+    // Two of the entries that are read may be `.` and `..`.
+    guard let root = OpenedFile(onHost: path), !FileTree.names(in: path, maximum: 3).isEmpty else { return nil }
+    self.root = root
+  }
+
+  /// Describes the first path that is neither missing nor of its usual type; nil if there is none.
+  var irregularity: String? {
+    for name in Self.mountPoints {
+      let isUsual = OpenedFile(bytes: Array(name.utf8), in: root).map { $0.kind == S_IFDIR } ?? (errno == ENOENT)
+      if !isUsual { return "an image whose /\(name) is not a directory" }
+    }
+    return Self.userDatabases.first { !isRegularOrMissing($0) }.map { "an image whose \($0) is not a regular file" }
+  }
+
+  /// Follows links as the container would. A dangling link does not count as missing, because its target may be created
+  /// before the start.
+  private func isRegularOrMissing(_ path: String) -> Bool {
+    let slash = UInt8(ascii: "/")
+    var remaining = Array(path.utf8).split(separator: slash).map { (name: Array($0), isFromLink: false) }[...]
+    var ancestors = [root]
+    var links = 0
+    while let (name, isFromLink) = remaining.popFirst(), let parent = ancestors.last, ancestors.count <= Self.depthMax {
+      if name.elementsEqual(".".utf8) { continue }
+      if name.elementsEqual("..".utf8) {
+        if ancestors.count > 1 { ancestors.removeLast() }
+        continue
+      }
+      guard let entry = OpenedFile(bytes: name, in: parent) else { return errno == ENOENT && !isFromLink }
+      switch entry.kind {
+      case S_IFDIR: ancestors.append(entry)
+      case S_IFLNK:
+        links += 1
+        guard links <= Self.linksMax, let target = entry.targetBytes else { return false }
+        if target.first == slash { ancestors = [root] }
+        remaining = target.split(separator: slash).map { (name: Array($0), isFromLink: true) } + remaining
+      default: return entry.kind == S_IFREG && remaining.isEmpty
+      }
+    }
+    return false
+  }
+}
