@@ -79,6 +79,24 @@ import Testing
     #expect(options.contains(KeyValue(key: "driver.raw_exec.enable", value: "false")))
   }
 
+  @Test(arguments: [
+    "enable_debug = %", "tls { rpc_upgrade_mode = % }", "client { keep_secrets_on_disk = % }",
+    "telemetry { prometheus_metrics = % }", "telemetry { publish_node_metrics = % }",
+    "telemetry { publish_allocation_metrics = % }",
+  ])
+  func `a later false takes back a switch that opens something`(text: String) throws {
+    func switches(_ earlier: String, _ later: String) throws -> [Bool] {
+      let found = try #require(
+        merged(text.replacing("%", with: earlier), text.replacing("%", with: later)).configuration)
+      return [
+        found.agent.api.enableDebug, found.tls.isUpgradeMode, found.keepsSecretsOnDisk, found.agent.api.prometheus,
+        found.agent.metrics.publishesHost, found.agent.metrics.publishesTasks,
+      ]
+    }
+    #expect(try switches("false", "true").contains(true))
+    #expect(try !switches("true", "false").contains(true))
+  }
+
   @Test func `a later zero keeps an earlier limit on the life of tokens`() throws {
     func limit(_ time: String) -> String { "acl { token_max_expiration_ttl = \"\(time)\" }" }
     #expect(try merged(limit("1h"), limit("0s")).configuration?.acl == accepted(limit("1h"), both).acl)

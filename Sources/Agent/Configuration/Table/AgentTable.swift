@@ -36,7 +36,7 @@ extension SettingBlock {
     Setting("leave_on_terminate", .boolean, \.agent.leavesOnTerminate, "Leave the cluster on SIGTERM.")
       .shown(as: "LeaveOnTerm"),
     Setting(
-      "enable_debug", .boolean, \.agent.api.enableDebug,
+      "enable_debug", .overridableBoolean, \.agent.api.enableDebug,
       "Allows debugging endpoints such as `/v1/agent/host` without ACLs."),
     Setting(
       "http_api_response_headers", .map({ HTTPHeader($0, $1) }, { ($0.name, $0.value) }), \.agent.api.responseHeaders,
@@ -188,12 +188,15 @@ extension SettingBlock {
   private static let telemetry = SettingBlock(
     repeats: true,
     [
-      Setting("prometheus_metrics", .boolean, \.agent.api.prometheus, "Allow `?format=prometheus`."),
+      Setting("prometheus_metrics", .overridableBoolean, \.agent.api.prometheus, "Allow `?format=prometheus`."),
       Setting("disable_hostname", .boolean.negated, \.labelsMetricsWithHost, "Leave out the label `host`."),
       Setting("use_node_name", .boolean, \.labelsMetricsWithName, "The label `host` holds `name`, not the host name."),
-      Setting("publish_node_metrics", .boolean, \.agent.metrics.publishesHost, "Publish a client's resource usage."),
       Setting(
-        "publish_allocation_metrics", .boolean, \.agent.metrics.publishesTasks, "Publish the resource usage of tasks."),
+        "publish_node_metrics", .overridableBoolean, \.agent.metrics.publishesHost, "Publish a client's resource usage."
+      ),
+      Setting(
+        "publish_allocation_metrics", .overridableBoolean, \.agent.metrics.publishesTasks,
+        "Publish the resource usage of tasks."),
       Setting(
         "disable_dispatched_job_summary_metrics", .boolean.negated, \.agent.metrics.publishesDispatchedJobs,
         "Leave out the summaries of dispatched jobs."),

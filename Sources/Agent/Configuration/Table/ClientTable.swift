@@ -74,7 +74,7 @@ extension SettingBlock {
       "withdraw_failing_services", .boolean, \.client.rules.withdrawsFailingServices,
       "A service of the provider `nomad` leaves the catalog while its check fails, as other services do."),
     Setting(
-      "keep_secrets_on_disk", .boolean, \.keepsSecretsOnDisk,
+      "keep_secrets_on_disk", .overridableBoolean, \.keepsSecretsOnDisk,
       "Lets tasks with secrets start after a reboot without a server. Anyone with the disk can read the secrets."),
     Setting("disable_remote_exec", .boolean.negated, \.client.rules.allowsExec, "Refuse `nomad alloc exec`."),
     Setting(

@@ -43,7 +43,7 @@ extension SettingBlock {
       ),
       Setting("verify_https_client", .boolean, \.tls.verifiesHTTPSClient, "Callers of the API need a certificate."),
       Setting(
-        "rpc_upgrade_mode", .boolean, \.tls.isUpgradeMode,
+        "rpc_upgrade_mode", .overridableBoolean, \.tls.isUpgradeMode,
         "Also accept RPC without TLS, and use it with servers that have none."),
       Setting("tls_min_version", .oneOf("tls10", "tls11", "tls12", "tls13"), \.tls.minVersion, "For RPC and HTTP."),
       Setting("tls_cipher_suites", .text, \.tls.cipherSuites, "For TLS 1.2 and older, separated by commas."),
