@@ -10,7 +10,12 @@ import Testing
     let root = host.directory + "/root"
     let run = ProgramCall(["sh", "-ec", "mkdir -p $0/etc $0/store/deep; cd $0; touch store/file; " + script, root])
     try #require(run.isSuccess, "\(run.errors)")
-    return try #require(ContainerRoot(at: root)).irregularity
+    return ContainerRoot.irregularity(at: root)
+  }
+
+  @Test(arguments: ["rm -r etc store", "rm -r $0"])
+  func `an image that the agent cannot see does not pass`(script: String) throws {
+    #expect(try irregularity(after: script)?.contains("sees no files") == true)
   }
 
   @Test(arguments: [

@@ -110,7 +110,7 @@ def an_image_has_the_usual_system_files_and_a_valid_health_check(site):
         linked = {"store/passwd": b"root:x:0:0::/:/bin/sh\n", "etc/passwd": (tarfile.SYMTYPE, "/store/passwd")}
         file.write_bytes(pack(docker_members(site, "linked", linked, Healthcheck={"Test": ["UNKNOWN", "true"]})))
         job = site.start("echo $WORD", task=TASK, **CONFIG).finish()
-        expect([job.output(), "not checked" in job.events()], ["linked\n", False])
+        expect(job.output(), "linked\n")
         if not site.engine.is_podman:
             expect_in(job.events(), "HEALTHCHECK is malformed")
             return

@@ -15,15 +15,18 @@ struct ContainerRoot {
   /// Each level holds a descriptor.
   private static let depthMax = 64
 
-  /// Nil if the agent sees no files at this path of the host, as when the engine has mounted them in another namespace.
-  init?(at path: String) {
+  /// Describes the first path in the tree at `path` that is neither missing nor of its usual type; nil if there is
+  /// none. An empty tree does not pass, since a mount in another namespace looks the same.
+  static func irregularity(at path: String) -> String? {
     // Two of the entries that are read may be `.` and `..`.
-    guard let root = OpenedFile(onHost: path), !FileTree.names(in: path, maximum: 3).isEmpty else { return nil }
-    self.root = root
+    guard let root = OpenedFile(onHost: path), !FileTree.names(in: path, maximum: 3).isEmpty else {
+      return "the agent sees no files of the image in \(path); run it as root in Podman's mount namespace. "
+        + "An unchecked image"
+    }
+    return ContainerRoot(root: root).irregularity
   }
 
-  /// Describes the first path that is neither missing nor of its usual type; nil if there is none.
-  var irregularity: String? {
+  private var irregularity: String? {
     for name in Self.mountPoints {
       let isUsual = OpenedFile(bytes: Array(name.utf8), in: root).map { $0.kind == S_IFDIR } ?? (errno == ENOENT)
       if !isUsual { return "an image whose /\(name) is not a directory" }

@@ -340,20 +340,13 @@ final class DockerTask: DriverTask {
       guard machine.isStarting else { return }
       guard case .success(let response) = result else { return failed(result) }
       let path = String(decoding: response.body.prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self)
-      loop.submitWork { () -> (isVisible: Bool, irregularity: String?) in
-        let root = ContainerRoot(at: path)
-        return (root != nil, root?.irregularity)
-      } completion: { [self] found in
+      loop.submitWork {
+        ContainerRoot.irregularity(at: path)
+      } completion: { [self] irregularity in
         engine.sendRequest("POST", PodmanAdditions.path(ofContainer: name, action: "unmount")) { [self] result in
           guard machine.isStarting else { return }
-          if let subject = found.irregularity {
-            return step { $0.handleStartRefused(PodmanAdditions.refusal(subject)) }
-          }
-          guard result.failure == nil else { return failed(result) }
-          if !found.isVisible {
-            report(.message("The image's files were not checked: the agent cannot read Podman's storage", details: [:]))
-          }
-          next()
+          if let irregularity { return step { $0.handleStartRefused(PodmanAdditions.refusal(irregularity)) } }
+          if result.failure == nil { next() } else { failed(result) }
         }
       }
     }

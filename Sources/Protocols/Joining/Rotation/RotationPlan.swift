@@ -12,8 +12,8 @@ public struct RotationPlan: Record, Sendable {
   private var authority = ""
   /// The fingerprint of the newest CA that this server trusted before.
   private var predecessor: [UInt8] = []
-  /// The arguments of `--without`, and the keys that they have matched. A host that was left out once stays out, even if
-  /// it is reachable or has another name in the next run.
+  /// The arguments of `--without`, and the keys that they have matched. A host that was left out once stays out, even
+  /// if it is reachable or has another name in the next run.
   public var excluded: [String] = []
   /// The `keyName` of each server that may have received the new CA's key. It is stored before the key is sent.
   public var recipients: [String] = []
