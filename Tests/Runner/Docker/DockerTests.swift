@@ -83,7 +83,10 @@ import Workload
   @Test func `an image is loaded from an archive that names it`() throws {
     let host = try RunnerHost(docker: Self.socket)
     defer { host.end() }
-    try host.begin(docker: Self.socket) { $0.docker.allowsVolumes = true }
+    try host.begin(docker: Self.socket) { settings in
+      settings.docker.allowsVolumes = true
+      settings.fetching.unpackedBytesMax = 100 << 20
+    }
     let archive = host.directory + "/image.tar"
     try #require(ProgramCall(["docker", "-H", "unix://" + Self.socket, "save", "-o", archive, "busybox:1"]).isSuccess)
     var task = Self.task("web", "exit 0")
