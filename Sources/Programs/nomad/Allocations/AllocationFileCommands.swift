@@ -149,9 +149,21 @@ enum FilesCommand {
     } else if tail.isTail {
       let offset = max(size, Int64(tail.bytes)) - Int64(tail.bytes)
       let query = [("path", path), ("offset", "\(offset)"), ("limit", "-1")]
-      console.writeRaw(tail.trimmed(try node.send("/v1/client/fs/readat/\(id)", query).body))
+      let body = try node.send("/v1/client/fs/readat/\(id)", query).body
+      console.writeRaw(tail.trimmed(try content(body, of: path)))
     } else {
-      console.writeRaw(try node.send("/v1/client/fs/cat/\(id)", [("path", path)]).body)
+      console.writeRaw(try content(node.send("/v1/client/fs/cat/\(id)", [("path", path)]).body, of: path))
     }
+  }
+
+  /// Returns `body`, unless it is a client's refusal to open `path`. As in Nomad, `cat` and `readat` send that with the
+  /// status 200, so only its text shows it.
+  static func content(_ body: [UInt8], of path: String) throws(ClientError) -> [UInt8] {
+    let refusals = [
+      "Reading secret file prohibited: \(path)", "Reading private file prohibited: \(path)",
+      "file \"\(path)\" is not a regular file", "open \(path): Permission denied",
+    ]
+    guard let refusal = refusals.first(where: { body.elementsEqual($0.utf8) }) else { return body }
+    throw ClientError(text: refusal)
   }
 }
