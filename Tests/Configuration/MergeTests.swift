@@ -1,4 +1,5 @@
 import Base
+import Foundation
 import Testing
 import Wire
 
@@ -113,6 +114,17 @@ import Wire
     #expect(
       disk.names(in: "deploy/examples/dev")?.sorted() == ["client.hcl", "server1.hcl", "server2.hcl", "server3.hcl"])
     #expect(disk.contents(of: "deploy/examples/none") == nil)
+  }
+
+  @Test(arguments: ["missing", "z.hcl"])
+  func `a link to a file that cannot be reached is an error`(target: String) throws {
+    let directory = NSTemporaryDirectory() + "/settings-\(UInt64.random(in: 0 ... .max))"
+    try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: false)
+    defer { try? FileManager.default.removeItem(atPath: directory) }
+    try FileManager.default.createSymbolicLink(atPath: directory + "/z.hcl", withDestinationPath: target)
+    var settings = Settings()
+    let error = #expect(throws: ConfigurationError.self) { try settings.merge(path: directory, files: DiskFiles()) }
+    #expect(error.map { "\($0)".contains("z.hcl cannot be read; check the target") } == true)
   }
 
   @Test func `an empty directory causes a warning`() {

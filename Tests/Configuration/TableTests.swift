@@ -133,7 +133,7 @@ import Testing
       without a block. A grant elsewhere, such as `enabled`, `allow_privileged`, `volumes` or `auth`, is ignored with a
       warning. Unlike in Nomad, restrictions and other settings from those places still apply. The agent does not start
       if `allow_caps`, `allow_runtimes` or `allow_devices` is set only there, or if `client.options` contradicts a
-      block, unless the block turns a grant off.
+      block, unless the block turns a grant off. A later block without any setting changes nothing.
 
       | in a `plugin` block | in `client.options` | meaning |
       |---|---|---|

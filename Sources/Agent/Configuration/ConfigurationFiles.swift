@@ -1,6 +1,6 @@
 /// The parts of a file system that loading needs: the disk in the agent, a value in tests.
 public protocol ConfigurationFiles {
-  /// `nil` when nothing exists at `path`.
+  /// `nil` when nothing exists at `path`, or it cannot be reached.
   func kind(of path: String) -> ConfigurationFileKind?
   /// The names in a directory, in any order; `nil` when it cannot be read.
   func names(in directory: String) -> [String]?
@@ -18,7 +18,7 @@ extension Settings {
   static let filesMax = 1000
 
   /// Merges a file, or the `.hcl` and `.json` files of a directory in name order, without its subdirectories. Returns
-  /// the paths read.
+  /// the paths read. An entry that cannot be reached is an error, because it may hold a restriction.
   mutating func merge(path: String, files: some ConfigurationFiles) throws(ConfigurationError) -> [String] {
     let option = ConfigurationLocation.option("--config")
     guard let kind = files.kind(of: path) else {
@@ -35,7 +35,7 @@ extension Settings {
     }
     let base = path.hasSuffix("/") ? path : path + "/"
     let wanted = names.filter(Self.isConfigurationName).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
-      .map { base + $0 }.filter { files.kind(of: $0) == .file }
+      .map { base + $0 }.filter { files.kind(of: $0) != .directory }
     guard wanted.count <= Self.filesMax else {
       throw ConfigurationError(
         "the directory \(path) contains \(wanted.count) configuration files, more than \(Self.filesMax); "
@@ -48,7 +48,10 @@ extension Settings {
 
   private mutating func merge(file path: String, files: some ConfigurationFiles) throws(ConfigurationError) {
     guard let bytes = files.contents(of: path) else {
-      throw ConfigurationError("the file \(path) cannot be read; check its permissions", at: .option("--config"))
+      let remedy =
+        files.kind(of: path) == nil
+        ? "check the target of that link, and the permissions of the directories on the way" : "check its permissions"
+      throw ConfigurationError("the file \(path) cannot be read; \(remedy)", at: .option("--config"))
     }
     try merge(Block(parsing: bytes, path: path))
   }

@@ -14,18 +14,19 @@ public struct DiskFiles: ConfigurationFiles {
     return status.st_mode & S_IFMT == S_IFDIR ? .directory : .file
   }
 
-  /// The entries except `.` and `..`, in any order; nil if the directory cannot be opened.
+  /// The entries except `.` and `..`, in any order; nil if the directory cannot be read to its end.
   public func names(in directory: String) -> [String]? {
     guard let stream = unsafe opendir(directory), let offset = MemoryLayout<dirent>.offset(of: \.d_name) else {
       return nil
     }
     defer { unsafe closedir(stream) }
     var names: [String] = []
-    while let entry = unsafe readdir(stream) {
+    while true {
+      errno = 0
+      guard let entry = unsafe readdir(stream) else { return errno == 0 ? names : nil }
       let name = unsafe String(cString: (UnsafeRawPointer(entry) + offset).assumingMemoryBound(to: CChar.self))
       if name != ".", name != ".." { names.append(name) }
     }
-    return names
   }
 
   /// The whole file; nil if it cannot be read or is larger than 64 MiB.
