@@ -73,6 +73,18 @@ import Workload
     #expect(try !isDenied(in: "default", to: LoneServer.management))
   }
 
+  @Test(arguments: ["nomadd/alerts", "nomadd/join/1/1", "nomadd/banned/0123456789abcdef"], ["set", "lock-acquire"])
+  func `nobody locks the records of the servers`(path: String, op: String) throws {
+    let variable: JSONValue = ["Path": .string(path), "Items": ["key": "other"], "Lock": ["ID": "mine"]]
+    #expect(try server.refusal(.variablesApply, ["Op": .string(op), "Var": variable]).contains("cannot be locked"))
+  }
+
+  @Test(arguments: ["refused", "interrupted", "restored"], ["set", "cas", "lock-acquire"])
+  func `only the leader suspends global tokens`(stop: String, op: String) throws {
+    let variable: JSONValue = ["Path": .string("nomadd/replication/" + stop), "Items": ["key": "other"]]
+    #expect(try server.refusal(.variablesApply, ["Op": .string(op), "Var": variable]).contains("only the leader"))
+  }
+
   @Test(arguments: [RPCMethod.nodeRegister, .nodeUpdateStatus, .variablesApply, .aclLogin, .aclUpsertTokens])
   func `a large request of a stranger is not decoded`(method: RPCMethod) throws {
     let error = #expect(throws: RPCErrorMessage.self) {

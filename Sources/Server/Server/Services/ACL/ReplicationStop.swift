@@ -46,8 +46,10 @@ enum ReplicationStop: String, CaseIterable {
 
   /// Removes the record of every stop.
   static func clear(_ core: inout ServerCore, _ effects: inout Effects) throws {
-    for stop in allCases where core.replica.state.variable(stop.variable) != nil {
-      core.proposeInternal(try VariableService.entry(.delete, of: VariableRecord(stop.variable), core), &effects)
+    for stop in allCases {
+      // The metadata includes any lock that a restored snapshot has brought, which would reject the deletion.
+      guard let record = core.replica.state.variable(stop.variable)?.metadata else { continue }
+      core.proposeInternal(try VariableService.entry(.delete, of: record, core), &effects)
     }
   }
 }

@@ -68,6 +68,9 @@ struct VariableService {
     // Variables that control the enrollment of agents, such as key bans, need a management token.
     if JoinService.owns(key) { try query.caller.require(.management) }
     if !operation.deletes { try JoinService.checkBan(key) }
+    if !operation.deletes, operation != .releaseLock {
+      try Self.checkReserved(key, isLocking: operation == .acquireLock || posted.lock != nil)
+    }
     var variable = VariableRecord(key)
     var keepsItems = false
     let expected = posted.indexes.modify
@@ -128,6 +131,16 @@ struct VariableService {
     }
     guard size <= byteCountMax else { throw .invalid("variables are limited to 64KiB in total size") }
     return Array(JSONValue.object(object).text().utf8)
+  }
+
+  /// Refuses the writes that would take one of the servers' own records out of the leader's hands.
+  private static func checkReserved(_ key: ScopedName, isLocking: Bool) throws(RequestError) {
+    if ReplicationStop.allCases.contains(where: { $0.variable == key }) {
+      throw .invalid("only the leader writes \(key.name.quoted); choose another path")
+    }
+    if isLocking, JoinService.owns(key) {
+      throw .invalid("\(key.name.quoted) is reserved for the servers, and cannot be locked; choose another path")
+    }
   }
 
   private static func check(_ key: ScopedName) throws(RequestError) {
