@@ -202,6 +202,15 @@ extension RotationWorld.Host {
     #expect(failure.map { "\($0)".contains("the server s2 has the same key") } == true)
   }
 
+  @Test func `excluding a replaced server spares its successor at the same address`() throws {
+    let world = try RotationWorld(servers: 4, clients: 0)
+    world["s3"].isUp = false
+    world["s3"].address = world["s4"].address
+    let list = try world.survey(without: ["s3"])
+    #expect(list.included.map(\.name) == ["s1", "s2", "s4"])
+    #expect(list.excludedKeys.isEmpty)
+  }
+
   @Test func `the advice to exclude a client names its key`() throws {
     let world = try RotationWorld(servers: 1, clients: 0)
     let client = try world.add("two words", .client, of: world.first)

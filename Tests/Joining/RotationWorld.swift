@@ -11,7 +11,7 @@ final class RotationWorld {
   final class Host {
     let name: String
     let role: PeerIdentity.Role
-    let address: SocketAddress
+    var address: SocketAddress
     var region = "global"
     var key: PrivateKey
     var files: [CertificateUpdate.File: String] = [:]

@@ -115,9 +115,15 @@ private struct Findings {
       let members = bestReport?.servers.filter { $0.region == region && $0.isMember } ?? []
       var votes = 0
       var issuers: Set<[UInt8]> = []
-      for (machine, row, answer) in ofRegion {
+      for (var machine, row, answer) in ofRegion {
         let member = members.first { $0.name == row.name }
-        if isExcluded(machine) {
+        let isNamed = isExcluded(machine)
+        // At the address of a replaced server its successor answers, whose key must not be left out with the old name.
+        let isReplaced = ofRegion.contains {
+          $0.row.name != row.name && $0.row.address == row.address && $0.row.name == answer.report?.name
+        }
+        if isReplaced, isNamed || member == nil { machine.key = [] }
+        if isNamed {
           list.add(machine, leftOutBecause: Self.excludedReason)
         } else if case .unreachable(let clause) = answer {
           list.add(machine, leftOutBecause: "it is away: \(clause)")
