@@ -79,7 +79,7 @@ import Workload
     #expect(try server.refusal(.variablesApply, ["Op": .string(op), "Var": variable]).contains("cannot be locked"))
   }
 
-  @Test(arguments: ["refused", "interrupted", "restored"], ["set", "cas", "lock-acquire"])
+  @Test(arguments: ["refused", "interrupted", "restored"], ["set", "cas", "lock-acquire", "delete", "delete-cas"])
   func `only the leader suspends global tokens`(stop: String, op: String) throws {
     let variable: JSONValue = ["Path": .string("nomadd/replication/" + stop), "Items": ["key": "other"]]
     #expect(try server.refusal(.variablesApply, ["Op": .string(op), "Var": variable]).contains("only the leader"))

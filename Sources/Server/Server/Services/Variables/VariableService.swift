@@ -68,7 +68,7 @@ struct VariableService {
     // Variables that control the enrollment of agents, such as key bans, need a management token.
     if JoinService.owns(key) { try query.caller.require(.management) }
     if !operation.deletes { try JoinService.checkBan(key) }
-    if !operation.deletes, operation != .releaseLock {
+    if operation != .releaseLock {
       try Self.checkReserved(key, isLocking: operation == .acquireLock || posted.lock != nil)
     }
     var variable = VariableRecord(key)
