@@ -39,7 +39,12 @@ enum TagSection: String {
   /// Returns the type of an option in lower case; `nil` if the option is not allowed.
   func type(of option: String) -> ValueType? {
     let path = rawValue + "." + option
-    return Self.types[path] ?? (Self.openPrefixes.contains { path.hasPrefix($0) } ? .text : nil)
+    if let prefix = Self.headerPrefixes.first(where: { path.hasPrefix($0) }) {
+      let header = String(path.dropFirst(prefix.count))
+      return !header.isEmpty && header.isAlphanumeric(or: "-_") ? .text : nil
+    }
+    let isDomain = { path.wholeMatch(of: /routers\.tls\.domains\[\d{1,3}\]\.(?:main|sans(?:\[\d{1,3}\])?)/) != nil }
+    return Self.types[path] ?? (isDomain() ? .text : nil)
   }
 
   /// Returns the tags that define one object of this section.
@@ -47,9 +52,9 @@ enum TagSection: String {
     options.sortedByKey.map { key, value in "traefik.http.\(rawValue).\(name).\(key)=\(value)" }
   }
 
-  /// The options whose keys end in an index or the name of a header.
-  private static let openPrefixes = [
-    "routers.tls.domains[", "services.loadbalancer.healthcheck.headers.", "middlewares.headers.customrequestheaders.",
+  /// The options whose keys end in the name of a header.
+  private static let headerPrefixes = [
+    "services.loadbalancer.healthcheck.headers.", "middlewares.headers.customrequestheaders.",
     "middlewares.headers.customresponseheaders.", "middlewares.headers.sslproxyheaders.",
   ]
 
