@@ -92,19 +92,33 @@ import Testing
     #expect(files.map(\.overwrites) == [true, hasChanged])
   }
 
-  @Test func `an error stops the task without revealing the value`() throws {
+  @Test func `an error fails a new task without revealing the value`() throws {
     var player = try play("{{(nomadVar `a`).x.Value | parseInt}}")
-    set("1", &player)
-    player.report("main", .started)
     set("secret", &player)
     #expect(
-      player.lastMessage("main")
+      player.messages("main").first { $0.hasPrefix("Template") }
         == "Template failed: f: line 1: error calling parseInt: invalid syntax, "
         + "at <(nomadVar \"a\").x.Value | parseInt>"
     )
-    player.exit("main", 0)
-    #expect(player.take() == ["start main", "stop main 5s"])
+    #expect(player.take() == [])
     #expect(player.status == "failed: Failed tasks")
+  }
+
+  @Test(arguments: ["V={{(nomadVar `a`).x.Value | parseInt}}", "V={{(nomadVar `a`).x}}"])
+  func `a bad value is reported, and a running task keeps the last output`(text: String) throws {
+    let block: Tree = ["DestPath": "f", "EmbeddedTmpl": .text(text), "Envvars": true]
+    var player = try AllocationPlayer(TestAllocation(tasks: [("main", [("Templates", [block])])]))
+    set("1", &player)
+    player.report("main", .started)
+    set("hunter2's", &player)
+    player.wait(.seconds(60))
+    #expect(player.take() == ["start main"])
+    #expect(player.status.hasPrefix("running: Tasks are running; a template of task main cannot be rendered: f: "))
+    #expect(!player.status.contains("hunter2"))
+    set("2", &player)
+    #expect(player.status == "running: Tasks are running")
+    player.wait(.seconds(5))
+    #expect(player.take() == ["write f V=2", "stop main 5s"])
   }
 
   @Test(arguments: [

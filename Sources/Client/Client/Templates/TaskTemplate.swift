@@ -25,7 +25,7 @@ struct TaskTemplate: Sendable {
 
   /// The result of one evaluation.
   struct Output: Hashable {
-    /// Nil while data is missing.
+    /// Nil while data is missing, or causes an `error`.
     var text: String?
     var source: String?
     var queries: Set<TemplateQuery>
@@ -34,6 +34,8 @@ struct TaskTemplate: Sendable {
     var ownFiles: Set<TemplateQuery> = []
     /// A variable's item or a service that the template rendered without, because it does not exist.
     var missingData: MissingTemplateData?
+    /// Why a template that has rendered before does not render now. It may quote a secret.
+    var error: String?
   }
 
   let definition: TemplateDefinition
@@ -45,6 +47,7 @@ struct TaskTemplate: Sendable {
   /// The queries that the client must watch: all but those for files that the task's own templates write.
   private(set) var watched: Set<TemplateQuery> = []
   private(set) var missingData: MissingTemplateData?
+  private(set) var error: String?
   var change: Change?
 
   /// The cost of parsing one byte, in the units of `Template.workMax`.
@@ -102,10 +105,16 @@ struct TaskTemplate: Sendable {
     try charge(rendering.work, to: task.meter)
     var output = Output(source: text, queries: rendering.queries, missing: rendering.unansweredQueries)
     guard output.missing.isEmpty else { return output }
-    let result = try rendering.result.mapError(failure).get()
-    _ = try Self.variables(of: definition, in: result)
-    output.text = result
-    output.missingData = rendering.missingData
+    do throws(TaskFailure) {
+      let result = try rendering.result.mapError(failure).get()
+      _ = try Self.variables(of: definition, in: result)
+      output.text = result
+      output.missingData = rendering.missingData
+    } catch {
+      // A bad value reaches all instances at the same moment, so those that have an earlier output keep it.
+      guard written != nil else { throw error }
+      output.error = error.text
+    }
     return output
   }
 
@@ -114,6 +123,7 @@ struct TaskTemplate: Sendable {
     queries = output.queries
     missing = output.missing
     missingData = output.missingData
+    error = output.error
     watched = queries.subtracting(output.ownFiles)
     if isOnce, output.text != nil { forgetQueries() }
   }

@@ -90,8 +90,9 @@ struct TaskTemplates: Sendable {
       .map { TemplateDependency(.absentVariable, path: $0.name, namespace: $0.namespace) }
   }
 
-  /// Describes data that a template refers to but cannot get. The text continues "a template of task NAME".
+  /// Describes data that a template refers to but cannot get or use. The text continues "a template of task NAME".
   var missingDataProblem: String? {
+    if let error = list.lazy.compactMap(\.error).first { return "cannot be rendered: \(error)" }
     if let query = denied.filter({ $0.kind == .variable }).min() {
       return "may not read the variable \(query.name)"
     }
