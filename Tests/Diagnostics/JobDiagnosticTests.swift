@@ -149,6 +149,18 @@ import Workload
     #expect(scene.overview().diagnostics.map(\.summary) == [summary])
   }
 
+  @Test mutating func `a sysbatch run without a node is named until a later run succeeds`() throws {
+    try scene.job("sweep", #""Type":"sysbatch","Periodic":{"Enabled":true,"Spec":"0 0 * * *","SpecType":"cron"},"#)
+    try scene.job("sweep/periodic-1", #""Type":"sysbatch","ParentID":"sweep","#)
+    var metric = PlacementMetric()
+    (metric.nodesEvaluated, metric.nodesFiltered, metric.constraintFiltered) = (1, 1, ["missing drivers": 1])
+    scene.evaluation(.complete) { $0.failedGroups = ["main": metric] }
+    #expect(scene.diagnostic.remedy.hasSuffix("This run does not wait for such a node."))
+    try scene.job("sweep/periodic-2", #""Type":"sysbatch","ParentID":"sweep","#)
+    scene.allocation(.complete, [.started(9), .exited(8, 0)])
+    #expect(scene.said == [])
+  }
+
   @Test mutating func `the failed run of a purged job is no problem`() throws {
     try scene.job("backup/periodic-1", #""Type":"batch","ParentID":"backup","#)
     scene.allocation(.failed, [.started(9), .exited(8, 2)])

@@ -52,6 +52,8 @@ struct JobDiagnostics {
   private var unplaced: [Diagnostic] {
     guard let (evaluation, groups) = observed.unplaced else { return [] }
     let byName = Dictionary(observed.groups.map { ($0.name, $0) }) { first, _ in first }
+    let isSkipped = !job.parentID.isEmpty && !observed.awaitsPlacement
+    let outlook = isSkipped ? "This run does not wait for such a node." : "It is placed as soon as it fits."
     return groups.map { name, metric in
       let group = byName[name]
       let missing = metric.unplacedCount(of: job.type)
@@ -62,7 +64,7 @@ struct JobDiagnostics {
       diagnostic.since = evaluation.createTime.unixMilliseconds
       // The scheduler's reason begins with counts that `summary` already gives, so only the rest is used.
       diagnostic.cause = (metric.reason.after(" placed; ") ?? Self.cause(from: metric)).asSentence
-      diagnostic.remedy = remedy(forOversized: name, metric) ?? Self.remedy(for: metric)
+      diagnostic.remedy = remedy(forOversized: name, metric) ?? sentences(Self.remedy(for: metric), outlook)
       diagnostic.actions = [diagnostic.edit]
       if let node = nodes.unavailable(namedIn: metric.reason) { _ = suggestReactivation(node, in: &diagnostic) }
       setVolumeCause(in: &diagnostic, use: group?.volumeUse)
@@ -119,17 +121,15 @@ struct JobDiagnostics {
   private static func remedy(for metric: PlacementMetric) -> String {
     let exhausted = metric.dimensionExhausted.names
     let amounts = ["memory", "cpu", "disk", "cores"].filter(exhausted.contains)
-    let remedy =
-      if !amounts.isEmpty {
-        "Ask for less \(listed(amounts)), stop other jobs, or add a node."
-      } else if exhausted.contains(where: { $0.after("port") != nil }) {
-        "Use another port or a dynamic one, lower the count, or add a node."
-      } else if metric.nodesEvaluated == 0 {
-        "Bring up a node that is eligible for the job, or change the job's datacenters or node pool."
-      } else {
-        "Change what the job asks for, or provide a node that has it."
-      }
-    return remedy + " It is placed as soon as it fits."
+    return if !amounts.isEmpty {
+      "Ask for less \(listed(amounts)), stop other jobs, or add a node."
+    } else if exhausted.contains(where: { $0.after("port") != nil }) {
+      "Use another port or a dynamic one, lower the count, or add a node."
+    } else if metric.nodesEvaluated == 0 {
+      "Bring up a node that is eligible for the job, or change the job's datacenters or node pool."
+    } else {
+      "Change what the job asks for, or provide a node that has it."
+    }
   }
 
   // MARK: Tasks
@@ -250,6 +250,10 @@ struct JobDiagnostics {
     diagnostic.remedy =
       "Correct the name, or create the missing data and let the job read it. If it may be absent, say so in the "
       + "template with 'else', 'or' or 'nomadVarExists'."
+    if problem.after(" cannot be rendered: ") != nil {
+      diagnostic.cause = "The task keeps the template's last output, but a new allocation would fail."
+      diagnostic.remedy = "Correct the value that has changed, or the template."
+    }
     let unquoted = problem.filter { character in character != "\"" }
     for name in ["consul", "nomad", "nomad-client"] where unquoted.hasSuffix("service \(name), which has no instance") {
       diagnostic.remedy =
@@ -438,7 +442,10 @@ struct JobDiagnostics {
 
   /// One diagnostic on the parent job for all runs that cannot be placed or do not start.
   private var waitingRun: Diagnostic? {
-    let waiting = observed.runs.filter { $0.row.unplaced + $0.row.starting > 0 }.compactMap { run in
+    // Like a failed run, a sysbatch run that ended without a node counts only until a later one succeeds.
+    let lastSuccess = observed.runs.first(where: \.hasSucceeded)?.job.createIndex ?? 0
+    let open = observed.runs.filter { $0.isLive || $0.awaitsPlacement || $0.job.createIndex > lastSuccess }
+    let waiting = open.filter { $0.row.unplaced + $0.row.starting > 0 }.compactMap { run in
       JobDiagnostics(observed: run, nodes: nodes).all.first { $0.kind == .unplaced || $0.kind == .stalled }
     }
     guard var diagnostic = waiting.first else { return nil }
