@@ -112,7 +112,7 @@ struct Condition {
   /// `left` and `right` are the node's values for the targets; nil if missing.
   func isSatisfied(_ left: String?, _ right: String?) -> Bool {
     switch comparison {
-    case .different: return left != right || left == nil
+    case .different: return left != right
     case .isSet: return left != nil
     case .isNotSet: return left == nil
     case .never: return false

@@ -53,6 +53,14 @@ struct DistinctRules {
     }
   }
 
+  /// Counts one further allocation, which is cheaper than `update`.
+  mutating func count(_ group: String, at slot: Int, in fleet: Fleet) {
+    for index in properties.indices where properties[index].group ?? group == group {
+      guard let value = fleet.value(of: properties[index].target, at: slot) else { continue }
+      properties[index].counts[value, default: 0] += 1
+    }
+  }
+
   /// Why the node cannot take another allocation; nil if it can.
   func filterReason(at slot: Int, _ allocationCounts: AllocationCounts, in fleet: Fleet) -> FilterReason? {
     if jobHasDistinctHosts, allocationCounts.count(at: slot) > 0 { return .distinctHosts }

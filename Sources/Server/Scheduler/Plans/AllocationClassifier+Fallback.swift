@@ -26,3 +26,14 @@ extension AllocationClassifier {
       || (job.type == .service && allocation.clientStatus == .failed && allocation.nextAllocation == nil)
   }
 }
+
+extension Allocation {
+  /// Whether an unpromoted, paused or failed deployment of `current` considers this allocation's version as its
+  /// fallback. It takes the newest such version. One that never got past its canaries does not count.
+  public func offersFallback(for current: Job) -> Bool {
+    guard let job, job.createIndex == current.createIndex, job.version < current.version, health?.isCanary != true
+    else { return false }
+    guard current.type == .system else { return true }
+    return nextAllocation == nil && desiredDescription != Reason.notNeeded && health?.isHealthy != false
+  }
+}

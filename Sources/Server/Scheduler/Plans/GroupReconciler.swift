@@ -80,9 +80,7 @@ struct GroupReconciler {
     reconcileReconnected()
     stopSurplus()
     if isVersionUnpromoted(isNodeFeasible) {
-      // A version that never got past its canaries is not a valid fallback.
-      let versions = allocations.filter { $0.health?.isCanary != true }.compactMap(\.job)
-      let older = versions.filter { $0.createIndex == job.createIndex && $0.version < job.version }
+      let older = allocations.filter { $0.offersFallback(for: job) }.compactMap(\.job)
       fallback = older.max { $0.version < $1.version }.flatMap { newest in
         if updatesInPlace(newest) { return job }
         return classifier.mayFallBack(to: newest, group: group.name, among: allocations) ? newest : nil

@@ -24,6 +24,7 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     for allocation in allocations { draft.recordExisting(allocation) }
     let byGroup = Dictionary(grouping: allocations, by: \.groupName)
     var budget = PlacementBudget()
+    lazy var updated = classifier.tallyOfUpdated(allocations, in: draft.fleet.fleet)
     let reconcilers = allGroups(groups).map { group in
       lazy var requirements = FeasibilityChecker(group, of: job)
       // The closure tells whether an allocation's node still meets the group's constraints.
@@ -32,7 +33,10 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
         guard let slot = draft.slot(of: allocation), draft.work.admit(requirements.totalCost) else { return false }
         let lengthCost = requirements.lengthCost(at: [slot], in: draft.fleet.fleet)
         guard draft.work.admit(lengthCost) else { return false }
-        return requirements.fits(slot, in: draft.fleet.fleet, allocation: allocation.index ?? 0)
+        let fleet = draft.fleet.fleet
+        guard requirements.fits(slot, in: fleet, allocation: allocation.index ?? 0) else { return false }
+        guard classifier.staysOnNode(allocation) else { return true }
+        return updated.keeps(allocation.id, of: group, at: slot, in: fleet, within: &draft.work) == true
       }
       budget = reconciler.budget
       return reconciler

@@ -15,6 +15,10 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
   private var queued: NameMap<Int> = [:]
   private var fullNodes: Set<RecordID<NodeProfile>> = []
   private var budget = PlacementBudget()
+  /// The allocations that run the current version, or are to be updated to it.
+  private var updated: DistinctTally?
+  /// The nodes that `distinctNodes` has chosen for the groups so far.
+  private var chosen: [(group: String, slot: Int)] = []
 
   init(_ draft: PlanDraft<Snapshot>, _ job: Job) {
     self.draft = draft
@@ -208,7 +212,15 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     // A node that is initializing gets an evaluation when it is ready.
     if classifier.runsCurrentVersion(allocation) || isHalted || fleet.statuses[slot] == .initializing {
       work.updates.ignore += 1
-    } else if !fleet.isSchedulable[slot] || !requirements.fits(slot, in: fleet) {
+      return
+    }
+    let fits = fleet.isSchedulable[slot] && requirements.fits(slot, in: fleet)
+    guard let stays = fits ? isDistinct(allocation, of: work.group, at: slot) : false else {
+      work.refused += 1
+      work.hasPendingUpdates = true
+      return
+    }
+    if !stays {
       guard !awaitsPromotion(work.group) else {
         work.updates.ignore += 1
         return
@@ -222,11 +234,54 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     }
   }
 
+  /// Whether `distinct_hosts` and `distinct_property` let an outdated allocation stay; nil if time has run out.
+  private mutating func isDistinct(_ allocation: Allocation, of group: JobGroup, at slot: Int) -> Bool? {
+    let fleet = draft.fleet.fleet
+    if updated == nil { updated = classifier.tallyOfUpdated(allocations, in: fleet) }
+    return updated?.keeps(allocation.id, of: group, at: slot, in: fleet, within: &draft.work)
+  }
+
+  /// The feasible, vacant nodes that `distinct_hosts` and `distinct_property` leave. The others must not be waited for
+  /// like full nodes, or a sysbatch job would run on each of them in turn.
+  private mutating func distinctNodes(among slots: [Int], for work: Work) -> [Int] {
+    let group = work.group
+    let fleet = draft.fleet.fleet
+    guard !slots.isEmpty, !DistinctRules(group, of: job).isEmpty,
+      draft.work.admit(500 * (allocations.count + chosen.count)),
+      let search = PlacementSearch(
+        group, of: job, in: draft.fleet, draft.allocationCounts, draft.snapshot.settings, within: &draft.work)
+    else { return slots }
+    let stopped = Set(draft.plan.stopped.map(\.id))
+    let holders = allocations.filter {
+      if $0.isTerminal || $0.transition.migrates == true { return hasAlreadyRun($0) }
+      return classifier.staysOnNode($0) && !stopped.contains($0.id)
+    }
+    var tally = DistinctTally(of: job, holders: holders, in: fleet)
+    for (name, slot) in chosen { tally.add(name, at: slot, in: fleet) }
+    // Nodes with room come first, and among them those that may have an earlier allocation's data.
+    let full = Set(search.exhaustedSlots)
+    func rank(_ slot: Int) -> Int { full.contains(slot) ? 2 : work.ended[slot] == nil ? 1 : 0 }
+    var allowed: [Int] = []
+    for slot in slots.sorted(by: { (rank($0), $0) < (rank($1), $1) }) {
+      guard tally.allows(group, at: slot, in: fleet, within: &draft.work) != false else { continue }
+      allowed.append(slot)
+      // A full node takes no place from the others, since any of them may be the first to have room.
+      if full.contains(slot) { continue }
+      tally.add(group.name, at: slot, in: fleet)
+      chosen.append((group.name, slot))
+    }
+    // If the group would run nowhere, its placements must fail, so that the evaluation names the constraint.
+    return allowed.isEmpty && !tally.hasAllocations(of: group.name) ? slots : allowed
+  }
+
   private mutating func findVacantNodes(_ requirements: FeasibilityChecker, _ taken: Set<Int>, _ work: inout Work) {
     let fleet = draft.fleet.fleet
+    var feasible: [Int] = []
     for slot in 0..<fleet.count where fleet.isSchedulable[slot] && !taken.contains(slot) {
       if let onlyNode, fleet.ids[slot] != onlyNode { continue }
-      guard requirements.fits(slot, in: fleet) else { continue }
+      if requirements.fits(slot, in: fleet) { feasible.append(slot) }
+    }
+    for slot in distinctNodes(among: feasible, for: work) {
       if job.type == .sysbatch, let ended = work.ended[slot], ended.desiredStatus == .run, ended.clientStatus.hasEnded {
         work.changed.append(ended)
       } else {
@@ -235,7 +290,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     }
     work.desiredTotal = work.vacant.count + work.changed.count + work.inPlace.count
     if !budget.admit(work.vacant.count, of: work.group, job) {
-      work.refused = work.vacant.count
+      work.refused += work.vacant.count
       work.vacant = []
     }
     guard let update = work.group.update, update.maxParallel > 0, update.canary > 0, !work.changed.isEmpty
@@ -323,11 +378,7 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
 
   /// The newest older version that is still in use and has not been rejected.
   private func fallback(_ work: Work) -> (job: Job, requirements: FeasibilityChecker)? {
-    let accepted = work.allocations.filter {
-      $0.nextAllocation == nil && $0.desiredDescription != Reason.notNeeded && $0.health?.isCanary != true
-        && $0.health?.isHealthy != false
-    }
-    let older = accepted.compactMap(\.job).filter { $0.createIndex == job.createIndex && $0.version < job.version }
+    let older = work.allocations.filter { $0.offersFallback(for: job) }.compactMap(\.job)
     guard let version = older.max(by: { $0.version < $1.version }),
       classifier.mayFallBack(to: version, group: work.group.name, among: work.allocations),
       let group = version.specification.group(work.group.name)
