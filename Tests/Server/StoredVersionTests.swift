@@ -99,6 +99,20 @@ import Workload
     #expect(liveVersions == (ending == .notEnded ? [0] : []))
   }
 
+  @Test(arguments: ["service", "system"], [RPCMethod.deploymentFail, .deploymentPause])
+  func `garbage collection keeps the fallback while its node is away`(type: String, halt: RPCMethod) throws {
+    try server.addNode()
+    try server.run(group: ["Update": ["MaxParallel": 0]], type: .string(type))
+    try submitUnplaceable(1, type: .string(type))
+    try haltDeployment(by: halt)
+    try setNodeStatus("down")
+    _ = try server.call(.systemGarbageCollect, [:])
+    server.pass(.seconds(1))
+    try server.addNode()
+    try setNodeStatus("ready")
+    #expect(liveVersions == [0])
+  }
+
   @Test func `a version that still runs remains the fallback after it has left the history`() throws {
     try server.addNode()
     let id = try server.run()

@@ -50,7 +50,7 @@ public struct Garbage: Sendable {
       type?.runsToCompletion == true ? retention.batchEvaluations : retention.evaluations
     }
 
-    let volumeUsers = Self.firstWritersOfSameNameVolumes(in: state)
+    let keptAllocations = Self.firstWritersOfSameNameVolumes(in: state).union(Self.fallbacks(in: state))
     var keptJobs: Set<JobKey> = []
     var failedJobs: Set<JobKey> = []
     var usedEvaluations: Set<EvaluationID?> = []
@@ -64,7 +64,7 @@ public struct Garbage: Sendable {
       if !hasEnded { usedDeployments.insert(allocation.deploymentID) }
       if !hasEnded || !isOld(allocation.modifyTime, retention.jobs) { keptJobs.insert(allocation.jobKey) }
       if hasEnded, isOld(allocation.modifyTime, age(job?.type)), !Self.isNeeded(allocation, by: job),
-        !volumeUsers.contains(allocation.id), !Self.hasAwaitedDisk(allocation, in: state),
+        !keptAllocations.contains(allocation.id), !Self.hasAwaitedDisk(allocation, in: state),
         allocations.count < Self.limit
       {
         allocations.append(allocation.id)
@@ -148,6 +148,24 @@ public struct Garbage: Sendable {
       }
     }
     return Set(first.values.map(\.id))
+  }
+
+  /// For each group whose deployment has not succeeded, an allocation of the version that it falls back to. Without
+  /// one, the scheduler would place the rejected or unpromoted version when a node returns.
+  private static func fallbacks(in state: StateStore) -> [AllocationID] {
+    func rank(_ allocation: Allocation) -> (UInt64, Int, AllocationID) {
+      (allocation.job?.version ?? 0, allocation.isTerminal ? 0 : 1, allocation.id)
+    }
+    var kept: [AllocationID] = []
+    state.forEachDeployment { deployment in
+      guard deployment.status != .successful, let job = state.job(deployment.jobKey), !job.isStopped,
+        deployment.isFor(job)
+      else { return }
+      let offers = state.allocations(of: job.key).filter { $0.offersFallback(for: job) }
+      let newest = Dictionary(offers.map { ($0.groupName, $0) }) { rank($0) < rank($1) ? $1 : $0 }
+      kept += newest.values.map(\.id)
+    }
+    return kept
   }
 
   /// Of each periodic job that is not stopped, the newest run that has ended by itself.
