@@ -32,8 +32,12 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
   if case .run(let configuration, _) = outcome, SetUpLock.wait(for: configuration) { outcome = resolve() }
   switch outcome {
   case .printAndExit(let text, let status):
-    printText(text, to: status == 0 ? STDOUT_FILENO : STDERR_FILENO)
-    return status
+    guard status == 0 else {
+      printText(text, to: STDERR_FILENO)
+      return status
+    }
+    do { try printResult(text) } catch { return exitStatus(of: "nomadd", after: error) }
+    return 0
   case .run(let configuration, let warnings):
     do throws(StartFailure) {
       try ServerSecrets.requireNotCloned(configuration)
@@ -54,14 +58,26 @@ struct StartFailure: Error, CustomStringConvertible {
 }
 
 /// Prints `text` with control characters replaced, because it may quote names and errors that remote hosts chose.
-func printText(_ text: String, to descriptor: Int32) {
+/// Returns false and sets `errno` on failure, which must not stop an agent or a setup that only reports its progress.
+@discardableResult
+func printText(_ text: String, to descriptor: Int32) -> Bool {
   let scalars = text.unicodeScalars.map { scalar -> Unicode.Scalar in
     scalar.properties.generalCategory != .control || scalar == "\n" || scalar == "\t" ? scalar : "?"
   }
   let text = String(String.UnicodeScalarView(scalars))
   let bytes = Array((text.hasSuffix("\n") ? text : text + "\n").utf8)
-  // A write error is ignored, because there is nowhere left to report it.
-  _ = Descriptor.writeAll(bytes, to: descriptor)
+  return Descriptor.writeAll(bytes, to: descriptor)
+}
+
+/// Prints what a command was run for, such as a token. Throws if it cannot be written, so that no script goes on with
+/// an empty file.
+func printResult(_ text: String) throws {
+  guard !printText(text, to: STDOUT_FILENO) else { return }
+  let code = errno
+  // A reader such as `head` closes its pipe on purpose, and needs no message.
+  if code == EPIPE { throw ExitStatus(1) }
+  let reason = unsafe String(cString: strerror(code))
+  throw StartFailure(sentence: "cannot write the output: \(reason)")
 }
 
 /// The steps from a configuration to a running agent.

@@ -36,7 +36,7 @@ public func runDiscover(arguments: some Sequence<String>) -> Int32 {
     let discovery = try Discovery(flags.arguments.map { try JoinEntry($0, defaultPort: port) })
     defer { discovery.close() }
     discovery.run()
-    printText(discovery.report, to: STDOUT_FILENO)
+    try printResult(discovery.report)
     return discovery.answers.isEmpty ? 1 : 0
   } catch {
     return exitStatus(of: "nomadd", after: error)

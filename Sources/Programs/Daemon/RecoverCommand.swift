@@ -47,7 +47,7 @@ public func runRecover(arguments: some Sequence<String>) -> Int32 {
   do {
     let flags = try Flags(arguments, of: .recover)
     let plan = try RecoverPlan(flags)
-    printText(plan.explanation, to: STDOUT_FILENO)
+    try printResult(plan.explanation)
     return try plan.carryOut(flags)
   } catch {
     return exitStatus(of: "nomadd", after: error)

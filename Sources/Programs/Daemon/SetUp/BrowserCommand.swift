@@ -46,5 +46,5 @@ func printBrowserAuthority(_ flags: Flags) throws {
       "Warning: this certificate is valid for every name that ends in .\(name), because it has to cover both \(name) "
         + "and \(below). If that domain is not yours, change one of the two names.", to: STDERR_FILENO)
   }
-  printText(limited.pem, to: STDOUT_FILENO)
+  try printResult(limited.pem)
 }

@@ -58,7 +58,7 @@ extension SetUp {
       commandLock?.unlock()
       return runAgent(arguments: ["--config", directory.path], announcing: text)
     }
-    printText(text + "==> " + closingLine, to: STDOUT_FILENO)
+    try printResult(text + "==> " + closingLine)
     return 0
   }
 }

@@ -139,7 +139,7 @@ private func printToken(_ flags: Flags) throws {
   let token = try files.token(
     of: authority, for: role, uses: flags.integer("uses"), life: flags.duration("for"),
     addresses: flags.strings("address"), needsNoLeader: !files.hasFormed || lacksLeader)
-  printText(isatty(STDOUT_FILENO) == 1 ? "nomadd join " + token.text.forShell : token.text, to: STDOUT_FILENO)
+  try printResult(isatty(STDOUT_FILENO) == 1 ? "nomadd join " + token.text.forShell : token.text)
 }
 
 private func printEnvironment(_ flags: Flags) throws {
@@ -148,5 +148,5 @@ private func printEnvironment(_ flags: Flags) throws {
   if let token = try SmallFile(directory.managementToken).text() {
     variables.append(("NOMAD_TOKEN", token.filter { !$0.isWhitespace }))
   }
-  printText(variables.map { "export \($0.name)=\($0.value.forShell)\n" }.joined(), to: STDOUT_FILENO)
+  try printResult(variables.map { "export \($0.name)=\($0.value.forShell)\n" }.joined())
 }
