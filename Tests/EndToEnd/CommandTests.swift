@@ -45,6 +45,17 @@ extension EndToEnd {
       }
     }
 
+    @Test(arguments: ["nomad", "nomadd"]) func `output that cannot be written is a failure`(name: String) async throws {
+      try await withCluster { cluster in
+        let errors = cluster.directory.path + "/errors"
+        let process = try ChildProcess(
+          [try Programs.path(name), "--version"], environment: [:], output: "/dev/full", error: errors)
+        try await eventually("the end of \(name)") { process.result != nil }
+        #expect(process.end() == .exited(1))
+        #expect(try FileText.read(errors).contains("space left on device"))
+      }
+    }
+
     @Test func `an unreachable agent is reported with its address`() async throws {
       try await withCluster { cluster in
         let nobody = try cluster.server("nobody")

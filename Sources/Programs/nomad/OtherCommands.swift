@@ -118,7 +118,10 @@ enum OtherCommands {
     let console = call.console
     exitQuietlyOnInterrupt()
     do throws(ClientError) {
-      _ = try client.send("GET", "/v1/agent/monitor", query, sink: { console.print(bytes: $0) })
+      _ = try client.send("GET", "/v1/agent/monitor", query) {
+        console.print(bytes: $0)
+        console.exitIfOutputIsLost()
+      }
       return 0
     } catch {
       call.console.error("==> Error starting monitor: \(error.text)")

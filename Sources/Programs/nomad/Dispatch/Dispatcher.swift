@@ -31,7 +31,7 @@ struct Dispatcher {
     observed.transport = { request, sink throws(TransportError) in try advisor.exchange(request, sink) }
     let code = observed.dispatch(arguments)
     if code != 0, let advice = advisor.advice { console.printHint(advice) }
-    return code
+    return console.hasLostOutput ? command(for: arguments)?.errorCode ?? 1 : code
   }
 
   /// Runs a command without tab completion or advice on failures. One command can use it to run another.

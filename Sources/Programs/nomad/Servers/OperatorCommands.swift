@@ -315,6 +315,7 @@ enum OperatorCommands {
         let bytes = (heldBack ?? []) + part
         let end = bytes.lastIndex { $0 < 0x80 }.map { $0 + 1 } ?? 0
         call.console.print(bytes: Array(bytes[..<end]))
+        call.console.exitIfOutputIsLost()
         heldBack = Array(bytes[end...])
       }
       call.console.print(bytes: heldBack ?? response.body)

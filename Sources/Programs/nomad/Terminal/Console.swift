@@ -1,3 +1,5 @@
+import Glibc
+
 /// Where a command writes. The program prints immediately; tests collect the text.
 final class Console {
   private(set) var output = ""
@@ -6,6 +8,8 @@ final class Console {
   private let isLive: Bool
   /// Whether both output streams are a terminal. Tests then collect everything in `output`.
   let isTerminal: Bool
+  /// Whether a result could not be written. The command must then fail, but a change that it has begun is finished.
+  private(set) var hasLostOutput = false
   var usesColor = false
   /// Reads the answer to a prompt: from standard input, or from a test.
   var input: () -> String?
@@ -32,18 +36,35 @@ final class Console {
   /// Prints text, much of which comes from jobs and nodes. For a terminal, control characters other than line ends,
   /// tabs and the CLI's own styles are replaced. A pipe or a file gets the bytes unchanged.
   func print(bytes: [UInt8], to stream: StandardStream = .output) {
-    guard reachesTerminal(stream) else { return writeRaw(bytes, to: stream) }
+    guard reachesTerminal(stream) else { return write(bytes, to: stream, isResult: stream == .output) }
     let text = String(decoding: bytes, as: UTF8.self).forTerminal { code in
       usesColor && Int(code).flatMap(Style.init) != nil
     }
-    writeRaw(Array(text.utf8), to: stream)
+    write(Array(text.utf8), to: stream, isResult: stream == .output)
   }
 
   func reachesTerminal(_ stream: StandardStream) -> Bool { isLive ? stream.isOnTerminal : isTerminal }
 
   /// Writes bytes unchanged, even to a terminal. Used for file contents and program output that the user has asked for.
   func writeRaw(_ bytes: [UInt8], to stream: StandardStream = .output) {
-    if isLive { return writeBytes(bytes, to: stream) }
+    write(bytes, to: stream, isResult: true)
+    // A terminal may be in raw mode, which only an orderly end restores.
+    if !reachesTerminal(.output) { exitIfOutputIsLost() }
+  }
+
+  /// Ends a command that copies a stream, which might otherwise go on for ever with nowhere to write.
+  func exitIfOutputIsLost() {
+    if hasLostOutput { exitWithForkedChild(1) }
+  }
+
+  private func write(_ bytes: [UInt8], to stream: StandardStream, isResult: Bool) {
+    if isLive {
+      guard let code = writeBytes(bytes, to: stream), isResult, !hasLostOutput else { return }
+      hasLostOutput = true
+      // A reader such as `head` closes its pipe on purpose. That shows here only if SIGPIPE is ignored.
+      if code != EPIPE { error("Error writing output: \(systemMessage(code))") }
+      return
+    }
     switch isTerminal ? .output : stream {
     case .output: output += String(decoding: bytes, as: UTF8.self)
     case .error: errors += String(decoding: bytes, as: UTF8.self)

@@ -15,8 +15,18 @@ extension StandardStream {
   var isOnTerminal: Bool { isTerminal(rawValue) }
 }
 
-func writeBytes(_ bytes: [UInt8], to stream: StandardStream) {
-  _ = Descriptor.writeAll(bytes, to: stream.rawValue)
+/// Writes all bytes, and returns the error number if that fails.
+func writeBytes(_ bytes: [UInt8], to stream: StandardStream) -> Int32? {
+  var rest = bytes
+  while true {
+    let count = Descriptor.writeUntilFailure(rest, to: stream.rawValue)
+    if count == rest.count { return nil }
+    guard errno == EAGAIN else { return errno }
+    // Another process that shares the pipe or terminal has made it non-blocking.
+    rest.removeFirst(count)
+    var event = pollfd(fd: stream.rawValue, events: Int16(POLLOUT), revents: 0)
+    if unsafe poll(&event, 1, -1) < 0, errno != EINTR { return errno }
+  }
 }
 
 /// The value of an environment variable; `nil` when it is not set.
@@ -311,12 +321,15 @@ func unixNanoseconds(_ text: String) -> Int64? {
 /// Exits with 0 on an interrupt, the usual way to end an endless stream.
 func exitQuietlyOnInterrupt() {
   for number in [SIGINT, SIGTERM] {
-    signal(number) { _ in
-      let child = forkedChild.load(ordering: .relaxed)
-      if child > 0 { kill(child, SIGTERM) }
-      _exit(0)
-    }
+    signal(number) { _ in exitWithForkedChild(0) }
   }
+}
+
+/// Ends this process and the one that `runConcurrently` has forked. It is safe in a signal handler.
+func exitWithForkedChild(_ code: Int32) -> Never {
+  let child = forkedChild.load(ordering: .relaxed)
+  if child > 0 { kill(child, SIGTERM) }
+  _exit(code)
 }
 
 /// Replaces this process with another program from the same directory; returns only when that fails.
