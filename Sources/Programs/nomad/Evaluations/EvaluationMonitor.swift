@@ -16,7 +16,7 @@ struct EvaluationMonitor {
   private func printTitle(_ text: String) { call.console.print("==> \(time): \(text)") }
   private func printDetail(_ text: String) { call.console.print("    \(time): \(text)") }
 
-  /// Returns the exit code: 2 if a placement failed, unless the deployment still succeeded.
+  /// Returns the exit code: 2 if a placement failed and no deployment made up for it, or if no node matches.
   func follow(_ first: String) -> Int32 {
     var evaluation = first
     while true {
@@ -128,6 +128,28 @@ struct EvaluationMonitor {
       call.system.pause(Int(clamping: waitMilliseconds))
       return .continued(next)
     }
+    do throws(ClientError) {
+      if try matchesNoNode(evaluation) {
+        // Failed placements have been explained above.
+        if failed.isEmpty {
+          call.console.error(
+            "No node matches job \(evaluation.jobID.goQuoted), so it runs nowhere. "
+              + "Check its datacenters and node pool, and that a node there is ready and eligible.")
+        }
+        return .ended(2)
+      }
+      if let (own, deployed) = try differingVersions(evaluation) {
+        guard deployed.jobSpecModifyIndex < own.jobModifyIndex else {
+          return .ended(call.fail("Job version \(own.version) was replaced by version \(deployed.jobVersion)."))
+        }
+        printTitle(
+          "Job version \(own.version) \(own.stop ? "is stopped" : "has no deployment"); "
+            + "deployment \"\(id(deployed.id))\" belongs to an earlier version")
+        return .ended(failed.isEmpty ? 0 : 2)
+      }
+    } catch {
+      return .ended(call.fail("Error reading the outcome of the evaluation: \(error.text)"))
+    }
     let deployment = evaluation.deploymentID
     guard !deployment.isEmpty else { return .ended(failed.isEmpty ? 0 : 2) }
     // Only nomadd's servers give a reason, so this hint is never printed for a Nomad cluster.
@@ -143,5 +165,51 @@ struct EvaluationMonitor {
     case .unsuccessful: return .ended(failed.isEmpty ? 1 : 2)
     case .failed: return .ended(1)
     }
+  }
+
+  /// The triggers of evaluations that are asked to run one version of a job.
+  private static let submissions = ["job-register", "job-scaling", "periodic-job"]
+
+  /// Whether a system or sysbatch job is left without any allocation. If its datacenters or its pool have no node, the
+  /// scheduler reports no failure.
+  private func matchesNoNode(_ evaluation: EvaluationView) throws(ClientError) -> Bool {
+    let counts = evaluation.planAnnotations.desiredTGUpdates.map(\.value).flatMap {
+      [$0.place, $0.ignore, $0.inPlaceUpdate, $0.destructiveUpdate, $0.canary, $0.disconnect, $0.reconnect]
+    }
+    guard ["system", "sysbatch"].contains(evaluation.type), Self.submissions.contains(evaluation.triggeredBy),
+      !counts.isEmpty, counts.allSatisfy({ $0 == 0 }), evaluation.queuedAllocations.allSatisfy({ $0.count == 0 }),
+      let job = try version(of: evaluation)
+    else { return false }
+    return !job.stop && job.taskGroups.contains { $0.count != 0 }
+  }
+
+  /// An evaluation names its job's latest deployment, of whatever version. Returns that and the evaluation's own
+  /// version, if the one says nothing about the other.
+  private func differingVersions(_ evaluation: EvaluationView) throws(ClientError) -> (JobView, DeploymentView)? {
+    // Stopping a job and failing a deployment act on the deployment of the version before.
+    guard !evaluation.deploymentID.isEmpty, !["job-deregister", "deployment-watcher"].contains(evaluation.triggeredBy)
+    else { return nil }
+    let path = "/v1/deployment/\(evaluation.deploymentID.percentEncoded())"
+    let deployment = try reader(for: evaluation).get(path, as: DeploymentView.self)
+    let index = deployment.jobSpecModifyIndex
+    // Equal indexes settle it. Unequal ones do not, since that of an evaluation can also count changes of status.
+    guard index != evaluation.jobModifyIndex, let job = try version(of: evaluation),
+      deployment.jobVersion != job.version || index < job.createIndex,
+      index < job.jobModifyIndex || Self.submissions.contains(evaluation.triggeredBy)
+    else { return nil }
+    return (job, deployment)
+  }
+
+  /// The job as it was when the evaluation was created; `nil` if that version is no longer kept.
+  private func version(of evaluation: EvaluationView) throws(ClientError) -> JobView? {
+    let path = "/v1/job/\(evaluation.jobID.percentEncoded())/versions"
+    return try reader(for: evaluation).get(path, as: JobVersionsView.self).versions
+      .first { $0.jobModifyIndex <= evaluation.createIndex }
+  }
+
+  private func reader(for evaluation: EvaluationView) -> APIClient {
+    var reader = ImpactWarnings(client, call).client
+    reader.namespace = evaluation.namespace
+    return reader
   }
 }

@@ -154,6 +154,10 @@ enum JobChangeCommands {
       let answer = try match.client.json(match.client.put(match.path + "/scale", [], body)).as(WriteReplyView.self)
       RegistrationOutput.printWarnings(answer.warnings, call)
       let job = try match.client.get(match.path, as: JobView.self)
+      if job.stop, count > 0 {
+        call.console.error("The count is saved, but the job is stopped. Nothing runs until 'nomad job start'.")
+        if !call.flags.bool(.detach) { return 2 }
+      }
       return RegistrationOutput.finish(answer, of: job, verb: "scale", client, call)
     }
   }

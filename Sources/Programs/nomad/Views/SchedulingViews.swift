@@ -9,6 +9,7 @@ struct EvaluationView: IndexedView {
   var priority: String { json.text("Priority") }
   var triggeredBy: String { json.text("TriggeredBy") }
   var jobID: String { json.text("JobID") }
+  var jobModifyIndex: Int64 { json.integer("JobModifyIndex") }
   var nodeID: String { json.text("NodeID") }
   var deploymentID: String { json.text("DeploymentID") }
   var status: String { json.text("Status") }
@@ -22,6 +23,7 @@ struct EvaluationView: IndexedView {
   var blockedEval: String { json.text("BlockedEval") }
   var relatedEvals: [EvaluationView] { json.views("RelatedEvals") }
   var planAnnotations: PlanAnnotationsView { json.view("PlanAnnotations") }
+  var queuedAllocations: [(name: String, count: Int64)] { json.counts("QueuedAllocations") }
   var failedTGAllocs: ViewMap<AllocationMetricsView> { json.view("FailedTGAllocs") }
 }
 
