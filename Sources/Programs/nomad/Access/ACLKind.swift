@@ -61,7 +61,14 @@ struct ACLKind<Object: ACLObjectView, Field: BodyField> {
       call, client throws(ClientError) in
       let key = call.arguments[0]
       let path = call.flags.bool(.byName) ? path("name") + "/" + key.percentEncoded() : path(key)
-      return show(try client.sendRequest("GET", path, failing: failing ?? "Error reading \(noun)"), call)
+      let failing = failing ?? "Error reading \(noun)"
+      let object = try client.sendRequest("GET", path, failing: failing)
+      // The path of a policy named `self` is another endpoint, which returns a list.
+      guard object.object != nil else {
+        let advice = key == "self" ? "; try 'nomad acl \(word) self'" : ""
+        return call.fail("\(failing): \(key.goQuoted) names no \(noun)\(advice)")
+      }
+      return show(object, call)
     }
   }
 

@@ -205,7 +205,7 @@ enum VariableCommands {
         rest.removeFirst()
         try variable.read(source, format: call.flags.string(.in), call.system)
       }
-      for argument in rest { try variable.add(argument, call.system) }
+      for argument in rest { try variable.add(argument, call) }
     } catch {
       return call.fail(error.text)
     }
@@ -289,6 +289,7 @@ private struct VariableInput {
   mutating func read(_ source: String, format: String, _ system: LocalSystem) throws(SpecificationFile.Failure) {
     let name = source == "-" ? "stdin" : String(source.dropFirst())
     let bytes = source == "-" ? system.standardInput() : try Self.content(name, system)
+    _ = try Self.text(bytes, of: name)
     // Without `-in`, the input is JSON if its first byte after white space is a brace.
     let isJSON = format.isEmpty ? bytes.first { $0 > 0x20 } == UInt8(ascii: "{") : format == "json"
     let value: JSONValue
@@ -305,10 +306,22 @@ private struct VariableInput {
     namespace = value["Namespace"]?.string ?? value.text("namespace")
     index = value["ModifyIndex"]?.integer ?? value.integer("modify_index")
     items = value.block("Items") ?? value.block("items") ?? JSONObject()
+    // A file without items may give the path for those in the arguments. Anything else in it was meant to be stored.
+    let stray = value.object?.members.first { !Self.fileFields.contains($0.name) }
+    if items.members.isEmpty, let stray {
+      throw SpecificationFile.Failure(
+        text: "Error parsing variable: \(stray.name.goQuoted) in \(name) would not be stored. Put the items in an "
+          + "\"items\" block, or for JSON in an object named \"Items\".")
+    }
   }
 
+  private static let fileFields: Set<String> = [
+    "Path", "Namespace", "Items", "Lock", "CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime",
+    "path", "namespace", "items", "create_index", "modify_index", "create_time", "modify_time",
+  ]
+
   /// Adds `key=value`, `key=@file` or `key=-` for standard input. `key=` removes the item, and `\@` is a plain `@`.
-  mutating func add(_ argument: String, _ system: LocalSystem) throws(SpecificationFile.Failure) {
+  mutating func add(_ argument: String, _ call: Invocation) throws(SpecificationFile.Failure) {
     let halves = argument.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
     guard halves.count == 2, !halves[0].isEmpty else {
       throw SpecificationFile.Failure(
@@ -316,13 +329,30 @@ private struct VariableInput {
     }
     let key = halves[0]
     let value = halves[1]
+    guard !key.hasPrefix("-") else {
+      throw SpecificationFile.Failure(
+        text: "Options such as \(key) go before the path. An item of that name can only be given in a file.")
+    }
     switch value {
-    case "": items.members.removeAll { $0.name == key }
-    case "-": items[key] = .string(String(decoding: system.standardInput(), as: UTF8.self))
+    case "":
+      // This is also what an unset variable of the shell looks like.
+      call.console.error("Warning: The item \(key.goQuoted) is left out, because its value is empty.")
+      items.members.removeAll { $0.name == key }
+    case "-": items[key] = .string(try Self.text(call.system.standardInput(), of: "stdin"))
     case _ where value.hasPrefix("@"):
-      items[key] = .string(String(decoding: try Self.content(String(value.dropFirst()), system), as: UTF8.self))
+      let name = String(value.dropFirst())
+      items[key] = .string(try Self.text(Self.content(name, call.system), of: name))
     default: items[key] = .string(value.hasPrefix("\\@") ? String(value.dropFirst()) : value)
     }
+  }
+
+  /// Items travel as JSON strings, which cannot hold other bytes than UTF-8.
+  private static func text(_ bytes: [UInt8], of name: String) throws(SpecificationFile.Failure) -> String {
+    guard let text = String(validating: bytes, as: UTF8.self) else {
+      throw SpecificationFile.Failure(
+        text: "Error reading \(name.goQuoted): a variable holds only UTF-8 text; encode other data, as with base64")
+    }
+    return text
   }
 
   private static func content(_ name: String, _ system: LocalSystem) throws(SpecificationFile.Failure) -> [UInt8] {
