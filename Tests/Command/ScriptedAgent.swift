@@ -7,6 +7,8 @@ import HTTP
 final class ScriptedAgent {
   /// By the path and its decoded query. Other reads find nothing, and a prefix that is no ID is refused.
   var answers: [String: JSONValue]
+  /// Takes precedence over `answers`, for responses that are not JSON.
+  var respond: (OutgoingRequest) -> HTTPResponse? = { _ in nil }
   /// Paths that the token may not read.
   var refused: Set<String> = []
   /// Whether every filter is a syntax error, as some are to an older Nomad.
@@ -35,7 +37,13 @@ final class ScriptedAgent {
     writes = []
     let code = Dispatcher(
       commands: Dispatcher.allCommands, console: console, environment: { variables[$0] },
-      transport: { [self] request, _ in answer(request) }, system: system
+      transport: { [self] request, sink in
+        var response = respond(request) ?? answer(request)
+        guard response.status == 200, let sink else { return response }
+        sink(response.body)
+        response.body = []
+        return response
+      }, system: system
     ).run(line.split(separator: " ").map(String.init))
     output = console.output
     errors = console.errors

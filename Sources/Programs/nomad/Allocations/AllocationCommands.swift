@@ -146,6 +146,13 @@ enum AllocationLookup {
     Option(.group, .string, "<name>", "With -job: an allocation of this group."),
   ]
 
+  /// The allocation that the first argument and `jobOptions` name. `isExact` is that of `find(ofJob:)`.
+  static func target(isExact: Bool = false, _ client: APIClient, _ call: Invocation) -> AllocationView? {
+    if call.flags.bool(.job) { return find(ofJob: call.arguments[0], isExact: isExact, client, call) }
+    if call.flags.isGiven(.group) { call.console.printHint("-group has no effect without -job.") }
+    return find(call.arguments[0], client, call)
+  }
+
   /// Finds an allocation by ID, ID prefix, name or job ID. Prints an error and returns `nil` unless exactly one
   /// matches.
   static func find(_ argument: String, _ client: APIClient, _ call: Invocation) -> AllocationView? {
@@ -229,7 +236,10 @@ enum AllocationLookup {
   ) -> AllocationView? {
     guard let match = JobLookup.find(argument, client, call) else { return nil }
     do throws(ClientError) {
-      var found = try match.client.list(match.path + "/allocations", [("all", "false")], of: AllocationView.self)
+      let run = try match.latestRun()
+      if let run { call.console.printHint("This is the latest run, \(run).") }
+      let path = "/v1/job/\((run ?? match.id).percentEncoded())/allocations"
+      var found = try match.client.list(path, [("all", "false")], of: AllocationView.self)
       let group = call.flags.string(.group)
       if !group.isEmpty { found = found.filter { $0.taskGroup == group } }
       let running = found.filter { $0.clientStatus == "running" }
@@ -240,6 +250,9 @@ enum AllocationLookup {
               ? "no allocations for job \"\(match.id)\" found"
               : "task group \"\(group)\" doesn't exist or it has no allocations"))
         return nil
+      }
+      if (running.isEmpty ? found : running).contains(where: { $0.taskGroup != first.taskGroup }) {
+        call.console.printHint("This is the group \(first.taskGroup). Choose another with -group.")
       }
       return isExact ? try fetchFull(first, client) : find(first.id, client, call)
     } catch {

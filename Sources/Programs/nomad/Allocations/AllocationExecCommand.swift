@@ -23,16 +23,14 @@ enum AllocationExecCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     let isJob = call.flags.bool(.job)
-    guard let name = call.arguments.first else {
+    guard !call.arguments.isEmpty else {
       return call.failWithUsage(isJob ? "A job ID is required" : "An allocation ID is required")
     }
-    let command = call.arguments.dropFirst()
+    var command = call.arguments.dropFirst()
+    if command.first == "--" { command.removeFirst() }
     guard !command.isEmpty else { return call.failWithUsage("A command is required") }
     guard let client = call.client() else { return 1 }
-    let found =
-      isJob
-      ? AllocationLookup.find(ofJob: name, isExact: true, client, call) : AllocationLookup.find(name, client, call)
-    guard let allocation = found else { return 1 }
+    guard let allocation = AllocationLookup.target(isExact: true, client, call) else { return 1 }
     let path = "/v1/client/allocation/\(allocation.id.percentEncoded())/exec"
     return execute(Array(command), in: allocation, path, [], client, call)
   }

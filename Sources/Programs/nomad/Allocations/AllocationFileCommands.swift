@@ -18,7 +18,7 @@ enum AllocationLogsCommand {
       return call.failWithUsage(call.flags.bool(.job) ? "A job ID is required" : "An allocation ID is required")
     }
     guard call.arguments.count <= 2 else { return call.failWithUsage("This command takes one or two arguments") }
-    guard let client = call.client(), let allocation = target(client, call) else { return 1 }
+    guard let client = call.client(), let allocation = AllocationLookup.target(client, call) else { return 1 }
     let wanted = (output: call.flags.bool(.stdout), errors: call.flags.bool(.stderr))
     if wanted.output, wanted.errors { return call.fail("Unable to support both stdout and stderr") }
     var task = AllocationCommands.taskName(call)
@@ -28,7 +28,11 @@ enum AllocationLogsCommand {
       }
       task = only
     }
-    let tail = TailOptions(call.flags)
+    let names = AllocationLookup.tasks(allocation).map { $0.name }
+    if !names.isEmpty, !names.contains(task) {
+      call.console.printHint("The allocation has these tasks: \(names.joined(separator: ", ")).")
+    }
+    let tail = TailOptions(call)
     if tail.follows { exitQuietlyOnInterrupt() }
     let log = LogRequest(allocation: allocation, task: task, tail: tail, client: client, call: call)
     // When following, show both logs, each on the matching standard stream.
@@ -36,13 +40,6 @@ enum AllocationLogsCommand {
     var code: Int32 = 0
     call.system.concurrently({ code = log.print(.output) }, { _ = log.print(.errors, to: .error) })
     return code
-  }
-
-  /// The allocation that the first argument names.
-  static func target(_ client: APIClient, _ call: Invocation) -> AllocationView? {
-    let argument = call.arguments[0]
-    return call.flags.bool(.job)
-      ? AllocationLookup.find(ofJob: argument, client, call) : AllocationLookup.find(argument, client, call)
   }
 }
 
@@ -59,25 +56,48 @@ private struct LogRequest {
   let call: Invocation
 
   func print(_ stream: Stream, to target: StandardStream = .output) -> Int32 {
-    let console = call.console
-    var frames = StreamFrames()
-    var isFirst = true
-    func show(_ part: [UInt8]) {
-      let content = frames.content(of: part)
-      if content.isEmpty { return }
-      console.writeRaw(isFirst ? tail.trimmed(content) : content, to: target)
-      isFirst = false
-    }
-    let query: [Parameter] = [
-      ("follow", "\(tail.follows)"), ("offset", "\(tail.isTail ? tail.bytes : 0)"),
-      ("origin", tail.isTail || tail.follows ? "end" : "start"), ("task", task), ("type", stream.rawValue),
-    ]
-    return call.attempt("Failed to read \(stream.rawValue) file: error reading file") {
-      let path = "/v1/client/fs/logs/\(allocation.id.percentEncoded())"
+    call.attempt("Failed to read \(stream.rawValue) file: error reading file") {
       let node = try NodeClient(of: allocation, client)
-      let response = try node.send(path, query, sink: tail.follows ? show : nil)
-      if !tail.follows { show(response.body) }
+      let lines = try tail.fetchLines { count throws(ClientError) in
+        var content: [UInt8] = []
+        try read(stream, offset: count, follows: false, node) { content += $0 }
+        return content
+      }
+      if let lines, !tail.follows {
+        call.console.writeRaw(lines, to: target)
+        return 0
+      }
+      // The log may have grown since its lines were measured, so start a little earlier and trim again.
+      let offset = lines.map { $0.count + 1024 } ?? (tail.isTail ? tail.bytes : 0)
+      var isFirst = true
+      try read(stream, offset: offset, follows: tail.follows, node) { content in
+        call.console.writeRaw(isFirst ? tail.trimmed(content) : content, to: target)
+        isFirst = false
+      }
       return 0
+    }
+  }
+
+  private func read(
+    _ stream: Stream, offset: Int, follows: Bool, _ node: NodeClient, into sink: @escaping ([UInt8]) -> Void
+  ) throws(ClientError) {
+    let query: [Parameter] = [
+      ("follow", "\(follows)"), ("offset", "\(offset)"), ("origin", tail.isTail || follows ? "end" : "start"),
+      ("task", task), ("type", stream.rawValue),
+    ]
+    try node.readFrames("/v1/client/fs/logs/\(allocation.id.percentEncoded())", query, into: sink)
+  }
+}
+
+extension NodeClient {
+  /// Passes the content of a stream of frames to `sink` as it arrives.
+  fileprivate func readFrames(
+    _ path: String, _ query: [Parameter], into sink: @escaping ([UInt8]) -> Void
+  ) throws(ClientError) {
+    var frames = StreamFrames()
+    _ = try send(path, query) { part in
+      let content = frames.content(of: part)
+      if !content.isEmpty { sink(content) }
     }
   }
 }
@@ -102,7 +122,7 @@ enum FilesCommand {
     guard call.arguments.count <= 2 else {
       return call.failWithUsage("This command takes one or two arguments: <allocation> [<path>]")
     }
-    guard let client = call.client(), let allocation = AllocationLogsCommand.target(client, call) else { return 1 }
+    guard let client = call.client(), let allocation = AllocationLookup.target(client, call) else { return 1 }
     let path = call.arguments.count > 1 ? call.arguments[1] : "/"
     let id = allocation.id.percentEncoded()
     do throws(ClientError) {
@@ -136,34 +156,66 @@ enum FilesCommand {
   private static func printFile(
     _ path: String, size: Int64, _ allocation: AllocationView, _ client: APIClient, _ call: Invocation
   ) throws(ClientError) {
-    let id = allocation.id.percentEncoded()
-    let tail = TailOptions(call.flags)
+    let tail = TailOptions(call)
     let node = try NodeClient(of: allocation, client)
+    let file = RemoteFile(id: allocation.id.percentEncoded(), path: path, size: max(0, size), node: node)
     let console = call.console
+    let lines = try tail.fetchLines { count throws(ClientError) in
+      var content: [UInt8] = []
+      try file.read(last: count) { content += $0 }
+      return content
+    }
     if tail.follows {
       exitQuietlyOnInterrupt()
-      var frames = StreamFrames()
-      let (offset, origin) = tail.isTail ? (tail.bytes, "end") : (0, "start")
-      let query = [("path", path), ("offset", "\(offset)"), ("origin", origin)]
-      _ = try node.send("/v1/client/fs/stream/\(id)", query) { console.writeRaw(frames.content(of: $0)) }
-    } else if tail.isTail {
-      let offset = max(size, Int64(tail.bytes)) - Int64(tail.bytes)
-      let query = [("path", path), ("offset", "\(offset)"), ("limit", "-1")]
-      let body = try node.send("/v1/client/fs/readat/\(id)", query).body
-      console.writeRaw(tail.trimmed(try content(body, of: path)))
+      let (offset, origin) = tail.isTail ? (lines?.count ?? tail.bytes, "end") : (0, "start")
+      try file.stream([("offset", "\(offset)"), ("origin", origin)]) { console.writeRaw($0) }
+    } else if let lines {
+      console.writeRaw(lines)
     } else {
-      console.writeRaw(try content(node.send("/v1/client/fs/cat/\(id)", [("path", path)]).body, of: path))
+      try file.read(last: tail.isTail ? tail.bytes : nil) { console.writeRaw($0) }
+    }
+  }
+}
+
+/// A file in an allocation's directory.
+private struct RemoteFile {
+  /// The allocation's ID, encoded for a URL.
+  let id: String
+  let path: String
+  let size: Int64
+  let node: NodeClient
+
+  /// A longer body is no error message, even one that quotes the longest path.
+  private static let errorBytesMax = 16 << 10
+
+  /// Passes the file, or its last `count` bytes, to `sink`.
+  ///
+  /// As in Nomad, `cat` and `readat` send an error in place of the content, with the status 200. So a short body is
+  /// held back, and if it may be an error, the file is read again with `stream`, which is slower but has a true status.
+  func read(last count: Int?, into sink: @escaping ([UInt8]) -> Void) throws(ClientError) {
+    let offset = count.map { max(0, size - Int64($0)) } ?? 0
+    let range: [Parameter] = count == nil ? [] : [("offset", "\(offset)"), ("limit", "-1")]
+    var held: [UInt8] = []
+    var received: Int64 = 0
+    let response = try node.send("/v1/client/fs/\(count == nil ? "cat" : "readat")/\(id)", [("path", path)] + range) {
+      held += $0
+      received += Int64($0.count)
+      guard received > Self.errorBytesMax else { return }
+      sink(held)
+      held = []
+    }
+    let expected = size - offset
+    if received > Self.errorBytesMax {
+      if received < expected { throw ClientError(text: "read \(path): got only \(received) of \(expected) bytes") }
+    } else if received == expected, response.headers.first(named: "content-length") == nil {
+      // An error may happen to have the file's size, but it is sent whole, with a declared length.
+      sink(held)
+    } else {
+      try stream([("offset", "\(offset)"), ("origin", "start"), ("follow", "false")], into: sink)
     }
   }
 
-  /// Returns `body`, unless it is a client's refusal to open `path`. As in Nomad, `cat` and `readat` send that with the
-  /// status 200, so only its text shows it.
-  static func content(_ body: [UInt8], of path: String) throws(ClientError) -> [UInt8] {
-    let refusals = [
-      "Reading secret file prohibited: \(path)", "Reading private file prohibited: \(path)",
-      "file \"\(path)\" is not a regular file", "open \(path): Permission denied",
-    ]
-    guard let refusal = refusals.first(where: { body.elementsEqual($0.utf8) }) else { return body }
-    throw ClientError(text: refusal)
+  func stream(_ query: [Parameter], into sink: @escaping ([UInt8]) -> Void) throws(ClientError) {
+    try node.readFrames("/v1/client/fs/stream/\(id)", [("path", path)] + query, into: sink)
   }
 }

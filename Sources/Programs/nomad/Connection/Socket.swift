@@ -37,7 +37,7 @@ struct RequestTimeouts {
   var read: Int32?
 }
 
-/// Sends a request. The parts of a streamed body go to the sink, if there is one, as they arrive.
+/// Sends a request. The parts of a body with status 200 go to the sink, if there is one, as they arrive.
 typealias Transport = (OutgoingRequest, (([UInt8]) -> Void)?) throws(TransportError) -> HTTPResponse
 
 /// Sends one request over a new connection and by default waits without a timeout: blocking queries take minutes.
@@ -61,7 +61,7 @@ func exchangeOverTCP(
       if received.isEmpty { continue }
       var offset = 0
       if let response = try parser.parse(received.bytes, from: &offset) {
-        if let sink { sink(response.body) }
+        if let sink, response.status == 200 { sink(response.body) }
         return response
       }
       if let sink, let part = parser.takePartialBody() { sink(part) }

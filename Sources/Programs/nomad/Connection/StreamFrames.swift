@@ -67,10 +67,16 @@ struct TailOptions {
   let isTail: Bool
   let follows: Bool
 
-  /// Estimated line length, used to decide how much to fetch.
+  /// Estimated line length, used to decide how much to fetch first.
   private static let bytesPerLine = 120
+  /// Lines are counted in memory, so the search for their start ends here.
+  private static let lineBytesMax = 64 << 20
 
-  init(_ flags: CommandFlags) {
+  init(_ call: Invocation) {
+    let flags = call.flags
+    if !flags.bool(.tail), flags.isGiven(.n) || flags.isGiven(.c) {
+      call.console.printHint("-n and -c have no effect without -tail.")
+    }
     follows = flags.bool(.f)
     isTail = flags.bool(.tail)
     if let count = flags.ifGiven(.c, flags.integer) {
@@ -80,6 +86,22 @@ struct TailOptions {
       let count = flags.ifGiven(.n, flags.integer) ?? 10
       lines = count
       bytes = min(count, .max / Self.bytesPerLine) * Self.bytesPerLine
+    }
+  }
+
+  /// Returns the lines that `-tail` asks for, or `nil` if it counts none. `readLast` returns a number of bytes from the
+  /// end of the file, and is asked for more until the first line is whole.
+  func fetchLines(_ readLast: (Int) throws(ClientError) -> [UInt8]) throws(ClientError) -> [UInt8]? {
+    guard isTail, let lines, lines > 0 else { return nil }
+    var count = bytes
+    while true {
+      let content = try readLast(count)
+      let wanted = lastLines(lines, of: content)
+      if wanted.count < content.count || content.count < count { return wanted }
+      guard count < Self.lineBytesMax else {
+        throw ClientError(text: "the last \(lines) lines are too long; use -c to ask for a number of bytes")
+      }
+      count = min(count * 4, Self.lineBytesMax)
     }
   }
 

@@ -35,6 +35,9 @@ struct Invocation {
   func failWithUsage(_ text: String) -> Int32 {
     console.error(text)
     console.error("For additional help try 'nomad \(command.canonicalName) -help'")
+    if let late = arguments.dropFirst().first(where: { $0.hasPrefix("-") && $0.contains(where: \.isLetter) }) {
+      console.printHint("Options such as \(late.prefix { $0 != "=" }) go before the arguments.")
+    }
     return command.errorCode
   }
 

@@ -41,8 +41,14 @@ enum JobLogsCommand {
       ("tail", usesShortTail ? "" : "1048576"),
     ]
     let job: String
-    do throws(ClientError) { job = try latestRun(of: match) ?? match.id } catch {
+    do throws(ClientError) { job = try match.latestRun() ?? match.id } catch {
       return call.fail("Error listing the runs of the job: \(error.text)")
+    }
+    if job != match.id {
+      let limit = flags.bool(.f) ? "Later runs are not followed." : "For another, give its ID from 'nomad job status'."
+      call.console.printHint("This is the latest run, \(job). \(limit)")
+    } else if match.hasRuns, flags.bool(.f) {
+      return call.fail("Error reading logs: the job has no run to follow yet")
     }
     var printer = JobLogPrinter(
       call, job: job, token: client.token, since: since / 1000, warnsOfTruncation: !usesShortTail)
@@ -61,13 +67,5 @@ enum JobLogsCommand {
   private static func time(_ text: String, now: Int64) -> Int64? {
     if let age = GoDuration.parse(text) { return age < .zero ? nil : now - age.nanoseconds }
     return Timestamp(rfc3339: text)?.nanoseconds
-  }
-
-  /// The ID of the newest child of a periodic or parameterized job; `nil` if there is none.
-  private static func latestRun(of match: JobLookup.Match) throws(ClientError) -> String? {
-    guard match.job.periodic.bool == true || match.job.parameterizedJob.json.bool == true else { return nil }
-    let runs = try match.client.list("/v1/jobs", [("prefix", match.id + "/")], of: JobView.self)
-    return runs.filter { $0.parentID == match.id }
-      .max { $0.createIndex < $1.createIndex }?.id
   }
 }

@@ -40,6 +40,15 @@ struct JobLookup {
 
     var id: String { job.id }
     var path: String { "/v1/job/\(id.percentEncoded())" }
+    /// Whether the job is periodic or parameterized, so that only its children have allocations.
+    var hasRuns: Bool { job.periodic.bool == true || job.parameterizedJob.json.bool == true }
+
+    /// The ID of the newest child of a periodic or parameterized job; `nil` if there is none.
+    func latestRun() throws(ClientError) -> String? {
+      guard hasRuns else { return nil }
+      let runs = try client.list("/v1/jobs", [("prefix", id + "/")], of: JobView.self)
+      return runs.filter { $0.parentID == id }.max { $0.createIndex < $1.createIndex }?.id
+    }
   }
 
   /// Prints an error and returns `nil` unless exactly one matches.
