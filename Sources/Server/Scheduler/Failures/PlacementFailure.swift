@@ -54,7 +54,11 @@ public struct PlacementFailure: Hashable, Sendable {
 
 extension PlacementFailure: CustomStringConvertible {
   /// `2 of 3 placed; needs 4096 MB of memory, the emptiest node nas1 has 2900 MB free`
-  public var description: String { "\(placed == 0 ? "none" : "\(placed)") of \(wanted) placed; \(reason)" }
+  public var description: String {
+    // A system job that suits no node has no count.
+    if wanted == 0 { return "none placed; \(reason)" }
+    return "\(placed == 0 ? "none" : "\(placed)") of \(wanted) placed; \(reason)"
+  }
 }
 
 extension PlacementFailure.Reason: CustomStringConvertible {
