@@ -11,6 +11,8 @@ public protocol ConfigurationFiles {
 /// The type of the file system entry at a configuration path.
 public enum ConfigurationFileKind: Sendable {
   case file, directory
+  /// A pipe, a socket or a device, which may keep its reader waiting forever.
+  case special
 }
 
 extension Settings {
@@ -42,8 +44,18 @@ extension Settings {
           + "check the path", at: option)
     }
     if wanted.isEmpty { warn("No configuration loaded from \(path): it contains no *.hcl or *.json files") }
-    for file in wanted { try merge(file: file, files: files) }
+    for file in wanted {
+      try Self.refuseSpecialFile(file, files: files)
+      try merge(file: file, files: files)
+    }
     return wanted
+  }
+
+  /// For files that are found in a directory. A pipe that the operator names, as in `--config <(...)`, has a writer.
+  static func refuseSpecialFile(_ path: String, files: some ConfigurationFiles) throws(ConfigurationError) {
+    guard files.kind(of: path) == .special else { return }
+    throw ConfigurationError(
+      "\(path) is a pipe, a socket or a device; remove it, or replace it with a regular file", at: .option("--config"))
   }
 
   private mutating func merge(file path: String, files: some ConfigurationFiles) throws(ConfigurationError) {

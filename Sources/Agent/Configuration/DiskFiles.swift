@@ -4,14 +4,21 @@ import Glibc
 public struct DiskFiles: ConfigurationFiles {
   /// Keeps a path such as `/dev/zero` from exhausting memory.
   static let byteCountMax = 64 << 20
+  /// The device number of `/dev/null` on Linux: major 1, minor 3.
+  private static let nullDevice: dev_t = 0x103
 
   public init() {}
 
-  /// Follows symbolic links. Anything but a directory is a file; nil if `stat` fails.
+  /// Follows symbolic links. `/dev/null` is a file, since a link to it masks one. Nil if `stat` fails.
   public func kind(of path: String) -> ConfigurationFileKind? {
     var status = stat()
     guard unsafe stat(path, &status) == 0 else { return nil }
-    return status.st_mode & S_IFMT == S_IFDIR ? .directory : .file
+    switch status.st_mode & S_IFMT {
+    case S_IFDIR: return .directory
+    case S_IFREG: return .file
+    case S_IFCHR where status.st_rdev == Self.nullDevice: return .file
+    default: return .special
+    }
   }
 
   /// The entries except `.` and `..`, in any order; nil if the directory cannot be read to its end.

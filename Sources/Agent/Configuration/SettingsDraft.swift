@@ -10,6 +10,7 @@ public struct SettingsDraft {
 
   /// Starts with the settings in the file at `path`, if it exists.
   public init(continuing path: String, files: some ConfigurationFiles = DiskFiles()) throws(ConfigurationError) {
+    try Settings.refuseSpecialFile(path, files: files)
     if files.kind(of: path) != nil { _ = try settings.merge(path: path, files: files) }
   }
 
