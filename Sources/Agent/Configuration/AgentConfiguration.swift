@@ -32,6 +32,8 @@ public struct AgentConfiguration: Sendable {
   /// The absolute `data_dir`. Unless configured, it is nil in development mode, and if each enabled role has a
   /// directory of its own.
   public var dataDirectory: String?
+  /// The `data_dir` as the files have it, even if `--data-dir` overrides it; nil if they have none.
+  public var dataDirectoryInFiles: String?
   /// The absolute path of the server's state; nil if there is no server, or if it keeps its state in memory.
   public var serverDirectory: String?
   /// The absolute path of the client's state; nil if there is no client, or if it keeps its state in memory.

@@ -24,9 +24,12 @@ public func resolveCommandLine(
     var settings = Settings()
     for warning in flags.warnings { settings.warn(warning) }
     let files = try settings.merge(flags, files: files)
+    let dataDirectoryInFiles = settings.text("data_dir")
+    try settings.merge(options: flags)
     try settings.merge(environment: host.environment)
-    let configuration = try AgentConfiguration(
+    var configuration = try AgentConfiguration(
       &settings, host: host, developmentMode: flags.bool("dev"), loadedFiles: files)
+    configuration.dataDirectoryInFiles = dataDirectoryInFiles
     return .run(configuration, warnings: settings.warnings)
   } catch FlagError.help(let text) {
     return .printAndExit(text: text, status: 0)
@@ -43,14 +46,13 @@ public func resolveCommandLine(
 }
 
 extension Settings {
-  /// Merges development defaults, the `-config` files and the options, in this order; returns the files.
+  /// Merges development defaults and the `-config` files, in this order; returns the files.
   fileprivate mutating func merge(
     _ flags: Flags, files: some ConfigurationFiles
   ) throws(ConfigurationError) -> [String] {
     if flags.bool("dev") { try mergeDevelopmentDefaults() }
     var loaded: [String] = []
     for path in flags.strings("config") { loaded += try merge(path: path, files: files) }
-    try merge(options: flags)
     return loaded
   }
 

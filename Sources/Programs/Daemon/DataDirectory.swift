@@ -10,6 +10,7 @@ final class DataDirectory {
   private(set) var warnings: [String] = []
 
   init(_ configuration: AgentConfiguration) throws(StartFailure) {
+    if let warning = try PackagedService.checkDataDirectory(of: configuration) { warnings.append(warning) }
     let server = configuration.serverDirectory
     let client = configuration.clientDirectory
     try Self.rejectNomadDirectory(in: server, theirs: "raft/raft.db", ours: "raft/data.mdb")

@@ -82,7 +82,7 @@ struct SetUp {
       throw StartFailure(
         sentence:
           "the service keeps its state in \(PackagedService.dataDirectory), but \(directory.path) names another "
-          + "data_dir; remove that")
+          + "data_dir; \(PackagedService.dataDirectoryRemedy)")
     }
     if !isComplete, given.tls.rpc || given.tls.http {
       throw StartFailure(
