@@ -89,6 +89,74 @@ def inits_are_killed():
         kill_at_every_write(machine, prepare, works)
 
 
+def kill_before_writing(host, path, command):
+    """Kills a command just before it replaces a file."""
+    host.run(f"strace -o /dev/null -P {path}.tmp -e trace=fsync -e inject=fsync:signal=KILL {command}", 137)
+
+
+def a_restore_is_unfinished():
+    """Nothing runs a backup's state under another CA after `init --from-backup` was killed"""
+    lost, new = form(1, 0).servers[0], Host("new")
+    lost.run("nomad operator backup && cp $(ls /var/lib/nomadd/backups/*.tar | tail -n 1) backup.tar")
+    lost.kill()
+    restore = f"nomadd init --from-backup {lost.root}/backup.tar"
+    new.run("nomadd init --client --no-start")
+    kill_before_writing(new, "/var/lib/nomadd/server/ca-key.pem", restore)
+    for command in ("systemctl start nomadd-client", "nomadd init"):
+        expect_in(new.run(command, 1), "--from-backup` has not finished")
+    new.run(restore)
+    expect((new.config / "tls/ca.pem").read_text(), (lost.config / "tls/ca.pem").read_text())
+    new.await_state()
+
+    # Over a running agent without a log, the command ends only when that agent serves the state.
+    new.kill()
+    new.run("rm -r /var/lib/nomadd/server/raft /var/lib/nomadd/server/node-id && systemctl start nomadd-client")
+    new.run(f"{restore} && nomad var get kept")
+
+
+def copies_get_their_own_keys():
+    """`join` replaces the key of a copy that has become a new node before, or whose first `join` was killed"""
+    server, client = form(1, 0).servers[0], Host("client")
+    client.join(server.token("client"))
+    key = "tls/agent-key.pem"
+
+    def copy_of(original, name):
+        copy = Host(name)
+        copy.run(f"cp -a {original.config}/. /etc/nomadd.d && cp -a {original.data} /var/lib")
+        return copy
+
+    booted, cleared = copy_of(client, "booted"), copy_of(client, "cleared")
+    cleared.run(f"cat {client.root.parent}/machine-id > /etc/machine-id && rm /var/lib/nomadd/client/client-state")
+    for copy in (booted, cleared):
+        copy.run("systemctl start nomadd-client")
+    server.await_cluster([server], [client, booted, cleared])
+    for copy in (booted, cleared):
+        copy.kill()
+        token = server.token("client")
+        copy.join(token)
+        expect_in(copy.join(token), "the token was not needed")
+
+    second, command = copy_of(server, "second"), f"nomadd join {server.token('server')} --no-start"
+    kill_before_writing(second, f"/etc/nomadd.d/{key}", command)
+    second.run(command)
+    expect(len({(host.config / key).read_text() for host in (server, second, client, booted, cleared)}), 5)
+
+
+def settings_that_cannot_work():
+    """A pipe among the settings is refused, and so is a `data_dir` in whose place the unit would begin without state"""
+    host, start = Host("host"), "systemctl start nomadd-client"
+    host.run("nomadd init --client && ln -s /dev/null /etc/nomadd.d/masked.hcl")
+    host.kill()
+    host.run("""mv /var/lib/nomadd /var/lib/big && echo 'data_dir = "/var/lib/big"' > /etc/nomadd.d/z.hcl""")
+    expect_in(host.run(start, 1), "data_dir is /var/lib/big", "mount that at /var/lib/nomadd")
+    host.run(f"cp -a /var/lib/big/. /var/lib/nomadd && {start}")
+    host.ask("grep 'WARN.*data_dir is /var/lib/big' /run/journal")
+
+    host.run("cd /etc/nomadd.d && rm options.hcl && mkfifo options.hcl")
+    for command in ("config validate /etc/nomadd.d", "--config /etc/nomadd.d", "init"):
+        expect_in(host.run(f"timeout 20 nomadd {command}", 1), "options.hcl is a pipe")
+
+
 def servers_return():
     """A server that was removed, renamed and moved, damaged or copied comes back by one `join`"""
     cluster = form()
@@ -670,4 +738,5 @@ def main():
         joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
         wrong_clocks, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started,
         an_abandoned_backup, a_former_ca_stays_replaced, a_rotation_meets_other_changes, the_original_returns,
-        all_servers_move, a_displaced_server_returns, a_gossip_key_is_altered])
+        all_servers_move, a_displaced_server_returns, a_gossip_key_is_altered, a_restore_is_unfinished,
+        copies_get_their_own_keys, settings_that_cannot_work])

@@ -3,6 +3,7 @@ import Agent
 import Base
 import Client
 import Configuration
+import Crypto
 import Descriptors
 import Durable
 import Flags
@@ -40,6 +41,9 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
     return 0
   case .run(let configuration, let warnings):
     do throws(StartFailure) {
+      if configuration.isServer, configuration.serverDirectory != nil {
+        try ServerSecrets(configuration).requireNoUnfinishedRestore()
+      }
       try ServerSecrets.requireNotCloned(configuration)
       var start = AgentStart(
         configuration: configuration, warnings: warnings, arguments: arguments, announcement: announcement,
@@ -155,7 +159,7 @@ struct AgentStart {
     // Use `take()`, because this function runs as long as the agent and must not keep the restored state alive.
     if let opened = opened.take() { server = try makeServer(opened, resolved, at: loop.moment, &effects) }
     let client = try clientStorage.map { storage throws(StartFailure) in
-      try makeClient(storage, resolved, at: loop.moment, &effects)
+      try makeClient(storage, resolved, certificates?.certificate, at: loop.moment, &effects)
     }
     let disk = try storage.map { _ throws(StartFailure) in
       try Self.orFailStart { () throws(LoopError) in try WorkThread(on: loop) }
@@ -242,7 +246,7 @@ struct AgentStart {
     result.hasServiceManager = hasServiceManager
     result.hostReport = configuration.hostReport
     result.version = NomadVersion.compatible
-    result.readFile = { DiskFiles().contents(of: $0) }
+    result.readFile = { DiskFiles().kind(of: $0) == .file ? DiskFiles().contents(of: $0) : nil }
     result.runtime = [
       "arch": NomadVersion.architecture, "kernel.name": "linux", "version": "swift", "max_procs": "1",
       "goroutines": "1", "cpu_count": "\(HostSystem.processorCount)",
@@ -341,12 +345,19 @@ struct AgentStart {
   }
 
   private func makeClient(
-    _ storage: ClientStorage, _ resolved: ResolvedAddresses, at now: Moment, _ effects: inout Effects
+    _ storage: ClientStorage, _ resolved: ResolvedAddresses, _ certificate: Certificate?, at now: Moment,
+    _ effects: inout Effects
   ) throws(StartFailure) -> ClientMachine {
     let machine = HostSystem.machineID ?? ""
     if let warning = storage.lostIdentityWarning { effects.log.log(.warn, "client", warning) }
     let persisted = try StartFailure.reporting { () throws(DurableError) in
       try storage.load(machineID: machine)
+    }
+    if let certificate, certificate.isRenewable {
+      // A full disk must not keep the client from supervising its tasks.
+      do throws(DurableError) { try KeyOwnerFile(configuration)?.claim(certificate, for: persisted) } catch {
+        effects.log.log(.warn, "client", "cannot record which node has this key", ["error": "\(error)"])
+      }
     }
     var node = configuration.client.node
     node.id = persisted.nodeID

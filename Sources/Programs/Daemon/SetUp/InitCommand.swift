@@ -56,6 +56,7 @@ struct InitCommand {
     try setUp.checkBeforeChanging()
     region = try setUp.configuration().region
     secrets = try ServerSecrets(setUp.configuration())
+    if seed == nil { try secrets.requireNoUnfinishedRestore() }
     wasRestored = seed != nil && secrets.origin?.backup == seed?.digest && secrets.hasCommitted
     storedAuthority = seed?.backup?.authority == nil || wasRestored ? try secrets.authority() : nil
     self.setUp = setUp
@@ -92,6 +93,10 @@ struct InitCommand {
     let keepsKey = own?.certificate.identity.region(as: .server) != nil && !isNewAuthority
     let key = try federation?.receivedGrant.key ?? (keepsKey ? own?.key : nil) ?? .generate()
     try setUp.installServer(authority, key: key, managementSecret: secret)
+    if var origin = secrets.origin, origin.isRestoring {
+      origin.isRestoring = false
+      try setUp.save(origin)
+    }
 
     // A `bootstrapIndex` of 0 means that ACLs have not been bootstrapped in this region.
     let isFirstStart = (bootstrapsCluster || !wasComplete) && state?.bootstrapIndex ?? 0 == 0
@@ -99,11 +104,13 @@ struct InitCommand {
       authority, bootstrapsCluster: bootstrapsCluster, signsIn: isFirstStart && !replicatesOtherRegion())
     let given = try setUp.configuration()
     let mayBeUntrusted = servers != nil && seed == nil && !isNewAuthority && !flags.bool("new-ca") && federation == nil
+    // The service manager does not wait for an agent that was only paused.
+    let awaitsLeader = wasRestored || seed != nil && setUp.hasPausedAgent
     return try setUp.start(announcing: text, hidingArguments: flags.isGiven("federate-with")) {
-      [federation, unconfirmed, wasRestored] in
+      [federation, unconfirmed] in
       if let unconfirmed { throw unconfirmed }
       if mayBeUntrusted { try Self.checkPeers(given, authority) }
-      if wasRestored { try Self.confirmLeader(given, authority) }
+      if awaitsLeader { try Self.confirmLeader(given, authority) }
       try federation?.confirm(given)
     }
   }
@@ -358,7 +365,7 @@ struct InitCommand {
           + "leader, use `nomad operator snapshot restore`. Otherwise stop the agent, set the state aside with "
           + "`mv \(path)/raft \(path)/raft.old`, and repeat this command")
     }
-    var origin = ServerOrigin(hasFormed: true, region: region, backup: seed.digest)
+    var origin = ServerOrigin(hasFormed: true, region: region, backup: seed.digest, isRestoring: true)
     origin.clientsAwaitedUntil = Loop.wallNow().unixSeconds + Int64(ServerConfiguration.clientsAwaitedFor.seconds)
     if isRepeated, let earlier = secrets.origin { origin = earlier }
     if !isRepeated || !wasComplete || federation != nil {
@@ -377,7 +384,7 @@ struct InitCommand {
     }
     try setUp.prepareServerDirectory()
     state = try seed.installAsFirstSnapshot(in: given) {
-      // Once the origin is saved, no agent bootstraps an empty cluster in this directory.
+      // Once the origin is saved, no agent starts in this directory until the keys are installed too.
       try setUp.save(origin)
       try setUp.saveOptions()
       try secrets.usesFile.remove()

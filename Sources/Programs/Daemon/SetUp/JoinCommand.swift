@@ -107,12 +107,19 @@ struct JoinCommand {
       let isServerKey = stored?.certificate.identity.region(as: .server) != nil
       return (try own.ownCredential(), try (isServerKey ? stored?.key : nil) ?? .generate())
     }
-    // A cloned host needs its own key, or banning either host would ban both.
-    let isCopy = clientState.map { !$0.machineID.isEmpty && $0.machineID != HostSystem.machineID } ?? false
-    guard let stored, hasNewKey || !isCopy && clientState?.needsNewNode != true,
+    guard let stored, try hasNewKey || !mayShareKey(of: stored.certificate),
       let root = setUp.directory.trustedAuthorities.first(where: { $0.publicKey.fingerprint == token.pin })
     else { return nil }
     return (.certificate(stored.certificate, authority: root), stored.key)
+  }
+
+  /// Whether this client may be a clone. It then needs its own key, or banning either host would ban both.
+  private func mayShareKey(of certificate: Certificate) throws -> Bool {
+    let state = clientState
+    if let state, state.needsNewNode || !state.machineID.isEmpty && state.machineID != HostSystem.machineID {
+      return true
+    }
+    return try KeyOwnerFile(queries.given)?.namesOtherOwner(of: certificate, than: state) ?? false
   }
 
   /// Starts the agent although no server has confirmed that the host is still a member, since the cluster may be
@@ -172,6 +179,8 @@ struct JoinCommand {
         try redirectClient(to: grant, servers: servers, hasNewKey: !isMember)
       }
       try setUp.installClient(grant, key: admission.key, root: root)
+      // The first attempt may have started the new key under the node ID that the servers then refused.
+      if hasNewKey { try KeyOwnerFile(queries.given)?.release() }
     }
 
     var text =
@@ -299,10 +308,7 @@ struct JoinCommand {
       try setUp.pauseAgent()
       try checkName(admission, credential)
       // A cloned server needs its own key, or it could not be told from the original.
-      if try keepOrSetAsideFormerData(secrets, admission, credential).isCopy {
-        key = try .generate()
-        try resetNodeIdentity()
-      }
+      if try keepOrSetAsideFormerData(secrets, admission, credential).isCopy { key = try .generate() }
       // Only the cluster's first server may count token uses, so remove the file left from another CA.
       if (try? secrets.authority())?.pem != authority.pem, SmallFile.exists(secrets.usesFile.path) {
         try secrets.usesFile.remove()
@@ -379,6 +385,11 @@ struct JoinCommand {
       former.isCopy = try queries.grant(at: address, credential, key: admission.key)?.details?.serverID == identity?.id
     }
     if SmallFile.exists(secrets.cloneMarkerFile.path) { former.isCopy = true }
+    if former.isCopy {
+      // The original's key and node go first: once the data is set aside, a repeated run cannot recognize a copy.
+      if SmallFile.exists(setUp.directory.key) { try SmallFile(setUp.directory.key).remove() }
+      try resetNodeIdentity()
+    }
     switch former.disposition(in: admission.grant.details) {
     case .keep: break
     case .setAside(let reason): try setUp.setAside(secrets, because: reason)

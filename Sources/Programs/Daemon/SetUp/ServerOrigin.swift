@@ -12,6 +12,8 @@ struct ServerOrigin: Record, Hashable, Sendable {
   var region = ""
   /// The digest of the snapshot from which `init --from-backup` made the log; empty otherwise.
   var backup = ""
+  /// Whether `init --from-backup` has begun to write, and has not yet installed all of the backup's state and keys.
+  var isRestoring = false
   /// After a restore from a backup, the Unix time in seconds until which clients may rejoin before their allocations
   /// count as lost; 0 for none.
   var clientsAwaitedUntil: Int64 = 0
@@ -24,6 +26,7 @@ struct ServerOrigin: Record, Hashable, Sendable {
     field("ClientsAwaitedUntil", &clientsAwaitedUntil)
     field("Formed", &hasFormed)
     field("Region", &region)
+    field("Restoring", &isRestoring, .sparse)
     field("Servers", &servers)
   }
 
@@ -32,6 +35,17 @@ struct ServerOrigin: Record, Hashable, Sendable {
     configuration.region.join.remembered = servers.compactMap { SocketAddress($0) }
     let (nanoseconds, overflows) = clientsAwaitedUntil.multipliedReportingOverflow(by: 1_000_000_000)
     if nanoseconds > 0, !overflows { configuration.clientsAwaitedUntil = WallTime(unixNanoseconds: nanoseconds) }
+  }
+}
+
+extension ServerSecrets {
+  /// Throws after an interrupted restore. A server would run the backup's state under another CA, which a repeated
+  /// restore could not tell from one that `rotate-ca` has made since.
+  func requireNoUnfinishedRestore() throws(StartFailure) {
+    guard origin?.isRestoring == true else { return }
+    throw StartFailure(
+      sentence: "`nomadd init --from-backup` has not finished in \(directory); repeat that command, or run `nomadd "
+        + "join` if the cluster has been restored on another host")
   }
 }
 

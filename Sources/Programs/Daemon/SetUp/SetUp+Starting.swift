@@ -45,6 +45,12 @@ extension SetUp {
     } else if usesService {
       let service = PackagedService(runsTasks: given.isClient)
       try service.start(restarting: hasChanged && !hasPausedAgent)
+      // To systemd a paused agent has never stopped, so `systemctl start` has not waited for it.
+      if hasPausedAgent, try !waitUntil(within: Self.pauseOrResumeTimeout, { try isAgentRunning() }) {
+        throw StartFailure(
+          sentence: "the files are written, but the agent has not started again; `journalctl -u \(service.name)` says "
+            + "why, and this command can be repeated")
+      }
       try confirm()
       closingLine = "The service \(service.name) is running, and starts with the host."
     } else if try hasPausedAgent || isAgentRunning() {
