@@ -223,6 +223,23 @@ import Workload
     #expect(host.wait { !isRunning() })
   }
 
+  @Test func `a disk that cannot be moved fails the task, and outlasts its allocation`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    let (root, old) = (host.directory + "/alloc", AllocationID(high: 1, low: 2))
+    let task = RunnerHost.task("t", "true")
+    try TaskDirectory(root, TaskID(allocation: old, task: "t")).build([.init(path: "../alloc/data/rows", bytes: [1])])
+    try TaskDirectory(root, task.id).build([])
+    // Not even root can put a directory in the place of a file.
+    HostSystem.removeTree(host.path("alloc/data"))
+    FileBytes.replace(host.path("alloc/data"), with: [])
+    host.perform(.moveData(from: old, to: task.id.allocation, tasks: ["t"]))
+    host.perform(.start(task))
+    #expect(host.failure?.text.contains("was not moved") == true)
+    host.perform(.removeDirectory(old))
+    #expect(host.wait { FileBytes.readAll("\(root)/unmoved.\(old)/alloc/data/rows") == [1] })
+  }
+
   @Test func `a shutdown kills the children of a change script, also in another process group`() throws {
     let host = try RunnerHost()
     defer { host.end() }

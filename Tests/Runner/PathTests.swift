@@ -139,7 +139,7 @@ import Workload
     snapshot.close()
     let listing = ProgramCall(["bsdtar", "-tf", "-"], input: archive).output
     #expect(String(decoding: listing, as: UTF8.self) == #"a~\\1/local/"# + "\n" + #"a~\\1/local/own"# + "\n")
-    TaskDirectory.moveData(in: root, from: Self.id.allocation, to: next, tasks: [name])
+    try DiskMove.perform(in: root, from: Self.id.allocation, to: next, tasks: [name])
     #expect(FileTree.isDirectory(host.directory + "/outside/data"))
     #expect(FileTree.status("\(root)/\(next)/\(name)/local/own") != nil)
   }

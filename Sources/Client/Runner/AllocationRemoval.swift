@@ -11,6 +11,8 @@ import Workload
 /// A task can leave any number of files, so the removal runs off the event loop, one step at a time and in order.
 final class AllocationRemoval {
   var warn: (String) -> Void = { _ in }
+  /// The allocations whose ephemeral disk could not be moved. Their directories are set aside instead of deleted.
+  var unmovedDisks: Set<AllocationID> = []
   private let settings: RunnerSettings
   private let loop: Loop
   private let steps = SerialSteps()
@@ -37,16 +39,18 @@ final class AllocationRemoval {
     // If the agent is killed during the removal, this marker file tells the next agent to finish it.
     let markerPath = "\(settings.records)/removing.\(id)"
     FileBytes.replace(markerPath, with: [])
+    let keptPath = unmovedDisks.remove(id).map { "\(settings.allocations)/unmoved.\($0)" }
     let finish = { [self] in
       guard steps.isRunning else { return }
       loop.submitWork { [settings] in
         Self.removeProcesses(of: id, scansAllProcesses: isUnclaimed, settings)
-        Self.removeFiles(of: id, settings)
+        Self.removeFiles(of: id, keepingAt: keptPath, settings)
         unsafe unlink(markerPath)
       } completion: { [self] _ in
         guard steps.isRunning else { return }
         let path = "\(settings.allocations)/\(id)"
         if FileTree.isDirectory(path) { warn("cannot remove all files in \(path)") }
+        if let keptPath, FileTree.isDirectory(keptPath) { warn("an ephemeral disk is kept in \(keptPath)") }
         completion()
         steps.next()
       }
@@ -90,9 +94,16 @@ final class AllocationRemoval {
     for group in settings.confinesTasks ? ControlGroup.all(of: id) : [] { group.removeAndWait() }
   }
 
-  private static func removeFiles(of id: AllocationID, _ settings: RunnerSettings) {
+  private static func removeFiles(of id: AllocationID, keepingAt keptPath: String?, _ settings: RunnerSettings) {
     PinnedMounts.releaseAll(of: id, in: settings.allocations)
-    TaskDirectory.remove(allocation: "\(settings.allocations)/\(id)")
+    let path = "\(settings.allocations)/\(id)"
+    if let keptPath {
+      TaskDirectory.unmountSecrets(in: path)
+      // The caller warns of a directory that is still in its place.
+      unsafe rename(path, keptPath)
+    } else {
+      TaskDirectory.remove(allocation: path)
+    }
     let directories = [settings.allocations, "\(settings.records)/runc/bundles", settings.memory, settings.records]
     for case let directory? in directories {
       for name in FileTree.names(in: directory, startingWith: "\(id).") {

@@ -37,7 +37,10 @@ final class HookRunner {
     for name in FileTree.names(in: settings.records) {
       let fields = name.fields(separatedBy: ".")
       guard fields[0] == "exec" || fields.last == "hook" || fields.last?.hasPrefix("check") == true else { continue }
-      ProgramRun.killWithChildren("\(settings.records)/\(name)")
+      let record = "\(settings.records)/\(name)"
+      // These end by themselves once their program is dead. Killing them first would end the program's input.
+      let holdsInput = fields.last == "relay" || fields.last == "guard"
+      if holdsInput { unsafe unlink(record) } else { ProgramRun.killWithChildren(record) }
     }
   }
 

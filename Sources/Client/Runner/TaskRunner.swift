@@ -122,6 +122,9 @@ public final class TaskRunner {
   /// The allocations that are being removed, each with the directives that wait for the removal. A restored backup can
   /// bring such an allocation back.
   private var removing: [AllocationID: [TaskDirective]] = [:]
+  /// The allocations that did not get their ephemeral disk. Their tasks must not start with an empty one.
+  private var diskFailures: [AllocationID: TaskFailure] = [:]
+  private(set) var warn: (String) -> Void = { _ in }
   private let cores: SharedCores
   private var tasks: [TaskID: any DriverTask] = [:]
   private var probe: DriverProbe?
@@ -188,6 +191,7 @@ public final class TaskRunner {
 
   /// `warn` receives failures that do not belong to a task.
   public func watchFailures(_ warn: @escaping (String) -> Void) {
+    self.warn = warn
     networks.warn = warn
     records.warn = warn
     removal.warn = warn
@@ -206,7 +210,7 @@ public final class TaskRunner {
     if waitsForConfig(directive) { return }
     switch directive {
     case .start(var specification):
-      if let failure = records.failure(of: specification.id.allocation) {
+      if let failure = diskFailures[specification.id.allocation] ?? records.failure(of: specification.id.allocation) {
         return report(specification.id, .failed(failure))
       }
       chooseNameServers(for: &specification)
@@ -262,15 +266,28 @@ public final class TaskRunner {
     case .hook(let id, .render(let work)): interpreters.render(work, for: id)
     case .hook(let id, .cancelRendering): interpreters.cancelRendering(of: id)
     case .hook(let id, let hook): hooks.perform(hook, for: id, in: tasks[id])
-    case .moveData(let from, let to, let names):
-      TaskDirectory.moveData(in: settings.allocations, from: from, to: to, tasks: names)
+    case .moveData(let from, let to, let names): moveDisk(from: from, to: to, tasks: names)
     case .removeDirectory(let id):
+      diskFailures[id] = nil
       networks.disconnect(id)
       standby.remove(allocation: id)
       removing[id] = []
       removal.remove(id, isUnclaimed: unclaimed.remove(id) != nil) { [unowned self] in
         for directive in removing.removeValue(forKey: id) ?? [] { perform(directive) }
       }
+    }
+  }
+
+  private func moveDisk(from: AllocationID, to: AllocationID, tasks: [String]) {
+    do throws(TaskFailure) {
+      try DiskMove.perform(in: settings.allocations, from: from, to: to, tasks: tasks)
+      removal.unmovedDisks.remove(from)
+    } catch {
+      let text = "the ephemeral disk of allocation \(from) was not moved: \(error.text)"
+      warn(text)
+      // It is final, because only the replacement of a task that never restarted looks further back for a disk.
+      diskFailures[to] = TaskFailure(.setup, text)
+      removal.unmovedDisks.insert(from)
     }
   }
 

@@ -69,11 +69,19 @@ struct TaskUsage: Sendable {
 
   /// Kills a process and its descendants. With `group`, kills only those in the cgroup of that name. Blocks.
   static func kill(below first: Int32, in group: String? = nil) {
-    let found = measure([("", .below(first))]).flatMap(\.processes).map(\.id).filter { id in
-      id > 1 && group.map { FileBytes.read("/proc/\(id)/cgroup")?.contains($0) == true } != false
+    // Stop all processes first, so that none starts its next command or sees a pipe end when another is killed. Each
+    // round finds those that were forked during the previous one.
+    var stopped: Set<Int32> = []
+    for _ in 0..<4 {
+      let found = measure([("", .below(first))]).flatMap(\.processes).map(\.id).filter { id in
+        id > 1 && group.map { FileBytes.read("/proc/\(id)/cgroup")?.contains($0) == true } != false
+      }
+      if stopped.isSuperset(of: found) { break }
+      for id in found { Glibc.kill(id, SIGSTOP) }
+      stopped.formUnion(found)
     }
-    // Stop all processes first, so that a shell cannot start its next command when the current one is killed.
-    for signal in [SIGSTOP, SIGKILL] { for id in found { Glibc.kill(id, signal) } }
+    // Children mostly have higher IDs. They go first, because the kernel continues a stopped group that is orphaned.
+    for id in stopped.sorted(by: >) { Glibc.kill(id, SIGKILL) }
   }
 
   private static func select(_ place: TaskProcesses?, from all: [Process], groups: inout [Int32: String]) -> [Process] {

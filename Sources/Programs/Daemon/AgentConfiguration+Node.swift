@@ -16,6 +16,12 @@ public func runTaskInterpreter() -> Int32 { runInterpreter() }
 /// The entry point of the subprocess that archives an ephemeral disk, so that another node can fetch it.
 public func runTaskArchiver(arguments: ArraySlice<String>) -> Int32 { runArchiver(arguments: Array(arguments)) }
 
+/// The entry point of the subprocess that moves an ephemeral disk in the user namespace of a rootless engine.
+public func runDiskMover(arguments: ArraySlice<String>) -> Int32 { DiskMove.run(Array(arguments)) }
+
+/// The entry point of the subprocess that keeps a broken `alloc exec` from looking like the end of its input.
+public func runInputGuard(arguments: ArraySlice<String>) -> Int32 { InputGuard.run(Array(arguments)) }
+
 /// Lets tasks of other users traverse `directory` to reach their own. Its other contents have restrictive modes.
 func makeTraversableByTasks(through directory: String) {
   var status = stat()

@@ -1,6 +1,8 @@
 """What the engines do differently with the host's directories and processes, and nomadd evens out."""
 import contextlib
 import json
+import socket
+import subprocess
 import urllib.parse
 
 from harness import eventually, expect, expect_in, processes, shell, wait
@@ -45,9 +47,9 @@ def traces(mark):
     return [line for line in processes().values() if f"sleep {mark}" in line]
 
 
-def hanging_exec(job, mark, has_terminal):
+def hanging_exec(job, mark, has_terminal, rest="; true"):
     """Returns the connection of an `alloc exec` once its child runs, which only SIGKILL ends."""
-    command = json.dumps(["/bin/sh", "-c", f"trap '' HUP TERM; sleep {mark}; true"])
+    command = json.dumps(["/bin/sh", "-c", f"trap '' HUP TERM; sleep {mark}{rest}"])
     query = urllib.parse.urlencode({"task": "t", "tty": json.dumps(has_terminal), "command": command})
     connection = WebSocket(job.agent.address, f"/v1/client/allocation/{job.id}/exec?{query}")
     wait("the child", lambda: hangers(mark))
@@ -64,16 +66,48 @@ def an_abandoned_exec_is_killed_with_its_children(site):
         job.finish()
 
 
-def an_exec_in_a_container_ends_with_its_agent(site):
-    job = site.start(HOLD).reach().await_start()
-    with hanging_exec(job, 7784, False):
-        job.agent.kill()
+def an_exec_ends_with_its_agent_and_sees_no_end_of_input(site):
+    jobs = [site.start(HOLD, **config).reach().await_start() for config in ({}, {"driver": "exec", "image": None})]
+    agent = jobs[0].agent
     try:
-        eventually(lambda: expect(traces(7784), []))
+        with contextlib.ExitStack() as sessions:
+            for mark, job in enumerate(jobs, 7790):
+                sessions.enter_context(hanging_exec(job, mark, False, " & read line; : >/alloc/data/committed"))
+            agent.kill()
+        eventually(lambda: expect(traces(7790) + traces(7791), []))
+        expect([(job.directory / "alloc/data/committed").exists() for job in jobs], [False, False])
+        eventually(lambda: expect([line for line in processes().values() if "task-input-guard" in line], []))
     finally:
-        job.agent.start()
-        site.await_driver(job.agent)
-    job.finish()
+        agent.start()
+        site.await_driver(agent)
+    for job in jobs:
+        job.finish()
+
+
+def an_exec_fails_if_the_engine_restarts_behind_its_socket(site):
+    """The test plays a Podman whose socket is systemd's, and which still knows the exit code after its restart."""
+    def answer(listener):
+        connection = listener.accept()[0]
+        path = connection.recv(4096).split()[1]
+        if path.endswith(b"/start"):
+            connection.sendall(b"HTTP/1.1 101 UPGRADED\r\n\r\n")
+        elif not path.startswith(b"/events"):
+            body = b'{"Id": "1", "Running": false, "ExitCode": 0}'
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        return path, connection
+
+    with socket.create_server("/run/activated.sock", family=socket.AF_UNIX) as listener:
+        listener.settimeout(60)
+        words = [f"{site.options.bin}/nomadd", "container-exec", listener.getsockname(), "c", "false", "true"]
+        relay = subprocess.Popen(words, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+        connections = {}
+        while b"/exec/1/start" not in connections:
+            connections.update([answer(listener)])
+        for connection in connections.values():
+            connection.close()
+        answer(listener)[1].close()
+        expect_in(relay.communicate(timeout=60)[1], "the connection to the engine broke")
+        expect(relay.returncode, 126)
 
 
 def a_change_script_that_hangs_is_killed_with_its_children(site):
@@ -183,4 +217,5 @@ ALL = [a_volume_has_the_file_systems_in_it_and_is_never_made_anew,
        an_abandoned_exec_is_killed_with_its_children, a_change_script_that_hangs_is_killed_with_its_children,
        root_has_dockers_capabilities_and_other_users_have_none, the_stop_signal_of_an_image_counts,
        processes_can_open_their_streams_and_ignore_no_signal]
-ALONE = [an_exec_in_a_container_ends_with_its_agent, a_script_check_does_not_outlive_its_agent]
+ALONE = [an_exec_ends_with_its_agent_and_sees_no_end_of_input, an_exec_fails_if_the_engine_restarts_behind_its_socket,
+         a_script_check_does_not_outlive_its_agent]

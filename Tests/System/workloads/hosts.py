@@ -21,14 +21,16 @@ ROLE = """
 class Task:
     """A job with one task, which has started."""
 
-    def __init__(self, agent, name, driver, script, resources=None, **config):
+    def __init__(self, agent, name, driver, script, resources=None, group=None, **config):
         self.agent, self.name = agent, name
         task = {"Name": "t", "Driver": driver, "KillTimeout": 10**9, "Resources": {"MemoryMB": 32, **(resources or {})},
                 "Config": {"command": "/bin/sh", "args": ["-c", script], **config}}
         agent.ask("jobs", {"Job": {"ID": name, "TaskGroups": [{
             "Name": "g", "Tasks": [task], "Networks": [{"DynamicPorts": [{"Label": "http"}]}],
-            "RestartPolicy": {"Attempts": 0, "Mode": "fail"}}]}})
-        self.id = wait(name, lambda: agent.ask(f"job/{name}/allocations"))[0]["ID"]
+            "RestartPolicy": {"Attempts": 0, "Mode": "fail"}, **(group or {})}]}})
+        version = agent.ask(f"job/{name}")["Version"]
+        self.id = wait(name, lambda: [each["ID"] for each in agent.ask(f"job/{name}/allocations")
+                                      if each["JobVersion"] == version and each["DesiredStatus"] == "run"])[0]
         event = self.event("Started", "Driver Failure", "Setup Failure")
         if event["Type"] != "Started":
             raise Failure(event["DisplayMessage"])
@@ -99,9 +101,22 @@ def rootless(machine):
         wait("statistics", task.memory, 20)
         expect(f"{driver}: alloc exec after kill -9", shell(f"{command} {task.id} cat /local/www/index.html"), "hello")
         task.remove()
+    private_disk(agent, [*user, machine.program[0]])
     ending = Task(agent, "ending", "docker", "exit 3", image="busybox:1")
     expect("exit code", ending.event("Terminated")["ExitCode"], 3)
     expect("containers left", json.loads(shell(" ".join(podman) + " ps -a --format json")), [])
+
+
+def private_disk(agent, program):
+    """A sticky disk that only a container's user can read survives an update, and can be sent to another node."""
+    script = "echo -n $0 >>/alloc/data/db; chown -R 70 /alloc/data; chmod 700 /alloc/data; cat /alloc/data/db; echo"
+    for version, rows in (("1", "1"), ("2", "12")):
+        task = Task(agent, "sticky", "docker", "", image="busybox:1", args=["-c", f"{script}; sleep 600", version],
+                    group={"EphemeralDisk": {"Sticky": True, "SizeMB": 300}})
+        expect("sticky disk", task.output(), rows)
+    archiver = f"{' '.join(program)} task-archiver {agent.data}/alloc/{task.id} t"
+    expect("archived disk", shell(f"{archiver} | tar -xO alloc/data/db"), "12")
+    task.remove()
 
 
 def unified(machine):

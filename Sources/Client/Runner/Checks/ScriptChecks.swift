@@ -12,7 +12,8 @@ extension ExecSession {
   ) throws(TaskFailure) -> ExecSession {
     var output: [UInt8] = []
     var code = 0
-    let session = try ExecSession(command, hasTerminal: false, record: record, supervisor, on: loop) { bytes in
+    return try ExecSession(command, hasTerminal: false, takesInput: false, record: record, supervisor, on: loop) {
+      bytes in
       let frame = EndpointRequest.json(bytes)
       if let text = (frame?["stdout"] ?? frame?["stderr"])?["data"]?.string, let piece = try? Base64.decode(text) {
         output += piece.prefix(CheckRequest.outputBytesMax - output.count)
@@ -23,8 +24,6 @@ extension ExecSession {
       completion(
         failure.map { .failed($0.text) } ?? .exited(code: code, output: String(decoding: output, as: UTF8.self)))
     }
-    session.endInput()
-    return session
   }
 }
 

@@ -45,6 +45,8 @@ public struct ContainerRelay {
     ]
     let path = "/exec/" + (try sendRequest("POST", "/containers/\(container)/exec", body)?["Id"]?.string ?? "")
     guard !Self.isAbandoned(within: 0) else { return Self.cannotRunExitCode }
+    let filters = #"{"container":["\#(container)"],"event":["create"]}"#
+    let events = try send("GET", "/events?filters=\(filters.percentEncoded())", .none, headers: [])
     let upgrade = [HTTPHeader("Connection", "Upgrade"), HTTPHeader("Upgrade", "tcp")]
     let stream = try send("POST", path + "/start", ["Detach": false, "Tty": .bool(hasTerminal)], headers: upgrade)
     var head: [UInt8] = []
@@ -57,10 +59,19 @@ public struct ContainerRelay {
     guard status.contains(" 101") || status.contains(" 200") else {
       throw HTTPRequestFailure(status: 0, text: "the engine failed to start the command: \(status)")
     }
-    relay(stream, path)
+    var isInputOpen = true
+    let isOutputWhole = relay(stream, path, isInputOpen: &isInputOpen)
+    // The engine turns a closed connection into the end of the input, which a program that could not be killed must
+    // not see.
+    defer { if isInputOpen, !hasTerminal { Self.discardUntilEnd(stream) } }
+    var eventParser: HTTPClient? = HTTPClient()
     var pause: Int32 = 0
     while !Self.isAbandoned(within: pause) {
       let state = try sendRequest("GET", path + "/json")
+      guard isOutputWhole, !Self.isCut(events, &eventParser) else {
+        if state?["Running"]?.bool == true { try kill(path, in: container) }
+        throw HTTPRequestFailure(status: 0, text: "the connection to the engine broke, so the output may be incomplete")
+      }
       if state?["Running"]?.bool != true {
         return Int32(clamping: state?["ExitCode"]?.integer ?? Int64(Self.cannotRunExitCode))
       }
@@ -68,6 +79,26 @@ public struct ContainerRelay {
     }
     try kill(path, in: container)
     return 128 + SIGKILL
+  }
+
+  /// Whether a subscription to events was cut off, which means that the engine has exited since it began.
+  ///
+  /// A program's output has no end mark, and a restarted Podman still reports the exit code. So nothing else tells a
+  /// broken stream from a complete one. `parser` becomes nil if the engine refuses or ends the subscription in order.
+  private static func isCut(_ events: Int32, _ parser: inout HTTPClient?) -> Bool {
+    var event = pollfd(fd: events, events: Int16(POLLIN), revents: 0)
+    while parser != nil, unsafe poll(&event, 1, 0) > 0 {
+      let chunk = read(events)
+      if chunk.isEmpty { return true }
+      var offset = 0
+      if (try? parser?.parse(chunk.bytes, from: &offset)) != nil { parser = nil }
+    }
+    return false
+  }
+
+  private static func discardUntilEnd(_ stream: Int32) {
+    var event = pollfd(fd: stream, events: Int16(POLLIN), revents: 0)
+    repeat { unsafe poll(&event, 1, -1) } while !read(stream).isEmpty
   }
 
   /// Detects that the reader of standard error has gone. `poll` reports a hangup even if no event is requested.
@@ -92,8 +123,8 @@ public struct ContainerRelay {
   }
 
   /// Runs until the output ends or the caller is gone. Input never blocks, because the program may be waiting for its
-  /// output to be read.
-  private func relay(_ stream: Int32, _ path: String) {
+  /// output to be read. Returns whether the output has ended, and not within a frame.
+  private func relay(_ stream: Int32, _ path: String, isInputOpen: inout Bool) -> Bool {
     var mode = termios()
     if hasTerminal, unsafe tcgetattr(STDIN_FILENO, &mode) == 0 {
       // The terminal in the container does the line editing.
@@ -102,7 +133,6 @@ public struct ContainerRelay {
     }
     var input = [UInt8]()
     var output = [UInt8]()
-    var isInputOpen = true
     var size = ""
     while true {
       if hasTerminal { resize(path, &size) }
@@ -112,9 +142,11 @@ public struct ContainerRelay {
         Self.callerHangupEvent,
       ]
       unsafe poll(&events, 3, hasTerminal ? Self.resizeMilliseconds : -1)
-      guard events[2].revents == 0 else { return }
+      guard events[2].revents == 0 else { return false }
       if events[1].revents != 0 {
         input = Self.read(STDIN_FILENO)
+        // A raw terminal ends only by hanging up.
+        if input.isEmpty, hasTerminal { return false }
         isInputOpen = !input.isEmpty
         if !isInputOpen { shutdown(stream, Int32(SHUT_WR)) }
       }
@@ -126,7 +158,8 @@ public struct ContainerRelay {
       guard events[0].revents & ~Int16(POLLOUT) != 0 else { continue }
       let chunk = Self.read(stream)
       output += chunk
-      guard !chunk.isEmpty, writeOutput(&output) else { return }
+      if chunk.isEmpty { return output.isEmpty }
+      guard writeOutput(&output) else { return false }
     }
   }
 

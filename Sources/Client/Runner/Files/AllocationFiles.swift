@@ -95,9 +95,9 @@ public final class AllocationFiles {
     sessionCount += 1
     do throws(TaskFailure) {
       let command = try runner.command(for: request)
+      let record = "\(settings.records)/exec.\(sessionCount)\(command.isRelay ? ".relay" : "")"
       let session = try ExecSession(
-        command, hasTerminal: request.hasTerminal, record: "\(settings.records)/exec.\(sessionCount)",
-        settings.supervisor, on: loop
+        command, hasTerminal: request.hasTerminal, record: record, settings.supervisor, on: loop
       ) { [weak self] in
         self?.receiver.sendFile(id, $0) ?? false
       } ended: { [weak self] in
@@ -130,6 +130,8 @@ public final class AllocationFiles {
         self?.receiver.sendFile(id, $0) ?? false
       } ended: { [weak self] in
         self?.snapshots[id] = nil
+        // The other node sees only a broken connection.
+        if let failure = $0 { self?.runner.warn("allocation \(allocation): \(failure.text)") }
         self?.receiver.endFile(id, $0)
       }
     } catch {

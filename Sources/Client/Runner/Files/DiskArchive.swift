@@ -1,18 +1,35 @@
 import Base
 import Client
 import Glibc
+import Reactor
 
 /// `nomadd task-archiver DIRECTORY TASK...`: writes the ephemeral disk of the allocation in that directory to standard
 /// output, and reports a failure on standard error. Returns the exit code.
 public func runArchiver(arguments: [String]) -> Int32 {
   do throws(TaskFailure) {
     guard let root = arguments.first else { throw TaskFailure(.setup, "this command is for internal use by the agent") }
+    let (tree, tasks) = (AllocationTree(root: root), Array(arguments.dropFirst()))
+    if getuid() != 0, !DiskArchive.canRead(tree, tasks: tasks),
+      let tool = RootlessNamespace.tools.first(where: { ProgramCall($0 + ["true"]).isSuccess })
+    {
+      return try runToEnd(tool + [RootlessNamespace.agentProgram, DiskArchive.subcommand] + arguments)
+    }
     var archive = DiskArchive { FileBytes.write($0, to: STDOUT_FILENO) }
-    try archive.write(AllocationTree(root: root), tasks: Array(arguments.dropFirst()))
+    try archive.write(tree, tasks: tasks)
     return 0
   } catch {
     _ = FileBytes.write(Array((error.text + "\n").utf8), to: STDERR_FILENO)
     return 1
+  }
+}
+
+/// Runs a command with this process's output, and returns its exit code. The agent enforces the time limit.
+private func runToEnd(_ command: [String]) throws(TaskFailure) -> Int32 {
+  do throws(LoopError) {
+    let child = try Subprocess(command, output: STDOUT_FILENO, errors: STDERR_FILENO)
+    while true { if let code = child.wait(within: .seconds(1)) { return code } }
+  } catch {
+    throw TaskFailure(.setup, "\(error)")
   }
 }
 
@@ -48,6 +65,7 @@ struct DiskArchive {
   private static let nestingMax = 400
 
   private let keepsOwners: Bool
+  private var readsContent = true
   private let output: ([UInt8]) -> Bool
   /// The first path of each file that has several hard links.
   private var firstPaths: [Inode: [UInt8]] = [:]
@@ -57,6 +75,13 @@ struct DiskArchive {
   init(keepsOwners: Bool = true, output: @escaping ([UInt8]) -> Bool) {
     self.keepsOwners = keepsOwners
     self.output = output
+  }
+
+  /// Whether this process can open everything on the disk.
+  fileprivate static func canRead(_ tree: AllocationTree, tasks: [String]) -> Bool {
+    var trial = DiskArchive { _ in true }
+    trial.readsContent = false
+    return (try? trial.write(tree, tasks: tasks)) != nil
   }
 
   /// Writes the whole archive of one directory. It begins with the entry `./`, so no name can make it look compressed.
@@ -69,8 +94,7 @@ struct DiskArchive {
   /// longer directories.
   mutating func write(_ tree: AllocationTree, tasks: [String]) throws(TaskFailure) {
     for (owner, name) in DiskSnapshot.directories(tasks) {
-      guard let path = owner.child(name), let top = try? tree.resolve(path, links: .refused), top.kind == S_IFDIR
-      else { continue }
+      guard let path = owner.child(name), let top = try tree.diskDirectory(path) else { continue }
       try add(top, as: Array(path.description.utf8), depth: 0)
     }
     try put(Self.end)
@@ -124,7 +148,7 @@ struct DiskArchive {
       firstPaths[inode] = path
     }
     guard let file = entry.readable() else { throw Self.failure(path) }
-    let size = Int(status.st_size)
+    let size = readsContent ? Int(status.st_size) : 0
     try putHeader(.file, path, status, size: size)
     var offset = 0
     while offset < size {

@@ -26,7 +26,7 @@ final class DiskSnapshot {
     let root = AllocationTree(settings.allocations, id).root
     let command = ProcessCommand(
       program: settings.supervisor.first ?? "", arguments: [DiskArchive.subcommand, root] + tasks, directory: "/",
-      environment: [:])
+      environment: RootlessNamespace.environment)
     do throws(TaskFailure) {
       // `record` is the process's state file, and `number` keeps concurrent snapshots apart. The suffix `.hook` makes
       // the next agent's `HookRunner` kill the process if it is left over.

@@ -161,8 +161,13 @@ struct TaskDirectory: Sendable {
       let user = unsafe entry.pointee.pw_uid
       if fchown(descriptor, user, gid_t.max) == 0 { permissions = 0o600 }
     }
-    guard FileBytes.write(file.bytes, to: descriptor), fchmod(descriptor, permissions) == 0,
-      (file.user ?? file.group) == nil || fchown(descriptor, file.user ?? .max, file.group ?? .max) == 0,
+    guard FileBytes.write(file.bytes, to: descriptor), fchmod(descriptor, permissions) == 0 else {
+      throw Self.failure(operation)
+    }
+    if (file.user ?? file.group) != nil, fchown(descriptor, file.user ?? .max, file.group ?? .max) != 0 {
+      throw Self.failure("set the uid and gid of \(task)/\(file.path)")
+    }
+    guard
       unsafe mounted == nil
         ? renameat(directory, temporaryName, directory, name) == 0 : ftruncate(descriptor, off_t(file.bytes.count)) == 0
     else { throw Self.failure(operation) }
@@ -182,24 +187,8 @@ struct TaskDirectory: Sendable {
   static func remove(allocation path: String) {
     unmountSecrets(in: path)
     HostSystem.removeTree(path)
-    // Files of rootless containers belong to subordinate users, so only the engines' tools can remove them.
-    for tool in [["podman", "unshare"], ["rootlesskit"]] where getuid() != 0 && FileTree.isDirectory(path) {
+    for tool in RootlessNamespace.tools where FileTree.isDirectory(path) {
       ProgramCall(tool + ["rm", "-rf", "--one-file-system", "--", path], within: .seconds(10))
-    }
-  }
-
-  /// Moves an allocation's ephemeral disk into its successor's directory.
-  static func moveData(in root: String, from: AllocationID, to: AllocationID, tasks: [String]) {
-    for task in tasks {
-      // Failures here surface when the task starts.
-      do throws(TaskFailure) { try TaskDirectory(root, TaskID(allocation: to, task: task)).build([]) } catch { return }
-    }
-    for (owner, name) in DiskSnapshot.directories(tasks) {
-      guard let old = try? AllocationTree(root, from).resolve(owner, links: .refused),
-        let new = try? AllocationTree(root, to).resolve(owner, links: .refused)
-      else { continue }
-      // Only an empty directory can be replaced, and only by a directory, so nothing is lost.
-      withExtendedLifetime((old, new)) { _ = unsafe renameat(old.descriptor, name, new.descriptor, name) }
     }
   }
 }

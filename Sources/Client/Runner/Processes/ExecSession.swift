@@ -22,6 +22,7 @@ final class ExecSession {
   private var errors: Int32 = -1
   /// A terminal takes its input through `main` instead.
   private var inputWriter: Int32 = -1
+  private var inputGuard: InputGuard?
   private let hasTerminal: Bool
   private let isRelay: Bool
   private var input: [UInt8] = []
@@ -43,8 +44,10 @@ final class ExecSession {
   /// The limit on reads per turn of the loop, since a program can write faster than it is read.
   private static let chunksPerTurnMax = 16
 
+  /// Without `takesInput`, standard input ends at once.
   init(
-    _ command: ProcessCommand, hasTerminal: Bool, record: String, _ supervisor: [String], on loop: Loop,
+    _ command: ProcessCommand, hasTerminal: Bool, takesInput: Bool = true, record: String, _ supervisor: [String],
+    on loop: Loop,
     send: @escaping ([UInt8]) -> Bool, ended: @escaping (FileFailure?) -> Void
   ) throws(TaskFailure) {
     self.loop = loop
@@ -53,6 +56,7 @@ final class ExecSession {
     self.ended = ended
     self.hasTerminal = hasTerminal
     isRelay = command.isRelay
+    isInputEnded = !takesInput
     let streams = hasTerminal ? try Self.openTerminal(for: command.user) : try Self.openPipes(for: command.user)
     main = streams.main
     errors = streams.errors
@@ -73,6 +77,18 @@ final class ExecSession {
     request.environment = command.environment.map { "\($0.name)=\($0.value)" }
     if hasTerminal { request.environment.append("TERM=xterm") }
     unsafe unlink(record)
+    do throws(TaskFailure) {
+      // A terminal needs no guard, because it hangs up.
+      if takesInput, !hasTerminal {
+        inputGuard = try InputGuard(inputWriter, record: record, killsProgram: !isRelay, supervisor, on: loop) {
+          [weak self] in self?.fail("failed to start command: \($0)")
+        }
+      }
+    } catch {
+      for case let descriptor? in [request.input, request.output, request.errors] { Glibc.close(descriptor) }
+      closeStreams()
+      throw error
+    }
     do throws(LoopError) {
       try loop.start(request, supervisor: supervisor) { self.started($0) }
     } catch {
@@ -138,7 +154,15 @@ final class ExecSession {
       ProgramRun.kill(record)
       return finish(FileFailure(500, "failed to start command: \(RecordedProcess.reason(line))"))
     }
-    guard !isClosed else { return kill() }
+    guard !isClosed else {
+      if isRelay { return kill() }
+      loop.submitWork { [id = process.id] in
+        TaskUsage.kill(below: id)
+      } completion: { [self] in
+        kill()
+      }
+      return
+    }
     process.watchExit { [weak self] in
       guard let self else { return }
       hasExited = true
@@ -169,9 +193,6 @@ final class ExecSession {
     }
     pollSoon()
   }
-
-  /// Closes standard input, so that a program that gets no input does not wait for any.
-  func endInput() { isInputEnded = true }
 
   /// Resumes sending output once the reader has caught up.
   func resume() {
@@ -248,6 +269,12 @@ final class ExecSession {
     ended(failure)
   }
 
+  private func fail(_ reason: String) {
+    guard !isClosed else { return }
+    closeWithChildren()
+    ended(FileFailure(500, reason))
+  }
+
   private func kill() {
     unsafe unlink(record)
     guard let process else { return }
@@ -289,7 +316,7 @@ final class ExecSession {
     }
     if isInputEnded, input.isEmpty {
       isInputEnded = false
-      if hasTerminal { input = [Self.controlD] } else { closeInput() }
+      if hasTerminal { input = [Self.controlD] } else { closeInput(isComplete: true) }
       return true
     }
     return offset > 0
@@ -312,15 +339,16 @@ final class ExecSession {
     return true
   }
 
-  private func closeInput() {
+  private func closeInput(isComplete: Bool) {
+    inputGuard.take()?.end(isComplete: isComplete)
     if inputWriter >= 0 { Glibc.close(inputWriter) }
     inputWriter = -1
   }
 
   private func closeStreams() {
-    closeInput()
     for descriptor in [main, errors] where descriptor >= 0 { Glibc.close(descriptor) }
     main = -1
     errors = -1
+    closeInput(isComplete: false)
   }
 }
