@@ -56,6 +56,17 @@ extension EndToEnd {
       }
     }
 
+    @Test func `input that cannot be read is a failure`() async throws {
+      try await withCluster { cluster in
+        let errors = cluster.directory.path + "/errors"
+        let command = ["/bin/sh", "-c", #"exec "$0" fmt - </"#, try Programs.path("nomad")]
+        let process = try ChildProcess(command, environment: [:], output: "/dev/null", error: errors)
+        try await eventually("the end of nomad") { process.result != nil }
+        #expect(process.end() == .exited(255))
+        #expect(try FileText.read(errors).contains("Error reading standard input"))
+      }
+    }
+
     @Test func `an unreachable agent is reported with its address`() async throws {
       try await withCluster { cluster in
         let nobody = try cluster.server("nobody")

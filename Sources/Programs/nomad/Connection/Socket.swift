@@ -129,7 +129,7 @@ func runWebSocketOverTCP(
         continue
       }
       if events.count > 1, events[1].revents != 0 {
-        let bytes = readAvailableInput()
+        guard let bytes = try readAvailableInput() else { continue }
         guard let answer = handle(bytes.isEmpty ? .inputEnded : .input(bytes)) else { return }
         // A failed send only stops the input: the program may have exited, and its exit code must still be read.
         isReading = (try? send(answer)) != nil && !bytes.isEmpty
@@ -164,11 +164,18 @@ private func readUpgradeResponse(_ connection: AgentConnection) throws(Transport
   throw TransportError(text: "the response is too large")
 }
 
-/// Reads a chunk of standard input that a writable socket accepts without blocking; empty at EOF or after an error.
-private func readAvailableInput() -> [UInt8] {
+/// Reads a chunk of standard input that a writable socket accepts without blocking; empty at EOF, and nil if there is
+/// nothing yet. An error is thrown, because the remote program must not take half of its input for the whole.
+private func readAvailableInput() throws(TransportError) -> [UInt8]? {
   var chunk = [UInt8](repeating: 0, count: 8 << 10)
   let count = unsafe chunk.withUnsafeMutableBytes { unsafe read(0, $0.baseAddress, $0.count) }
-  return Array(chunk[..<max(0, count)])
+  if count >= 0 { return Array(chunk[..<count]) }
+  switch errno {
+  case EINTR, EAGAIN: return nil
+  // `nohup` makes standard input unreadable to say that there is none.
+  case EBADF: return []
+  case let code: throw TransportError(text: "cannot read standard input: \(systemMessage(code))")
+  }
 }
 
 private func encoded(_ request: OutgoingRequest, connection: String = "close") -> [UInt8] {

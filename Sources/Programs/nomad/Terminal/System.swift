@@ -71,7 +71,14 @@ func withRawTerminal<Failure: Error>(_ isEnabled: Bool, _ body: () throws(Failur
   try body()
 }
 
-func readStandardInput() -> [UInt8] { readAll(descriptor: 0) ?? [] }
+/// Ends the program after an error, so that no command stores an empty value in place of its input.
+func readStandardInput() -> [UInt8] {
+  if let bytes = readAll(descriptor: 0) { return bytes }
+  let reason = systemMessage(errno)
+  _ = writeBytes(Array("Error reading standard input: \(reason)\n".utf8), to: .error)
+  // For `job plan`, 1 would mean that the plan has changes.
+  exit(255)
+}
 
 private func readAll(descriptor: Int32) -> [UInt8]? {
   var bytes: [UInt8] = []
