@@ -57,6 +57,7 @@ def stall_parser(agent, pool):
 def run(site):
     shell("ip link add agent up type bridge && ip address add 10.77.0.1/32 dev agent")
     agent = Agent([], "agent", "10.77.0.1", SERVER)
+    agent.data = pathlib.Path("/var/lib/nomadd")  # The agent refuses a `data_dir` that the unit overrides.
     site.agents.append(agent)
     install(site, agent)
 
