@@ -99,7 +99,8 @@ import Workload
   @Test func `a container that exceeds its memory is reported as such`() throws {
     let host = try RunnerHost(docker: Self.socket)
     defer { host.end() }
-    host.perform(.start(Self.task("web", "tail /dev/zero")))
+    // With cgroups v1, a busy Docker 20.10.24 misses OOM kills right after the start, and shows no sign of readiness.
+    host.perform(.start(Self.task("web", "sleep 1; tail /dev/zero")))
     #expect(host.wait { host.exit != nil })
     #expect(host.exit == TaskExit(code: 137, isOutOfMemory: true, message: "OOM Killed"))
   }
