@@ -2,7 +2,7 @@
 # Shared by up.sh and down.sh: the files of the loopback cluster, and its running agents.
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-run=$root/run
+run=${NOMADD_RUN_DIR:-$root/run}
 # shellcheck disable=SC2034 # Both read it.
 agents=(server1 server2 server3 client)
 

@@ -69,7 +69,7 @@ link=$("$bin/nomad" ui -authenticate -show-url 2>/dev/null) && page=${link##* }
 cat <<TEXT
 
 The job:       http://127.0.0.4:4680
-Logs and data: run/          Stop: make down          Stop and remove: make clean
+Logs and data: ${run#"$root"/}/          Stop: make down          Stop and remove: make clean
 Look around:   $bin/nomad -h
 Add a server:  $bin/nomadd --server --bind 127.0.0.5 --data-dir $run/server4 --name server4 --retry-join 127.0.0.1
 
