@@ -4,7 +4,7 @@ import Synchronization
 import Testing
 
 /// Selects seeds: `NOMADD_SIM_SEED` is the first, `NOMADD_SIM_RUNS` the count. A seed without a count runs alone with
-/// full tracing. By default each scenario runs two seeds; `.ci/run` runs twenty or more with the optimised simulator.
+/// full tracing. By default each scenario runs two seeds; `.ci/run` runs more with the optimised simulator.
 enum Seeds {
   private static let environment = ProcessInfo.processInfo.environment
   private static let first = environment["NOMADD_SIM_SEED"].flatMap(UInt64.init)
