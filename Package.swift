@@ -8,11 +8,17 @@ import PackageDescription
 let quickly: [String] = [
   // One compiler for a module, its interface included, instead of many that each read the whole module again.
   "-whole-module-optimization", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-suppress-remarks",
+  "-num-threads", "2", "-index-ignore-system-modules",
+]
+
+/// These shorten every build.
+let lean: [String] = [
   // The helpers that copy and destroy values are made once for a module, and not for each of its files.
-  "-num-threads", "2", "-Xfrontend", "-enable-single-module-llvm-emission",
-  // The compiler neither checks its own intermediate code nor hashes it. It does both for a release.
+  "-Xfrontend", "-enable-single-module-llvm-emission",
+  // The compiler neither checks its own intermediate code nor hashes it.
   "-Xfrontend", "-disable-llvm-verify", "-Xfrontend", "-disable-incremental-llvm-codegen",
-  "-index-ignore-system-modules",
+  // Looking for vector instructions in the copies of large records takes long, and nothing here computes in bulk.
+  "-Xllvm", "-vectorize-slp=false", "-Xcc", "-fno-slp-vectorize",
 ]
 
 let settings: [SwiftSetting] = [
@@ -20,6 +26,7 @@ let settings: [SwiftSetting] = [
   .strictMemorySafety(),
   .enableExperimentalFeature("Lifetimes"),
   .enableUpcomingFeature("ExistentialAny"),
+  .unsafeFlags(lean),
   .unsafeFlags(quickly, .when(configuration: .debug)),
 ]
 

@@ -161,7 +161,7 @@ import Wire
     let leader = try #require(story.simulation.agreedLeader(of: "away"))
     for (table, stops) in [(ACLTableName.policies, true), (.roles, false)] {
       let position = try #require(ACLTableName.allCases.firstIndex(of: table))
-      let verdicts = leader.process?.machine.readServer { server in
+      let verdicts = leader.process?.machine.server.map { server in
         var replication = server.acl.replication
         var effects = Effects(seed: 1)
         let access = server.core.replica.state.access

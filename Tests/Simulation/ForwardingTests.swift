@@ -50,7 +50,7 @@ import Workload
     story.simulation.start(restarted)
     try #require(restarted.server?.region.directory.hasServer(at: other.plan.host) == false)
     let trusted = [other.plan.host, AgentPlan.host(77)].map { host in
-      restarted.process?.machine.readServer { $0.core.isTrusted(host) }
+      restarted.process?.machine.server?.core.isTrusted(host)
     }
     #expect(trusted == [true, false])
   }

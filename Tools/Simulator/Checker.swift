@@ -79,7 +79,7 @@ public struct Checker {
     if let fatal = agent.fatal, !mayExit.contains(agent.number) {
       violation("\(agent.plan.name) exited unexpectedly: \(fatal)")
     }
-    process.machine.readServer { server in
+    if let server = process.machine.server {
       let raft = server.raftPosition
       if allowsSeveralClusters, clusters[agent.serverID] == nil {
         clusters[agent.serverID] = server.region.raft.cluster
@@ -93,7 +93,7 @@ public struct Checker {
   }
 
   /// Equal logs must produce equal states, whether a server applied all entries or started from a snapshot.
-  private mutating func examineState(_ agent: VirtualAgent, _ server: borrowing ServerMachine, always: Bool = false) {
+  private mutating func examineState(_ agent: VirtualAgent, _ server: ServerMachine, always: Bool = false) {
     let due = always ? .none : examined[agent.number] ?? .none
     guard server.appliedIndex >= due,
       let expected = regions[history(of: agent)]?.history.state(at: server.appliedIndex)
@@ -114,7 +114,7 @@ public struct Checker {
 
   /// State machine safety: all servers commit the same entry at an index.
   private mutating func compareLog(
-    _ agent: VirtualAgent, _ server: borrowing ServerMachine, through commit: LogIndex
+    _ agent: VirtualAgent, _ server: ServerMachine, through commit: LogIndex
   ) {
     let name = history(of: agent)
     var index = max(compared[agent.number] ?? .none, server.region.raft.snapshotIndex)
@@ -161,7 +161,7 @@ public struct Checker {
       violation("region \(name) has \(region.firstSets.count) first configurations: \(region.firstSets)")
     }
     for agent in agents {
-      agent.process?.machine.readServer { examineState(agent, $0, always: true) }
+      if let server = agent.process?.machine.server { examineState(agent, server, always: true) }
     }
   }
 

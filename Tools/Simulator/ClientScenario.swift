@@ -246,7 +246,7 @@ extension VirtualAgent {
   func status(ofNode text: String) -> String? {
     do throws(NodeIDError) {
       let id = try NodeID(text)
-      return process?.machine.readServer { $0.state.node(id)?.status } ?? nil
+      return process?.machine.server?.state.node(id)?.status
     } catch { return nil }
   }
 }

@@ -130,7 +130,7 @@ extension Simulation {
 
   /// `endOf`: what the peers of its streams see, if anything.
   private func end(_ agent: VirtualAgent, endOf streams: StreamEnd?) {
-    if let cluster = agent.process?.machine.readServer({ $0.region.raft.cluster }) { agent.disk.raftCluster = cluster }
+    if let cluster = agent.process?.machine.server?.region.raft.cluster { agent.disk.raftCluster = cluster }
     agent.process = nil
     agent.command = nil
     agent.frozenUntil = nil

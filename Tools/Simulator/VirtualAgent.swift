@@ -16,7 +16,7 @@ public final class VirtualAgent {
   public internal(set) var serverID: String
   /// Nil while it is not running.
   var process: VirtualProcess?
-  public var server: ServerView? { process?.machine.readServer { ServerView($0) } }
+  public var server: ServerView? { process?.machine.server.map { ServerView($0) } }
   public var client: ClientMachine? {
     _read {
       if let process { yield process.machine.client } else { yield nil }
@@ -104,7 +104,7 @@ public final class VirtualAgent {
 final class VirtualProcess {
   var machine: AgentMachine
 
-  init(_ machine: consuming AgentMachine) { self.machine = machine }
+  init(_ machine: AgentMachine) { self.machine = machine }
 }
 
 /// A copy of what scenarios inspect in a server, which cannot be copied itself.
@@ -114,7 +114,7 @@ public struct ServerView {
   public let state: StateStore
   public var appliedIndex: LogIndex { LogIndex(state.lastIndex) }
 
-  init(_ server: borrowing ServerMachine) {
+  init(_ server: ServerMachine) {
     configuration = server.configuration
     region = server.region
     state = server.state
@@ -122,7 +122,7 @@ public struct ServerView {
 }
 
 extension VirtualAgent {
-  var tableSizes: [(name: String, count: Int)] { process?.machine.readServer { $0.tableSizes } ?? [] }
+  var tableSizes: [(name: String, count: Int)] { process?.machine.server?.tableSizes ?? [] }
 
-  public func hasSession(of node: NodeID) -> Bool { process?.machine.readServer { $0.hasSession(of: node) } ?? false }
+  public func hasSession(of node: NodeID) -> Bool { process?.machine.server?.hasSession(of: node) ?? false }
 }

@@ -9,7 +9,7 @@ import Workload
 
 /// A server machine that is alone in its cluster, with a disk that completes immediately and a manually advanced clock.
 /// Measures how long the turns of an event loop around it would take.
-struct ModelServer: ~Copyable {
+struct ModelServer {
   /// The number of requests that one read of a socket may contain.
   private static let requestsPerTurn = 256
 

@@ -152,14 +152,14 @@ extension AgentMachine {
       let failure = APIFailure("region \(region) is this server's own, or its name is too long", status: 400)
       respond(id, context, isSent ? .done : .failure(failure))
     case .leave(let isForced):
-      if !isForced, let blockingReason = readServer({ $0.region.reasonNotToLeave }) ?? nil {
+      if !isForced, let blockingReason = server?.region.reasonNotToLeave {
         return respond(id, context, .failure(APIFailure("this server does not leave: \(blockingReason)", status: 409)))
       }
       respond(id, context, .done)
       leave(at: now)
     case .reload: events.append(.reload(beginPendingCall(id, context)))
     case .testAlert:
-      guard let send = readServer({ $0.alertTest }) ?? nil else {
+      guard let send = server?.alertTest else {
         let text =
           settings.api.isServer
           ? "this server sends no notifications; set webhook or command in server.alerts, and restart it"

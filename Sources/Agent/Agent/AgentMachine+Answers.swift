@@ -14,18 +14,18 @@ extension AgentMachine {
   var agentSelf: AgentSelfAnswer {
     var description = settings.description
     // Report the version advertised in gossip, which in a mixed cluster follows that of the Nomad servers.
-    let version = readServer { $0.region.build } ?? settings.version
+    let version = server?.region.build ?? settings.version
     description["Version"] = [
       "Revision": "", "Version": .string(version), "VersionMetadata": "", "VersionPrerelease": "",
     ]
     return AgentSelfAnswer(
-      configuration: .object(description), member: readServer { ServerMember($0.region.membership.local) },
+      configuration: .object(description), member: server.map { ServerMember($0.region.membership.local) },
       stats: statistics)
   }
 
   private var statistics: [String: [String: String]] {
     var result = ["runtime": settings.runtime]
-    readServer { server in
+    if let server {
       result["nomad"] = nomadStatistics(server)
       result["raft"] = raftStatistics(server)
       result["serf"] = serfStatistics(server)
@@ -43,7 +43,7 @@ extension AgentMachine {
     return result
   }
 
-  private func nomadStatistics(_ server: borrowing ServerMachine) -> [String: String] {
+  private func nomadStatistics(_ server: ServerMachine) -> [String: String] {
     [
       "server": "true", "leader": "\(server.region.raft.role == .leader)",
       "leader_addr": server.region.raft.leader?.address ?? "",
@@ -52,7 +52,7 @@ extension AgentMachine {
     ]
   }
 
-  private func raftStatistics(_ server: borrowing ServerMachine) -> [String: String] {
+  private func raftStatistics(_ server: ServerMachine) -> [String: String] {
     let raft = server.region.raft
     let state: String
     switch raft.role {
@@ -78,7 +78,7 @@ extension AgentMachine {
     ]
   }
 
-  private func serfStatistics(_ server: borrowing ServerMachine) -> [String: String] {
+  private func serfStatistics(_ server: ServerMachine) -> [String: String] {
     let members = server.region.membership.members
     let clocks = server.region.membership.clocks
     let queues = server.region.membership.queueDepths

@@ -51,11 +51,11 @@ extension AgentMachine {
     let host = request.remote.host
     var sender = Sender(request, handshake: token)
     sender.isServer =
-      readServer { $0.region.directory.hasServer(at: host) } ?? client?.status.servers.contains { $0.host == host }
+      server?.region.directory.hasServer(at: host) ?? client?.status.servers.contains { $0.host == host }
       ?? false
     sender.isTask = request.remote.isTaskSocket
     sender.ownNode = client?.persisted.nodeID
-    sender.isLeaderless = readServer { !$0.knowsLeader } ?? false
+    sender.isLeaderless = server?.knowsLeader == false
     return sender
   }
 
@@ -67,7 +67,7 @@ extension AgentMachine {
     if server != nil, !sender.isTask {
       sender.caller = server?.caller(presenting: sender.token, from: request.remote.host, at: now)
       guard sender.caller != nil else {
-        let denial = readServer { $0.denial(ofToken: sender.token) } ?? .invalidToken
+        let denial = server?.denial(ofToken: sender.token) ?? .invalidToken
         return refuse(id, request, sender, denial.text)
       }
     } else {

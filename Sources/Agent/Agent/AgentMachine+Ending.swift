@@ -71,7 +71,7 @@ extension AgentMachine {
       // Exit with 0 under a service manager, which would otherwise report the stop that it requested as a failure.
       return end(status: !isSecondSignal && (leavesCluster || settings.hasServiceManager) ? 0 : 1)
     }
-    if let blockingReason = readServer({ $0.region.reasonNotToLeave }) ?? nil {
+    if let blockingReason = server?.region.reasonNotToLeave {
       // The signal must still stop the process. Skip the leave, which unlike a stop is permanent.
       effects.log.log(.error, "agent", "stopping without leaving", ["reason": blockingReason])
       events.append(.stopping("stopping without leaving"))
@@ -108,7 +108,7 @@ extension AgentMachine {
 
   /// Logs the quorum report, in response to a signal.
   public mutating func logQuorum() {
-    guard let report = readServer({ $0.region.quorumReport }) else { return }
+    guard let report = server?.region.quorumReport else { return }
     effects.log.log(.info, "agent", "quorum report", ["summary": report.summary, "remedy": report.remedy])
   }
 }

@@ -38,7 +38,7 @@ extension AgentMachine {
 
   /// Logs upcoming expiries and announces them: a server through gossip, and a client through its node attributes.
   mutating func checkExpiries() {
-    let hasToken = readServer { $0.hasReplicationToken } ?? false
+    let hasToken = server?.hasReplicationToken ?? false
     let isWatching = enrollment.expiries.certificate != nil || hasToken
     enrollment.expiries.nextCheckAt = isWatching ? now.instant + ExpiryWatch.checkInterval : nil
     let found = expiries
@@ -96,7 +96,7 @@ extension AgentMachine {
     return secondsLeft.isEmpty ? [] : secondsLeft + [(name: "agent.expiry_warnings", value: expiries.count)]
   }
 
-  private var replicationTokenLife: (start: WallTime, end: WallTime)? { readServer { $0.replicationTokenLife } ?? nil }
+  private var replicationTokenLife: (start: WallTime, end: WallTime)? { server?.replicationTokenLife }
 
   /// The current warnings. Besides credentials that expire soon, they include lasting faults such as a failing audit
   /// log. Faults are announced in the same way, and have `end: 0`.
@@ -121,10 +121,10 @@ extension AgentMachine {
       found.append(
         Expiry.approaching(.replicationToken, from: life.start.unixSeconds, until: life.end.unixSeconds, at: wall))
     }
-    if readServer({ [now] in $0.isReplicationFailing(at: now.instant) }) == true {
+    if server?.isReplicationFailing(at: now.instant) == true {
       found.append(Expiry(.failingReplication, end: 0))
     }
-    if readServer({ $0.region.raft.hasFailedSnapshot }) == true { found.append(Expiry(.failingSnapshots, end: 0)) }
+    if server?.region.raft.hasFailedSnapshot == true { found.append(Expiry(.failingSnapshots, end: 0)) }
     if enrollment.duplicateWatch?.isOriginalRunning == true { found.append(Expiry(.runningOriginal, end: 0)) }
     return found.compactMap { $0 }
   }

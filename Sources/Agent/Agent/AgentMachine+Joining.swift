@@ -137,7 +137,7 @@ extension AgentMachine {
   }
 
   private var cluster: JoinAcceptor.Cluster {
-    var cluster = readServer { $0.clusterForJoiners } ?? JoinAcceptor.Cluster()
+    var cluster = server?.clusterForJoiners ?? JoinAcceptor.Cluster()
     // The local client can connect before this server's state is up to date, so it counts as present only once it has
     // registered.
     guard let node = client?.persisted.nodeID, let isRegistered = client?.status.isRegistered else { return cluster }

@@ -9,7 +9,7 @@ import Server
 /// Agent metrics and the quorum report.
 extension AgentMachine {
   var quorumReport: APIAnswer {
-    guard let report = readServer({ $0.region.quorumReport }) else {
+    guard let report = server?.region.quorumReport else {
       return .failure(APIFailure("server not enabled", status: 501))
     }
     return .json([
@@ -31,7 +31,7 @@ extension AgentMachine {
   /// The agent's gauges. Those that Nomad also has use Nomad's names.
   private var gauges: [(name: String, value: Int)] {
     var gauges = [("runtime.uptime_seconds", Int((now.instant - startedAt).seconds))]
-    readServer { server in
+    if let server {
       let members = server.region.membership.members
       gauges += [
         ("serf.members", members.count), ("serf.members_failed", members.count { $0.status == .failed }),

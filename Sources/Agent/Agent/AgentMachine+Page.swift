@@ -45,7 +45,7 @@ extension AgentMachine {
   /// Tells the dashboard whether any live server runs Nomad rather than nomadd. Those forward a caller's token to
   /// nodes, so the dashboard then stops querying nodes with a viewer's token on its own.
   mutating func recordNomadServers() {
-    let isMixed = readServer { $0.region.directory.all.contains { $0.isNomad && $0.status == .alive } }
+    let isMixed = server?.region.directory.all.contains { $0.isNomad && $0.status == .alive }
     dashboard.hasNomadServers = isMixed ?? false
   }
 

@@ -104,7 +104,7 @@ extension AgentMachine {
   }
 
   /// The compacted content that can replace the gossip snapshot file.
-  public var gossipSnapshot: [String] { readServer({ $0.region.membership.snapshotContent }) ?? [] }
+  public var gossipSnapshot: [String] { server?.region.membership.snapshotContent ?? [] }
 
   // MARK: Name resolution
 

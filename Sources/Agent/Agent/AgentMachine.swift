@@ -13,7 +13,7 @@ import Server
 /// Calling order: pass what happened to the `handle...` methods. At the end of a turn call `endTurn` and carry out
 /// `takeEvents()`, again until there are none. Then carry out `effects.outbox`, give the disk `takeStorage()` when it
 /// is idle, print `effects.log`, call `beginTurn`, and wake up at `deadline` to call `handleTimeout`.
-public struct AgentMachine: ~Copyable {
+public struct AgentMachine {
   /// The socket on which a connection was accepted.
   public enum Listener: Hashable, Sendable {
     case gossip, rpc, http
@@ -68,8 +68,6 @@ public struct AgentMachine: ~Copyable {
   /// True once the agent has finished shutting down.
   public internal(set) var hasEnded = false
 
-  // The large properties come last, which compiles several times faster (docs/internals/build-time.md).
-
   /// The network actions, log lines and random source that all state machines of this agent share.
   public var effects: Effects
   var http: HTTPMachine
@@ -79,11 +77,12 @@ public struct AgentMachine: ~Copyable {
   public var enrollment = ClusterMembership()
   /// Nil on an agent that is only a server.
   public internal(set) var client: ClientMachine?
-  var server: ServerMachine?
+  /// Nil on an agent that is only a client.
+  public internal(set) var server: ServerMachine?
 
   /// Combines the server and client state machines; pass nil for a disabled role. Uptime counts from `now`.
   public init(
-    settings: AgentSettings, server: consuming ServerMachine?, client: ClientMachine?, effects: consuming Effects,
+    settings: AgentSettings, server: ServerMachine?, client: ClientMachine?, effects: Effects,
     budget: TurnBudget, at now: Moment
   ) {
     self.settings = settings
@@ -168,7 +167,7 @@ public struct AgentMachine: ~Copyable {
   /// Runs the timers that are due at `now`. Harmless when none is.
   public mutating func handleTimeout(at now: Moment) {
     self.now = now
-    if readServer({ $0.deadline.map { $0 <= now.instant } ?? false }) ?? false {
+    if server?.deadline.map({ $0 <= now.instant }) ?? false {
       server?.handleTimeout(at: now, effects: &effects)
     }
     if client?.deadline.map({ $0 <= now.instant }) ?? false {
@@ -183,20 +182,10 @@ public struct AgentMachine: ~Copyable {
   /// When `handleTimeout` must be called next.
   public var deadline: Instant? {
     guard requests.isEmpty else { return now.instant }
-    let serverDeadline: Instant? = readServer { $0.deadline } ?? nil
     return earliest(of: [
-      serverDeadline, client?.deadline, dashboard.deadline, enrollment.deadline, http.deadline, monitorKeepaliveAt,
+      server?.deadline, client?.deadline, dashboard.deadline, enrollment.deadline, http.deadline, monitorKeepaliveAt,
       scrapes.deadline, settings.audit.isEnabled ? audit.deadline : nil,
     ])
-  }
-
-  /// Borrows the server; nil if this agent has none.
-  @discardableResult
-  public func readServer<Result>(_ body: (borrowing ServerMachine) -> Result) -> Result? {
-    switch server {
-    case .some(let server): body(server)
-    case .none: nil
-    }
   }
 
   /// Lets a simulation change the server directly.
@@ -237,6 +226,6 @@ public struct AgentMachine: ~Copyable {
 }
 
 extension ServerMachine {
-  /// Lets optional chaining pass a noncopyable server as `inout`.
+  /// Lets optional chaining pass the server as `inout`.
   fileprivate mutating func change(_ body: (inout ServerMachine) -> Void) { body(&self) }
 }

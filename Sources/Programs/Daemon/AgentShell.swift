@@ -76,7 +76,7 @@ final class AgentShell: LoopDelegate {
   var isClientDirectoryGone = false
 
   init(
-    configuration: AgentConfiguration, loop: Loop, network: NetworkShell, agent: consuming AgentMachine,
+    configuration: AgentConfiguration, loop: Loop, network: NetworkShell, agent: AgentMachine,
     serverStorage: ServerStorage?, disk: WorkThread?, clientStorage: ClientStorage?, printer: consuming LogPrinter,
     notifier: consuming ServiceNotifier?, rereading reread: @escaping () -> CommandLineOutcome
   ) {

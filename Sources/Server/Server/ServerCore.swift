@@ -14,9 +14,9 @@ typealias Continuation<Result> = @Sendable (inout ServerMachine, Result, inout E
 /// The state that all subsystems share: the region, the replicated state, the connections, and the pending requests.
 /// Its own parts are in `Router`, `Access` and `Replica`. A subsystem neither extends it nor keeps state here.
 ///
-/// The large properties come last. For every use of a property of a noncopyable value, the compiler counts all fields
-/// before it, at any depth; with the large ones first, that counting takes half of this module's compile time.
-struct ServerCore: ~Copyable {
+/// It has one owner and is never copied on purpose. It is not declared noncopyable, because the checker of such values
+/// doubles this module's compile time.
+struct ServerCore {
   private(set) var now: Moment
   var events: [ServerEvent] = []
   /// Outstanding calls to other agents and their purposes. Replies to any other call are ignored.

@@ -13,7 +13,7 @@ import Wire
 /// Calling order: the I/O layer passes what happened to the `handle...` methods, and calls `handleTimeout` when
 /// `deadline` has passed. After every call it carries out `effects.outbox`, takes `takeStorage()` when the disk is
 /// idle, and drains `takeEvents()`. Commands (`call`, `join`, `leave`, ...) are answered by events too.
-public struct ServerMachine: ~Copyable {
+public struct ServerMachine {
   /// The port on which a connection was accepted.
   public enum Listener: Hashable, Sendable {
     case gossip, rpc
@@ -40,7 +40,6 @@ public struct ServerMachine: ~Copyable {
   var backlog = Backlog()
   /// Reused for the RPC events of each turn, to avoid allocating buffers.
   private var batch = RPCEventBatch()
-  /// The largest property comes last, which compiles faster (docs/internals/build-time.md).
   var core: ServerCore
 
   /// `restored` is what the disk held; the replicated state in it must come from the snapshot that it names.

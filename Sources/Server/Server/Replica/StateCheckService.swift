@@ -29,7 +29,7 @@ struct StateCheckService: Service {
   /// When the leader compares states next.
   private var nextMarkAt: Instant?
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? {
+  func deadline(_ core: ServerCore) -> Instant? {
     earliest(snapshotRequestAt, core.region.isEstablished ? nextMarkAt : nil)
   }
 
@@ -97,7 +97,7 @@ struct StateCheckService: Service {
 
   /// Whether all servers run the same protocol version. Another version may encode the same state differently, which
   /// would look like divergence during a rolling upgrade.
-  private func areStatesComparable(_ core: borrowing ServerCore) -> Bool {
+  private func areStatesComparable(_ core: ServerCore) -> Bool {
     core.region.directory.localAlive.allSatisfy { $0.nomaddVersion == RegionMachine.protocolVersion }
   }
 

@@ -183,7 +183,7 @@ extension RequestError {
 extension StreamService {
   /// The position of the first address that is below its limit of list streams.
   fileprivate func firstBelowStreamLimit(
-    of waiting: [(host: IPAddress, lists: [LongList])], _ core: borrowing ServerCore
+    of waiting: [(host: IPAddress, lists: [LongList])], _ core: ServerCore
   )
     -> Int?
   {

@@ -37,7 +37,7 @@ struct ReadRow {
   /// This server cannot answer if these tables hold Nomad data that nomadd does not model.
   var unsupportedTables = UnsupportedTables.none
   var traits: Traits = []
-  let prepare: (borrowing AuthorizedRequest, borrowing ServerCore) throws -> PreparedRead
+  let prepare: (borrowing AuthorizedRequest, ServerCore) throws -> PreparedRead
 
   struct Traits: OptionSet {
     let rawValue: UInt8
@@ -140,7 +140,7 @@ struct PreparedWrite {
 /// The common forms of rows.
 extension MethodRow {
   /// Every server answers from its local state.
-  static func status(_ reply: @escaping (borrowing ServerCore) -> some WireValue) -> MethodRow {
+  static func status(_ reply: @escaping (ServerCore) -> some WireValue) -> MethodRow {
     .everyServer { server, request, effects in server.core.respond(request.caller, &effects, with: reply(server.core)) }
   }
 

@@ -17,7 +17,7 @@ final class StateQuery: Sendable {
   let options: QueryOptions
   private let body: [UInt8]
 
-  init(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) {
+  init(_ request: borrowing AuthorizedRequest, _ core: ServerCore) {
     state = core.replica.state
     configuration = core.configuration
     now = core.now.wall
@@ -27,7 +27,7 @@ final class StateQuery: Sendable {
   }
 
   /// A write that the server has composed itself, and makes with management rights.
-  init(leaderWriteOptions body: [UInt8], _ core: borrowing ServerCore) {
+  init(leaderWriteOptions body: [UInt8], _ core: ServerCore) {
     state = core.replica.state
     configuration = core.configuration
     now = core.now.wall

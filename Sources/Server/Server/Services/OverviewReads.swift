@@ -11,7 +11,7 @@ import Workload
 enum OverviewReads {
   /// `Nomadd.Overview`. It blocks until the next entry of any kind, so its caller also learns at once of a revoked
   /// token. As a stale read it works without a leader, and then says why there is none.
-  static func overview(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
+  static func overview(_ request: borrowing AuthorizedRequest, _ core: ServerCore) -> PreparedRead {
     let query = StateQuery(request, core)
     let state = query.state
     let lacksState = core.lacksState

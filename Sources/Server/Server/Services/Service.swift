@@ -7,7 +7,7 @@ import Raft
 /// A subsystem that keeps nothing between requests is an `enum` of functions, and appears only in the method table.
 protocol Service {
   /// When `handleTimeout` is due. A leader's duty returns nil unless `core.region.isEstablished`.
-  func deadline(_ core: borrowing ServerCore) -> Instant?
+  func deadline(_ core: ServerCore) -> Instant?
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects)
   /// This server has begun to lead, or its state was replaced while it leads.
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects)
@@ -17,7 +17,7 @@ protocol Service {
 }
 
 extension Service {
-  func deadline(_ core: borrowing ServerCore) -> Instant? { nil }
+  func deadline(_ core: ServerCore) -> Instant? { nil }
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {}
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {}
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {}
@@ -40,12 +40,11 @@ enum ServiceEvent {
 }
 
 extension ServerMachine {
-  private typealias DeadlineReader = (borrowing ServerMachine) -> Instant?
+  private typealias DeadlineReader = (ServerMachine) -> Instant?
   private typealias EventHandler = (inout ServerMachine, ServiceEvent, inout Effects) -> Void
 
   /// The list of subsystems, in the order in which they get events. The keyring comes before the planner, which waits
-  /// for keys that the keyring is generating. The rows are closures because a key path cannot start at a noncopyable
-  /// type.
+  /// for keys that the keyring is generating. The rows are closures because a key path would be followed at run time.
   @inline(__always)
   private static func forEachService(_ visit: (DeadlineReader, EventHandler) -> Void) {
     visit(

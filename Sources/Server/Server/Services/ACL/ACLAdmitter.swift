@@ -18,7 +18,7 @@ struct ACLAdmitter {
 
   private static let textBytesMax = 256
 
-  init(_ core: borrowing ServerCore, _ subject: String, newID: String) {
+  init(_ core: ServerCore, _ subject: String, newID: String) {
     access = core.replica.state.access
     settings = core.configuration.acl
     now = core.now.wall

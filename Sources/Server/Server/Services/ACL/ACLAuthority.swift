@@ -8,7 +8,7 @@ enum ACLAuthority {
   private static let deletionsPerEntry = 4096
 
   /// Whether this server's region is the authoritative one.
-  static func isLocalRegion(_ core: borrowing ServerCore) -> Bool {
+  static func isLocalRegion(_ core: ServerCore) -> Bool {
     [core.configuration.region.name, ""].contains(core.configuration.acl.authoritativeRegion)
   }
 

@@ -82,7 +82,7 @@ struct ACLReplication {
 
   /// Whether this region has applied what the authoritative one had in the table at `index`. Also true while
   /// replication is known to fail, since waiting would not help.
-  func hasApplied(_ table: ACLTableName, through index: UInt64, _ core: borrowing ServerCore) -> Bool {
+  func hasApplied(_ table: ACLTableName, through index: UInt64, _ core: ServerCore) -> Bool {
     let isFailing = syncs.contains { $0.table == .tokens && $0.failingSince != nil }
     guard !isFailing, let sync = syncs.first(where: { $0.table == table }) else { return true }
     return sync.index >= index && core.replica.appliedIndex >= sync.written
@@ -284,7 +284,7 @@ struct ACLReplication {
   }
 
   /// Schedules another round for the table at `position` of `ACLTableName.allCases`.
-  mutating func failed(_ position: Int, _ text: String, _ core: borrowing ServerCore, _ effects: inout Effects) {
+  mutating func failed(_ position: Int, _ text: String, _ core: ServerCore, _ effects: inout Effects) {
     let table = syncs[position].table
     if table == .tokens { isManagement = false }
     syncs[position].failingSince = syncs[position].failingSince ?? core.now.instant

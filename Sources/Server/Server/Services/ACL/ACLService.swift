@@ -38,7 +38,7 @@ struct ACLService: Service {
   /// The first sign-in link lasts as long as the join tokens that are printed with it.
   private static let firstSignInLife = Interval.hours(1)
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? {
+  func deadline(_ core: ServerCore) -> Instant? {
     guard core.region.isEstablished else { return replyCheckAt }
     return earliest(earliest(replyCheckAt, recordStopAt), earliest(collectAt, replication.deadline))
   }
@@ -72,7 +72,7 @@ struct ACLService: Service {
 
   /// Whether this server considers its region authoritative, although the region has tokens and was never bootstrapped.
   /// The tokens must then be replicas, so the `authoritative_region` setting has gone missing.
-  static func hasLostAuthoritativeRegion(_ core: borrowing ServerCore) -> Bool {
+  static func hasLostAuthoritativeRegion(_ core: ServerCore) -> Bool {
     core.configuration.acl.isEnabled && core.configuration.initialManagementSecret != nil
       && ACLAuthority.isLocalRegion(core)
       && core.replica.state.hasCopiedTokens
@@ -123,7 +123,7 @@ struct ACLService: Service {
 
   /// Keeps the reply to a relayed request if that was a global write which this region does not have yet. Its caller
   /// may use a new token here at once, or rely on a deleted one being refused.
-  mutating func holdUntilReplicated(_ reply: RawSpan, to relay: Relay, _ core: borrowing ServerCore) -> Bool {
+  mutating func holdUntilReplicated(_ reply: RawSpan, to relay: Relay, _ core: ServerCore) -> Bool {
     guard let table = relay.method.replicatedTable, core.region.isEstablished, !ACLAuthority.isLocalRegion(core),
       relay.region == core.configuration.acl.authoritativeRegion, heldReplies.count < Self.heldRepliesMax,
       let index = try? WriteMeta(decoding: reply).index, !replication.hasApplied(table, through: index, core)
@@ -150,7 +150,7 @@ struct ACLService: Service {
 
   // MARK: Bootstrap
 
-  private static func bootstrap(_ secret: String, _ core: borrowing ServerCore, _ effects: inout Effects)
+  private static func bootstrap(_ secret: String, _ core: ServerCore, _ effects: inout Effects)
     -> ACLBootstrap
   {
     var token = ACLToken()

@@ -32,7 +32,7 @@ struct AlertService: Service {
   static let variable = ScopedName("nomadd/alerts", in: "default")
   private static let item = "announced"
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? { core.configuration.alertReceiver == nil ? nil : checkDue }
+  func deadline(_ core: ServerCore) -> Instant? { core.configuration.alertReceiver == nil ? nil : checkDue }
 
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.configuration.alertReceiver != nil else { return }
@@ -98,7 +98,7 @@ struct AlertService: Service {
 
   /// Whether this server announces an outage: of the servers that have a receiver and reach each other, the first by
   /// name does. Gossip alone would take most of a minute to notice a dead server.
-  private static func isOutageAnnouncer(for cluster: Overview.Cluster, _ core: borrowing ServerCore) -> Bool {
+  private static func isOutageAnnouncer(for cluster: Overview.Cluster, _ core: ServerCore) -> Bool {
     let own = core.configuration.region.gossipName
     let reachable = cluster.servers.filter(\.isReachable).map(\.address)
     return !core.region.directory.localAlive.contains {
@@ -162,7 +162,7 @@ struct AlertService: Service {
     }
   }
 
-  func measure(_ core: borrowing ServerCore, into metrics: inout Metrics) {
+  func measure(_ core: ServerCore, into metrics: inout Metrics) {
     guard core.configuration.alertReceiver != nil else { return }
     metrics.gauge("nomad.alerts.failed_deliveries", max(region?.failures ?? 0, outage?.failures ?? 0))
   }

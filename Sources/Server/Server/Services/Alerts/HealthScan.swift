@@ -18,7 +18,7 @@ struct HealthScan: Sendable {
   private let backups: [Overview.Backup]
 
   /// Nil unless this server leads and holds all records. Missing records would make problems look resolved.
-  init?(_ core: borrowing ServerCore) {
+  init?(_ core: ServerCore) {
     guard core.region.isEstablished, !core.replica.state.unsupportedTables.contains(.allocations) else { return nil }
     state = core.replica.state
     zones = core.configuration.timeZones

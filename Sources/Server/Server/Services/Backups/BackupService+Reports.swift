@@ -53,7 +53,7 @@ extension BackupService {
     isDirectoryHanging ? "the backup directory has not answered for a minute or more" : writeFailure ?? copyFailure
   }
 
-  func report(_ core: borrowing ServerCore) -> BackupReport {
+  func report(_ core: ServerCore) -> BackupReport {
     var report = BackupReport()
     // `overdueAt` is in the distant future until the server first lists its backup directory.
     guard let store = core.configuration.backupStore, overdueAt != .distantFuture else { return report }
@@ -82,7 +82,7 @@ extension BackupService {
     core.respond(request.caller, &effects, with: report(core))
   }
 
-  func measure(_ core: borrowing ServerCore, into metrics: inout Metrics) {
+  func measure(_ core: ServerCore, into metrics: inout Metrics) {
     guard core.configuration.backupStore != nil else { return }
     let isHealthy = failure == nil && metrics.now < overdueAt
     metrics.gauge("nomad.backup.healthy", isHealthy ? 1 : 0)

@@ -62,7 +62,7 @@ struct BackupService: Service {
   private static let retryDelayMax = Interval.hours(1)
   private static let callersMax = 64
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? {
+  func deadline(_ core: ServerCore) -> Instant? {
     guard core.configuration.backupStore != nil else { return nil }
     switch stage {
     case .starting: return Self.cluster(core) == nil ? nil : core.now.instant
@@ -103,7 +103,7 @@ struct BackupService: Service {
 
   /// Triggers a new backup after the CA has been replaced. Restoring an older backup would bring back the old CA, whose
   /// key may have been stolen.
-  mutating func authorityReplaced(_ core: borrowing ServerCore) {
+  mutating func authorityReplaced(_ core: ServerCore) {
     isAuthorityReplaced = true
     if case .resting = stage { stage = .resting(until: core.now.instant) }
   }
@@ -115,13 +115,13 @@ struct BackupService: Service {
     scheduleNextStep(core)
   }
 
-  private mutating func scheduleNextStep(_ core: borrowing ServerCore) {
+  private mutating func scheduleNextStep(_ core: ServerCore) {
     let next = needsCopy(core) ? min(backupDue, copyDue) : backupDue
     stage = .resting(until: queuedCallers.isEmpty && !isAuthorityReplaced ? next : core.now.instant)
     peers.announceChange(at: core.now.instant)
   }
 
-  private func needsCopy(_ core: borrowing ServerCore) -> Bool {
+  private func needsCopy(_ core: ServerCore) -> Bool {
     newest?.member.isCopied == false && !core.configuration.backup.command.isEmpty
   }
 
@@ -129,7 +129,7 @@ struct BackupService: Service {
 
   /// The cluster's ID. Raft's ID is preferred because it changes when a cluster is rebuilt, even from a backup. Nomad's
   /// clusters have only the ID in their state.
-  private static func cluster(_ core: borrowing ServerCore) -> String? {
+  private static func cluster(_ core: ServerCore) -> String? {
     core.region.raft.cluster ?? core.replica.state.cluster?.clusterID
   }
 
@@ -176,7 +176,7 @@ struct BackupService: Service {
     }
   }
 
-  private mutating func setNewestBackup(_ member: BackupSeries.Member, takenAt: Instant, _ core: borrowing ServerCore) {
+  private mutating func setNewestBackup(_ member: BackupSeries.Member, takenAt: Instant, _ core: ServerCore) {
     newest = Newest(member: member, takenAt: takenAt)
     backupDue = takenAt + core.configuration.backup.interval
     copyDue = .start
@@ -184,7 +184,7 @@ struct BackupService: Service {
   }
 
   /// How long after its due time a backup is reported as overdue. Writing a large one takes minutes.
-  private static func overdueGracePeriod(_ core: borrowing ServerCore) -> Interval {
+  private static func overdueGracePeriod(_ core: ServerCore) -> Interval {
     min(max(core.configuration.backup.interval, .seconds(10)), .minutes(30))
   }
 
@@ -213,7 +213,7 @@ struct BackupService: Service {
     isDirectoryHanging = false
   }
 
-  private mutating func forget(_ name: String, _ core: borrowing ServerCore) {
+  private mutating func forget(_ name: String, _ core: ServerCore) {
     guard case .resting = stage, newest?.member.name == name, newest?.member.isCopied == false else { return }
     // Without a series, `begin` lists the directory again.
     series = nil
@@ -377,7 +377,7 @@ struct BackupService: Service {
     return "\(error)"
   }
 
-  private func retryDelay(_ core: borrowing ServerCore) -> Interval {
+  private func retryDelay(_ core: ServerCore) -> Interval {
     let doubled = Self.retryDelayMin * (1 << min(max(failuresInARow - 1, 0), 10))
     return min(doubled, Self.retryDelayMax, core.configuration.backup.interval)
   }

@@ -9,7 +9,7 @@ struct EvaluationService: Service {
   private var waiting: [(caller: CallerID, until: Instant)] = []
 
   var waitingCount: Int { waiting.count }
-  func deadline(_ core: borrowing ServerCore) -> Instant? { waiting.map(\.until).min() }
+  func deadline(_ core: ServerCore) -> Instant? { waiting.map(\.until).min() }
 
   private struct DequeueRequest: Record {
     var timeout = Interval.milliseconds(500)

@@ -39,7 +39,7 @@ struct JobAdmitter: Sendable {
   private let now: WallTime
   private var random: RandomSource
 
-  init(_ core: borrowing ServerCore, _ effects: inout Effects) {
+  init(_ core: ServerCore, _ effects: inout Effects) {
     state = core.replica.state
     var settings = core.configuration.admission
     settings.allowsMemoryOversubscription = SchedulerSettings(state.scheduler).allowsMemoryOversubscription

@@ -20,12 +20,12 @@ extension KeyringDuties {
   private static let attemptsBeforeWarning = 8
 
   /// The legacy root keys whose metadata is in the state, but whose secrets are not.
-  private func incompleteKeys(_ core: borrowing ServerCore) -> [WrappedRootKey] {
+  private func incompleteKeys(_ core: ServerCore) -> [WrappedRootKey] {
     guard core.replica.state.unsupportedTables.contains(.variables) else { return [] }
     return core.replica.state.rootKeys.filter { $0.isLegacy && $0.isExternal }
   }
 
-  func legacyKeysDeadline(_ core: borrowing ServerCore) -> Instant? {
+  func legacyKeysDeadline(_ core: ServerCore) -> Instant? {
     incompleteKeys(core).isEmpty ? nil : fetchedLegacyKeys.deadline
   }
 
@@ -38,7 +38,7 @@ extension KeyringDuties {
   }
 
   /// The secret of the active key has been fetched, and is about to be stored.
-  func holdsActiveLegacyKey(_ core: borrowing ServerCore) -> Bool {
+  func holdsActiveLegacyKey(_ core: ServerCore) -> Bool {
     incompleteKeys(core).contains { $0.isActive && fetchedLegacyKeys.keys[$0.key] != nil }
   }
 

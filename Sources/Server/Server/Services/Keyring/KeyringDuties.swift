@@ -90,7 +90,7 @@ struct KeyringDuties: Service {
     core.keyringRequests.awaitsKey = awaitsKey
   }
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? {
+  func deadline(_ core: ServerCore) -> Instant? {
     earliest(core.region.isEstablished ? deadline : nil, legacyKeysDeadline(core))
   }
 

@@ -9,7 +9,7 @@ struct CombinedLists {
   let query: StateQuery
 
   /// `NodePool.ListNodes`, and a filtered or long `Node.List`, which names no pool.
-  static func nodes(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> PreparedRead {
+  static func nodes(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws -> PreparedRead {
     let query = StateQuery(request, core)
     return .list(.nodes, index: max(1, query.state.nodesIndex), isLong: query.state.nodeCount > LongList.length) {
       try CombinedLists(query: query).nodes()

@@ -32,7 +32,7 @@ struct NodePingService: Service {
   /// Bounds the cost in a large region, whose nodes take turns.
   private static let nodesPerRound = 32
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? {
+  func deadline(_ core: ServerCore) -> Instant? {
     core.region.isEstablished && core.replica.state.allocationsIndex > 0 ? roundAt : nil
   }
 
@@ -89,7 +89,7 @@ struct NodePingService: Service {
   }
 
   /// A healthy node misses pings too if its server is lost, until its next heartbeat connects it to another server.
-  private func mayBeFailingOver(_ node: Node, _ contact: Contact, _ core: borrowing ServerCore) -> Bool {
+  private func mayBeFailingOver(_ node: Node, _ contact: Contact, _ core: ServerCore) -> Bool {
     let servers = core.region.cluster.servers
     // An agent that is both server and client has one name for both, and loses both at once.
     if servers.contains(where: { $0.name == node.name && !$0.isReachable }) { return false }

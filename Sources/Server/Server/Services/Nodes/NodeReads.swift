@@ -6,7 +6,7 @@ import Workload
 /// Queries about nodes.
 enum NodeReads {
   /// `Node.List`.
-  static func list(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> PreparedRead {
+  static func list(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws -> PreparedRead {
     let state = core.replica.state
     let options = request.options
     // The fast path serves a short, unfiltered list whose page token is empty or a UUID (36 characters).
@@ -26,7 +26,7 @@ enum NodeReads {
   }
 
   /// `Node.GetNode`.
-  static func node(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws -> PreparedRead {
+  static func node(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws -> PreparedRead {
     let state = core.replica.state
     let id = try state.checkNodeQuery(request.body)
     return PreparedRead(topic: .node(id), index: state.index(ofNode: id)) { meta in
@@ -38,7 +38,7 @@ enum NodeReads {
 
   /// `Node.GetClientAllocs`, the blocking query that every client keeps open. A client stops each allocation that is
   /// not listed.
-  static func allocationIndexes(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) throws
+  static func allocationIndexes(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws
     -> PreparedRead
   {
     let state = core.replica.state

@@ -129,7 +129,7 @@ extension NodeService {
   }
 
   /// Whether the agent that holds the ID may be alive at its address, but has not reconnected since the leader changed.
-  private func mayBeReconnecting(_ id: NodeID, _ check: CloneChecks.Check, _ core: borrowing ServerCore) -> Bool {
+  private func mayBeReconnecting(_ id: NodeID, _ check: CloneChecks.Check, _ core: ServerCore) -> Bool {
     guard check.previousRegistrant.httpAddress != check.registrant.httpAddress,
       core.now.instant - clones.takeover.time < CloneChecks.reconnectionTime, let node = core.replica.state.node(id)
     else { return false }

@@ -21,7 +21,7 @@ extension NodeService {
   /// Only the old leader knew how much time each client still had, and none may be declared down because leaders have
   /// changed. The old leader granted at most twice the base TTL, and a client that finds no leader tries again within
   /// half a minute. `failover_heartbeat_ttl` overrides this.
-  mutating func armAllAfterFailover(_ core: borrowing ServerCore) {
+  mutating func armAllAfterFailover(_ core: ServerCore) {
     let nodes = core.replica.state.nodeCount
     let configuration = core.configuration
     let longest = Self.baseTTL(nodes: nodes, configuration) * 2 + configuration.heartbeatGrace + Self.retryMargin
@@ -35,7 +35,7 @@ extension NodeService {
   /// How much longer the clients of a cluster that was rebuilt from a backup have to join it; zero in any other
   /// cluster. The stored end may come from a wrong clock, so the wait starts over if that time has passed while nodes
   /// are still awaited.
-  static func waitForRestoredClients(_ core: borrowing ServerCore) -> Interval {
+  static func waitForRestoredClients(_ core: ServerCore) -> Interval {
     guard let end = core.configuration.clientsAwaitedUntil else { return .zero }
     let left = Interval.seconds(end.unixSeconds - core.now.wall.unixSeconds)
     if left > .zero, left <= ServerConfiguration.clientsAwaitedFor { return left }
@@ -48,7 +48,7 @@ extension NodeService {
 
   /// Arms a limited number of timers in each turn, so that gossip and Raft keep running. Nodes that were heard from
   /// meanwhile have their timers already.
-  mutating func armNextTimerBatch(_ core: borrowing ServerCore) {
+  mutating func armNextTimerBatch(_ core: ServerCore) {
     guard var pendingTimers = livenessTracker.pendingTimers, pendingTimers.at <= core.now.instant else { return }
     let next = core.replica.state.forEachNode(from: pendingTimers.next, limit: NodeLivenessTracker.armedPerTurn) {
       node in

@@ -51,7 +51,7 @@ extension NodeService {
   /// Refuses a new node that lacks the token that `client_introduction` requires. With `strict`, a node that changes
   /// its pool counts as new. `signedPool` is the pool in the identity that the node presents.
   static func requireIntroduction(
-    of change: PreparedChange, by caller: Caller, signedPool: String?, _ core: borrowing ServerCore,
+    of change: PreparedChange, by caller: Caller, signedPool: String?, _ core: ServerCore,
     _ effects: inout Effects
   ) throws(RequestError) {
     let enforcement = core.configuration.introduction.enforcement
@@ -140,7 +140,7 @@ extension NodeService {
     core.respond(caller, &effects, with: response)
   }
 
-  private static func takesIdentities(_ node: Node, _ core: borrowing ServerCore) -> Bool {
+  private static func takesIdentities(_ node: Node, _ core: ServerCore) -> Bool {
     guard let version = BuildNumber(node.version), let first = BuildNumber(firstWithIdentities) else { return false }
     return version >= first && (try? core.requireServers(since: firstWithIdentities)) != nil
   }

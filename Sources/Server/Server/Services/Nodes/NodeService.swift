@@ -25,7 +25,7 @@ struct NodeService: Service {
   /// The number of nodes whose heartbeats the leader tracks; 0 on every other server.
   var watchedCount: Int { livenessTracker.timers.count }
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? { core.region.isEstablished ? livenessTracker.deadline : nil }
+  func deadline(_ core: ServerCore) -> Instant? { core.region.isEstablished ? livenessTracker.deadline : nil }
 
   /// `Node.Register`.
   mutating func register(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
@@ -47,7 +47,7 @@ struct NodeService: Service {
 
   /// Checks the secret and the key of a registration, and builds its log entry. A registration that has waited must be
   /// checked again.
-  func prepareRegistration(_ request: borrowing Request, _ core: borrowing ServerCore) throws -> PreparedChange {
+  func prepareRegistration(_ request: borrowing Request, _ core: ServerCore) throws -> PreparedChange {
     let state = core.replica.state
     let change = try state.prepareRegister(request.body, at: core.now.wall)
     guard let id = change.nodeID else { return change }
@@ -140,7 +140,7 @@ struct NodeService: Service {
   }
 
   /// Refuses a node that names another cluster.
-  static func requireOwnCluster(_ body: RawSpan, _ core: borrowing ServerCore) throws(RequestError) {
+  static func requireOwnCluster(_ body: RawSpan, _ core: ServerCore) throws(RequestError) {
     let cluster = body.text(at: ClusterMismatch.field)
     guard !cluster.isEmpty else { return }
     guard let own = core.replica.state.cluster?.clusterID else { throw .refused(core.noLeaderText) }
@@ -153,7 +153,7 @@ struct NodeService: Service {
   }
 
   /// Why a node is not accepted; nil if it is.
-  private func refusal(of change: PreparedChange, bytes: Int, _ core: borrowing ServerCore) -> String? {
+  private func refusal(of change: PreparedChange, bytes: Int, _ core: ServerCore) -> String? {
     if bytes > Self.registrationBytesMax {
       return "the registration has \(bytes) bytes, the limit is \(Self.registrationBytesMax): "
         + "shorten the node's meta and attributes"
@@ -262,7 +262,7 @@ struct NodeService: Service {
 
   /// Restarts a node's timer and returns the time until its next heartbeat: a random value between `baseTTL` and twice
   /// that.
-  private mutating func renewTTL(_ id: NodeID, _ core: borrowing ServerCore, _ random: inout RandomSource) -> Interval {
+  private mutating func renewTTL(_ id: NodeID, _ core: ServerCore, _ random: inout RandomSource) -> Interval {
     let nodes = livenessTracker.pendingTimers == nil ? livenessTracker.timers.count : core.replica.state.nodeCount
     let base = Self.baseTTL(nodes: nodes, core.configuration)
     let ttl = base + random.interval(.zero, base)

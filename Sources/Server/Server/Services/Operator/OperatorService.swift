@@ -13,9 +13,9 @@ struct OperatorService: Service {
   /// After leadership is lost, the callers wait until this time for the new leader to become known.
   private var transferDue: Instant?
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? { transferDue }
+  func deadline(_ core: ServerCore) -> Instant? { transferDue }
 
-  static func autopilot(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
+  static func autopilot(_ request: borrowing AuthorizedRequest, _ core: ServerCore) -> PreparedRead {
     PreparedRead(of: core.replica.state.autopilot ?? core.configuration.region.autopilot)
   }
 
@@ -47,7 +47,7 @@ struct OperatorService: Service {
     }
   }
 
-  static func raftConfiguration(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
+  static func raftConfiguration(_ request: borrowing AuthorizedRequest, _ core: ServerCore) -> PreparedRead {
     var reply = RaftConfigurationReply()
     for server in core.region.raft.configuration.servers {
       let entry = core.region.directory.local.first { "\($0.address)" == server.address }

@@ -14,15 +14,15 @@ struct StatusService {
 
   var waitingCount: Int { bootstrapCallers.count }
 
-  static func leader(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
+  static func leader(_ request: borrowing AuthorizedRequest, _ core: ServerCore) -> PreparedRead {
     PreparedRead(of: core.region.raft.leader?.address ?? "")
   }
 
-  static func peers(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) -> PreparedRead {
+  static func peers(_ request: borrowing AuthorizedRequest, _ core: ServerCore) -> PreparedRead {
     PreparedRead(of: core.region.statusPeers)
   }
 
-  static func raftStatistics(_ core: borrowing ServerCore) -> EncodedFields {
+  static func raftStatistics(_ core: ServerCore) -> EncodedFields {
     let silence = core.region.raft.lastContact(at: core.now.instant).map { "\(max(0, $0.nanoseconds / 1000))µs" }
     var reply = EncodedFields(of: core.region.identity)
     reply.append("LastContact", core.region.raft.role == .leader ? "0" : silence ?? "never")
@@ -31,7 +31,7 @@ struct StatusService {
     return reply
   }
 
-  static func members(_ core: borrowing ServerCore) -> MemberList {
+  static func members(_ core: ServerCore) -> MemberList {
     var reply = MemberList()
     let settings = core.configuration.region
     reply.members = core.region.membership.members.map(ServerMember.init)
@@ -41,7 +41,7 @@ struct StatusService {
     return reply
   }
 
-  static func version(_ core: borrowing ServerCore) -> EncodedFields {
+  static func version(_ core: ServerCore) -> EncodedFields {
     var reply = EncodedFields(of: core.queryMeta)
     reply.append(ReplyField.build.name, core.region.build)
     reply.append("Versions", ["api.major": 1, "api.minor": 1, "protocol": 1])

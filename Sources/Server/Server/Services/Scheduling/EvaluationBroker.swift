@@ -24,7 +24,7 @@ struct EvaluationBroker {
   var hasBlocked: Bool { !blocked.isEmpty }
 
   /// When the next evaluation is ready; nil if none is queued, or if scheduling is paused.
-  func deadline(_ core: borrowing ServerCore) -> WallTime? {
+  func deadline(_ core: ServerCore) -> WallTime? {
     guard let first = queue.deadline, !core.replica.state.isSchedulingPaused else { return nil }
     return first
   }

@@ -10,7 +10,7 @@ struct GarbageCollector {
   private var isForced = false
 
   /// Schedules the next collection one interval from now.
-  mutating func schedule(_ core: borrowing ServerCore) {
+  mutating func schedule(_ core: ServerCore) {
     deadline = core.now.instant + core.configuration.retention.interval
   }
 
@@ -21,7 +21,7 @@ struct GarbageCollector {
   }
 
   /// Asks for a scan, whose result goes to `beginDeleting` and then to `deleteDeploymentsAndJobs`.
-  mutating func step(_ clock: ClockJumpDetector, _ core: borrowing ServerCore) -> DutyOutcome {
+  mutating func step(_ clock: ClockJumpDetector, _ core: ServerCore) -> DutyOutcome {
     guard let due = deadline, due <= core.now.instant else { return .notDue }
     schedule(core)
     let retention = isForced ? .nothing : core.configuration.retention
@@ -30,7 +30,7 @@ struct GarbageCollector {
   }
 
   /// Returns the log entries that delete evaluations and allocations. After a partial scan, the next is due at once.
-  mutating func beginDeleting(_ garbage: Garbage, _ core: borrowing ServerCore) -> [[UInt8]] {
+  mutating func beginDeleting(_ garbage: Garbage, _ core: ServerCore) -> [[UInt8]] {
     if garbage.isPartial { deadline = core.now.instant }
     if let deadline, deadline > core.now.instant { isForced = false }
     let limit = core.configuration.allocationsPerWrite

@@ -8,7 +8,7 @@ import Workload
 /// demand (Nomad, or an older nomadd).
 enum IdentityBackfill {
   /// Asks for a scan that signs some identities, whose result goes to `write`.
-  static func step(_ core: borrowing ServerCore) -> DutyOutcome {
+  static func step(_ core: ServerCore) -> DutyOutcome {
     guard core.replica.state.hasUnsignedAllocations, core.region.directory.storesIdentities else { return .notDue }
     return .needsScan(.identities(issuer: core.configuration.identityIssuer))
   }

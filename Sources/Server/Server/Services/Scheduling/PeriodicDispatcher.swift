@@ -15,7 +15,7 @@ struct PeriodicDispatcher {
   // MARK: Schedules
 
   /// `job` is nil if the job was purged.
-  mutating func jobChanged(_ key: JobKey, _ job: Job?, _ core: borrowing ServerCore) {
+  mutating func jobChanged(_ key: JobKey, _ job: Job?, _ core: ServerCore) {
     launches[key] = nil
     if let job { scheduleLaunch(of: job, core) }
     if let parent = job?.parentKey { skipCoveredLaunch(of: parent, core) }
@@ -31,7 +31,7 @@ struct PeriodicDispatcher {
   }
 
   /// Continues the schedules from the new time after the wall clock has jumped.
-  mutating func adjustForClockJump(_ core: borrowing ServerCore) {
+  mutating func adjustForClockJump(_ core: ServerCore) {
     let now = core.now.wall
     for (key, next) in launches where next.last.isAhead(of: now) {
       launches[key] = NextLaunch(next.schedule, after: now)
@@ -40,7 +40,7 @@ struct PeriodicDispatcher {
   }
 
   /// Schedules the first launch after the previous one.
-  mutating func scheduleLaunch(of job: Job, _ core: borrowing ServerCore) {
+  mutating func scheduleLaunch(of job: Job, _ core: ServerCore) {
     launches[job.key] = nil
     // Of a job that is parameterized too, only the dispatched children are launched. The planted bug breaks that rule
     // on purpose, to check that the simulation tests notice.
@@ -61,7 +61,7 @@ struct PeriodicDispatcher {
   /// After a restore or a recovery, a launch that is overdue when a leader begins, or when its clock is corrected, may
   /// have been made by the lost servers. Such a launch is skipped. A launch that is late by no more than an election
   /// takes is still run.
-  private mutating func skipLostLaunch(of job: JobKey, _ core: borrowing ServerCore) {
+  private mutating func skipLostLaunch(of job: JobKey, _ core: ServerCore) {
     guard let next = launches[job], core.now.wall - next.time > NextLaunch.electionDelay,
       core.replica.state.mayHaveLostLaunches(of: job)
     else { return }
@@ -69,7 +69,7 @@ struct PeriodicDispatcher {
   }
 
   /// Skips a scheduled launch that is not later than the last recorded one, as happens after a forced launch.
-  private mutating func skipCoveredLaunch(of parent: JobKey, _ core: borrowing ServerCore) {
+  private mutating func skipCoveredLaunch(of parent: JobKey, _ core: ServerCore) {
     guard let next = launches[parent], let last = core.replica.state.lastLaunch(of: parent)?.wall, next.time <= last,
       !last.isAhead(of: core.now.wall)
     else { return }

@@ -43,7 +43,7 @@ struct PlanningService: Service {
   var nodeChanges: [AppliedNodeChange] = []
   private var dryRuns = JobDryRuns()
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? {
+  func deadline(_ core: ServerCore) -> Instant? {
     guard core.region.isEstablished else { return nil }
     return clock.step(at: core.now) == nil ? earliest(nextStepAt, nodes.deadline) : core.now.instant
   }
@@ -126,7 +126,7 @@ struct PlanningService: Service {
   }
 
   private func evaluations(
-    of keys: Set<JobKey>, _ core: borrowing ServerCore, _ random: inout RandomSource
+    of keys: Set<JobKey>, _ core: ServerCore, _ random: inout RandomSource
   ) -> [Evaluation] {
     keys.sorted().compactMap { core.replica.state.job($0) }.map {
       EvaluationTriggers.evaluation(of: $0, Trigger.nodeUpdate, at: core.now.wall, using: &random)
@@ -181,7 +181,7 @@ struct PlanningService: Service {
 
   /// Returns the evaluations that a node's change triggers.
   private mutating func nodeChanged(
-    _ id: NodeID, _ core: borrowing ServerCore, _ random: inout RandomSource
+    _ id: NodeID, _ core: ServerCore, _ random: inout RandomSource
   ) -> [Evaluation] {
     let allocations = core.replica.state.allocations(on: id)
     // Nothing depends on this node now, so put off decoding it until a plan needs it.
@@ -209,7 +209,7 @@ struct PlanningService: Service {
   // MARK: The clock
 
   /// If the wall clock has jumped, every wait keeps the length that it had, and schedules continue from the new time.
-  private mutating func adjustForClockJump(_ core: borrowing ServerCore) {
+  private mutating func adjustForClockJump(_ core: ServerCore) {
     guard let step = clock.takeJump(core.now) else { return }
     broker.adjustForClockJump(at: core.now.wall)
     deployments.adjustForClockJump(step: step)
@@ -264,7 +264,7 @@ struct PlanningService: Service {
     return true
   }
 
-  private func deadlineOfDuties(_ core: borrowing ServerCore) -> Instant? {
+  private func deadlineOfDuties(_ core: ServerCore) -> Instant? {
     guard case .idle = stage else { return nil }
     var first = broker.deadline(core)
     func consider(_ time: WallTime?) {
@@ -401,13 +401,13 @@ struct PlanningService: Service {
   }
 
   /// The next step waits until everything that has been written is applied.
-  private mutating func awaitWrites(_ core: borrowing ServerCore) {
+  private mutating func awaitWrites(_ core: ServerCore) {
     let last = core.region.raft.lastLogIndex
     if last > core.replica.appliedIndex || core.hasPostponed { stage = .writing(last) } else { finishStep() }
   }
 
   /// Called after a failed leadership transfer, once the entries that were postponed during it have been proposed.
-  mutating func didProposePostponedEntries(_ core: borrowing ServerCore) {
+  mutating func didProposePostponedEntries(_ core: ServerCore) {
     if case .writing = stage { awaitWrites(core) }
   }
 

@@ -55,7 +55,7 @@ extension StreamService {
   }
 
   /// Returns true, once, when snapshot requests are held and a majority has now confirmed this leader.
-  mutating func takeBackupLeadershipConfirmation(_ core: borrowing ServerCore) -> Bool {
+  mutating func takeBackupLeadershipConfirmation(_ core: ServerCore) -> Bool {
     guard let until = backupsHeldUntil, core.isConfirmedLeader(since: until) else { return false }
     backupsHeldUntil = nil
     return true

@@ -62,7 +62,7 @@ extension StreamService {
   /// Each chunk changes threads four times, so smaller ones cost more for each row.
   private static let chunkBytes = 96 << 10
 
-  func canStreamList(from host: IPAddress, _ core: borrowing ServerCore) -> Bool {
+  func canStreamList(from host: IPAddress, _ core: ServerCore) -> Bool {
     guard lists.count < Self.listsMax else { return false }
     if lists.values.count(where: { $0 == host }) < Self.listsPerAddressMax { return true }
     return core.isTrusted(host)

@@ -183,7 +183,7 @@ struct StreamService: Service {
   var permissionCheckAt: Instant?
   private var nextNumber: UInt64 = 1
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? {
+  func deadline(_ core: ServerCore) -> Instant? {
     earliest(earliest(deadline, permissionCheckAt), subscribers.heartbeatAt)
   }
 

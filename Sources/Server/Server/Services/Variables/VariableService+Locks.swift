@@ -40,7 +40,7 @@ extension VariableService {
 
   static func entry(
     _ operation: VariableOperation, of variable: VariableRecord, keepingItems: Bool = false,
-    _ core: borrowing ServerCore
+    _ core: ServerCore
   ) throws(RequestError) -> [UInt8] {
     var message = VariableChange()
     message.operation = operation.rawValue
@@ -55,7 +55,7 @@ extension VariableService {
 struct VariableLocks: Service {
   private var timers = DeadlineQueue<ScopedName>()
 
-  func deadline(_ core: borrowing ServerCore) -> Instant? { core.region.isEstablished ? timers.next : nil }
+  func deadline(_ core: ServerCore) -> Instant? { core.region.isEstablished ? timers.next : nil }
 
   /// `Variables.RenewLock`.
   mutating func renew(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
@@ -80,7 +80,7 @@ struct VariableLocks: Service {
 
   /// Restarts a lock's timer with twice the TTL plus the lock delay, so that the holder gives up well before anyone
   /// else can take over.
-  mutating func restart(_ key: ScopedName, _ core: borrowing ServerCore) {
+  mutating func restart(_ key: ScopedName, _ core: ServerCore) {
     guard let lock = core.replica.state.variable(key)?.heldLock else { return timers.remove(key) }
     timers.set(key, at: core.now.instant + min(lock.lifetime + lock.lifetime + lock.delay, .hours(365 * 24)))
   }
