@@ -103,15 +103,15 @@ torture: release ## Break real clusters under load for MINUTES=10, from SEED=...
 conformance: release ## Compare with the recordings of Nomad in CORPUS=directory. Needs root
 	@SWIFT="$(SWIFT)" scripts/conformance.sh "$(CORPUS)" $(SCRATCH)
 
-install: ## Install programs, manual pages, systemd units, system user, examples and docs under DESTDIR and PREFIX
+install: ## Install programs, manual pages, systemd unit, system user, examples and docs under DESTDIR and PREFIX
 	@test -x $(DIST)/nomadd || { echo "make install: run 'make release' first" >&2; exit 1; }
 	install -d $(DESTDIR)$(PREFIX)/bin $(DESTDIR)$(PREFIX)/lib/systemd/system $(DESTDIR)$(PREFIX)/lib/sysusers.d \
 	  $(DESTDIR)$(PREFIX)/lib/tmpfiles.d $(DESTDIR)$(PREFIX)/share/doc/nomadd $(DESTDIR)$(PREFIX)/share/man/man1 \
 	  $(DESTDIR)$(PREFIX)/share/bash-completion/completions $(DESTDIR)$(PREFIX)/share/zsh/site-functions
 	install -m 755 $(DIST)/nomadd $(DIST)/nomadd-entrypoint $(DIST)/nomad $(DIST)/nomad-bench $(DESTDIR)$(PREFIX)/bin
-	for unit in nomadd.service nomadd-client.service; do \
-	  sed 's|/usr/bin/nomadd|$(PREFIX)/bin/nomadd|g' deploy/$$unit > $(DESTDIR)$(PREFIX)/lib/systemd/system/$$unit && \
-	  chmod 644 $(DESTDIR)$(PREFIX)/lib/systemd/system/$$unit || exit 1; \
+	for file in nomadd.service nomadd.service.d/10-server.conf; do \
+	  sed 's|/usr/bin/nomadd|$(PREFIX)/bin/nomadd|g' deploy/$$file | \
+	    install -D -m 644 /dev/stdin $(DESTDIR)$(PREFIX)/lib/systemd/system/$$file || exit 1; \
 	done
 	install -m 644 deploy/nomadd.sysusers $(DESTDIR)$(PREFIX)/lib/sysusers.d/nomadd.conf
 	install -m 644 deploy/nomadd.tmpfiles $(DESTDIR)$(PREFIX)/lib/tmpfiles.d/nomadd.conf

@@ -365,9 +365,10 @@ def closing_an_open_cluster():
 
 def as_a_service(stranger):
     """The package's unit without systemd: a stand-in for systemctl keeps to its user and to its writable paths."""
-    home, unit = sandbox.HOME, (sandbox.ROOT / "deploy/nomadd.service").read_text()
+    home = sandbox.HOME
+    unit = sandbox.shell(f"cd {sandbox.ROOT}/deploy && cat nomadd.service nomadd.service.d/*")
     start = re.search(r"^ExecStart=/usr/bin/nomadd(.*)", unit, re.M)[1]
-    writable = re.search(r"^ReadWritePaths=-(.*)", unit, re.M)[1]
+    writable = re.search(r"^ReadWritePaths=-(/etc.*)", unit, re.M)[1]
     sandbox.shell(f"""mkdir -p {home}/bin /run/systemd/system && cp -a /etc {home}/etc && mount --bind {home}/etc /etc
         mount -t tmpfs -o mode=755 state /var/lib && rm -rf /etc/nomadd.d && cp {PROGRAMS}/nomadd {home}/bin
         cp {sandbox.ROOT}/deploy/nomadd.service /etc/systemd/system

@@ -102,7 +102,7 @@ def a_restore_is_unfinished():
     restore = f"nomadd init --from-backup {lost.root}/backup.tar"
     new.run("nomadd init --client --no-start")
     kill_before_writing(new, "/var/lib/nomadd/server/ca-key.pem", restore)
-    for command in ("systemctl start nomadd-client", "nomadd init"):
+    for command in ("systemctl start nomadd", "nomadd init"):
         expect_in(new.run(command, 1), "--from-backup` has not finished")
     new.run(restore)
     expect((new.config / "tls/ca.pem").read_text(), (lost.config / "tls/ca.pem").read_text())
@@ -110,7 +110,7 @@ def a_restore_is_unfinished():
 
     # Over a running agent without a log, the command ends only when that agent serves the state.
     new.kill()
-    new.run("rm -r /var/lib/nomadd/server/raft /var/lib/nomadd/server/node-id && systemctl start nomadd-client")
+    new.run("rm -r /var/lib/nomadd/server/raft /var/lib/nomadd/server/node-id && systemctl start nomadd")
     new.run(f"{restore} && nomad var get kept")
 
 
@@ -128,7 +128,7 @@ def copies_get_their_own_keys():
     booted, cleared = copy_of(client, "booted"), copy_of(client, "cleared")
     cleared.run(f"cat {client.root.parent}/machine-id > /etc/machine-id && rm /var/lib/nomadd/client/client-state")
     for copy in (booted, cleared):
-        copy.run("systemctl start nomadd-client")
+        copy.run("systemctl start nomadd")
     server.await_cluster([server], [client, booted, cleared])
     for copy in (booted, cleared):
         copy.kill()
@@ -144,7 +144,7 @@ def copies_get_their_own_keys():
 
 def settings_that_cannot_work():
     """A pipe among the settings is refused, and so is a `data_dir` in whose place the unit would begin without state"""
-    host, start = Host("host"), "systemctl start nomadd-client"
+    host, start = Host("host"), "systemctl start nomadd"
     host.run("nomadd init --client && ln -s /dev/null /etc/nomadd.d/masked.hcl")
     host.kill()
     host.run("""mv /var/lib/nomadd /var/lib/big && echo 'data_dir = "/var/lib/big"' > /etc/nomadd.d/z.hcl""")
@@ -496,7 +496,7 @@ def the_original_returns():
     original.kill()
     copy.run(f"cp -a {original.config}/. /etc/nomadd.d && cp -a {original.data} /var/lib\n"
              f"cat {original.root.parent}/machine-id > /etc/machine-id\n"
-             f"cp {original.root.parent}/wants/* {copy.root.parent}/wants && systemctl start nomadd-client")
+             "systemctl start nomadd")
     copy.await_cluster([copy], [copy])
     verdict = "This server is a copy"
     expect(verdict in copy.attempt("nomad status")[1], False)

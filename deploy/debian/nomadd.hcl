@@ -2,7 +2,6 @@
 #
 # `nomadd init` and `nomadd join` set up a secure cluster, and need no change here. For a cluster without TLS and ACLs,
 # uncomment one block, fill in an address, and run: systemctl enable --now nomadd
-# With the client block, the unit is nomadd-client instead.
 # All settings: /usr/share/doc/nomadd/examples/full.hcl
 
 # server {

@@ -44,6 +44,7 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
       if configuration.isServer, configuration.serverDirectory != nil {
         try ServerSecrets(configuration).requireNoUnfinishedRestore()
       }
+      try PackagedService.checkConfinement(of: configuration)
       try ServerSecrets.requireNotCloned(configuration)
       var start = AgentStart(
         configuration: configuration, warnings: warnings, arguments: arguments, announcement: announcement,

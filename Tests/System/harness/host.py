@@ -1,6 +1,6 @@
 """Machines with the package, as the guide has them: each has its own address, name, /etc/nomadd.d and /var/lib.
 
-There is no systemd in a sandbox. A stand-in for `systemctl` runs the package's units as their users, one for `apt`
+There is no systemd in a sandbox. A stand-in for `systemctl` runs the package's unit as its user, one for `apt`
 exchanges the programs and restarts the agent as the package does, and one for `sudo` makes any user root.
 """
 import json
@@ -17,35 +17,31 @@ from .expectations import Failure, eventually, expect, wait
 
 SYSTEMCTL = r"""#!/bin/sh
 [ "$1" = --quiet ] && shift
-unit=${2%.service} wants=/etc/systemd/system/multi-user.target.wants
 runs() { [ -e /run/agent ] && kill -0 "$(cat /run/agent)" 2>/dev/null; }
 stop() {
   if runs; then kill "$(cat /run/agent)"; fi
   while runs; do sleep 0.05; done
 }
 start() {
-  if runs && [ "$(cat /run/unit)" = "$unit" ]; then return; fi
-  stop
-  file=/etc/systemd/system/$unit.service
-  user=$(sed -n 's/^User=//p' "$file")
-  mkdir -p /var/lib/nomadd && chown "$user" /var/lib/nomadd
+  if runs; then return; fi
+  file=/etc/systemd/system/nomadd.service user=nomadd
+  $(sed -n 's|^ExecStartPre=+/usr/bin/|/run/bin/|p' $file) >>/run/journal 2>&1 || exit
+  if [ -L $file.d/10-server.conf ]; then user=root; fi
   before=$(grep -c 'Log data will stream' /run/journal)
   setsid setpriv --reuid "$user" --regid "$user" --clear-groups \
     $(sed -n 's|^ExecStart=/usr/bin/|/run/bin/|p' "$file") </dev/null >>/run/journal 2>&1 &
   echo $! >/run/agent
-  echo "$unit" >/run/unit
   until [ "$(grep -c 'Log data will stream' /run/journal)" -gt "$before" ]; do
     runs || { tail -3 /run/journal >&2; exit 1; }
     sleep 0.05
   done
 }
 case $1 in
-enable) touch "$wants/$unit.service" ;;
-disable) rm "$wants/$unit.service" ;;
+enable | daemon-reload) ;;
 start) start ;;
-stop) if [ "$(cat /run/unit)" = "$unit" ]; then stop; fi ;;
+stop) stop ;;
 restart) stop && start ;;
-try-restart) if runs; then unit=$(cat /run/unit) && stop && start; fi ;;
+try-restart) if runs; then stop && start; fi ;;
 *) exit 1 ;;
 esac
 """
@@ -83,7 +79,7 @@ def prepare(programs, former=None):
             # Other users cannot get through to the build directory.
             sandbox.shell(f"touch {home}/{name}/{program} && mount --bind {source}/{program} {home}/{name}/{program}")
     sandbox.shell(f"""mount -t tmpfs shm /dev/shm && cp -a /etc {home}/etc && mount --bind {home}/etc /etc
-        rm -rf /etc/nomadd.d && mkdir -p /etc/nomadd.d /etc/systemd/system/multi-user.target.wants
+        rm -rf /etc/nomadd.d && mkdir -p /etc/nomadd.d /etc/systemd/system/nomadd.service.d
         touch /etc/machine-id && cp {sandbox.ROOT}/deploy/*.service /etc/systemd/system
         systemd-sysusers {sandbox.ROOT}/deploy/nomadd.sysusers 2>&1""")
 
@@ -99,7 +95,7 @@ class Host:
         folder = pathlib.Path(sandbox.HOME, self.label)
         self.config, self.data, self.root = folder / "config", folder / "lib/nomadd", folder / "root"
         self.journal = folder / "journal"
-        for part in ("config", "lib", "root", "wants", "bin"):
+        for part in ("config", "lib", "root", "drop-ins", "bin"):
             (folder / part).mkdir(parents=True)
         (folder / "machine-id").write_text(uuid.uuid4().hex + "\n")
         (self.config / "test.hcl").write_text(SETTINGS)
@@ -113,7 +109,7 @@ class Host:
             ln -s {folder}/bin {folder}/journal /run && install -m 4755 {shutil.which("setpriv")} /run/as-root
             mount --bind {folder}/config /etc/nomadd.d && mount --bind {folder}/lib /var/lib
             mount --bind {folder}/root /root && mount --bind {folder}/machine-id /etc/machine-id
-            mount --bind {folder}/wants /etc/systemd/system/multi-user.target.wants
+            mount --bind {folder}/drop-ins /etc/systemd/system/nomadd.service.d
             systemd-tmpfiles --create {sandbox.ROOT}/deploy/nomadd.tmpfiles
             echo ready && exec cat"""
         network = sandbox.add_machine(self.label, self.address)
@@ -154,7 +150,7 @@ class Host:
         wait("its directory", lambda: not self.data.exists() or not subprocess.call(["flock", "-n", self.data, "true"]))
 
     def start(self):
-        self.run('systemctl start "$(cat /run/unit)"')
+        self.run("systemctl start nomadd")
 
     def wipe(self):
         """Leaves the machine as the package made it."""

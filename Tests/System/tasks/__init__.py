@@ -9,11 +9,11 @@ import os
 
 from harness import sandbox
 
-from . import files, keys, networks, server_unit, shutdown
+from . import files, keys, networks, roles, server_unit, shutdown
 from .site import Site
 
 PARTS = {"networks": networks.run, "files": files.run, "keys": keys.run, "shutdown": shutdown.run,
-         "server-unit": server_unit.run}
+         "server-unit": server_unit.run, "roles": roles.run}
 
 
 def main():

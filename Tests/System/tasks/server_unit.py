@@ -1,34 +1,15 @@
-"""The server's unit under a real systemd: the job parser's process works within the unit's confinement."""
+"""A server under a real systemd: the job parser's process works within the unit's confinement."""
 import concurrent.futures
 import os
 import pathlib
 import signal
 
-from harness import Agent, expect, expect_in, sandbox, shell, wait
+from harness import expect, expect_in, sandbox, shell, wait
 
-from .shutdown import UNITS, System, control_group
+from .shutdown import System, control_group, install
 from .site import SERVER
 
 PARSED = '"Priority":2'
-
-
-def install(site, agent):
-    """Installs the unit with its program and its user, in overlays that only the sandbox sees."""
-    home = site.home
-    shell(f"""mkdir {home}/units {home}/lib
-        for directory in /etc /usr/bin; do
-          mkdir -p /run/upper$directory /run/work$directory
-          mount -t overlay -o lowerdir=$directory,upperdir=/run/upper$directory,workdir=/run/work$directory x $directory
-        done
-        install {site.programs}/nomadd /usr/bin/nomadd
-        systemd-sysusers {sandbox.ROOT}/deploy/nomadd.sysusers 2>&1
-        rm -rf /etc/nomadd.d
-        install -D -m 644 {agent.write_settings()} /etc/nomadd.d/agent.hcl""")
-    unit = (sandbox.ROOT / "deploy/nomadd.service").read_text()
-    # With this KillMode, only the agent can have ended its parser.
-    unit += f"[Service]\nKillMode=process\nStandardOutput=append:{agent.log}\nStandardError=inherit\n"
-    for name, text in (UNITS | {"default.target": "[Unit]\nWants=nomadd.service\n", "nomadd.service": unit}).items():
-        (home / "units" / name).write_text(text)
 
 
 def parsers():
@@ -55,11 +36,9 @@ def stall_parser(agent, pool):
 
 
 def run(site):
-    shell("ip link add agent up type bridge && ip address add 10.77.0.1/32 dev agent")
-    agent = Agent([], "agent", "10.77.0.1", SERVER)
-    agent.data = pathlib.Path("/var/lib/nomadd")  # The agent refuses a `data_dir` that the unit overrides.
-    site.agents.append(agent)
-    install(site, agent)
+    agent = install(site, SERVER)
+    # With this KillMode, only the agent can have ended its parser.
+    (site.home / "units/nomadd.service.d/kill.conf").write_text("[Service]\nKillMode=process\n")
 
     def the_job_parser_limits_itself_under_the_unit(_):
         expect_in(parse(agent, 1000), "limited to 512 MiB")

@@ -1,4 +1,4 @@
-"""The client's unit under a real systemd: a restart of the unit ends no task, and a shutdown stops them in order.
+"""A client under a real systemd: a restart of the unit ends no task, and a shutdown stops them in order.
 
 systemd runs as process 1 of namespaces of its own, in a control group of its own, and knows no units but ours.
 """
@@ -15,7 +15,7 @@ from .site import NO_RETRY, QUICK, SERVER, block, client_settings, shows
 
 TARGET = "[Unit]\nDefaultDependencies=no\n"
 UNITS = {
-    "default.target": "[Unit]\nWants=nomadd-client.service\n",
+    "default.target": "[Unit]\nWants=nomadd.service\n",
     "sysinit.target": TARGET, "basic.target": TARGET, "shutdown.target": TARGET,
     "poweroff.target": TARGET + "Requires=end.service\nAllowIsolate=yes\n",
     "end.service": TARGET + "Requires=shutdown.target\nAfter=shutdown.target\nSuccessAction=exit-force\n"
@@ -30,12 +30,11 @@ BOOT = """echo $$ >{group}/cgroup.procs
       umount -R /sys/fs/cgroup && mount -o remount,bind,ro /sys && mount -t cgroup2 none /sys/fs/cgroup
       cat /proc/sys/kernel/random/uuid >/run/boot && mount --bind /proc/sys /proc/sys
       mount -o remount,bind,ro /proc/sys && mount --bind /run/boot /proc/sys/kernel/random/boot_id
-      mount --bind {home}/lib /var/lib
       for generators in /usr/lib/systemd/system-generators /usr/lib/systemd/system-shutdown; do
         if [ -d $generators ]; then mount -t tmpfs none $generators; fi
       done
       exec setpriv --bounding-set -sys_boot,-sys_time,-sys_module env -i container=test \
-        SYSTEMD_UNIT_PATH={home}/units /lib/systemd/systemd'"""
+        SYSTEMD_UNIT_PATH=/etc/systemd/system:{home}/units /lib/systemd/systemd'"""
 
 
 @contextlib.contextmanager
@@ -67,6 +66,31 @@ class System:
         wait("the end of systemd", lambda: self.process.poll() is not None, 60)
 
 
+def install(site, settings):
+    """Installs the unit with its program and its user where only the sandbox sees them. Returns the agent."""
+    home = site.home
+    shell(f"""ip link add agent up type bridge && ip address add 10.77.0.1/32 dev agent
+        mkdir {home}/units {home}/lib /run/upper /run/work && mount --bind {home}/lib /var/lib
+        mount -t overlay -o lowerdir=/usr/bin,upperdir=/run/upper,workdir=/run/work programs /usr/bin
+        install {site.programs}/nomadd /usr/bin/nomadd
+        systemd-sysusers {sandbox.ROOT}/deploy/nomadd.sysusers 2>&1
+        rm -rf /etc/nomadd.d /etc/systemd/system/*
+        cp -r {sandbox.ROOT}/deploy/nomadd.service* {home}/units""")
+    agent = Agent([], "agent", "10.77.0.1", settings)
+    agent.data = pathlib.Path("/var/lib/nomadd")  # The agent refuses a `data_dir` that the unit overrides.
+    configure(agent, settings)
+    site.agents.append(agent)
+    log = f"[Service]\nStandardOutput=append:{agent.log}\nStandardError=inherit\n"
+    for name, text in (UNITS | {"nomadd.service.d/log.conf": log}).items():
+        (home / "units" / name).write_text(text)
+    return agent
+
+
+def configure(agent, settings):
+    agent.settings = settings
+    shell(f"install -D -m 644 {agent.write_settings()} /etc/nomadd.d/agent.hcl")
+
+
 def noting(name, driver, signal, more="", then="exit 0"):
     """A task that prints when it starts and when it gets its `kill_signal`, and ignores systemd's SIGTERM."""
     script = f"trap '' TERM; trap 'echo stopped $(date +%s.%N); {then}' {signal}; echo started; "
@@ -74,18 +98,7 @@ def noting(name, driver, signal, more="", then="exit 0"):
 
 
 def run(site):
-    home = site.home
-    shell(f"ip link add agent up type bridge && ip address add 10.77.0.1/32 dev agent && mkdir {home}/units {home}/lib")
-    agent = Agent([], "agent", "10.77.0.1", client_settings("agent") + SERVER)
-    site.agents.append(agent)
-    for name, text in UNITS.items():
-        (home / "units" / name).write_text(text)
-    (home / "units/nomadd-client.service").write_text((sandbox.ROOT / "deploy/nomadd-client.service").read_text() + f"""
-        [Service]
-        ExecStart=
-        ExecStart={site.programs}/nomadd --config {agent.write_settings()}
-        StandardOutput=append:{agent.log}
-        StandardError=inherit\n""")
+    agent = install(site, client_settings("agent") + SERVER)
 
     @shows("task.kill_signal", "task.kill_timeout")
     def a_shutdown_stops_tasks_and_a_restart_of_the_unit_does_not(desk):
@@ -103,7 +116,7 @@ def run(site):
                 return (agent.data / "alloc" / allocation / f"alloc/logs/{name}.stdout.0").read_text().splitlines()
 
             tasks = [(one, "main"), (one, "stubborn"), (one, "beside"), (work, "main")]
-            system.control("restart", "nomadd-client")
+            system.control("restart", "nomadd")
             becomes(lambda: [lines(*each) for each in tasks], [["started"]] * 4)
             start = time.monotonic()
             system.power_off()

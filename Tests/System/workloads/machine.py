@@ -5,7 +5,7 @@ import re
 from harness import Agent, sandbox, shell, wait
 from harness.engines import Engine
 
-UNIT = sandbox.ROOT / "deploy/nomadd-client.service"
+UNIT = sandbox.ROOT / "deploy/nomadd.service"
 
 
 class Machine:

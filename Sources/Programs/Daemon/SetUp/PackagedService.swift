@@ -1,17 +1,17 @@
 import Base
 import Configuration
 import Durable
+import Flags
 import Glibc
 import Reactor
 
-/// One of the two units of the package: `deploy/nomadd.service`, or `deploy/nomadd-client.service` for an agent that
-/// runs tasks.
+/// The package's systemd unit, `deploy/nomadd.service`, in the role that the host's configuration gives it.
 struct PackagedService {
   static let dataDirectory = "/var/lib/nomadd"
 
   let runsTasks: Bool
 
-  /// Whether the units are installed and the host was booted with systemd (sd_booted(3)).
+  /// Whether the unit is installed and the host was booted with systemd (sd_booted(3)).
   static var isInstalled: Bool {
     SmallFile.directoryExists("/run/systemd/system")
       && ["/etc", "/usr/local/lib", "/usr/lib", "/lib"].contains {
@@ -19,18 +19,18 @@ struct PackagedService {
       }
   }
 
-  /// What to do about a `data_dir` that the units do not use.
+  /// What to do about a `data_dir` that the unit does not use.
   static let dataDirectoryRemedy =
     "remove data_dir, and to keep the state on another disk, mount that at \(dataDirectory)"
 
-  /// Returns a warning if the units' `--data-dir` overrides another `data_dir`, since the operator has not typed that
+  /// Returns a warning if the unit's `--data-dir` overrides another `data_dir`, since the operator has not typed that
   /// flag. Throws instead if the agent would begin without state: the state may have been moved, and a new node would
   /// run its tasks a second time. The other directory cannot tell, as it may be unmounted or hidden from the unit.
   static func checkDataDirectory(of given: AgentConfiguration) throws(StartFailure) -> String? {
     guard given.dataDirectory == dataDirectory, let named = given.dataDirectoryInFiles, !isDataDirectory(named) else {
       return nil
     }
-    let conflict = "data_dir is \(named), but --data-dir \(dataDirectory), which the systemd units pass, overrides it"
+    let conflict = "data_dir is \(named), but --data-dir \(dataDirectory), which the systemd unit passes, overrides it"
     let identities = [
       (given.serverDirectory ?? dataDirectory + "/server") + "/node-id",
       (given.clientDirectory ?? dataDirectory + "/client") + "/client-state",
@@ -39,7 +39,7 @@ struct PackagedService {
     throw StartFailure(sentence: "\(conflict), and this agent would begin there without state; \(dataDirectoryRemedy)")
   }
 
-  /// Whether the path leads to the units' data directory, perhaps through a link or a bind mount.
+  /// Whether the path leads to the unit's data directory, perhaps through a link or a bind mount.
   private static func isDataDirectory(_ path: String) -> Bool {
     if path.absolute == dataDirectory { return true }
     var own = stat()
@@ -48,7 +48,13 @@ struct PackagedService {
     return own.st_dev == other.st_dev && own.st_ino == other.st_ino
   }
 
-  var name: String { runsTasks ? "nomadd-client" : "nomadd" }
+  /// Refuses to run tasks within a server's confinement, where each of them would fail for another reason.
+  static func checkConfinement(of given: AgentConfiguration) throws(StartFailure) {
+    guard given.isClient, ProcessEnvironment.all["NOMADD_CONFINED"] != nil else { return }
+    throw StartFailure(
+      sentence: "the service was started as a server, which may not run tasks; enable the client in /etc/nomadd.d, "
+        + "not by a flag, and run: systemctl restart nomadd")
+  }
 
   /// The account that the service runs as; nil for root.
   func account() throws(StartFailure) -> (user: UInt32, group: UInt32)? {
@@ -59,23 +65,68 @@ struct PackagedService {
     return unsafe (entry.pointee.pw_uid, entry.pointee.pw_gid)
   }
 
-  /// Enables and starts the service, and waits until the agent is ready. `restarting` restarts a running service.
+  /// Enables and starts the service, and waits until the agent is ready. A running service is restarted if
+  /// `restarting` is set or its role has changed.
   func start(restarting: Bool) throws(StartFailure) {
-    let other = PackagedService(runsTasks: !runsTasks).name
-    if SmallFile.exists("/etc/systemd/system/multi-user.target.wants/\(other).service") {
-      try control("disable", other)
+    for verb in ["enable", restarting || runsTasks != Self.mayRunTasks ? "restart" : "start"] {
+      // The timeout is longer than the unit's TimeoutStopSec and TimeoutStartSec together.
+      let call = ProgramCall(["systemctl", "--quiet", verb, "nomadd.service"], within: .minutes(3))
+      guard call.isSuccess else {
+        throw StartFailure(
+          sentence: "the files are written, but `systemctl \(verb) nomadd` has failed; `journalctl -u nomadd` says "
+            + "why, and this command can be repeated\n" + call.errors)
+      }
     }
-    try control("enable", name)
-    try control(restarting ? "restart" : "start", name)
   }
 
-  private func control(_ verb: String, _ unit: String) throws(StartFailure) {
-    // The timeout is longer than the unit's TimeoutStopSec and TimeoutStartSec together.
-    let call = ProgramCall(["systemctl", "--quiet", verb, unit + ".service"], within: .minutes(3))
-    guard call.isSuccess else {
-      throw StartFailure(
-        sentence: "the files are written, but `systemctl \(verb) \(unit)` has failed; `journalctl -u \(unit)` says "
-          + "why, and this command can be repeated\n" + call.errors)
-    }
+  // MARK: The role's rights
+
+  /// A link to `/dev/null` here masks the package's file of that name, which confines a server (systemd.unit(5)).
+  private static let mask = "/etc/systemd/system/nomadd.service.d/10-server.conf"
+
+  /// Whether the confinement of a server is masked.
+  static var mayRunTasks: Bool {
+    var status = stat()
+    return unsafe stat(mask, &status) == 0 && status.st_mode & S_IFMT == S_IFCHR
   }
+
+  /// Gives the unit the rights of the role, and the agent its own files. Volumes and the files of tasks keep their
+  /// owners, whichever role the host had before.
+  func prepare() throws(StartFailure) {
+    let writer = SetUpWriter(service: try account() ?? (0, 0))
+    try writer.makeDirectory(Self.dataDirectory, mode: 0o700, .agent)
+    // Tasks of other users must reach their directories.
+    try require(unsafe chmod(Self.dataDirectory, runsTasks ? 0o711 : 0o700), "change", Self.dataDirectory)
+    if !runsTasks {
+      let own = ["server", "backups", "audit", "setting-up"].map { Self.dataDirectory + "/" + $0 }
+      for path in own + ["/etc/nomadd.d/tls"] { try writer.chownToService(path) }
+    }
+    guard runsTasks != Self.mayRunTasks else { return }
+    if runsTasks {
+      try writer.makeDirectory(Self.mask.parentDirectory, mode: 0o755, .operator)
+      try require(unsafe symlink("/dev/null", Self.mask), "create", Self.mask)
+    } else {
+      try require(unsafe unlink(Self.mask), "remove", Self.mask)
+    }
+    // systemd goes on with this start, and runs the agent with the settings that it has just read.
+    let call = ProgramCall(["systemctl", "daemon-reload"], within: .minutes(1))
+    guard call.isSuccess else { throw StartFailure(sentence: "`systemctl daemon-reload` has failed\n" + call.errors) }
+  }
+
+  private func require(_ result: Int32, _ operation: String, _ path: String) throws(StartFailure) {
+    guard result != 0 else { return }
+    throw StartFailure(sentence: "cannot \(operation) \(path): \(unsafe String(cString: strerror(errno)))")
+  }
+}
+
+/// Runs `nomadd prepare-service`, which the unit calls as root before each start, with the agent's arguments. Returns
+/// the exit status.
+public func runServicePreparation(arguments: [String]) -> Int32 {
+  // The agent itself reports a configuration that is wrong, and the role stays as it is until that is mended.
+  var runsTasks = PackagedService.mayRunTasks
+  if case .run(let given, _) = resolveCommandLine(arguments, host: .forAgent(arguments), version: "") {
+    runsTasks = given.isClient
+  }
+  do { try PackagedService(runsTasks: runsTasks).prepare() } catch { return exitStatus(of: "nomadd", after: error) }
+  return 0
 }

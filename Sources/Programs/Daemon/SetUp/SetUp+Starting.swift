@@ -43,16 +43,15 @@ extension SetUp {
     if flags.bool("no-start"), !hasPausedAgent {
       closingLine = "Start the agent with: nomadd --config \(directory.path)"
     } else if usesService {
-      let service = PackagedService(runsTasks: given.isClient)
-      try service.start(restarting: hasChanged && !hasPausedAgent)
+      try PackagedService(runsTasks: given.isClient).start(restarting: hasChanged && !hasPausedAgent)
       // To systemd a paused agent has never stopped, so `systemctl start` has not waited for it.
       if hasPausedAgent, try !waitUntil(within: Self.pauseOrResumeTimeout, { try isAgentRunning() }) {
         throw StartFailure(
-          sentence: "the files are written, but the agent has not started again; `journalctl -u \(service.name)` says "
+          sentence: "the files are written, but the agent has not started again; `journalctl -u nomadd` says "
             + "why, and this command can be repeated")
       }
       try confirm()
-      closingLine = "The service \(service.name) is running, and starts with the host."
+      closingLine = "The service nomadd is running, and starts with the host."
     } else if try hasPausedAgent || isAgentRunning() {
       try confirm()
       closingLine = hasPausedAgent ? "The agent has started again with these files." : "The agent is already running."
