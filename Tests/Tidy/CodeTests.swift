@@ -15,12 +15,9 @@ import Testing
   ]
 
   @Test func `nothing in Sources traps on purpose`() {
-    let banned = [#"\btry!"#, #"\bfatalError\("#, #"\bas!"#, #"\bnonisolated\(unsafe\)"#]
-    for pattern in banned {
-      let found = SourceTree.offences(SourceTree.sources) {
-        $0.range(of: pattern, options: .regularExpression) != nil
-      }
-      #expect(found.isEmpty, "\(pattern): \(found.joined(separator: "\n"))")
+    for word in ["try!", "fatalError(", " as!", "nonisolated(unsafe)"] {
+      let found = SourceTree.offences(SourceTree.sources) { $0.has(word) }
+      #expect(found.isEmpty, "\(word): \(found.joined(separator: "\n"))")
     }
   }
 
@@ -32,15 +29,15 @@ import Testing
 
   /// Exit tests do not go with suites that start and kill processes of their own.
   @Test func `there are no exit tests`() {
-    let found = SourceTree.offences(SourceTree.tests) { $0.contains("processExits" + "With") }
+    let found = SourceTree.offences(SourceTree.tests) { $0.has("processExits" + "With") }
     #expect(found.isEmpty, "\(found.joined(separator: "\n"))")
   }
 
   @Test func `unsafe code stays where it belongs`() {
     let files = SourceTree.sources.filter { file in !Self.unsafePlaces.contains { file.path.contains($0) } }
     let found = SourceTree.offences(files) {
-      $0.range(of: #"(^|[^\w."])unsafe\s+[\w(\[{!&]"#, options: .regularExpression) != nil || $0.contains("@unsafe")
-        || $0.contains("@unchecked Sendable")
+      $0.has("unsafe") && $0.range(of: #"(^|[^\w."])unsafe\s+[\w(\[{!&]"#, options: .regularExpression) != nil
+        || $0.has("@unsafe") || $0.has("@unchecked Sendable")
     }
     #expect(found.isEmpty, "\(found.joined(separator: "\n"))")
   }
@@ -58,11 +55,11 @@ import Testing
     ]
     let files = SourceTree.sources.filter { !shells.contains($0.module) }
     for word in banned {
-      let found = SourceTree.offences(files) { $0.contains(word) }
+      let found = SourceTree.offences(files) { $0.has(word) }
       #expect(found.isEmpty, "\(word): \(found.joined(separator: "\n"))")
     }
     let random = SourceTree.offences(files) {
-      $0.range(of: #"\.random\(in:[^)]*\)"#, options: .regularExpression) != nil && !$0.contains("using:")
+      $0.has(".random(in:") && $0.has(")") && !$0.has("using:")
     }
     #expect(random.isEmpty, "\(random.joined(separator: "\n"))")
   }
@@ -81,10 +78,33 @@ import Testing
     #expect(places.filter { $0.value.count > 1 } == [:])
   }
 
+  /// The limit on files does not see a type that is spread over many. Lower a number when its type shrinks.
+  @Test func `no large type grows`() {
+    let limits = [
+      "AllocationMachine": 2400, "StateStore": 2350, "AgentMachine": 2300, "RaftMachine": 2100, "GossipMachine": 2000,
+      "RegionMachine": 2000, "APIRequest": 1800, "ServerCore": 1750, "RPCMachine": 1550,
+    ]
+    let declaration = /\b(?:struct|class|enum|extension) (\w+)/
+    var sizes: [String: Int] = [:]
+    for file in SourceTree.sources {
+      var type: String?
+      for line in file.code {
+        if !line.isEmpty, !line.hasPrefix(" "), let match = line.firstMatch(of: declaration) {
+          type = String(match.1)
+        }
+        if let type { sizes[type, default: 0] += 1 }
+        if !line.hasPrefix(" "), line.hasSuffix("}") { type = nil }
+      }
+    }
+    for (type, size) in sizes { #expect(size <= limits[type, default: 1500], "\(type) has \(size) lines") }
+    for type in limits.keys { #expect(sizes[type, default: 0] > 1500, "\(type) needs no limit of its own") }
+  }
+
   @Test func `no file or line is too long`() {
     for file in SourceTree.sources + SourceTree.tests {
       #expect(file.lines.count <= Self.linesMax + 1, "\(file.path) has \(file.lines.count) lines")
-      for (number, line) in file.lines.enumerated() where line.count > Self.columnsMax {
+      for (number, line) in file.lines.enumerated()
+      where line.utf8.count > Self.columnsMax && line.count > Self.columnsMax {
         Issue.record("\(file.path):\(number + 1) has \(line.count) columns")
       }
     }
@@ -92,7 +112,7 @@ import Testing
 
   @Test func `there are no trailing spaces or tabs`() {
     for file in SourceTree.sources + SourceTree.tests {
-      for (number, line) in file.lines.enumerated() where line.hasSuffix(" ") || line.contains("\t") {
+      for (number, line) in file.lines.enumerated() where line.hasSuffix(" ") || line.has("\t") {
         Issue.record("\(file.path):\(number + 1) ends with a space or contains a tab")
       }
     }
@@ -111,7 +131,7 @@ import Testing
     }
     for file in folders.flatMap({ SourceTree.files(in: $0) }) + topFiles {
       for (number, line) in file.lines.enumerated() {
-        for word in words where line.contains(word) { Issue.record("\(file.path):\(number + 1) names \(word)") }
+        for word in words where line.has(word) { Issue.record("\(file.path):\(number + 1) names \(word)") }
       }
     }
   }

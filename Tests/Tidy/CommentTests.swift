@@ -58,6 +58,8 @@ private struct CommentRule {
     for file in files {
       var owners: [(indent: Int, kind: String, name: String)] = []
       for (number, line) in file.code.enumerated() {
+        guard line.has("public") || Self.types.contains(where: line.has) || owners.last?.kind == "protocol"
+        else { continue }
         let words = Self.words(line.prefix { $0 != "{" })
         guard let at = words.firstIndex(where: Self.kinds.contains), !line.contains("import ") else { continue }
         let (kind, indent) = (words[at], line.prefix { $0 == " " }.count)

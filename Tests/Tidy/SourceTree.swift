@@ -24,16 +24,34 @@ struct SourceTree {
       self.path = path
       self.lines = lines
       code = lines.map { line in
-        guard path.hasSuffix(".swift") else { return line }
-        let bare = line.replacingOccurrences(of: #""(\\.|[^"\\])*""#, with: "\"\"", options: .regularExpression)
-        return bare.range(of: "//").map { String(bare[..<$0.lowerBound]) } ?? bare
+        guard line.has("\"") || line.has("//"), path.hasSuffix(".swift") else { return line }
+        return Self.code(of: line)
       }
+      imports = Self.imports(in: code)
+    }
+
+    private static func code(of line: String) -> String {
+      let (quote, slash, backslash) = (UInt8(ascii: "\""), UInt8(ascii: "/"), UInt8(ascii: "\\"))
+      let bytes = Array(line.utf8)
+      var (kept, start, index, isQuoted) = ([UInt8](), 0, 0, false)
+      while index < bytes.count {
+        let byte = bytes[index]
+        if !isQuoted, byte == slash, index + 1 < bytes.count, bytes[index + 1] == slash { break }
+        index += isQuoted && byte == backslash ? 2 : 1
+        guard byte == quote else { continue }
+        kept += isQuoted ? [quote] : bytes[start..<index]
+        start = index
+        isQuoted.toggle()
+      }
+      return String(decoding: kept + bytes[start..<min(index, bytes.count)], as: UTF8.self)
     }
 
     /// The modules this file imports.
-    var imports: [String] {
+    let imports: [String]
+
+    private static func imports(in code: [String]) -> [String] {
       code.compactMap { line in
-        guard line.contains("import") else { return nil }
+        guard line.has("import") else { return nil }
         var words = line.split(whereSeparator: \.isWhitespace)[...]
         while let first = words.first, first.hasPrefix("@") || Self.accessLevels.contains(String(first)) {
           words = words.dropFirst()
@@ -82,4 +100,9 @@ struct SourceTree {
       }
     }
   }
+}
+
+extension String {
+  /// Like `contains`, which takes minutes over all lines of the package.
+  func has(_ part: String) -> Bool { unsafe strstr(self, part) != nil }
 }
