@@ -18,10 +18,6 @@ import Workload
     story.run(.seconds(15))
   }
 
-  @Test func `clients behind NAT and with wrong entries get their work`() {
-    Seeds.play(ReachScenario.self, runs: 2, test: "clients behind NAT and with wrong entries get their work")
-  }
-
   @Test func `a ready node without work is found`() {
     let isFound = (1...6).contains { seed in
       ScenarioResult.run(ReachScenario(seed: UInt64(seed), plantedBug: .detourForgotten)).violations.contains {

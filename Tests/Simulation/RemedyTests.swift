@@ -3,12 +3,8 @@ import Region
 import Simulator
 import Testing
 
-/// What an operator meets over the years, each drawn from seeds with a crash in the middle.
+/// What an operator meets over the years, with a crash in the middle. `make sim` searches more seeds.
 @Suite struct RemedyTests {
-  @Test func `a server that was removed becomes a voter again`() {
-    Seeds.play(MembershipScenario.self, runs: 2, test: "a server that was removed becomes a voter again")
-  }
-
   /// The leader restarts while the server is pruned, and never hears of it again.
   @Test func `a server that gossip has forgotten does not keep its vote`() {
     #expect(ScenarioResult.run(MembershipScenario.self, seed: 11).violations == [])
@@ -36,24 +32,8 @@ import Testing
     #expect(simulation.run(for: .seconds(5)) { isAlive(lost.serverID) })
   }
 
-  @Test func `work that ended before a restore neither runs again nor stays running`() {
-    Seeds.play(RestoreScenario.self, runs: 2, test: "work that ended before a restore")
-  }
-
-  @Test func `a copied machine runs none of the original's allocations`() {
-    Seeds.play(CopyScenario.self, runs: 2, test: "a copied machine runs none")
-  }
-
-  @Test func `a secure cluster comes back by the guide's commands`() {
-    Seeds.play(SecureScenario.self, runs: 2, test: "a secure cluster comes back")
-  }
-
   @Test func `a seed repeats its run although keys and signatures are real`() {
     let runs = (0..<2).map { _ in ScenarioResult.run(SecureScenario(seed: 1, accidents: [.rotation])) }
     #expect(runs[0].violations == [] && runs[0].statistics.events == runs[1].statistics.events)
-  }
-
-  @Test func `a time from a wrong clock holds nothing up`() {
-    Seeds.play(ClockScenario.self, runs: 2, test: "a time from a wrong clock holds nothing up")
   }
 }

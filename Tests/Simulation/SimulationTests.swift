@@ -1,32 +1,8 @@
 import Simulator
 import Testing
 
-/// Whole agents on a virtual network with virtual disks; each seed draws a configuration, the faults and the schedule.
-@Suite(.serialized, SummaryTrait()) struct SimulationTests {
-  @Test func `bootstrap agrees on one first configuration`() {
-    Seeds.play(BootstrapScenario.self, runs: 2, test: "bootstrap agrees on one first configuration")
-  }
-
-  @Test func `a leader is known within a second of the last start`() {
-    Seeds.play(FormationScenario.self, runs: 2, test: "a leader is known within a second of the last start")
-  }
-
-  @Test func `clients follow the servers`() {
-    Seeds.play(ClientScenario.self, runs: 2, test: "clients follow the servers")
-  }
-
-  @Test func `regions joined by one command answer for each other`() {
-    Seeds.play(RegionScenario.self, runs: 2, test: "regions joined by one command answer for each other")
-  }
-
-  @Test func `a cluster with clients survives chaos`() {
-    Seeds.play(ChaosScenario.self, runs: 2, test: "a cluster with clients survives chaos")
-  }
-
-  @Test func `no work is repeated or left behind when tasks and clients fail`() {
-    Seeds.play(TaskScenario.self, runs: 2, test: "no work is repeated or left behind when tasks and clients fail")
-  }
-
+/// Seeds that once failed, and checks of the simulator itself. `make sim` searches new seeds, optimised.
+@Suite struct SimulationTests {
   /// The agent dies with a record that a full disk has kept out of date.
   @Test(arguments: [120, 122] as [UInt64]) func `a task that has ended does not start again`(seed: UInt64) {
     #expect(ScenarioResult.run(TaskScenario.self, seed: seed).violations == [])
