@@ -29,13 +29,15 @@ RELEASE := -c release --static-swift-stdlib --disable-local-rpath -debug-info-fo
 QUICK := -debug-info-format none --scratch-path $(SCRATCH)
 # The compiler remarks for each module that it is compiled whole, which Package.swift asks for.
 QUIET := 2>&1 | sed -u '/^remark: Incremental compilation has been disabled/d'
+# The same with one line for about every fifth module, and with all warnings and errors.
+PROGRESS := $(QUIET) | sed -un '/^\[[0-9]*\/[0-9]*\] /!{p;d}; /^\[[0-9]*[05]\/.* Compiling/p'
 # The compiler allocates much. Huge pages and larger caches in glibc's allocator save about a tenth of its time.
 BUILD := GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=2000:glibc.malloc.top_pad=33554432 \
   $(SWIFT) build
 SHELL := bash
 .SHELLFLAGS := -o pipefail -c
 
-.PHONY: help deps build release tools test up down bench bench-gossip fuzz simulator sim sim-soak sim-flaws torture \
+.PHONY: help deps build release tools test test-slow test-all up down bench bench-gossip fuzz simulator sim sim-soak sim-flaws torture \
   conformance install deb archive clean
 
 help: ## List the targets
@@ -58,9 +60,17 @@ release: deps ## Build the programs for installation, in .build/dist
 tools: deps ## Build all programs with optimisation, side by side: also the bench, the simulator and the fuzzer
 	$(BUILD) $(RELEASE)
 
-test: deps ## Run all tests, including the end-to-end suite; FILTER=GossipTests selects some
-	$(BUILD) $(QUICK) --build-tests $(QUIET)
-	$(SWIFT) test --skip-build $(QUICK) $(if $(FILTER),--filter '$(FILTER)')
+test: export NOMADD_QUICK = $(if $(FILTER),,1)
+test: deps ## Run the quick tests; FILTER=GossipTests selects among all tests
+	@$(BUILD) $(QUICK) --build-tests $(PROGRESS)
+	@$(if $(FILTER),$(SWIFT) test --skip-build $(QUICK) --filter '$(FILTER)',scripts/test.sh $(SCRATCH) quick)
+
+test-slow: deps ## Run the other tests: simulated stories, real processes, other programs, limits
+	@$(BUILD) $(QUICK) --build-tests $(PROGRESS)
+	@scripts/test.sh $(SCRATCH) slow
+
+test-all: ## Run both
+	@$(MAKE) --no-print-directory test test-slow
 
 up: deps ## Form a cluster of three servers and a client on 127.0.0.1 to 127.0.0.4
 	@SWIFT="$(SWIFT)" scripts/deps.sh page || echo "Going on: the web UI will lack only its shell or its editor's colours."

@@ -190,6 +190,7 @@ let package = Package(
     tests("Logging", ["Logging"]),
     tests("Metrics", ["Metrics"]),
     tests("Durable", ["Durable"]),
+    tests("Smoke", ["Harness", "Simulator"]),
     tests("Simulation", ["Simulator"]),
     tests("Bench", ["Base", "nomad-bench"]),
     tests("EndToEnd", ["Gossip", "Harness", "RPC", "Raft"]),
@@ -209,6 +210,13 @@ let plantedBugs: BuildSettingCondition? =
   Context.environment["NOMADD_PLANTED_BUGS"] == "1" ? nil : .when(configuration: .debug)
 for target in package.targets where target.name == "Base" {
   target.swiftSettings = settings + [.define("PLANTED_BUGS", plantedBugs)]
+}
+
+// `make test` leaves out the suites that `make test-slow` runs, and the programs that no quick test needs.
+if Context.environment["NOMADD_QUICK"] == "1" {
+  let slow = ["SimulationTests", "EndToEndTests", "InteropTests", "BenchTests"]
+  let tools = ["nomad-bench", "nomad-fuzz", "nomad-simulate", "Distribution"]
+  package.targets.removeAll { (slow + tools).contains($0.name) }
 }
 
 // `NOMADD_SUITES=Raft,Server` builds only those folders of Tests. A filter alone would still compile all of them.
