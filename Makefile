@@ -96,9 +96,9 @@ sim-flaws: deps ## Plant one bug at a time, in a build of its own, and fail if t
 	  --product nomad-simulate
 	$(SCRATCH)/planted/release/nomad-simulate --flaw all --runs 2000
 
-torture: release ## Break real clusters under load for MINUTES=10, from SEED=...; ROUND=n repeats one. Needs root
-	python3 Tests/System torture --seed $(SEED) --minutes $(MINUTES) --bin $(DIST) \
-	  $(if $(ROUND),--round $(ROUND)) $(if $(SECURE),--secure)
+torture: release ## Break ROUNDS=10 real clusters under load, from SEED=...; ROUND=n repeats one. Needs root
+	pytest-3 -v Tests/System/torture -k $(if $(SECURE),test_secure,test_open) --seed $(SEED) --bin $(DIST) \
+	  --rounds $(or $(ROUND),$$(seq $(ROUNDS)))
 
 conformance: release ## Compare with the recordings of Nomad in CORPUS=directory. Needs root
 	@SWIFT="$(SWIFT)" scripts/conformance.sh "$(CORPUS)" $(SCRATCH)

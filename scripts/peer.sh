@@ -3,22 +3,32 @@
 #
 #   scripts/peer.sh consul 1.7.3
 #   scripts/peer.sh postgresql 18.6 postgres     if the program is not named like its package
+#   scripts/peer.sh prometheus debian promtool   Debian's package, unpacked, because installing it would start a service
 #
-# Without micromamba it says so and exits with 77, which .ci/run counts as skipped.
+# If it has no way to install the program, it says so and exits with 77, which skips the test.
 set -eu
+
+lacks() {
+  echo "$1" >&2
+  exit 77
+}
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/nomadd
 prefix=$cache/$1-$2
 program=$prefix/bin/${3:-$1}
+[ "$2" != debian ] || program=$prefix/usr/bin/${3:-$1}
 mkdir -p "$cache"
-# Gates run side by side, and several need the same program.
+# Tests run side by side, and several need the same program.
 exec 9>"$prefix.lock"
 flock 9
-if [ ! -x "$program" ]; then
-  if ! command -v micromamba >/dev/null; then
-    echo "Skipped: $1 $2 comes from conda-forge, and there is no micromamba to install it." >&2
-    exit 77
-  fi
+if [ -x "$program" ]; then
+  :
+elif [ "$2" = debian ]; then
+  mkdir -p "$prefix" && cd "$prefix"
+  apt-get download --quiet "$1" >&2 || lacks "Debian's package $1 cannot be downloaded."
+  dpkg -x "$1"_*.deb . && rm "$1"_*.deb
+else
+  command -v micromamba >/dev/null || lacks "$1 $2 comes from conda-forge, and there is no micromamba to install it."
   micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2" >&2
 fi
 echo "$program"

@@ -1,6 +1,4 @@
 """Notifications at a real receiver, and the files of deploy/monitoring against the metrics of a real agent."""
-import argparse
-import concurrent.futures
 import http.server
 import json
 import os
@@ -12,7 +10,7 @@ import threading
 import time
 import urllib.parse
 
-from harness import eventually, expect, expect_in, fetch, processes, sandbox, wait
+from harness import eventually, expect, expect_in, fetch, marks, processes, sandbox, wait
 from harness.secure import SecureServer
 from page.cluster import CHECKED, HTTPD, NODE, agent, job_file, run, running
 
@@ -101,14 +99,14 @@ def webhook(options):
     expect(receiver.told("alerts-missing"), [])
     leader.settings = leader.settings.replace(alerts, "")
     leader.start()
-    eventually(lambda: expect_in(last.run(options.nomad, ["status"]), f"Notifications are not set up on {leader.name}"))
+    eventually(lambda: expect_in(last.run(options.cli, ["status"]), f"Notifications are not set up on {leader.name}"))
     for server in servers:
         server.kill()
 
 
 def send_test(options, server, status=0):
     eventually(lambda: server.ask("agent/self"))
-    output = server.run(options.nomad, ["operator", "test-alert"], status=status)
+    output = server.run(options.cli, ["operator", "test-alert"], status=status)
     expect(SECRET in output, False)
     return output
 
@@ -153,11 +151,11 @@ def command(options):
 
 def with_prometheus(options, server, queries):
     """The scrape configuration works as it is, and then every panel has something to show."""
-    tool = pathlib.Path(options.prometheus).with_name("promtool")
     folder = shutil.copytree(MONITORING, f"{sandbox.HOME}/monitoring")
     shutil.copy(server.config / "tls/ca.pem", folder)
-    subprocess.run([tool, "test", "rules", "rules.test.yml"], cwd=folder, check=True)
-    words = [options.prometheus, "--config.file=prometheus.yml", "--storage.tsdb.path=data"]
+    subprocess.run([options.promtool, "test", "rules", "rules.test.yml"], cwd=folder, check=True)
+    words = [pathlib.Path(options.promtool).with_name("prometheus"), "--config.file=prometheus.yml",
+             "--storage.tsdb.path=data"]
     prometheus = subprocess.Popen(words, cwd=folder, **sandbox.log("prometheus"))
 
     def ask(query):
@@ -194,29 +192,12 @@ def monitoring(options):
 
     ended = re.search(r'^nomad_health_last_success_timestamp_seconds{.*job="dump".*} (\d+)', eventually(compare), re.M)
     expect(abs(time.time() - int(ended[1])) < 600, True)
-    if options.prometheus:
-        with_prometheus(options, server, queries)
-    server.kill()
+    with_prometheus(options, server, queries)
 
 
-PARTS = {part.__name__: part for part in (webhook, outcomes, command, monitoring)}
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd and nomad")
-    parser.add_argument("--part", choices=PARTS, action="append")
-    parser.add_argument("--prometheus", help="this program, with promtool beside it, also runs the files")
-    options = parser.parse_args()
-    sandbox.enter()
-    options.nomadd, options.nomad = (os.path.abspath(f"{options.bin}/{name}") for name in ("nomadd", "nomad"))
+@marks.lasts(1)
+@marks.each("part", [webhook, outcomes, command], [(marks.peers("promtool"), [monitoring])])
+def test_alerts(options, part):
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         del os.environ[name]
-
-    def perform(name):
-        began = time.monotonic()
-        PARTS[name](options)
-        print(f"ok  {PARTS[name].__doc__} ({time.monotonic() - began:.1f} s)", flush=True)
-
-    with concurrent.futures.ThreadPoolExecutor(2) as pool:
-        list(pool.map(perform, options.part or PARTS))
+    part(options)

@@ -1,13 +1,10 @@
 """The backups that servers keep: their files, their command, what the overview says, and that Nomad restores them."""
-import argparse
 import json
-import os
 import pathlib
 import re
 import signal
-import time
 
-from harness import Agent, eventually, expect, expect_in, processes, sandbox, wait
+from harness import Agent, eventually, expect, expect_in, marks, processes, sandbox, wait
 from harness.secure import SecureServer
 
 
@@ -24,7 +21,7 @@ def gauge(server, name):
 
 
 def says(options, server, *parts):
-    eventually(lambda: expect_in(server.run(options.nomad, ["status"]), *parts))
+    eventually(lambda: expect_in(server.run(options.cli, ["status"]), *parts))
 
 
 def a_servers_backup_holds_everything_and_is_private(options):
@@ -44,29 +41,29 @@ def a_servers_backup_holds_everything_and_is_private(options):
     # The first backup came by the clock, perhaps before the variable.
     early = server.ask("operator/backup", {}, "PUT")["Path"]
     put(server, "late")
-    path = re.search(r"written to (\S+) on plain", server.run(options.nomad, ["operator", "backup"]))[1]
+    path = re.search(r"written to (\S+) on plain", server.run(options.cli, ["operator", "backup"]))[1]
     unpacked = pathlib.Path(sandbox.HOME, "unpacked")
     sandbox.shell(f"mkdir {unpacked} && cd {unpacked} && tar -xf {path} && sha256sum -c SHA256SUMS")
     expect((unpacked / "ca-key.pem").read_text(), (server.data / "server/ca-key.pem").read_text())
     expect(*(json.loads((folder / "serf.keyring").read_text()) for folder in (unpacked, server.data / "server")))
-    expect_in(server.run(options.nomad, ["operator", "snapshot", "inspect", path]), "Index")
-    server.run(options.nomad, ["operator", "snapshot", "restore", early])
+    expect_in(server.run(options.cli, ["operator", "snapshot", "inspect", path]), "Index")
+    server.run(options.cli, ["operator", "snapshot", "restore", early])
     expect([each["Path"] for each in server.ask("vars")], ["early"])
 
     (server.data / "server/ca-key.pem").write_text("no key")
-    expect_in(server.run(options.nomad, ["operator", "backup"], status=1), "ca-key.pem")
+    expect_in(server.run(options.cli, ["operator", "backup"], status=1), "ca-key.pem")
     says(options, server, "Backing up fails on plain", "ca-key.pem")
     server.kill()
-    if options.peer:
+    if options.nomad:
         settings = "server {\nenabled = true\nbootstrap_expect = 1\n}\nacl { enabled = true }\n"
         settings += 'advertise {\nhttp = "127.0.0.2"\nrpc = "127.0.0.2"\nserf = "127.0.0.2"\n}'
-        theirs = Agent([options.peer, "agent"], "theirs", "127.0.0.2", settings).start()
+        theirs = Agent([options.nomad, "agent"], "theirs", "127.0.0.2", settings).start()
         theirs.token = eventually(lambda: theirs.ask("acl/bootstrap", {}))["SecretID"]
-        theirs.run(options.peer, ["operator", "snapshot", "restore", str(unpacked / "snapshot.snap")])
+        theirs.run(options.nomad, ["operator", "snapshot", "restore", str(unpacked / "snapshot.snap")])
         theirs.token = server.token
         expect(eventually(lambda: theirs.ask("var/late"))["Items"], {"secret": "late"})
         redacted = str(unpacked / "redacted.snap")
-        theirs.run(options.peer, ["operator", "snapshot", "save", "-redact", redacted])
+        theirs.run(options.nomad, ["operator", "snapshot", "save", "-redact", redacted])
         theirs.kill()
         print("Nomad has restored its snapshot, with the token and the variable")
         rebuild = ["init", "--from-backup", redacted, "--no-start", "--bind", "127.0.0.3",
@@ -89,11 +86,11 @@ def command(options):
         put(first, f"v{count}")
         path = pathlib.Path(third.ask("operator/backup", {}, "PUT")["Path"])
         expect((remote / path.name).read_bytes(), path.read_bytes())
-        expect_in(third.run(options.nomad, ["operator", "snapshot", "state", str(path)]), f'"v{count}"')
+        expect_in(third.run(options.cli, ["operator", "snapshot", "state", str(path)]), f'"v{count}"')
     expect(len(backups(third)), 2)
 
     script.write_text("seq 500000; echo the bucket is gone >&2; exit 3")
-    expect_in(third.run(options.nomad, ["operator", "backup"], status=1), "was written, but", "exit status 3")
+    expect_in(third.run(options.cli, ["operator", "backup"], status=1), "was written, but", "exit status 3")
     says(options, first, "Backing up fails on s3", "the bucket is gone")
     expect(gauge(third, "backup.healthy"), 0)
 
@@ -101,7 +98,7 @@ def command(options):
         return any("sleep 4321" in line for line in processes().values())
 
     script.write_text("sleep 4321; true")
-    expect_in(third.run(options.nomad, ["operator", "backup"], status=1), "has not ended within 5 seconds")
+    expect_in(third.run(options.cli, ["operator", "backup"], status=1), "has not ended within 5 seconds")
     wait("the end of all that it has started", lambda: not hangs())
     third.kill()
     third.settings = plain % (block % "1h")
@@ -114,7 +111,7 @@ def command(options):
     script.write_text(f'cp "$1" {remote}')
     third.start()
     wait("the copy", (remote / kept[-1].name).exists)
-    eventually(lambda: expect("Backing up" in first.run(options.nomad, ["status"]), False))
+    eventually(lambda: expect("Backing up" in first.run(options.cli, ["status"]), False))
     expect(backups(third), kept)
     for server in servers:
         server.kill()
@@ -131,18 +128,10 @@ def full_disk(options):
     sandbox.shell(f"mount -o remount,size=64m {folder}")
     wait("five backups and a sixth", lambda: any("-000006-" in path.name for path in folder.glob("*.tar")))
     eventually(lambda: expect(len(list(folder.glob("*.tar"))), 5))
-    expect("Backing up" in server.run(options.nomad, ["status"]), False)
+    expect("Backing up" in server.run(options.cli, ["status"]), False)
     server.kill()
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="backups", description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd and nomad")
-    parser.add_argument("--nomad", dest="peer", metavar="PATH", help="HashiCorp's program, which restores a backup")
-    options = parser.parse_args()
-    options.nomadd, options.nomad = (os.path.abspath(f"{options.bin}/{name}") for name in ("nomadd", "nomad"))
-    sandbox.enter()
-    for part in (a_servers_backup_holds_everything_and_is_private, command, full_disk):
-        start = time.monotonic()
-        part(options)
-        print(f"{time.monotonic() - start:4.0f} s  {part.__doc__}")
+@marks.each("part", [command, full_disk], [(marks.nomad_at_night, [a_servers_backup_holds_everything_and_is_private])])
+def test_backups(options, part):
+    part(options)

@@ -1,5 +1,4 @@
 """Tokens at client agents: logs, commands, the task's socket, and disks that move. Either side may be Nomad."""
-import argparse
 import contextlib
 import http.client
 import json
@@ -8,7 +7,7 @@ import shlex
 import socket
 import time
 
-from harness import Agent, Failure, eventually, expect, expect_in, rpc, sandbox, wait
+from harness import Agent, Failure, eventually, expect, expect_in, marks, rpc, wait
 
 CLIENT = """
 client {
@@ -63,7 +62,7 @@ def submits_only(options, server):
     """`job run` succeeds with a token that may not read the outcome, and says so."""
     token = make_token(server, "submit", capabilities("submit-job"))["SecretID"]
     job = json.dumps({"Job": {"ID": "blind", "TaskGroups": [GROUP | {"Count": 0}]}})
-    command = options.own.removesuffix("d")
+    command = options.cli
     output = server.run(command, ["job", "run", "-json", "-"], job, environment={"NOMAD_TOKEN": token})
     expect_in(output, "its outcome is unknown", "read-job")
     server.ask("job/blind?purge=true", method="DELETE")
@@ -121,7 +120,7 @@ def without_acls(options):
         expect(agent.request("/v1/agent/monitor", is_stream=True)[::2], (200, b"{}"))
     ask, identity = through_socket(client, allocation)
     expect(ask("jobs", identity), 200)
-    if options.client == options.own:
+    if options.client == options.nomadd:
         expect(ask("status/leader", UNKNOWN), 403)
         expect(ask("system/gc", identity, "PUT"), 403)
         client.kill()
@@ -164,9 +163,9 @@ def with_acls(options):
         expect(agent.run(options.command, ["alloc", "exec", allocation, "cat"], "typed\n"), "typed\n")
         # This token may not read nodes, so the command cannot look up the client's address.
         expect_in(agent.run(options.command, ["alloc", "logs", "-token", developer, allocation]), "tick")
-        if options.client == options.own:
+        if options.client == options.nomadd:
             check_stream_ends(server, agent, logs + "&follow=true", capabilities("read-logs"))
-        if agent.program == [options.own]:
+        if agent.program == [options.nomadd]:
             check_stream_ends(server, agent, "agent/monitor", 'agent { policy = "read" }')
 
     ask, identity = through_socket(client, allocation)
@@ -196,22 +195,15 @@ def with_acls(options):
     server.kill()
     time.sleep(3.1)  # Longer than token_ttl, and than the life of the identity in whole seconds.
     expect([status(second, logs, secret) == 200 for secret in (secrets["logs"], server.token)], [True, False])
-    if options.client == options.own:
+    if options.client == options.nomadd:
         expect(status(second, logs, brief), 500)
 
 
-def main():
-    own = str(sandbox.ROOT / ".build/debug/nomadd")
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--own", default=own, metavar="NOMADD")
-    parser.add_argument("--server", help="the words that start it; by default nomadd")
-    parser.add_argument("--client", help="likewise")
-    parser.add_argument("--command", help="either program's `nomad`; by default the one beside nomadd")
-    options = parser.parse_args()
-    options.own = os.path.abspath(options.own)
-    options.server, options.client = options.server or options.own, options.client or options.own
-    options.command = options.command or options.own.removesuffix("d")
-    sandbox.enter()
-    for check in (without_acls, with_acls):
-        check(options)
-        print(f"ok: {check.__name__}")
+@marks.each("check", [without_acls, with_acls])
+@marks.each("theirs", ["nothing"], [([marks.manual, marks.peers("nomad")], ["server", "client", "command"])])
+def test_tokens(options, check, theirs):
+    """`theirs` is what comes from Nomad."""
+    options.server = f"{options.nomad} agent" if theirs == "server" else options.nomadd
+    options.client = f"{options.nomad} agent" if theirs == "client" else options.nomadd
+    options.command = options.nomad if theirs == "command" else options.cli
+    check(options)

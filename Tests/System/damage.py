@@ -2,9 +2,8 @@
 
 Each case writes, kills the agent, damages one file and starts the agent again. That must then serve all that was
 acknowledged, or end with status 1 and name the file. The remedy that it prints is followed, and must work.
+--only selects files.
 """
-import argparse
-import concurrent.futures
 import os
 import random
 import re
@@ -12,7 +11,7 @@ import shutil
 import subprocess
 import time
 
-from harness import Agent, Failure, eventually, expect, expect_in, processes, sandbox, wait
+from harness import Agent, Failure, eventually, expect, expect_in, marks, processes, sandbox, steps, wait
 from harness.secure import SecureServer
 
 BLOCK = 4096
@@ -139,11 +138,11 @@ class Subject:
     def prepare(self):
         """Makes sure that every file exists."""
 
-    def run(self):
+    def run(self, share=0, shares=1):
+        print(f"{'':34}", *(f"{way:12}" for way in WAYS))
         self.prepare()
-        share, shares = map(int, self.options.share.split("/"))
         for role in sorted(files(self.agent).keys() - PASSING)[share::shares]:
-            if not re.search(self.options.files, role):
+            if not steps.is_chosen(role):
                 continue
             outcomes = []
             for way in WAYS:
@@ -389,28 +388,22 @@ class AllOfThree(OneOfThree):
         self.acknowledged = self.kept
 
 
-PARTS = {"single": Single, "three": OneOfThree, "client": Client, "accidents": Accidents, "all": AllOfThree}
+def add_route():
+    """With a default route the client remembers its addresses."""
+    sandbox.shell("""ip link add out up type veth peer name back && ip link set back up
+        ip address add 10.0.0.1/24 dev out && ip route add default via 10.0.0.2""")
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="damage", description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
-    parser.add_argument("--part", action="append", choices=PARTS, help="run only this; repeatable")
-    parser.add_argument("--files", default="", metavar="PATTERN", help="damage only the files that match")
-    parser.add_argument("--seed", default="1", help="chooses the bytes and the blocks")
-    parser.add_argument("--inside", help=argparse.SUPPRESS)
-    parser.add_argument("--share", help=argparse.SUPPRESS)
-    options = parser.parse_args()
-    options.nomadd = os.path.abspath(f"{options.bin}/nomadd")
-    if options.inside:
-        # With a default route the client remembers its addresses.
-        sandbox.shell("""ip link add out up type veth peer name back && ip link set back up
-            ip address add 10.0.0.1/24 dev out && ip route add default via 10.0.0.2""")
-        return PARTS[options.inside](options).run()
-    print(f"{'':34}", *(f"{way:12}" for way in WAYS), flush=True)
-    # A server that returns mostly waits for its vote, so several clusters share the files.
-    shares = {"three": 4}
-    runs = [("--inside", name, "--share", f"{share}/{shares.get(name, 1)}")
-            for name in options.part or PARTS for share in range(shares.get(name, 1))]
-    with concurrent.futures.ThreadPoolExecutor(len(runs)) as pool:
-        return int(any(list(pool.map(lambda words: sandbox.run(*words), runs))))
+@marks.each("subject", [Accidents, AllOfThree], [(marks.lasts(3), [Single, Client])])
+def test_damage(options, subject):
+    add_route()
+    subject(options).run()
+
+
+@marks.nightly
+@marks.lasts(5)
+@marks.each("share", range(4))
+def test_one_of_three(options, share):
+    """A server that returns mostly waits for its vote, so several clusters share the files."""
+    add_route()
+    OneOfThree(options).run(share, 4)

@@ -3,12 +3,11 @@
 No registry is needed: both images are made here around a real PostgreSQL. The database's starts as the official one
 does, by giving its directory to an ordinary user and initialising it with POSTGRES_PASSWORD.
 """
-import argparse
 import os
 import pathlib
 import subprocess
 
-from harness import eventually, expect, fetch, sandbox, wait
+from harness import eventually, expect, fetch, marks, sandbox, wait
 from harness.engines import Engine
 from harness.secure import SecureServer
 from health import is_green, says
@@ -64,23 +63,17 @@ def await_database(postgres):
     wait("the database", lambda: subprocess.call(words) == 0, 180, 0.5)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd and nomad")
-    parser.add_argument("--postgres", required=True)
-    options = parser.parse_args()
-    if os.geteuid():
-        print("Skipped: Docker needs root.")
-        return sandbox.SKIPPED
-    sandbox.enter()
-    programs = os.path.abspath(options.bin)
+@marks.docker
+@marks.peers("postgres")
+@marks.lasts(2)
+def test_database(options):
     sandbox.shell(f"ip link add switch up type bridge && ip address add {sandbox.ADDRESS}/24 dev switch")
     make_images(Engine(), options.postgres)
-    server = SecureServer(f"{programs}/nomadd", "one", sandbox.ADDRESS, CLIENT).start()
+    server = SecureServer(options.nomadd, "one", sandbox.ADDRESS, CLIENT).start()
     wait("the node", lambda: server.ask("nodes")[0]["Drivers"]["docker"]["Healthy"])
     server.await_root_key()
-    environment = {"PATH": f"{programs}:{os.environ['PATH']}", "NOMAD_ADDR": server.url, "NOMAD_TOKEN": server.token,
-                   "NOMAD_CACERT": server.config / "tls/ca.pem"}
+    environment = {"PATH": f"{options.bin}:{os.environ['PATH']}", "NOMAD_ADDR": server.url,
+                   "NOMAD_TOKEN": server.token, "NOMAD_CACERT": server.config / "tls/ca.pem"}
 
     def shell(lines, text=""):
         subprocess.run(["sh", "-ec", lines], input=text, text=True, env=environment, check=True, timeout=400,

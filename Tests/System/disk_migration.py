@@ -1,10 +1,9 @@
 """A sticky or migrating disk reaches the next allocation, even over a slow link, or an event says why not."""
-import argparse
 import os
 import pathlib
 import shutil
 
-from harness import expect, sandbox, wait
+from harness import expect, marks, sandbox, steps, wait
 from page.cluster import NODE, SERVER, agent, job_file, run, running
 
 EAGER = 'client {\n gc_interval = "1s"\n gc_max_allocs = 1\n gc_disk_usage_threshold = 1'
@@ -155,13 +154,9 @@ def shutdown(server, nodes):
 REPLACEMENTS = {part.__name__: part for part in (update, no_room, disk_of_canary, only_sticky, shutdown)}
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
-    parser.add_argument("--part", choices=PARTS | REPLACEMENTS, action="append")
-    options = parser.parse_args()
-    program = os.path.abspath(f"{options.bin}/nomadd")
-    sandbox.enter()
+@marks.lasts(3)
+def test_disks(options):
+    program = options.nomadd
     slow_down_curl()
     server = agent(program, "server", 1, SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "")).start()
     settings = (NODE % (1000, 1024)).replace("client {", EAGER).replace("client {", DRAINS)
@@ -169,13 +164,12 @@ def main():
     wait("the nodes", lambda: [node["Status"] for node in server.ask("nodes")] == ["ready"] * 2)
     run(server, job_file("db", "exec sleep 999", group="ephemeral_disk { migrate = true }"))
     wait("the deployment", lambda: (server.ask("job/db/deployment") or {}).get("Status") == "successful")
-    chosen = options.part or PARTS | REPLACEMENTS
     for name, disturb in PARTS.items():
-        if name in chosen:
+        if steps.is_chosen(name):
             migrate(server, nodes, disturb)
     server.ask("job/db", method="DELETE")
     for name, scenario in REPLACEMENTS.items():
-        if name in chosen:
+        if steps.is_chosen(name):
             end_drains(server)
             scenario(server, nodes)
             server.ask(f"job/{name}", method="DELETE")

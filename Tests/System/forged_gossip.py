@@ -1,8 +1,6 @@
 """What invented gossip members get from a server with TLS. Its gossip has no key, which stands for a stolen one."""
-import argparse
 import concurrent.futures
 import contextlib
-import os
 import re
 import socket
 import ssl
@@ -129,11 +127,8 @@ def relays_get_no_vote_and_twins_move_no_leadership(leader):
     expect([line for line in lines if re.search("Promoting server.*relay|a Nomad server is available", line)], [])
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="forged-gossip", description=__doc__)
-    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
-    joining.PROGRAMS = os.path.abspath(parser.parse_args().bin)
-    sandbox.enter()
+def test_forged_gossip(options):
+    joining.PROGRAMS = options.bin
     server, client = Machine("server1", 1), Machine("client1", 11)
     client.set_up("join", tokens(server.set_up("init"))["c"])
     server.stop()

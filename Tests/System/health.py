@@ -1,17 +1,15 @@
 """Troubles that the overview must name, and must forget once they are over, on real agents."""
-import argparse
 import concurrent.futures
 import datetime
 import os
 import pathlib
-import re
 import signal
 import socket
 import struct
 import subprocess
 import time
 
-from harness import eventually, expect, expect_in, sandbox, wait
+from harness import eventually, expect, expect_in, in_turn, marks, sandbox, side_by_side, wait
 from harness.engines import Engine
 from page.cluster import CHECKED, HTTPD, NODE, SERVER, agent, job_file, run, running
 
@@ -536,41 +534,23 @@ def full_engine(server):
     eventually(lambda: expect("Docker's disk" in said(server, "one"), False), 60)
 
 
-PARTS = {part.__name__: part for part in (
+PARTS = [
     native, usual, restart, logs, hung_run, variable, silent_node, broken_first, prestart, full_volume, named_volume,
-    full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, nowhere, unsuited, slow_restart, task_restart,
-    late_recovery, relapsed_canary, beside_starting, beside_crashed, unchecked_restart, undelayed_crashes)}
+    full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, unsuited, slow_restart, task_restart,
+    late_recovery, relapsed_canary, beside_starting, beside_crashed, unchecked_restart, undelayed_crashes]
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
-    parser.add_argument("--part", choices=PARTS, action="append")
-    options = parser.parse_args()
-    sandbox.enter()
-    names = options.part or list(PARTS)
-    if os.geteuid() or not re.match(r"\s*0\s+0\s", pathlib.Path("/proc/self/uid_map").read_text()):
-        print("Skipped part: stopped_engine, because Docker needs root")
-        names = [name for name in names if name != "stopped_engine"]
-    server = agent(os.path.abspath(f"{options.bin}/nomadd"), "one", 1, ALONE)
+@marks.docker
+@marks.lasts(3)
+def test_health(options):
+    server = agent(options.nomadd, "one", 1, ALONE)
     sandbox.shell(f"mkdir -p {server.data}/alloc && mount -t tmpfs -o size=16g alloc {server.data}/alloc")
-    server.engine = Engine() if "stopped_engine" in names else None
+    server.engine = Engine()
     server.start()
     wait("the node", lambda: [node["Status"] for node in server.ask("nodes")] == ["ready"])
     # Other parts change nodes, and any such change places a system job again.
-    if "nowhere" in names:
-        names = [name for name in names if name != "nowhere"]
-        nowhere(server)
-        print(f"ok  {nowhere.__doc__}")
+    in_turn([nowhere], server)
     # The node has announced room for its jobs, and now the disk becomes small enough to fill.
     sandbox.shell(f"mount -o remount,size=100m {server.data}/alloc")
     server.await_root_key()
-
-    def perform(name):
-        began = time.monotonic()
-        PARTS[name](server)
-        print(f"ok  {PARTS[name].__doc__} ({time.monotonic() - began:.1f} s)", flush=True)
-
-    with concurrent.futures.ThreadPoolExecutor(len(PARTS)) as pool:
-        list(pool.map(perform, names))
-    server.kill()
+    side_by_side(PARTS, server)

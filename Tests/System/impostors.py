@@ -1,15 +1,12 @@
 """What the thief of a client's key and secret gets, and a client that plays a server.
 
 Two servers have TLS and ACLs. Each attempt is made at the leader, and at the follower, which forwards it under its own
-certificate. With `--leader` the first server is another program, and only what the follower must refuse by itself is
-tried.
+certificate. If the leader is Nomad, only what the follower must refuse by itself is tried.
 """
-import argparse
-import shlex
 import socket
 
 from authorisation import world
-from harness import Agent, Authority, Failure, eventually, expect, rpc, sandbox, wait
+from harness import Agent, Authority, Failure, eventually, expect, marks, rpc, wait
 
 FOLLOWER = """
 server {
@@ -81,16 +78,13 @@ def speaks_raft(server, context, seconds):
             return False
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", metavar="DIR", default=str(sandbox.ROOT / ".build/debug"), help="of nomadd and nomad")
-    parser.add_argument("--leader", metavar="WORDS", help="the words that start it")
-    options = parser.parse_args()
-    sandbox.enter()
-    authority, nomadd = Authority([f"{options.bin}/nomad"], "authority"), [f"{options.bin}/nomadd"]
+@marks.each("program", ["nomadd"], [([marks.manual, marks.peers("nomad")], ["nomad"])])
+def test_impostors(options, program):
+    theirs = [options.nomad, "agent"] if program == "nomad" else None
+    authority, nomadd = Authority([options.cli], "authority"), [options.nomadd]
     client, server, foreign = (authority.issue(*each) for each in (["client"], ["server"], ["server", "other"]))
     block = server.block(http=False, verify_https_client=False)
-    leader = Agent(shlex.split(options.leader or nomadd[0]), "leader", "127.0.0.1", world.SETTINGS + block).start()
+    leader = Agent(theirs or nomadd, "leader", "127.0.0.1", world.SETTINGS + block).start()
     wait("a leader with a root key", lambda: leader.request("/.well-known/jwks.json")[2].count(b"kid"))
     place = world.World(leader, [], client.context())
     follower = Agent(nomadd, "follower", "127.0.0.2", FOLLOWER + block).start()
@@ -100,14 +94,14 @@ def main():
     thieves = [(f"a client's key with {name}", client, place.tokens[name]) for name in ("none", "peer", "peer-jwt")]
     thieves.append(("a server of another region", foreign, place.tokens["peer"]))
     count, wrong = 0, 0
-    for target in [follower] if options.leader else [leader, follower]:
+    for target in [follower] if theirs else [leader, follower]:
         # The honest calls pass, so a refusal is not an accident of the set-up.
         rpc.call(target.address, "Node.UpdateStatus", place.tokens["peer-jwt"], client.context(),
                  NodeID=place.things["peer"], Status="ready")
         rpc.call(target.address, "Keyring.Get", "", server.context(), **for_servers(place)[0][1])
         if not speaks_raft(target, server.context(), 2) or speaks_raft(target, client.context(), 8):
             raise Failure(f"{target.name} does not keep Raft to servers")
-        calls = for_servers(place) + ([] if options.leader else for_users(place) + attempts_as_node(place))
+        calls = for_servers(place) + ([] if theirs else for_users(place) + attempts_as_node(place))
         cases = [(*thief, *call) for thief in thieves for call in calls]
         # No token replaces a server's certificate, and another region's does not make a node.
         cases += [("a client's key with management", client, leader.token, *call) for call in for_servers(place)]
@@ -118,4 +112,4 @@ def main():
                 wrong += 1
                 print(f"{target.name}: {method} is not denied to {who}")
     print(f"{count} attempts, {wrong} not denied")
-    return 1 if wrong else 0
+    expect(wrong, 0)

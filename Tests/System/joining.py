@@ -1,5 +1,4 @@
 """`nomadd init` and `nomadd join`: from nothing to three servers and two clients, and attacks on the way there."""
-import argparse
 import base64
 import json
 import os
@@ -13,7 +12,7 @@ import subprocess
 import threading
 import time
 
-from harness import Failure, eventually, expect, expect_in, rpc, sandbox, wait
+from harness import Failure, eventually, expect, expect_in, marks, rpc, sandbox, wait
 
 PROGRAMS = None
 START = time.monotonic()
@@ -409,12 +408,10 @@ def report(text):
     print(f"{time.monotonic() - START:4.0f} s  {text}")
 
 
-def main():
+@marks.lasts(2)
+def test_joining(options):
     global PROGRAMS
-    parser = argparse.ArgumentParser(prog="joining", description=__doc__)
-    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
-    PROGRAMS = os.path.abspath(parser.parse_args().bin)
-    sandbox.enter()
+    PROGRAMS = options.bin
     # A faketime that is killed leaves files there which are named by its PID, and PIDs repeat in a sandbox.
     sandbox.shell("mount -t tmpfs shm /dev/shm")
     servers = [Machine(f"server{number}", number) for number in (1, 2, 3)]

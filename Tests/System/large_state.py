@@ -1,5 +1,4 @@
 """Lists, restores, reloads and sends a state whose list and snapshot are far larger than any message."""
-import argparse
 import gzip
 import json
 import pathlib
@@ -7,7 +6,7 @@ import random
 import socket
 import subprocess
 
-from harness import Agent, expect, expect_in, sandbox, wait
+from harness import Agent, expect, expect_in, marks, sandbox, wait
 
 
 def server(program, number, role):
@@ -70,12 +69,10 @@ def await_allocations(agent, count):
         group["Starting"] for group in agent.ask("job/bench-0/summary?stale")["Summary"].values()), 90)
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="large-state", description=__doc__)
-    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd, nomad and nomad-bench")
-    parser.add_argument("--count", type=int, default=30_000, help="allocations, an even number above 1,000")
-    options, home = parser.parse_args(), sandbox.enter()
-    nomadd, nomad, count = f"{options.bin}/nomadd", f"{options.bin}/nomad", options.count
+@marks.nightly
+@marks.lasts(5)
+def test_large_state(options):
+    nomadd, nomad, home, count = options.nomadd, options.cli, sandbox.HOME, 30_000
     first = server(nomadd, 1, "bootstrap_expect = 1")
     first.await_root_key()
     table = subprocess.check_output(

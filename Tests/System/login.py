@@ -1,5 +1,4 @@
 """Logs in with JWTs of every algorithm, whose keys come from the auth method, a key set, or discovery over HTTPS."""
-import argparse
 import contextlib
 import http.server
 import json
@@ -62,13 +61,10 @@ def a_used_join_token_gives_no_token(agent):
     print("ok  a used join token gives no replication token")
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="login", description=__doc__)
-    parser.add_argument("--bin", metavar="DIR", default=".build/dist", help="directory of nomadd")
-    program = f"{parser.parse_args().bin}/nomadd"
-    authority = serve(sandbox.enter())
+def test_login(options):
+    authority = serve(sandbox.HOME)
     settings = {"server": {"enabled": True, "bootstrap_expect": 1}, "acl": {"enabled": True}}
-    agent = Agent([program], "server", "127.0.0.2", settings).start()
+    agent = Agent([options.nomadd], "server", "127.0.0.2", settings).start()
     agent.token = eventually(lambda: agent.ask("acl/bootstrap", {}))["SecretID"]
     agent.ask("acl/policy/ci", {"Name": "ci", "Rules": 'node { policy = "read" }'})
 

@@ -1,11 +1,9 @@
 """Three machines that are both server and node: what the overview and DNS say when one hangs or is drained."""
-import argparse
 import contextlib
-import os
 import signal
 import time
 
-from harness import eventually, expect, sandbox, wait
+from harness import eventually, expect, marks, wait
 from health import in_dns, is_green, said, says
 from page.cluster import NODE, PORT, SERVER, agent, job_file, run, running
 
@@ -60,11 +58,9 @@ def move_to_twin(server):
     print("ok  A move to another volume is named until the old one is deleted, also after garbage collection")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
-    program = os.path.abspath(f"{parser.parse_args().bin}/nomadd")
-    sandbox.enter()
+@marks.lasts(2)
+def test_lost_machine(options):
+    program = options.nomadd
     machines = [agent(program, name, number, SERVER % (3, PATIENT) + NODE % (1000, 1024))
                 for number, name in enumerate(("ash", "birch", "cedar"), 1)]
     for each in machines:

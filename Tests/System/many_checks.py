@@ -1,5 +1,4 @@
 """Measures 10,000 real checks: the log's growth while they pass, and the longest turns when all fail at once."""
-import argparse
 import concurrent.futures
 import contextlib
 import http.client
@@ -10,10 +9,13 @@ import socket
 import threading
 import time
 
-from harness import eventually, expect, sandbox, wait
+from harness import eventually, expect, marks, wait
 from page.cluster import NODE, SERVER, agent
 
 INTERVAL = 10
+NODES, ALLOCATIONS, CHECKS = 10, 500, 20
+# In milliseconds.
+LONGEST_TURN = 50
 
 
 def job(count, checks):
@@ -76,25 +78,18 @@ def step(what, condition):
     print(f"waited {time.monotonic() - began:.0f} s for {what}")
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="many-checks", description=__doc__)
-    parser.add_argument("--bin", default=".build/dist", help="the folder with nomadd")
-    parser.add_argument("--nodes", type=int, default=10)
-    parser.add_argument("--allocations", type=int, default=500)
-    parser.add_argument("--checks", type=int, default=20, help="of each allocation, at most 64")
-    parser.add_argument("--turn-budget", type=float, default=50, help="in milliseconds")
-    options = parser.parse_args()
-    sandbox.enter()
-    program, total = os.path.abspath(f"{options.bin}/nomadd"), options.allocations * options.checks
+@marks.manual
+def test_many_checks(options):
+    program, total = options.nomadd, ALLOCATIONS * CHECKS
     server = agent(program, "server", 1, SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, ""))
-    nodes = [agent(program, f"node{number}", 11 + number, NODE % (8000, 65536)) for number in range(options.nodes)]
+    nodes = [agent(program, f"node{number}", 11 + number, NODE % (8000, 65536)) for number in range(NODES)]
     watched = [server, nodes[0]]
     for each in (server, *nodes):
         each.is_favoured = each in watched
         each.start()
     step("the nodes", lambda: [node["Status"] for node in server.ask("nodes")] == ["ready"] * len(nodes))
-    server.ask("jobs", job(options.allocations, options.checks))
-    step("the services", lambda: len(server.ask("service/web0")) == options.allocations)
+    server.ask("jobs", job(ALLOCATIONS, CHECKS))
+    step("the services", lambda: len(server.ask("service/web0")) == ALLOCATIONS)
     ports = {each["Port"] for each in server.ask("service/web0")}
     listener = multiprocessing.Process(target=listen, args=[ports], daemon=True)
     listener.start()
@@ -121,4 +116,4 @@ def main():
     for each, turn in zip(watched, turns):
         print("{}: the longest wait was {:.1f} ms, and the longest work {:.1f} ms".format(each.name, *turn.result()))
     expect(writes, 0)
-    return "FAILED: a turn was too long" if any(turn.result()[1] > options.turn_budget for turn in turns) else 0
+    expect([turn.result()[1] <= LONGEST_TURN for turn in turns], [True, True])

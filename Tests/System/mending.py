@@ -5,9 +5,8 @@ import shutil
 import ssl
 import time
 
-from harness import eventually, expect, expect_in, wait
+from harness import eventually, expect, expect_in, marks, wait
 from harness.host import JOB, Host, form, printed_tokens, sleepers
-from harness.parts import run_parts
 
 
 def kill_at_every_write(host, prepare, verify):
@@ -731,12 +730,19 @@ def a_rotation_meets_other_changes():
     cluster.check()
 
 
-def main():
-    return run_parts(__doc__, [
-        a_server_is_not_what_the_others_think, a_single_machine_is_copied, a_majority_was_only_cut_off,
-        regions_are_connected_again, servers_return, a_blocked_server, a_moving_server_is_killed, inits_are_killed,
-        joins_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated, clients_are_copied_or_damaged,
-        wrong_clocks, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started,
-        an_abandoned_backup, a_former_ca_stays_replaced, a_rotation_meets_other_changes, the_original_returns,
-        all_servers_move, a_displaced_server_returns, a_gossip_key_is_altered, a_restore_is_unfinished,
-        copies_get_their_own_keys, settings_that_cannot_work])
+SAMPLE = [joins_are_killed, wrong_clocks, a_single_machine_is_copied, a_majority_was_only_cut_off,
+          a_restore_is_unfinished]
+OTHERS = [
+    a_server_is_not_what_the_others_think, regions_are_connected_again, servers_return, a_blocked_server,
+    a_moving_server_is_killed, inits_are_killed, the_data_is_lost, clients_change, a_restore_is_repeated,
+    clients_are_copied_or_damaged, the_lost_servers_return, a_cluster_is_recovered_twice, an_old_image_is_started,
+    an_abandoned_backup, a_former_ca_stays_replaced, a_rotation_meets_other_changes, the_original_returns,
+    all_servers_move, a_displaced_server_returns, a_gossip_key_is_altered, copies_get_their_own_keys,
+    settings_that_cannot_work]
+
+
+@marks.root
+@marks.lasts(2)
+@marks.each("case", SAMPLE, [(marks.nightly, OTHERS)])
+def test_mending(package, case):
+    case()

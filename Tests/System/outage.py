@@ -1,14 +1,12 @@
 """A secure cluster without a leader, with a hung disk, with large packets dropped, and in a broken restore."""
-import argparse
 import os
-import pathlib
 import re
 import shutil
 import ssl
 import subprocess
 import threading
 
-from harness import Agent, Failure, eventually, expect, expect_in, sandbox, wait
+from harness import Agent, Failure, eventually, expect, expect_in, marks, sandbox, wait
 
 # Loaded into every server: its disk hangs for as long as the file that HANG names exists.
 HANGING_DISK = """
@@ -229,17 +227,13 @@ def in_a_broken_restore(servers):
         eventually(lambda: expect(server.variables(), expected | {"after/restore"}))
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="outage", description=__doc__)
-    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
-    programs = os.path.abspath(parser.parse_args().bin)
-    home = sandbox.enter()
+@marks.lasts(3)
+def test_outage(options):
     compiler = shutil.which("cc") or "clang"
-    subprocess.run([compiler, "-shared", "-fPIC", "-xc", "-", "-o", pathlib.Path(home, "hang.so")], input=HANGING_DISK,
+    subprocess.run([compiler, "-shared", "-fPIC", "-xc", "-", "-o", f"{sandbox.HOME}/hang.so"], input=HANGING_DISK,
                    text=True, check=True)
-    servers = form(programs)
+    servers = form(options.bin)
     for check in (without_a_leader, with_a_hung_disk, with_a_majority_of_hung_disks, with_a_blocked_follower,
                   with_large_packets_dropped, in_a_broken_restore):
         check(servers)
         print(f"passed: {check.__name__.replace('_', ' ')}", flush=True)
-    return 0

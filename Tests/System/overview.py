@@ -1,7 +1,5 @@
 """What the agent offers the web page, without a browser: verdicts, their WebSocket, merged logs, usage, rights."""
-import argparse
 import concurrent.futures
-import os
 import pathlib
 import re
 import ssl
@@ -9,7 +7,7 @@ import statistics
 import subprocess
 import time
 
-from harness import Agent, Failure, eventually, expect, expect_in, sandbox, wait
+from harness import Agent, Failure, eventually, expect, expect_in, marks, sandbox, wait
 from harness.websocket import Closed, WebSocket
 from page import size
 from page.cluster import CRASHES, NODE, SERVER, PageCluster, agent, job_file, run
@@ -97,11 +95,11 @@ def verdicts(options):
     for each in (viewer, remote):
         each.says(*sentences)
         each.until(lambda viewer: sum(node["Used"] is not None for node in viewer.rows["Nodes"].values()) == 3)
-    printed = client.run(options.nomad, ["status"])
+    printed = client.run(options.cli, ["status"])
     expect_in(printed, "error worker: Task main exits with code 3", "| fatal: QUEUE_URL", "Submit Date")
-    print(printed if options.verbose else "", end="")
+    print(printed, end="")
     for command in ("alloc logs", "alloc restart", "job history", "job periodic force", "deployment promote"):
-        client.run(options.nomad, re.search(rf"\$ nomad ({command} .*)", printed)[1].split())
+        client.run(options.cli, re.search(rf"\$ nomad ({command} .*)", printed)[1].split())
     viewer.until(lambda viewer: "canary" not in words(viewer.overview))
     expect(first.ask(f"client/usage?node_id={cluster.node_id('birch')}")[0]["MemoryMB"] > 0, True)
 
@@ -116,13 +114,12 @@ def verdicts(options):
     for each in (viewer, remote):
         overview = each.says("There is no leader: 1 of 3", "server2 (127.0.0.2:4647)", "worker: ")
         expect((overview["AsOf"] > 0, "web@default" in each.rows["Jobs"]), (True, True))
-    expect_in(first.run(options.nomad, ["status"], status=1), "There is no leader", "The jobs as they were")
+    expect_in(first.run(options.cli, ["status"], status=1), "There is no leader", "The jobs as they were")
     first.kill()
     remote.says("No server answers this agent", "worker: ")
     for server in cluster.servers:
         server.start()
     remote.until(lambda viewer: viewer.overview["Cluster"]["State"] == "ready" and not viewer.overview["AsOf"])
-    return [*cluster.servers, *cluster.nodes.values()]
 
 
 def rights(options):
@@ -166,7 +163,6 @@ def rights(options):
     expect(lines(logs, 1, "fatal"), ["worker.app[0]"])
     server.ask(f"acl/token/{follower['AccessorID']}", method="DELETE")
     expect([refusal(lambda: viewer.says("never")), refusal(lambda: lines(logs, 1, "never"))], [1008, 1008])
-    return [server]
 
 
 def operators(options):
@@ -186,7 +182,6 @@ def operators(options):
     for secret, answer in (("sesame", "hello"), ("", "operator_token")):
         expect_in(server.converse(f"{path}&command=[%22echo%22,%22hello%22]", [{"version": 1, "auth_token": secret}]),
                   answer)
-    return [server]
 
 
 def first_link(options):
@@ -201,7 +196,6 @@ def first_link(options):
     server.token = eventually(lambda: server.ask("acl/token/onetime/exchange", body), 30)["Token"]["SecretID"]
     expect(server.ask("overview")["Rights"]["IsManagement"], True)
     expect(server.request("/v1/acl/token/onetime/exchange", body)[0], 403)
-    return [server]
 
 
 def restarted(options):
@@ -221,7 +215,6 @@ def restarted(options):
             server.kill()
         with concurrent.futures.ThreadPoolExecutor() as pool:
             expect(list(pool.map(first_answer, [server.launch() for server in servers])), [200] * 3)
-    return servers
 
 
 def large(options):
@@ -243,12 +236,11 @@ def large(options):
     whole = len(server.request("/v1/overview")[2])
     expect(whole < 100_000 or whole, True)
     print(f"    {whole} bytes; a change reaches the last tab after {statistics.median(delays):.0f} ms")
-    return [server]
 
 
 def beside_nomad(options):
     """A client of Nomad's servers makes the verdicts from their lists"""
-    server = agent(options.peer, "theirs", 1, ALONE)
+    server = agent(options.nomad, "theirs", 1, ALONE)
     server.program.append("agent")
     server.start()
     client = agent(options.nomadd, "ours", 11, NODE % (4000, 4096)).start()
@@ -257,25 +249,11 @@ def beside_nomad(options):
     run(client, job_file("database", memory=16384))
     Viewer(client).says("worker: Task main exits with code 3 on ours", "fatal: QUEUE_URL", "Memory is exhausted on 1")
     expect(lines(connect(client, "/v1/logs/worker"), 1, "fatal"), ["worker.app[0]"])
-    expect(server.run(options.nomad, ["status"]).split()[0], "ID")
-    print(client.ask("overview") if options.verbose else "", end="")
-    return [server, client]
+    expect(server.run(options.cli, ["status"]).split()[0], "ID")
+    print(client.ask("overview"))
 
 
-PARTS = {part.__name__: part for part in (verdicts, rights, operators, first_link, restarted, large, beside_nomad)}
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd and nomad")
-    parser.add_argument("--part", choices=PARTS, action="append")
-    parser.add_argument("--nomad", dest="peer", metavar="PATH", help="HashiCorp's program, for beside_nomad")
-    parser.add_argument("--verbose", action="store_true", help="print the verdicts")
-    options = parser.parse_args()
-    options.nomadd, options.nomad = (os.path.abspath(f"{options.bin}/{name}") for name in ("nomadd", "nomad"))
-    sandbox.enter()
-    for name in options.part or [name for name in PARTS if options.peer or name != "beside_nomad"]:
-        began = time.monotonic()
-        for each in PARTS[name](options):
-            each.kill()
-        print(f"ok  {PARTS[name].__doc__} ({time.monotonic() - began:.1f} s)")
+@marks.each("part", [verdicts, rights, operators, first_link, restarted, large],
+            [([marks.manual, marks.peers("nomad")], [beside_nomad])])
+def test_overview(options, part):
+    part(options)

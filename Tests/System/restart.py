@@ -1,11 +1,7 @@
 """The rolling restart behind a real Traefik: under load, across a change of leader, and when it must stop."""
-import argparse
-import concurrent.futures
-import os
 import pathlib
-import time
 
-from harness import eventually, expect, expect_in, fetch, sandbox, wait
+from harness import eventually, expect, expect_in, fetch, in_turn, marks, sandbox, side_by_side, wait
 from harness.traffic import Traffic, route, start_traefik
 from health import ALONE, CHECKED, is_green, says
 from page.cluster import NODE, SERVER, agent, job_file, run, running
@@ -43,7 +39,7 @@ def versions(node, name):
 
 
 def restart(options, node, *words, status=0):
-    return node.run(options.command, ["job", "restart", "-rolling", *words], status=status)
+    return node.run(options.cli, ["job", "restart", "-rolling", *words], status=status)
 
 
 def under_load(options, node, servers):
@@ -129,7 +125,9 @@ def with_canary(options, node):
     expect_in(restart(options, node, "blog", status=1), "Version 2 is not fully deployed")
 
 
-def beside_nomad(options):
+@marks.nightly
+@marks.peers("traefik", "nomad")
+def test_beside_nomad(options):
     """Nomad's own restart loses requests of the same job, and its agents refuse ours by name"""
     # Nomad's client pauses for up to half a minute after each listed server that is not there.
     theirs = agent(options.nomad, "theirs", 1, ALONE.replace(', "127.0.0.2:4647", "127.0.0.3:4647"', ""))
@@ -143,38 +141,21 @@ def beside_nomad(options):
         theirs.run(options.nomad, ["job", "restart", "-yes", "shop"])
     print(f"    Nomad lost {len(traffic.failures)} of {traffic.count} requests")
     expect(bool(traffic.failures), True)
-    ours = agent(options.program, "ours", 12, NODE % (1000, 1024)).start()
+    ours = agent(options.nomadd, "ours", 12, NODE % (1000, 1024)).start()
     wait("our node", lambda: len(ours.ask("nodes")) == 2)
     for each in (theirs, ours):
         expect_in(restart(options, each, "shop", status=1), "Leave out -rolling")
 
 
-def perform(part, *arguments):
-    began = time.monotonic()
-    part(*arguments)
-    print(f"ok  {part.__doc__} ({time.monotonic() - began:.1f} s)", flush=True)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd and nomad")
-    parser.add_argument("--traefik", required=True)
-    parser.add_argument("--nomad", help="HashiCorp's program, to compare with")
-    options = parser.parse_args()
-    options.program = os.path.abspath(f"{options.bin}/nomadd")
-    options.command = os.path.abspath(f"{options.bin}/nomad")
-    sandbox.enter()
-    servers = [agent(options.program, f"server{number}", number, SERVER % (3, "")) for number in (1, 2, 3)]
+@marks.peers("traefik")
+@marks.lasts(2)
+def test_restart(options):
+    servers = [agent(options.nomadd, f"server{number}", number, SERVER % (3, "")) for number in (1, 2, 3)]
     for server in servers:
         server.is_favoured = True
         server.start()
-    node = agent(options.program, "node", 11, NODE % (16000, 16384) + "audit { enabled = true }\n").start()
+    node = agent(options.nomadd, "node", 11, NODE % (16000, 16384) + "audit { enabled = true }\n").start()
     wait("the node", lambda: [each["Status"] for each in node.ask("nodes")] == ["ready"])
     node.await_root_key()
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(lambda part: perform(part, options, node), (stopping, single, warnings, with_canary)))
-    perform(under_load, options, node, servers)
-    for each in (node, *servers):
-        each.kill()
-    if options.nomad:
-        perform(beside_nomad, options)
+    side_by_side([stopping, single, warnings, with_canary], options, node)
+    in_turn([under_load], options, node, servers)

@@ -1,9 +1,8 @@
 """The cluster, or one of its machines, goes back to an earlier state: by a backup, or by an old copy of a disk."""
 import shutil
 
-from harness import eventually, expect, expect_in, wait
+from harness import eventually, expect, expect_in, marks, wait
 from harness.host import JOB, Host, form, printed_tokens, sleepers
-from harness.parts import run_parts
 
 
 def run_service(server, name, seconds, group):
@@ -384,13 +383,18 @@ def a_rotation_began_under_a_wrong_clock():
     cluster.check()
 
 
-def main():
-    return run_parts(__doc__, [a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum,
-                               both_roles_are_confirmed, a_sticky_disk_returns, a_slow_clock_ends_no_wait,
-                               another_region_follows_a_recovery, a_founder_has_the_same_term,
-                               a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
-                               a_region_is_rebuilt_in_place, a_stopped_server_is_mended, a_shut_out_server_is_told,
-                               a_deleted_global_token_stays_deleted,
-                               a_foreign_backup_is_refused, a_filling_disk_is_announced, a_recovery_is_withdrawn,
-                               a_server_is_lost_during_a_rotation, a_rotation_began_under_a_wrong_clock,
-                               a_resumed_rotation_ends_what_came_between_its_runs])
+CASES = [
+    a_deployment_awaits_its_clients, a_founder_goes_back, a_repeated_rebuild_has_no_quorum, both_roles_are_confirmed,
+    a_sticky_disk_returns, a_slow_clock_ends_no_wait, another_region_follows_a_recovery, a_founder_has_the_same_term,
+    a_founder_has_a_later_term, a_founder_leaves_no_majority, replaced_work_is_not_repeated,
+    a_region_is_rebuilt_in_place, a_stopped_server_is_mended, a_shut_out_server_is_told,
+    a_deleted_global_token_stays_deleted, a_foreign_backup_is_refused, a_filling_disk_is_announced,
+    a_recovery_is_withdrawn, a_server_is_lost_during_a_rotation, a_rotation_began_under_a_wrong_clock,
+    a_resumed_rotation_ends_what_came_between_its_runs]
+
+
+@marks.root
+@marks.lasts(1)
+@marks.each("case", CASES)
+def test_rollback(package, case):
+    case()

@@ -1,8 +1,6 @@
 """`nomadd rotate-ca` on a running cluster, and the warnings about credentials that are about to end."""
-import argparse
 import contextlib
 import json
-import os
 import pathlib
 import re
 import shutil
@@ -14,7 +12,7 @@ import urllib.error
 import urllib.request
 
 import joining
-from harness import Failure, certificates, eventually, expect, expect_in, rpc, sandbox, wait
+from harness import Failure, certificates, eventually, expect, expect_in, marks, rpc, sandbox, wait
 from joining import Machine, await_cluster, report, tokens
 
 JOB = """job "stay" {
@@ -336,11 +334,9 @@ def with_certificates_of_ones_own():
     server.stop()
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="rotation", description=__doc__)
-    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
-    joining.PROGRAMS = os.path.abspath(parser.parse_args().bin)
-    sandbox.enter()
+@marks.lasts(3)
+def test_rotation(options):
+    joining.PROGRAMS = options.bin
     # A faketime that is killed leaves files there which are named by its PID, and PIDs repeat in a sandbox.
     sandbox.shell("mount -t tmpfs shm /dev/shm")
     servers = [Machine(f"server{number}", number) for number in (1, 2, 3)]

@@ -1,17 +1,16 @@
 """Runs the commands of docs/guide/jobs.md on a fresh agent and prints their transcripts.
 
-Fails if an exit code or an outcome is not the one that the document shows. --update writes the transcripts into it.
+Fails if an exit code or an outcome is not the one that the document shows. --write-docs writes them into it.
 """
-import argparse
 import os
 import pathlib
 import re
 import signal
 import subprocess
-import sys
 import tempfile
 
 import with_agent
+from harness import expect, marks
 from harness.sandbox import ROOT
 
 DOCUMENT = ROOT / "docs/guide/jobs.md"
@@ -44,30 +43,26 @@ def outcome(text):
     return re.findall(r"^(?:Job Version|Status|Description) .*|^\d+$|^ +\* .*?(?= has \d|$)", text, re.M)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=ROOT / ".build/dist", type=pathlib.Path, help="the directory of the programs")
-    parser.add_argument("--update", action="store_true")
-    options = parser.parse_args()
-    programs = options.bin.resolve()
+@marks.manual
+def test_transcript(options):
     path = os.environ["PATH"]
     os.environ.clear()
     os.environ.update(PATH=path, TZ="UTC")
-    with_agent.start(programs / "nomadd", "nas1")
+    with_agent.start(options.nomadd, "nas1")
     document = DOCUMENT.read_text()
     os.chdir(tempfile.mkdtemp())
     pathlib.Path("web.nomad.hcl").write_text(re.search(r"```hcl\n(.*?)```", document, re.S)[1])
     differing = []
 
     def play(block):
-        text = f"$ nomad {block[1]}\n" + run(programs / "nomad", block[1].split(), block[2].endswith("^C\n"))
+        text = f"$ nomad {block[1]}\n" + run(options.cli, block[1].split(), block[2].endswith("^C\n"))
         print(text, flush=True)
         if outcome(text) != outcome(block[0]):
             differing.append(block[1])
         return text
 
     document = BLOCK.sub(play, document)
-    if options.update:
+    if options.write_docs:
         DOCUMENT.write_text(document)
-    elif differing:
-        sys.exit("docs/guide/jobs.md shows a different outcome for: " + "; ".join(differing))
+    else:
+        expect(differing, [])

@@ -1,5 +1,9 @@
-"""Runs a command beside a fresh development agent: `with-agent [--acl] NOMADD NODE_NAME COMMAND...`."""
+"""For scripts: runs a command in a sandbox, beside a fresh development agent.
+
+    python3 Tests/System/with_agent.py [--acl] NOMADD NODE_NAME COMMAND...
+"""
 import os
+import shutil
 import subprocess
 import sys
 
@@ -11,7 +15,7 @@ def start(program, name, has_acls=False):
 
     With ACLs it only waits for a leader: the first token is left to the command.
     """
-    os.environ["TMPDIR"] = sandbox.enter()
+    os.environ["TMPDIR"] = sandbox.HOME
     settings = 'plugin "raw_exec" { config { enabled = true } }' + ("\nacl { enabled = true }" if has_acls else "")
     agent = Agent([program, "-dev"], name, "127.0.0.1", settings).start()
     if has_acls:
@@ -25,5 +29,14 @@ def main():
     words = sys.argv[1 + has_acls:]
     if len(words) < 3:
         return __doc__
-    start(*words[:2], has_acls)
-    return subprocess.call(words[2:])
+    if sandbox.HOME:
+        start(*words[:2], has_acls)
+        return subprocess.call(words[2:])
+    home = sandbox.make_home()
+    if sandbox.start(home, [sys.executable, *sys.argv]).wait():
+        return f"The logs are in {home}"
+    shutil.rmtree(home)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

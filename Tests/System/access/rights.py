@@ -35,7 +35,7 @@ def a_denial_that_would_deny_nothing_is_refused(server):
     expect_in(server.request("/v1/acl/policy/p", policy, "PUT")[2].decode(), 'write capabilities = ["deny"]')
 
 
-def check(programs):
+def rights_end_and_mislead_nobody(programs):
     server = start(f"{programs}/nomadd", "granting", "127.0.0.1", SERVER + ACL)
     client = start(f"{programs}/nomadd", "serving", "127.0.0.2", CLIENT + ACL)
     server.token = eventually(lambda: server.ask("acl/bootstrap", method="PUT"))["SecretID"]
@@ -51,4 +51,4 @@ def check(programs):
         agent.kill()
 
 
-CHECKS = [check]
+CHECKS = [rights_end_and_mislead_nobody]

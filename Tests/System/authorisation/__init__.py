@@ -1,16 +1,14 @@
 """Who may call what over HTTP: every row of the route table, or what Nomad 2.0.5 answered.
 
-The second is `--corpus`. A cell is one call with one token. It is `equal` if status and body (in short) are the
-recorded ones, and has the `same decision` if both refuse or both let the caller in. Any other cell fails the run,
-unless known.py gives its reason.
+A cell of the recordings is one call with one token. It is `equal` if status and body (in short) are the recorded ones,
+and has the `same decision` if both refuse or both let the caller in. Any other cell fails the run, unless known.py
+gives its reason. --only selects routes, and --details also lists the cells that differ only in their text.
 """
-import argparse
 import collections
 import csv
 import re
-import shlex
 
-from harness import Agent, Authority, Failure, sandbox, wait
+from harness import Agent, Authority, Failure, expect, marks, wait
 
 from . import calls, known, table, world
 
@@ -65,13 +63,14 @@ def is_refusal(answer):
 
 
 def start(options, capabilities, settings="", context=None):
-    agent = Agent(shlex.split(options.agent), "server", "127.0.0.1", world.SETTINGS + settings).start()
+    agent = Agent([options.nomadd], "server", "127.0.0.1", world.SETTINGS + settings).start()
     wait("a leader with a root key", lambda: agent.request("/.well-known/jwks.json")[2].count(b"kid"))
     return world.World(agent, capabilities, context)
 
 
-def replay(options):
-    with open(options.corpus) as file:
+@marks.manual
+def test_recorded_routes(options, corpus):
+    with open(corpus / "authorisation.tsv") as file:
         rows = list(csv.DictReader(file, delimiter="\t", quoting=csv.QUOTE_NONE))
     capabilities = sorted({each for row in rows for each in singles(row)})
     place = start(options, capabilities)
@@ -88,42 +87,31 @@ def replay(options):
             else:
                 verdict = "same decision" if is_refusal(found) == is_refusal(wanted) else "DIFFERENT"
             counts[verdict] += 1
-            if verdict == "DIFFERENT" or options.verbose and verdict != "equal":
+            if verdict == "DIFFERENT" or options.details and verdict != "equal":
                 listed[verdict, found, wanted].append(column)
         place.use_up()
         for (verdict, found, wanted), columns in listed.items():
             names = ", ".join(columns[:4]) + (f" and {len(columns) - 4} more" if len(columns) > 4 else "")
             print(f"{verdict}: {title}: {found!r}, not {wanted!r}, for {names}")
     print(f"{counts.total()} cells: " + ", ".join(f"{count} {verdict}" for verdict, count in counts.most_common()))
-    return 1 if counts["DIFFERENT"] or not counts else 0
+    expect((counts["DIFFERENT"], bool(counts)), (0, True))
 
 
-def replay_calls(options):
+@marks.manual
+@marks.each("transport", ["plain", "tls"])
+def test_recorded_calls(options, corpus, transport):
     settings, contexts = "", {}
-    if options.tls:
-        authority = Authority([options.tls], "authority")
+    if transport == "tls":
+        authority = Authority([options.cli], "authority")
         roles = {"tls-client": ["client"], "tls-server": ["server"], "tls-foreign": ["server", "other"]}
         contexts = {column: authority.issue(*role).context() for column, role in roles.items()}
         settings = authority.issue("server").block(http=False, verify_https_client=False)
     place = start(options, [], settings, contexts.get("tls-client"))
-    return calls.replay(place, options.calls, contexts, options.only, options.verbose)
+    expect(calls.replay(place, corpus / "authorisation-rpc.tsv", contexts, options.only, options.details), 0)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--agent", default=str(sandbox.ROOT / ".build/debug/nomadd"), help="the words that start it")
-    parser.add_argument("--corpus", metavar="authorisation.tsv")
-    parser.add_argument("--calls", metavar="authorisation-rpc.tsv", help="the same for RPC")
-    parser.add_argument("--tls", metavar="NOMAD", help="with --calls: certificates, made by this command")
-    parser.add_argument("--only", default="", help="a regular expression for the routes")
-    parser.add_argument("--verbose", action="store_true", help="also list the cells that differ only in their text")
-    options = parser.parse_args()
-    sandbox.enter()
-    if options.calls:
-        return replay_calls(options)
-    if options.corpus:
-        return replay(options)
+def test_route_table(options):
     place = start(options, [])
-    client = Agent(shlex.split(options.agent), "client", "127.0.0.2", world.CLIENT).start()
+    client = Agent([options.nomadd], "client", "127.0.0.2", world.CLIENT).start()
     wait("the client", lambda: client.request("/v1/status/leader")[0] == 200)
-    return 1 if table.check(place, client) else 0
+    expect(table.check(place, client), 0)

@@ -20,14 +20,14 @@ TASK = {"Name": "t", "Driver": "raw_exec",
 class Tapped:
     """A server with ACLs, and two clients whose connections pass through a relay. The first one runs a task."""
 
-    def __init__(self, options):
+    def __init__(self, options, client=None):
         self.command, self.recordings = f"{options.bin}/nomad", []
         threading.Thread(target=self.relay, args=[socket.create_server((RELAY, 4647))], daemon=True).start()
         advertised = f'advertise {{\nhttp = "127.0.0.1"\nserf = "127.0.0.1"\nrpc = "{RELAY}"\n}}\n'
         self.server = Agent([f"{options.bin}/nomadd"], "server", "127.0.0.1", SERVER + ACL + advertised).start()
         self.server.token = eventually(lambda: self.server.ask("acl/bootstrap", method="PUT"))["SecretID"]
         self.server.await_root_key()
-        words = options.client or f"{options.bin}/nomadd"
+        words = client or options.nomadd
         settings = CLIENT.replace("127.0.0.1", RELAY) + ACL + 'log_level = "debug"\n'
         settings += "limits { http_max_conns_per_client = 0 }\n"
         self.client = start(words, "first", "127.0.0.2", settings)

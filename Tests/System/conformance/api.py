@@ -1,14 +1,11 @@
 """Replays Nomad's recorded HTTP responses and events against nomadd, and reports differences.
 
-Starts its own agents in private network and process namespaces, so that nothing outlives it. Fails on a difference
-that api_known.py does not list. Needs unshare, ip and busybox.
+Fails on a difference that api_known.py does not list.
 """
-import argparse
 import json
-import os
 import re
 
-from harness import sandbox
+from harness import expect, marks, sandbox
 
 from . import api_events, api_http, api_known
 from .api_cluster import ReplayCluster
@@ -32,19 +29,9 @@ def report(name, results, known):
     return unknown not in groups
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("corpus", help="the directory with http.jsonl and events.jsonl")
-    parser.add_argument("--bin", default=".build/dist", help="the directory with nomadd")
-    parser.add_argument("--only", choices=REPLAYS)
-    options = parser.parse_args()
-    program = os.path.abspath(os.path.join(options.bin, "nomadd"))
-    if not os.access(program, os.X_OK):
-        parser.error(f"there is no {program}; build it, or pass its directory with --bin")
-    if sandbox.HOME:
-        replay, known = REPLAYS[options.only]
-        name = options.only + ".jsonl"
-        with open(os.path.join(options.corpus, name)) as recording:
-            lines = [json.loads(text) for text in recording]
-        return not report(name, replay.run(lines, ReplayCluster(program, sandbox.HOME)), known)
-    return any([sandbox.run("--only", name) for name in ([options.only] if options.only else REPLAYS)])
+@marks.manual
+@marks.each("kind", REPLAYS)
+def test_replay(options, corpus, kind):
+    replay, known = REPLAYS[kind]
+    lines = [json.loads(text) for text in (corpus / f"{kind}.jsonl").open()]
+    expect(report(f"{kind}.jsonl", replay.run(lines, ReplayCluster(options.nomadd, sandbox.HOME)), known), True)

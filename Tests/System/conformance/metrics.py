@@ -1,8 +1,8 @@
 """Counts the metrics of public dashboards (metrics.tsv) that a working cluster exports, with Nomad's types and labels.
 
-Two servers and a client run in a private network namespace. The cgroup metrics need root.
+Two servers and a client run in a private network namespace. The cgroup metrics need root. With
+`--peer nomad=PATH` it also counts what that program exports in the same run.
 """
-import argparse
 import collections
 import contextlib
 import csv
@@ -11,7 +11,7 @@ import os
 import re
 import time
 
-from harness import Agent, fetch, sandbox, wait
+from harness import Agent, expect, fetch, marks, sandbox, wait
 
 NOT_IN_NOMAD = "Nomad does not print it either (1.1.2, and 2.0.5 as far as the corpus records it)"
 # The first pattern that matches a missing name, without `nomad_`, explains why it is missing.
@@ -142,7 +142,7 @@ def write_page(found):
             for name, (kind, labels) in sorted(found.items())]
     (sandbox.ROOT / "docs/reference/metrics.md").write_text("""# Metrics
 
-<!-- Made by `python3 Tests/System conformance metrics CORPUS --page`. -->
+<!-- Made by `pytest Tests/System/conformance/metrics.py --write-docs`. -->
 
 What two servers and a client export at `/v1/metrics?format=prometheus` after a few jobs. Names and units are Nomad's:
 timers are in milliseconds, and those that begin with `nomad_` also have the label `host`. More appear with use, such as
@@ -153,18 +153,12 @@ a timer for each RPC method. [Monitoring](monitoring.md#metrics) has the setting
 """ + "".join(rows))
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("corpus")
-    parser.add_argument("--bin", default=".build/dist", help="the directory of nomadd")
-    parser.add_argument("--nomad", help="HashiCorp's program, to count what it prints in the same run")
-    parser.add_argument("--page", action="store_true", help="also write docs/reference/metrics.md")
-    options = parser.parse_args()
-    sandbox.enter()
-    with open(os.path.join(options.corpus, "metrics.tsv")) as file:
+@marks.manual
+def test_metrics(options, corpus):
+    with open(corpus / "metrics.tsv") as file:
         rows = [row for row in csv.DictReader(file, delimiter="\t") if int(row["sources"])]
-    found = measure([os.path.join(options.bin, "nomadd")])
-    if options.page:
+    found = measure([options.nomadd])
+    if options.write_docs:
         write_page(found)
     groups = collections.defaultdict(list)
     for row in rows:
@@ -179,4 +173,4 @@ def main():
     if options.nomad:
         theirs, missing = uses.keys() & measure([options.nomad, "agent"]).keys(), uses.keys() - set(agreeing)
         print(f"  Nomad prints {len(theirs)} in the same run, and lacks {len(missing - theirs)} of our {len(missing)}")
-    return any(reason.startswith("UNEXPECTED") for reason in groups)
+    expect([reason for reason in groups if reason.startswith("UNEXPECTED")], [])

@@ -1,17 +1,13 @@
 """Replays what Nomad did with Docker and exec tasks on nomadd, and starts the public job files.
 
-Everything runs in namespaces of its own, with a Docker engine of its own. Needs root and Debian's packages docker.io,
-containernetworking-plugins and busybox-static. Each module of task_replay says what it compares.
+Each module of task_replay says what it compares. Without FULL=1 only the cases of `SHORT` are replayed. --only selects
+files or cases by name.
 """
-import argparse
-import fnmatch
 import os
-import pathlib
 import shutil
-import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import sandbox
+from harness import FULL, expect, marks, steps
 from workloads.machine import Machine
 
 from .task_replay import containers, job_files, known, lives, processes
@@ -21,17 +17,6 @@ PARTS = {"docker.jsonl": containers, "docker-life.jsonl": lives, "exec.jsonl": p
 SHORT = ["smallest", "image-absent-pulled", "auth", "ports-dynamic-to", "volumes-relative", "mount-bind", "host-volume",
          "cap-drop", "dns-group", "template-env", "working-directory-and-user", "cap-add-refused", "exit-code",
          *lives.STEADY]
-
-
-def options():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("corpus", type=pathlib.Path, help="directory of the corpus")
-    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
-    parser.add_argument("--engine", default="dockerd", help="the program dockerd or podman")
-    parser.add_argument("--only", metavar="NAME", action="append",
-                        help=f"one of {', '.join(PARTS)}, or the name of a case (with wildcards); can be repeated")
-    parser.add_argument("--short", action="store_const", const=SHORT, dest="only", help="only a few cases of each kind")
-    return parser.parse_args()
 
 
 def replay(machine, path, part, cases):
@@ -53,22 +38,20 @@ def replay(machine, path, part, cases):
                for name, lines in sorted(results.items())}
     for name, reason in reasons.items():
         print(f"  {name}:", reason or "\n      ".join(["NOT KNOWN", *results[name]]))
-    sys.stdout.flush()
     return sum(not reason for reason in reasons.values())
 
 
-def main():
-    wanted = options()
-    sandbox.enter()
+@marks.lasts(3)
+@marks.engines("docker", "podman-4")
+def test_replay(options, corpus):
     # Tasks inherit the agent's environment.
     vault = shutil.which("vault")
     os.environ.clear()
     os.environ["PATH"] = "/usr/sbin:/usr/bin:/sbin:/bin" + (f":{os.path.dirname(vault)}" if vault else "")
-    machine = Machine([os.path.abspath(f"{wanted.bin}/nomadd")], engine=wanted.engine)
-    counts = []
+    machine = Machine([options.nomadd], engine=options.engine)
+    unknown = []
     for name, part in PARTS.items():
-        cases = [case for case in part.cases(wanted.corpus / name)
-                 if any(only == name or fnmatch.fnmatch(case["name"], only) for only in wanted.only or "*")]
-        if cases:
-            counts.append(replay(machine, wanted.corpus / name, part, cases))
-    return int(any(counts)) if counts else "no case has that name"
+        cases = [case for case in part.cases(corpus / name) if FULL or options.only or case["name"] in SHORT]
+        if cases := [case for case in cases if steps.is_chosen(f"{name} {case['name']}")]:
+            unknown.append(replay(machine, corpus / name, part, cases))
+    expect(set(unknown), {0})

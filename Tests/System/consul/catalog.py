@@ -1,10 +1,10 @@
 """A Consul agent that has no server at first. Consul 1.7.3 accepts services all the same, and runs their checks."""
 import subprocess
 
-from harness import eventually, expect, sandbox
+from harness import eventually, expect, marks, sandbox
 from harness.consul import Consul
 
-from .site import Site, check, play
+from .site import Site, check
 
 
 def a_deployment_waits_for_the_catalog_and_an_outage_restarts_nothing(site):
@@ -25,7 +25,9 @@ def a_deployment_waits_for_the_catalog_and_an_outage_restarts_nothing(site):
     expect((site.restarts("lone"), len(site.allocations("lone"))), (0, 1))
 
 
-def run(wanted):
-    consul = Consul(wanted.consul, {"server": False, "bootstrap": False}, has_leader=False)
-    site = Site([wanted.nomadd], consul).await_consul()
-    return play([a_deployment_waits_for_the_catalog_and_an_outage_restarts_nothing], site)
+@marks.peers("consul")
+@marks.lasts(1)
+def test_catalog(options):
+    consul = Consul(options.consul, {"server": False, "bootstrap": False}, has_leader=False)
+    site = Site([options.nomadd], consul).await_consul()
+    a_deployment_waits_for_the_catalog_and_an_outage_restarts_nothing(site)

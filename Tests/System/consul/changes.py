@@ -2,10 +2,10 @@
 import json
 import signal
 
-from harness import eventually, expect, wait
+from harness import eventually, expect, in_turn, marks, side_by_side, wait
 from harness.consul import Consul
 
-from .site import ENVIRONMENT, Site, check, page, play, template
+from .site import ENVIRONMENT, Site, check, page, template
 
 OVERRIDABLE = 'tags = ["replica"]\nenable_tag_override = true'
 
@@ -200,19 +200,24 @@ def check_restart_works_without_the_output_of_checks(site):
     wait("a restart", lambda: site.restarts("mute"))
 
 
-def run(wanted):
-    site = Site([wanted.nomadd], Consul(wanted.consul)).await_consul()
-    return sum(play(cases, site) for cases in [
-        [a_service_that_moves_to_its_task_keeps_its_instances, a_tagged_address_goes_when_the_job_drops_it,
-         a_move_that_consul_refuses_leaves_the_service_until_its_job_stops, services_go_whatever_their_group_is_called,
-         maintenance_and_overridden_tags_move_with_a_service, tags_that_were_just_overridden_survive_an_update],
-        [a_script_check_has_the_variables_of_its_task_and_no_input, the_result_of_a_former_script_proves_nothing,
-         services_whose_names_become_equal_keep_their_checks],
-        [a_restart_of_the_agent_proves_no_changed_check], [new_tags_arrive_after_both_sides_have_restarted]])
+@marks.peers("consul")
+@marks.lasts(2)
+def test_changes(options):
+    site = Site([options.nomadd], Consul(options.consul)).await_consul()
+    side_by_side([
+        a_service_that_moves_to_its_task_keeps_its_instances, a_tagged_address_goes_when_the_job_drops_it,
+        a_move_that_consul_refuses_leaves_the_service_until_its_job_stops, services_go_whatever_their_group_is_called,
+        maintenance_and_overridden_tags_move_with_a_service, tags_that_were_just_overridden_survive_an_update], site)
+    side_by_side([
+        a_script_check_has_the_variables_of_its_task_and_no_input, the_result_of_a_former_script_proves_nothing,
+        services_whose_names_become_equal_keep_their_checks], site)
+    in_turn([a_restart_of_the_agent_proves_no_changed_check, new_tags_arrive_after_both_sides_have_restarted], site)
 
 
-def run_without_output(wanted):
-    site = Site([wanted.nomadd], Consul(wanted.consul, {"discard_check_output": True})).await_consul()
-    return sum(play(cases, site) for cases in [
-        [an_update_in_place_succeeds_without_the_output_of_checks, check_restart_works_without_the_output_of_checks],
-        [a_consul_without_a_leader_empties_no_list_of_datacenters]])
+@marks.peers("consul")
+@marks.lasts(1)
+def test_without_the_output_of_checks(options):
+    site = Site([options.nomadd], Consul(options.consul, {"discard_check_output": True})).await_consul()
+    side_by_side([an_update_in_place_succeeds_without_the_output_of_checks,
+                  check_restart_works_without_the_output_of_checks], site)
+    in_turn([a_consul_without_a_leader_empties_no_list_of_datacenters], site)

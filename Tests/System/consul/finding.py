@@ -5,12 +5,12 @@ import pathlib
 import signal
 import socket
 
-from harness import Agent, Failure, eventually, expect, expect_in, fetch, sandbox, wait
+from harness import Agent, Failure, eventually, expect, expect_in, fetch, marks, sandbox, side_by_side, wait
 from harness.consul import Consul
 from harness.issuer import openssl
 from harness.proxy import Proxy
 
-from .site import CLIENT, ENVIRONMENT, Site, play, template
+from .site import CLIENT, ENVIRONMENT, Site, template
 
 # Not the default port, so that no client finds Consul by chance.
 PLAIN = {"CONSUL_HTTP_ADDR": "127.0.0.1:8510"}
@@ -162,19 +162,21 @@ def a_service_leaves_the_catalog_after_its_first_token_was_deleted(site):
     eventually(lambda: expect(site.consul.instances(name), []))
 
 
-def run(wanted):
+@marks.peers("consul")
+@marks.lasts(2)
+def test_finding(options):
     certificate, key = f"{sandbox.HOME}/consul.pem", f"{sandbox.HOME}/consul-key.pem"
     openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=consul",
             "-addext", "subjectAltName=DNS:localhost", "-keyout", key, "-out", certificate)
-    consul = Consul(wanted.consul, {
+    consul = Consul(options.consul, {
         "acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": "root", "agent": "root"}},
         "addresses": {"http": f"127.0.0.1 unix://{sandbox.HOME}/consul.sock"},
         "ports": {"http": 8510, "https": 8501},
         "ca_file": certificate, "cert_file": certificate, "key_file": key, "verify_incoming_https": True}, "root")
     consul.ask("kv/word", "found")
-    site = Site([wanted.nomadd], consul)
+    site = Site([options.nomadd], consul)
     site.certificate, site.key, site.clients = certificate, key, {}
-    return play([
+    side_by_side([
         by_a_host_name, by_a_socket_and_a_token_file, with_tls_from_the_configuration, with_tls_from_the_environment,
         a_client_that_does_not_trust_its_consul_takes_no_services, a_client_with_an_unknown_token_takes_no_services,
         a_token_that_may_only_read_fails_the_deployment, through_a_proxy, a_token_that_may_not_read_nodes_can_deploy,

@@ -1,11 +1,10 @@
 """The agent restarts, or Consul does, or both."""
-import os
 import shutil
 
-from harness import eventually, expect, expect_in, wait
+from harness import eventually, expect, expect_in, in_turn, marks, wait
 from harness.consul import Consul
 
-from .site import ENVIRONMENT, Site, check, play, template
+from .site import ENVIRONMENT, Site, check, template
 
 READER = '{{ range service "db" }}{{ .Port }}{{ end }} {{ range services }}{{ if eq .Name "db" }}db{{ end }}{{ end }}'
 
@@ -106,34 +105,12 @@ def services_go_with_a_lost_data_directory(site):
     eventually(lambda: expect({each["Service"] for each in site.consul.ask("agent/services").values()}, {"neighbour"}))
 
 
-def run(wanted):
-    site = Site([wanted.nomadd], Consul(wanted.consul)).await_consul()
+@marks.peers("consul")
+@marks.lasts(2)
+def test_restarts(options):
+    site = Site([options.nomadd], Consul(options.consul)).await_consul()
     begin(site)
-    return sum(play([case], site) for case in [
+    in_turn([
         what_others_have_set_survives_a_restart_of_the_agent, the_absence_of_consul_empties_no_template,
         services_return_to_a_consul_that_has_lost_its_data, a_rolling_update_waits_while_the_node_is_in_maintenance,
-        services_go_with_a_lost_data_directory])
-
-
-def an_upgrade_takes_no_instance_out_of_service(site):
-    # This check is not probed during the test, so a new one would stay critical.
-    site.run("slow", check(interval="10000h"))
-    service = wait("the service", lambda: site.consul.instances("slow"))[0]["Service"]["ID"]
-    former = site.consul.ask("health/checks/slow")[0]["CheckID"]
-    site.consul.ask(f"agent/check/deregister/{former}", "")
-    site.consul.ask("agent/check/register", {
-        "ID": former, "Name": "up", "ServiceID": service, "TCP": "127.0.0.1:1", "Interval": "10000h",
-        "Status": "passing"})
-    site.agent.program = site.successor
-    restart_and_settle(site)
-    for name in ("slow", "kept"):
-        expect([each["Status"] for each in site.consul.ask(f"health/checks/{name}")], ["passing"])
-    expect([site.restarts(name) for name in ("slow", "kept", "reader")], [0, 0, 0])
-    expect(site.rendered("reader"), ["5432 db"])
-
-
-def upgrade(wanted):
-    site = Site([os.path.abspath(f"{wanted.former}/nomadd")], Consul(wanted.consul)).await_consul()
-    site.successor = [wanted.nomadd]
-    begin(site)
-    return play([an_upgrade_takes_no_instance_out_of_service], site)
+        services_go_with_a_lost_data_directory], site)

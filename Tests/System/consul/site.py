@@ -1,7 +1,6 @@
 """An agent that is server and client, and jobs whose task is a web server."""
 import json
 import pathlib
-from concurrent.futures import ThreadPoolExecutor
 
 from harness import Agent, Failure, eventually, expect, expect_in, sandbox
 
@@ -26,21 +25,6 @@ CLIENT = """client {
     }
     plugin "raw_exec" { config { enabled = true } }
     """
-
-
-def play(cases, *arguments):
-    """Runs cases side by side, and returns how many have failed."""
-    def attempt(case):
-        try:
-            case(*arguments)
-        except Failure as failure:
-            print(f"  FAILED: {case.__name__}: {failure}", flush=True)
-            return 1
-        print(f"  ok: {case.__name__.replace('_', ' ')}", flush=True)
-        return 0
-
-    with ThreadPoolExecutor(len(cases)) as pool:
-        return sum(pool.map(attempt, cases))
 
 
 def page(name):

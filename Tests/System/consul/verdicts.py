@@ -1,10 +1,10 @@
 """Where a service goes to Consul, Consul's word counts. The behaviour of Consul that is named here is that of 1.7.3."""
 import time
 
-from harness import Failure, eventually, expect, expect_in, wait
+from harness import Failure, eventually, expect, expect_in, marks, side_by_side, wait
 from harness.consul import Consul, start_proxy_for_nomad
 
-from .site import Site, check, page, play, template
+from .site import Site, check, page, template
 
 
 def healthy_counts(site, name, interval):
@@ -272,28 +272,33 @@ def a_value_that_is_no_text_disturbs_only_the_templates_that_print_it(site):
     eventually(lambda: expect_in(site.events("of-bytes"), "Template failed", "not UTF-8 text", "base64Encode"))
 
 
-def run(wanted):
-    site = Site([wanted.nomadd], Consul(wanted.consul)).await_consul()
+@marks.peers("consul")
+@marks.lasts(2)
+def test_verdicts(options):
+    site = Site([options.nomadd], Consul(options.consul)).await_consul()
     # In two rounds, because Consul syncs its disk for each registration, and takes them one at a time.
-    return play([
+    side_by_side([
         a_rolling_update_always_leaves_a_healthy_instance, a_version_that_consul_refuses_fails_and_replaces_no_other,
         an_update_in_place_is_judged_by_its_own_check, a_redirect_to_an_error_is_a_failure,
         an_initial_status_is_no_result,
         a_deployment_waits_while_consul_counts_successes, a_key_that_this_consul_lacks_is_refused_by_name,
         check_restart_follows_consul, the_overview_says_what_consul_says, the_keys_of_a_service_arrive_in_consul,
         a_canary_has_its_own_tags_and_meta_until_it_is_promoted,
-        templates_have_the_aggregated_status_and_reachable_datacenters], site) + play([
-            a_changed_or_added_check_takes_no_instance_out, a_name_is_split_from_its_port_and_a_missing_weight_is_one,
-            a_partition_that_this_consul_lacks_keeps_a_job_from_the_node,
-            a_service_can_have_as_many_meta_keys_as_with_nomad,
-            a_canary_fails_if_consul_would_refuse_its_promotion, a_script_check_cannot_count_its_results,
-            the_overview_says_what_others_have_set_in_consul, a_requested_restart_ends_when_consul_passes_the_new_run,
-            a_value_that_is_no_text_disturbs_only_the_templates_that_print_it], site)
+        templates_have_the_aggregated_status_and_reachable_datacenters], site)
+    side_by_side([
+        a_changed_or_added_check_takes_no_instance_out, a_name_is_split_from_its_port_and_a_missing_weight_is_one,
+        a_partition_that_this_consul_lacks_keeps_a_job_from_the_node,
+        a_service_can_have_as_many_meta_keys_as_with_nomad,
+        a_canary_fails_if_consul_would_refuse_its_promotion, a_script_check_cannot_count_its_results,
+        the_overview_says_what_others_have_set_in_consul, a_requested_restart_ends_when_consul_passes_the_new_run,
+        a_value_that_is_no_text_disturbs_only_the_templates_that_print_it], site)
 
 
-def compare(wanted):
+@marks.nightly
+@marks.peers("consul", "nomad")
+def test_beside_nomad(options):
     """The same rolling update on both programs, beside one Consul."""
-    consul = Consul(wanted.consul)
+    consul = Consul(options.consul)
     theirs = f"""consul {{
         address = "{start_proxy_for_nomad(consul)}"
         auto_advertise = false
@@ -302,8 +307,8 @@ def compare(wanted):
       }}"""
     counts = {}
     # In turn, because a client of Nomad 1.11.3 removes the services of every other client from its Consul agent.
-    for name, program, settings, address in [("nomadd", [wanted.nomadd], "", "127.0.0.2"),
-                                             ("nomad", [wanted.nomad, "agent"], theirs, "127.0.0.3")]:
+    for name, program, settings, address in [("nomadd", [options.nomadd], "", "127.0.0.2"),
+                                             ("nomad", [options.nomad, "agent"], theirs, "127.0.0.3")]:
         site = Site(program, consul, settings, address).await_consul()
         start = time.monotonic()
         counts[name] = healthy_counts(site, f"on-{name}", "20s")
@@ -311,4 +316,3 @@ def compare(wanted):
         print(f"  {name}: healthy instances {counts[name]}, {time.monotonic() - start:.0f} s", flush=True)
     if min(counts["nomadd"]) < min(counts["nomad"]):
         raise Failure("nomadd had fewer healthy instances than Nomad")
-    return 0

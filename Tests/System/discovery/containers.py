@@ -5,9 +5,8 @@ import pathlib
 import signal
 import socket
 
-from harness import eventually, expect, expect_in, fetch, processes, sandbox, shell, wait
+from harness import eventually, expect, expect_in, fetch, peers, processes, sandbox, shell, wait
 
-from .peers import program
 from .site import NODE, OUTSIDE, Site, dig, service, task
 
 BRIDGE = 'network { mode = "bridge" }'
@@ -103,7 +102,7 @@ def udp_sockets():
 
 def tool(name, arguments, config, more=""):
     """A container that runs a real program, which is mounted so that the engine need not copy it."""
-    volumes = [f"{program(name)}:/bin/{name}:ro", "/usr/lib:/lib:ro", "/usr/lib64:/lib64:ro"]
+    volumes = [f"{peers.path(name)}:/bin/{name}:ro", "/usr/lib:/lib:ro", "/usr/lib64:/lib64:ro"]
     return task("docker", f"volumes = {json.dumps(volumes)}\n{config}", more, f"exec {name} {arguments}")
 
 

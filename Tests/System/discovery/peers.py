@@ -8,7 +8,6 @@ from harness.consul import Consul
 
 from .site import NODE, OUTSIDE, UPSTREAM, Site, dig, service, task
 
-VERSIONS = {"consul": "1.7.3", "nomad": "1.11.3", "prometheus": "2.34.0", "traefik": "3.7.1"}
 CATALOG = "http://127.0.0.1:8500/v1/"
 # The name, address, tags and health of each instance.
 INSTANCES = [("db", "10.1.0.1", ["Main", "v1.2"], True), ("db", "10.1.0.2", ["spare"], True),
@@ -34,10 +33,6 @@ UNCOMPARED = {"ID", "CreateIndex", "ModifyIndex", "TaggedAddresses", "ServiceTag
               "Type", "consul-network-segment", "consul", "nomad", "nomad-client"}
 
 
-def program(name):
-    return shell(f"{sandbox.ROOT}/scripts/peer.sh {name} {VERSIONS[name]}").strip()
-
-
 def comparable(value):
     if isinstance(value, dict):
         return {key: comparable(value[key]) for key in sorted(value) if key not in UNCOMPARED}
@@ -54,7 +49,7 @@ def compared(options):
     site = Site(options, "consul_catalog { listen_on_node_address = true }")
     # The first node of a cluster gets its signed identity only after a minute.
     eventually(lambda: expect(dig("db.service.consul")[0], "NXDOMAIN"), 40)
-    consul = Consul(program("consul"), {"ports": {"http": 8501}, "bind_addr": NODE, "recursors": [UPSTREAM]})
+    consul = Consul(options.consul, {"ports": {"http": 8501}, "bind_addr": NODE, "recursors": [UPSTREAM]})
     check = 'check {\ntype = "tcp"\ninterval = "1s"\ntimeout = "1s"\n}'
     ports = "".join(f'port "p{number}" {{}}\n' for number in range(len(INSTANCES)))
     site.register("all", [f"network {{\n{ports}}}\n"] + [
@@ -97,7 +92,7 @@ def beside_consul(options):
     holder = socket.socket(type=socket.SOCK_DGRAM)
     holder.bind(("127.0.0.153", 53))
     site = Site(options, "task_dns = true\nconsul_catalog {}", 'consul { address = "127.0.0.1:8500" }')
-    consul = Consul(program("consul"))
+    consul = Consul(options.consul)
     consul.ask("agent/service/register", {"Name": "vault", "Address": "10.4.0.1"})
     for transport in ("+notcp", "+tcp"):
         eventually(lambda: expect(dig("vault.service.consul", "A", transport)[1], ["10.4.0.1"]))
@@ -126,7 +121,7 @@ def beside_consul(options):
 
 def nomad_servers(options):
     """DNS and the catalog follow a server of Nomad 1.11.3"""
-    site = Site(options, "consul_catalog {}", server=["env", "-u", "AWS_CA_BUNDLE", program("nomad"), "agent"])
+    site = Site(options, "consul_catalog {}", server=["env", "-u", "AWS_CA_BUNDLE", options.nomad, "agent"])
     eventually(lambda: expect(dig("db.service.consul")[0], "NXDOMAIN"))
     site.register("own", [service("db", "10.1.0.1")])
     eventually(lambda: expect(dig("db.service.consul")[1], ["10.1.0.1"]), 15)

@@ -13,10 +13,12 @@ import time
 from harness import Failure, eventually, expect, fetch, sandbox, shell, wait
 from harness.consul import Consul
 
-from .peers import CATALOG, program
+from .peers import CATALOG
 from .site import NODE, Site, dig, service
 
 COUNT, TRIALS = 1000, 5
+# How long dnsperf runs against each program.
+SECONDS = 10
 
 
 def processor_seconds(processes):
@@ -71,7 +73,7 @@ def delay(name):
 def speed(options):
     """With 1,000 services: 3 times Consul's DNS answers per second of processor, and a failed check out in 200 ms"""
     site = Site(options, "task_dns = true\nconsul_catalog {}")
-    consul = Consul(program("consul"), {"ports": {"http": 8501}, "log_level": "warn"})
+    consul = Consul(options.consul, {"ports": {"http": 8501}, "log_level": "warn"})
     services = [(f"s{number}", f"10.1.{number // 250}.{number % 250 + 1}") for number in range(COUNT)]
     for start in range(0, COUNT, 100):
         site.register(f"job{start}", [service(*each) for each in services[start:start + 100]])
@@ -81,8 +83,8 @@ def speed(options):
         wait("all services", lambda: dict(services).keys() <= json.loads(fetch(url + "catalog/services")).keys())
         eventually(lambda: expect(dig("s0.service.consul", port=port)[1], ["10.1.0.1"]))
     pathlib.Path(sandbox.HOME, "queries").write_text("".join(f"{name}.service.consul A\n" for name, _ in services))
-    ours = rate("nomadd, client and server", 4653, [site.client.process, site.server.process], options.seconds)
-    ratio = ours / rate("Consul, one agent", 8600, [consul.process], options.seconds)
+    ours = rate("nomadd, client and server", 4653, [site.client.process, site.server.process], SECONDS)
+    ratio = ours / rate("Consul, one agent", 8600, [consul.process], SECONDS)
     print(f"ratio: {ratio:.1f}")
     threading.Thread(target=http.server.ThreadingHTTPServer((NODE, 8080), Health).serve_forever, daemon=True).start()
     slowest = 0

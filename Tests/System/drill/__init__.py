@@ -1,11 +1,9 @@
 """The drill: breaks one thing after another in a small production, and prints what the overview says, and when."""
-import argparse
-import os
 import random
 import re
 import time
 
-from harness import Failure, eventually, expect, sandbox
+from harness import FULL, Failure, eventually, expect, marks, steps
 from harness.traffic import Traffic
 
 from .rounds import ROUNDS
@@ -13,20 +11,25 @@ from .site import CHECK_INTERVAL, Site
 
 # The aim for naming a cause, and for being green after its repair, in seconds.
 AIM = 2 * CHECK_INTERVAL + 5
+# The seconds after which a round fails.
+PATIENCE = 120
+SAMPLE = ["database_lacks_table", "secret_is_deleted"]
 ROW = "{:27} {:>9} {:>8} {:>8}  {}"
 
+pytestmark = [marks.docker, marks.peers("traefik", "postgres", "redis")]
 
-def timed(attempt, patience):
+
+def timed(attempt):
     """Returns the seconds until `attempt` succeeds and its result, or None and its last failure."""
     began = time.monotonic()
     try:
-        result = eventually(attempt, patience)
+        result = eventually(attempt, PATIENCE)
     except Failure as failure:
         return None, str(failure)
     return time.monotonic() - began, result
 
 
-def play(site, name, patience):
+def play(site, name):
     """Prints the row of one round, and returns its two times."""
     def cause():
         said = site.said()
@@ -38,9 +41,9 @@ def play(site, name, patience):
     with Traffic(site.url, pause=0.2, timeout=3) as traffic:
         steps = ROUNDS[name](site)
         pattern = next(steps)
-        named, text = timed(cause, patience)
+        named, text = timed(cause)
         next(steps, None)
-        green, rest = timed(lambda: expect(site.said(), []), patience)
+        green, rest = timed(lambda: expect(site.said(), []))
     times = ["never" if each is None else f"{each:.1f} s{'!' if each > AIM else ' '}" for each in (named, green)]
     lost = f"{len(traffic.failures)} of {traffic.count}"
     print(ROW.format(name, lost, *times, f"{text} {rest or ''}" if None in (named, green) else text[:200]))
@@ -56,7 +59,11 @@ def refresh(site):
     eventually(site.expect_calm, 180)
 
 
-def stay_quiet(site, seconds):
+@marks.manual
+def test_quiet(options):
+    """A shop that nobody breaks is never reported."""
+    site, seconds = Site(options, has_engine=True), 1800
+    site.start()
     end = time.monotonic() + seconds
     with Traffic(site.url, pause=0.2) as traffic:
         while time.monotonic() < end:
@@ -66,31 +73,18 @@ def stay_quiet(site, seconds):
     print(f"In {seconds} quiet seconds the overview said nothing, and all {traffic.count} requests were answered.")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
-    for program in ("traefik", "postgres", "redis"):
-        parser.add_argument(f"--{program}", required=True)
-    parser.add_argument("--seed", type=int, default=1, help="decides the order of the rounds")
-    parser.add_argument("--rounds", nargs="*", choices=ROUNDS, default=list(ROUNDS), metavar="ROUND")
-    parser.add_argument("--patience", type=int, default=120, help="the seconds after which a round fails")
-    parser.add_argument("--quiet", type=int, default=0, help="the seconds at the end in which nothing may be said")
-    options = parser.parse_args()
-    if os.geteuid():
-        print("Skipped: the drill needs root.")
-        return sandbox.SKIPPED
-    sandbox.enter()
-    names = random.Random(options.seed).sample(options.rounds, len(options.rounds))
+@marks.lasts(15 if FULL else 2)
+def test_drill(options):
+    names = [name for name in (ROUNDS if FULL or options.only else SAMPLE) if steps.is_chosen(name)]
+    names = random.Random(options.seed).sample(names, len(names))
     site = Site(options, has_engine=any(name.startswith("engine") for name in names))
     site.start()
     print(ROW.format(f"broken (seed {options.seed})", "lost", "named ", "green ", "said"))
     times = []
     for name in names:
-        times.append(play(site, name, options.patience))
+        times.append(play(site, name))
         refresh(site)
     failed = [name for name, pair in zip(names, times) if None in pair]
     late = sum(max(pair) > AIM for pair in times if None not in pair)
     print(f"{len(names)} rounds: {len(failed)} failed, and {late} took longer than the aim of {AIM} s (!).")
-    if options.quiet:
-        stay_quiet(site, options.quiet)
-    return f"FAILED: {' '.join(failed)}" if failed else 0
+    expect(failed, [])

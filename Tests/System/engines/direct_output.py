@@ -10,7 +10,7 @@ import subprocess
 from harness import eventually, expect, expect_in, processes, wait
 
 from .output import LARGE_LOGS, after, expect_numbers, kill_standby
-from .site import HOLD, shows
+from .site import HOLD, LINES, shows
 
 HELPER = "/dev/.nomadd/entrypoint"
 
@@ -86,7 +86,7 @@ def the_command_is_put_together_as_by_docker(site):
 
 
 def a_fast_writer_loses_nothing_when_dockerd_stops(site):
-    part = site.options.lines // 2
+    part = LINES // 2
     steps = [f"{after(f'go{n}')}; seq {n * part + 1} {(n + 1) * part}" for n in range(2)]
     script = "; ".join([*steps, after("last"), f"seq {2 * part + 1} {2 * part + 1000}", "echo end >&2"])
     job = site.start(script, task=LARGE_LOGS).await_start()

@@ -7,7 +7,7 @@ import time
 
 from harness import Failure, eventually, expect, expect_in, processes, wait
 
-from .site import HOLD, PLUGINS, shows
+from .site import HOLD, LINES, PLUGINS, shows
 
 LARGE_LOGS = {"LogConfig": {"MaxFiles": 10, "MaxFileSizeMB": 10}}
 GAP = "[nomadd: output may be missing here"
@@ -148,7 +148,7 @@ def a_log_out_of_reach_is_followed_through_the_api(site):
 
 
 def numbered_lines_survive_the_death_of_agent_and_engine(site):
-    count = site.options.lines
+    count = LINES
     part = count // 5
     steps = [f"{after(f'go{n}')}; seq {n * part + 1} {(n + 1) * part}" for n in range(5)]
     # The engine's log rotates twice or three times, whatever the number of lines.
@@ -245,25 +245,8 @@ def an_outage_of_dockerd_is_named_in_an_event(site):
         expect(job.events().count("output may be missing"), int(stops_engine and not site.engine.is_podman))
 
 
-def an_upgrade_keeps_the_output(site):
-    agent = site.start_agent("former", program=[os.path.abspath(f"{site.options.former}/nomadd")])
-    job = site.start(f"echo old; {after('second')}; seq 1 5000; {HOLD}", agent)
-    eventually(lambda: expect(job.output(), "old\n"))
-    started = job.inspect()["State"]["StartedAt"]
-    agent.kill()
-    agent.program[-1] = f"{site.options.bin}/nomadd"
-    agent.start()
-    site.await_driver(agent)
-    job.signal("second")
-    expect(job.reach().inspect()["State"]["StartedAt"], started)
-    data = job.finish().bytes()
-    # On Podman, the earlier version's standby writes everything again, and has kept only the second of the last line.
-    expect_numbers(data.replace(b"old\n", b"", -1 if site.engine.is_podman else 1), 5000)
-    agent.kill()
-
-
 def rates(site):
-    count = site.options.lines
+    count = LINES
     script = f"touch /alloc/data/held; {after('now')}; seq 1 {count}; {after('go')}"
     agents = {"nomadd": site.agent(), "Nomad": site.start_agent("nomad", "", [site.options.nomad, "agent"])}
     for name, agent in agents.items():

@@ -4,12 +4,14 @@ import itertools
 import pathlib
 import threading
 
-from harness import Failure, sandbox, shell, wait
+from harness import FULL, Failure, sandbox, shell, wait
 from workloads.machine import Host, Machine
 
 from .registry import Registry
 
 NUMBERS = itertools.count(1)
+# The length of a long output.
+LINES = 1_000_000 if FULL else 200_000
 BRIDGE = {"Networks": [{"Mode": "bridge"}]}
 # Ends a container's script, so that it stays until `Job.finish`.
 HOLD = "touch /alloc/data/held; until [ -e /alloc/data/go ]; do sleep 0.1; done"

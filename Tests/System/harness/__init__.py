@@ -4,9 +4,10 @@ from .agent import Agent, Refusal, fetch, request
 from .certificates import Authority
 from .cluster import Cluster
 from .expectations import Failure, eventually, expect, expect_in, wait
-from .sandbox import processes, shell
+from .sandbox import FULL, processes, shell
+from .steps import in_turn, side_by_side
 
 __all__ = [
-    "Agent", "Authority", "Cluster", "Failure", "Refusal", "eventually", "expect", "expect_in", "fetch", "processes",
-    "request", "rpc", "sandbox", "shell", "wait",
+    "FULL", "Agent", "Authority", "Cluster", "Failure", "Refusal", "eventually", "expect", "expect_in", "fetch",
+    "in_turn", "processes", "request", "rpc", "sandbox", "shell", "side_by_side", "wait",
 ]

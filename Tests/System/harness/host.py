@@ -70,14 +70,13 @@ JOB = """job "{name}" {{
 """
 
 
-def prepare(programs, former=None):
-    """Makes the package in this sandbox. `former` is a directory with the programs of an earlier version."""
+def prepare(programs):
+    """Makes the package in this sandbox."""
     home = sandbox.HOME
-    for name, source in (("new", programs), ("old", former or programs)):
-        os.mkdir(f"{home}/{name}")
-        for program in ("nomadd", "nomad"):
-            # Other users cannot get through to the build directory.
-            sandbox.shell(f"touch {home}/{name}/{program} && mount --bind {source}/{program} {home}/{name}/{program}")
+    os.mkdir(f"{home}/new")
+    for program in ("nomadd", "nomad"):
+        # Other users cannot get through to the build directory.
+        sandbox.shell(f"touch {home}/new/{program} && mount --bind {programs}/{program} {home}/new/{program}")
     sandbox.shell(f"""mount -t tmpfs shm /dev/shm && cp -a /etc {home}/etc && mount --bind {home}/etc /etc
         rm -rf /etc/nomadd.d && mkdir -p /etc/nomadd.d /etc/systemd/system/nomadd.service.d
         touch /etc/machine-id && cp {sandbox.ROOT}/deploy/*.service /etc/systemd/system
@@ -88,7 +87,7 @@ class Host:
     """A machine. Its directories can be reached from outside as `config`, `data` and `root`, the home of root."""
     count = 0
 
-    def __init__(self, name, version="new"):
+    def __init__(self, name):
         Host.count += 1
         self.name, self.address = name, f"10.0.0.{100 + Host.count}"
         self.label = f"{name[:10]}-{Host.count}"
@@ -104,7 +103,7 @@ class Host:
             (folder / "bin" / program).write_text(text)
             (folder / "bin" / program).chmod(0o755)
         for program in ("nomadd", "nomad"):
-            (folder / "bin" / program).symlink_to(f"{sandbox.HOME}/{version}/{program}")
+            (folder / "bin" / program).symlink_to(f"{sandbox.HOME}/new/{program}")
         script = f"""hostname {name} && mount -t tmpfs -o mode=755 run /run && mkdir -p /run/systemd/system
             ln -s {folder}/bin {folder}/journal /run && install -m 4755 {shutil.which("setpriv")} /run/as-root
             mount --bind {folder}/config /etc/nomadd.d && mount --bind {folder}/lib /var/lib
@@ -241,10 +240,10 @@ class InstalledCluster:
         expect(sleepers(self.seconds), self.tasks)
 
 
-def form(servers=3, clients=1, options="", version="new"):
+def form(servers=3, clients=1, options=""):
     """Returns a cluster that `init` with these options and `join` have set up, and whose work has begun."""
-    cluster = InstalledCluster([Host(f"server{number + 1}", version) for number in range(servers)],
-                               [Host(f"client{number + 1}", version) for number in range(clients)])
+    cluster = InstalledCluster([Host(f"server{number + 1}") for number in range(servers)],
+                               [Host(f"client{number + 1}") for number in range(clients)])
     first = cluster.servers[0]
     printed = printed_tokens(first.run(f"nomadd init --bootstrap-expect {servers} {options}"))
     for server in cluster.servers[1:]:

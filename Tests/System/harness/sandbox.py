@@ -1,23 +1,23 @@
 """Network, process and mount namespaces that vanish with the test, so that nothing outlives it or meets another.
 
-A suite calls `enter`, or `start` for several at once; both run the suite again, inside. There `HOME` is its directory.
+conftest.py starts each test in one. There `HOME` is its directory.
 """
 import contextlib
 import importlib
+import json
 import os
 import pathlib
-import shutil
 import subprocess
 import sys
 import tempfile
 
-# The words that start the current suite.
-COMMAND = []
+from .expectations import Failure
+
 HOME = os.environ.get("NOMADD_SANDBOX")
 # The test's own address, as seen by the machines of `add_machine`.
 ADDRESS = "10.0.0.254"
-# The exit status of a suite that cannot run here. .ci/run counts it as skipped, never as passed.
-SKIPPED = 77
+# Whether this is the long run, as at night.
+FULL = bool(os.environ.get("FULL"))
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 
 
@@ -26,8 +26,12 @@ def shell(commands):
     return subprocess.run(["sh", "-ec", commands], check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
-def start(home, *arguments, **options):
-    """Starts the suite with more arguments in a new sandbox, and returns the process. `options` are those of Popen."""
+def make_home():
+    return tempfile.mkdtemp(prefix="nomadd-test-")
+
+
+def start(home, command, variables=None, **options):
+    """Starts the words of `command` in a new sandbox, and returns the process. `options` are those of Popen."""
     os.makedirs(home, exist_ok=True)
     # Tasks of other users have their directories below.
     os.chmod(home, 0o755)
@@ -36,26 +40,18 @@ def start(home, *arguments, **options):
     words += ["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     # The shell stays as process 1, and reaps the orphans of killed agents.
     words += ["sh", "-c", 'mount -t tmpfs run /run && ip link set lo up && "$@"; exit', "sh"]
-    environment = {**os.environ, "NOMADD_SANDBOX": str(home)}
-    return subprocess.Popen([*words, *COMMAND, *sys.argv[1:], *arguments], env=environment, **options)
+    environment = {**os.environ, "NOMADD_SANDBOX": str(home), **(variables or {})}
+    return subprocess.Popen([*words, *command], env=environment, **options)
 
 
-def run(*arguments, keep=False):
-    """Runs the suite in a sandbox and returns its status. The logs of a failure are kept."""
-    home = tempfile.mkdtemp(prefix="nomadd-test-")
-    status = start(home, *arguments).wait()
-    if status or keep:
-        print(f"the logs are in {home}", flush=True)
-    else:
-        shutil.rmtree(home)
-    return status
-
-
-def enter():
-    """Returns the directory of the sandbox, once inside."""
-    if not HOME:
-        sys.exit(run())
-    return HOME
+def call(home, function, *arguments):
+    """Calls a function of a module in a further sandbox. Arguments and result are JSON; `home`.json keeps the last."""
+    module, result = function.__module__, pathlib.Path(f"{home}.json")
+    code = f"""import json, pathlib, {module}
+pathlib.Path({str(result)!r}).write_text(json.dumps({module}.{function.__name__}(*{arguments!r})))"""
+    if start(home, [sys.executable, "-uc", code], cwd=ROOT / "Tests/System").wait():
+        raise Failure(f"{function.__name__}{arguments} has failed; its logs are in {home}")
+    return json.loads(result.read_text())
 
 
 def add_machine(name, address):

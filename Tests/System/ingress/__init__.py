@@ -1,17 +1,17 @@
-"""`nomad ingress` on two hosts, with the real lego and Pebble, and the Traefik at the path in $TRAEFIK."""
-import os
+"""`nomad ingress` on two hosts, with the real Traefik, lego and Pebble."""
 import time
 
-from harness import expect, sandbox
-from harness.parts import run_parts
+from harness import expect, marks
 
 from . import steps
 from .site import Site
 
+pytestmark = [marks.docker, marks.peers("traefik"), marks.lasts(4)]
 
-def play(*chosen):
+
+def play(options, *chosen):
     """Runs the steps in a new cluster, and compares after each how many orders the CA has received."""
-    site = Site(os.environ["TRAEFIK"])
+    site = Site(options.traefik)
     orders = 0
     for step in chosen:
         start = time.monotonic()
@@ -20,24 +20,17 @@ def play(*chosen):
         print(f"passed {time.monotonic() - start:4.0f} s  {step.__name__}: {step.__doc__}")
 
 
-def faults():
+def test_faults(package, options):
     """A renewal, a server outage and the loss of the issuer's host cost no request and no second order."""
-    play(steps.setup, steps.first_names, steps.renewal, steps.outage, steps.lost_host)
+    play(options, steps.setup, steps.first_names, steps.renewal, steps.outage, steps.lost_host)
 
 
-def tenants():
+def test_tenants(package, options):
     """Bad names, tags and certificates are explained and disturb no other name; requests follow health."""
-    play(steps.setup, steps.first_names, steps.bad_input, steps.health, steps.refused_run, steps.copied_job)
+    play(options, steps.setup, steps.first_names, steps.bad_input, steps.health, steps.refused_run, steps.copied_job)
 
 
-def changes():
+def test_changes(package, options):
     """init can be repeated: after an interruption, with a taken port, for DNS challenges and with a changed job."""
-    play(steps.troubled_setup, steps.dns_challenge, steps.moved_issuer, steps.changed_job, steps.stalled_issuer,
-         steps.stopped_job)
-
-
-def main():
-    if os.geteuid() or "TRAEFIK" not in os.environ:
-        print("Skipped: this suite needs root and $TRAEFIK, which .ci/gates/ingress sets.")
-        return sandbox.SKIPPED
-    return run_parts(__doc__, [faults, tenants, changes])
+    play(options, steps.troubled_setup, steps.dns_challenge, steps.moved_issuer, steps.changed_job,
+         steps.stalled_issuer, steps.stopped_job)

@@ -1,10 +1,12 @@
-"""The web page in Chromium, against real agents: each flow, with and without ACLs, without a leader, and at size."""
-import argparse
+"""The web page in Chromium, against real agents: each flow, with and without ACLs, without a leader, and at size.
+
+--only selects among `PARTS`. With --output, every page is saved there in both themes and at 390 px.
+"""
 import os
-import sys
 import time
 
-from harness import Failure, sandbox
+from harness import Failure, marks, sandbox
+from harness.steps import is_chosen
 
 from . import access, exposure, flows, size, steps
 from .browser import Browser
@@ -27,27 +29,29 @@ def perform(check, browser, cluster, folder, provoked_before):
     return provoked
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", default=sandbox.ROOT / ".build/debug", help="the folder with nomadd")
-    parser.add_argument("--part", choices=PARTS, action="append")
-    parser.add_argument("--pictures", metavar="FOLDER", help="save every page in both themes and at 390 px")
-    parser.add_argument("--nomad", metavar="PATH", help="instead, measure beside Nomad's page and use that on nomadd")
-    options = parser.parse_args()
-    # Debian's Selenium is installed for Debian's Python.
-    sandbox.COMMAND[sandbox.COMMAND.index(sys.executable)] = "/usr/bin/python3"
-    os.environ["TMPDIR"] = sandbox.enter()
+def start(options):
+    os.environ["TMPDIR"] = sandbox.HOME
     # As root, Chromium raises its own priority. In a session of its own that does not starve the tests beside it.
     os.setsid()
-    if options.pictures:
-        os.makedirs(options.pictures, exist_ok=True)
     exposure.add_public_address()
-    browser, cluster = Browser(), PageCluster(os.path.abspath(f"{options.bin}/nomadd"))
-    if options.nomad:
-        return size.beside_nomad(browser, cluster, options.nomad)
+    return Browser(), PageCluster(options.nomadd)
+
+
+@marks.lasts(6)
+def test_page(options):
+    if options.output:
+        os.makedirs(options.output, exist_ok=True)
+    browser, cluster = start(options)
     provoked = r"$^"
-    for part in options.part or PARTS:
+    for part in filter(is_chosen, PARTS):
         for check in PARTS[part]:
-            provoked = perform(check, browser, cluster, options.pictures, provoked)
+            provoked = perform(check, browser, cluster, options.output, provoked)
         browser.driver.get("about:blank")
         cluster.kill()
+
+
+@marks.manual
+@marks.peers("nomad")
+def test_beside_nomad(options):
+    """Measures beside Nomad's page, and uses that on nomadd."""
+    size.beside_nomad(*start(options), options.nomad)

@@ -41,7 +41,7 @@ AUDIT = pathlib.Path(__file__).with_name("audit.js")
 
 class Browser:
     def __init__(self):
-        # Imported here, so that the list of suites can be shown without it.
+        # Imported here, so that any Python can collect the tests.
         from selenium import webdriver
         from selenium.common.exceptions import WebDriverException
         options = webdriver.ChromeOptions()

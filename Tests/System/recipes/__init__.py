@@ -3,12 +3,17 @@
 The machines have other addresses than those of the pages. The suite fails if a page has a block that no part runs and
 that is not listed as mere output.
 """
-from harness.parts import run_parts
+from harness import expect, marks
 
 from . import pages, recover, secure, upgrade
 
 
-def main():
-    if left := pages.unclaimed():
-        return "\n".join(f"FAILED: no recipe runs {each.place}: {each.text.splitlines()[0]}" for each in left)
-    return run_parts(__doc__, secure.PARTS + recover.PARTS + upgrade.PARTS)
+def test_every_block_is_claimed():
+    expect([f"{each.place}: {each.text.splitlines()[0]}" for each in pages.unclaimed()], [])
+
+
+@marks.root
+@marks.lasts(1)
+@marks.each("recipe", secure.PARTS + recover.PARTS + upgrade.PARTS)
+def test_recipe(package, recipe):
+    recipe()

@@ -90,7 +90,7 @@ def block(page, start):
     expression = ".*".join(re.escape(part) for part in start.split("…"))
     matches = [each for each in blocks(page) if re.match(expression, each.text, re.S)]
     if len(matches) != 1:
-        raise SystemExit(f"FAILED: {len(matches)} blocks of {page} begin with {start!r}")
+        raise Failure(f"{len(matches)} blocks of {page} begin with {start!r}")
     claimed.add(matches[0])
     return matches[0]
 
@@ -113,7 +113,7 @@ def mere_output(page, start):
     """Lists a block that shows a file or some output. One that holds a command of ours cannot be listed."""
     listed = block(page, start)
     if re.search(r"^(\w+# |\$ |sudo |nomadd? )", listed.text, re.M):
-        raise SystemExit(f"FAILED: {listed.place} holds a command, so it must be run")
+        raise Failure(f"{listed.place} holds a command, so it must be run")
 
 
 def unclaimed():

@@ -19,14 +19,14 @@ def upgrade(host, line):
 
 @recipe(checked=block("sudo nomad operator restart-check"), plain=block("sudo apt install"))
 def upgrading(checked, plain):
-    """A user with sudo upgrades three servers, a client and a single server, from the programs of --former"""
-    cluster = form(version="old")
+    """A user with sudo upgrades three servers, a client and a single server"""
+    cluster = form()
     for server in cluster.servers:
         upgrade(server, checked)
     upgrade(cluster.clients[0], plain)
     cluster.check()
 
-    single = form(1, version="old")
+    single = form(1)
     for host in single.clients + single.servers:
         upgrade(host, plain)
     single.check()

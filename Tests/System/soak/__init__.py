@@ -1,5 +1,4 @@
 """Hours of mixed load on a secured cluster, to see whether memory, descriptors or threads grow. It is not in CI."""
-import argparse
 import concurrent.futures
 import contextlib
 import os
@@ -8,12 +7,14 @@ import ssl
 import time
 
 import joining
-from harness import Agent, Failure, sandbox
+from harness import Agent, Failure, marks, sandbox
 from harness.agent import favour
 
 from . import verdict
 from .load import Load
 
+# Of one core, for the agents and the load together.
+SHARE = 0.08
 # Garbage is kept for a minute and the log is short, so that the live state is level after a few minutes.
 SERVER = """server {
   job_gc_interval = "30s"
@@ -100,22 +101,18 @@ def work(load, end, share):
             time.sleep(rest)
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="soak", description=__doc__)
-    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd and nomad")
-    parser.add_argument("--minutes", type=int, default=120)
-    parser.add_argument("--percent", type=float, default=8, help="of one core, for the agents and the load together")
-    options = parser.parse_args()
-    joining.PROGRAMS = os.path.abspath(options.bin)
+@marks.manual
+def test_soak(options):
+    joining.PROGRAMS = options.bin
     verdict.check_itself()
-    print(f"the agents' logs and failures.log are in {sandbox.enter()}")
+    print(f"the agents' logs and failures.log are in {sandbox.HOME}")
     agents = form()
     load = Load(agents)
     samples = {agent.name: [] for agent in agents}
     start = time.monotonic()
     before = processor_seconds()
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        worker = pool.submit(work, load, start + options.minutes * 60, options.percent / 100)
+        worker = pool.submit(work, load, start + options.minutes * 60, SHARE)
         for minute in range(1, options.minutes + 1):
             if concurrent.futures.wait([worker], start + minute * 60 - time.monotonic()).done:
                 worker.result()

@@ -257,19 +257,8 @@ def networks_go_with_a_lost_data_directory(desk):
 def run(site):
     sandbox.add_machine("outside", "10.0.0.1")
     shell("iptables -P FORWARD DROP")
-    agent = site.add_agent(programs=site.former)
-
-    def networks_of_an_earlier_version_are_repaired(desk):
-        desk.run(web(8000))
-        [one] = desk.find("running")
-        agent.program = [f"{site.programs}/nomadd"]
-        restart(agent, lambda: shell("iptables -F"))
-        answers(8000)
-        shell("iptables -t nat -F")
-        answers(8000)
-        expect(desk.state(one)["Restarts"], 0)
-
-    return site.play([networks_of_an_earlier_version_are_repaired] * bool(site.former) + [
+    site.add_agent()
+    return site.play([
         a_rolling_update_keeps_one_static_port, what_others_break_is_repaired,
         the_routes_of_a_task_that_may_change_them_stay, a_udp_sender_that_keeps_its_port_follows_the_rules,
         saved_rules_do_not_keep_a_port, only_what_nobody_uses_is_removed, a_repair_that_has_failed_is_tried_again,

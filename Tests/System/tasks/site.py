@@ -1,9 +1,8 @@
 """A sandbox with an /etc of its own, agents in it, and a way to play scenarios against them."""
-import concurrent.futures
+import functools
 import pathlib
-import time
 
-from harness import Agent, Failure, eventually, sandbox, shell, wait
+from harness import Agent, Failure, eventually, sandbox, shell, side_by_side, wait
 from workloads.desk import NO_RESTART, Desk
 
 NO_RETRY = NO_RESTART + "reschedule {\nattempts = 0\nunlimited = false\n}\n"
@@ -49,19 +48,19 @@ def failure(desk, group):
 
 
 class Site:
-    def __init__(self, programs, former, only):
-        self.programs, self.former, self.only = programs, former, only
+    def __init__(self, programs):
+        self.programs = programs
         self.command, self.home = f"{programs}/nomad", pathlib.Path(sandbox.HOME)
-        self.agents, self.has_failed = [], False
+        self.agents = []
         shell(f"cp -a /etc {self.home}/etc && mount --bind {self.home}/etc /etc")
 
-    def add_agent(self, *lines, more="", programs=None):
+    def add_agent(self, *lines, more=""):
         """Starts a client with these lines in its block. The first one is the server too."""
         number = len(self.agents) + 1
         name = f"agent{number}"
         shell(f"ip link add {name} up type bridge && ip address add 10.77.0.{number}/32 dev {name}")
         settings = client_settings(name, *lines) + more + ("" if self.agents else SERVER)
-        self.agents.append(Agent([f"{programs or self.programs}/nomadd"], name, f"10.77.0.{number}", settings).start())
+        self.agents.append(Agent([f"{self.programs}/nomadd"], name, f"10.77.0.{number}", settings).start())
         wait(f"the node of {name}", lambda: number == sum(
             node["Status"] == "ready" and "exec" in (node["Drivers"] or {}) for node in self.agents[0].ask("nodes")))
         self.agents[0].await_root_key()
@@ -71,18 +70,13 @@ class Site:
         return Desk(self.command, self.agents[:1], self.agents, job)
 
     def play(self, scenarios, workers=1):
-        """Gives each scenario a desk for a job of its name, which is stopped afterwards. Returns the exit status."""
+        """Gives each scenario a desk for a job of its name, which is stopped afterwards."""
         def play_one(scenario):
-            start, desk = time.monotonic(), self.desk(scenario.__name__.replace("_", "-"))
+            desk = self.desk(scenario.__name__.replace("_", "-"))
             try:
                 scenario(desk)
-                print(f"ok      {desk.job} ({time.monotonic() - start:.0f} s)", flush=True)
-            except (Failure, OSError) as reason:
-                print(f"FAILED  {desk.job}: {reason}", flush=True)
-                self.has_failed = True
-            if desk.servers[0].runs:
-                eventually(lambda: desk.servers[0].request(f"/v1/job/{desk.job}", method="DELETE"))
+            finally:
+                if desk.servers[0].runs:
+                    eventually(lambda: desk.servers[0].request(f"/v1/job/{desk.job}", method="DELETE"))
 
-        with concurrent.futures.ThreadPoolExecutor(workers) as pool:
-            list(pool.map(play_one, [each for each in scenarios if self.only in each.__name__]))
-        return int(self.has_failed)
+        side_by_side({each.__name__: functools.partial(play_one, each) for each in scenarios}, at_once=workers)

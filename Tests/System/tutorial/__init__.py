@@ -3,12 +3,11 @@
 The commands run as they are written, except for the join token and the addresses of the CA and of ntfy. Each must print
 the lines that the page shows. Only `nomad status` is repeated, because the page says to wait for its output.
 """
-import argparse
 import os
 import re
 import time
 
-from harness import eventually, expect, expect_in, sandbox
+from harness import eventually, expect, expect_in, marks, sandbox
 from harness.host import printed_tokens
 from page.browser import Browser
 from recipes import pages
@@ -171,17 +170,10 @@ def links(reader, sign_in_link):
     reader.passed("The web UI links to the name that is served, and to no other")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", type=os.path.abspath, default=sandbox.ROOT / ".build/debug",
-                        help="the folder with nomadd and nomad")
-    for program in ("postgres", "bun", "traefik"):
-        parser.add_argument(f"--{program}", required=True)
-    options = parser.parse_args()
-    if os.geteuid():
-        print("Skipped: Docker needs root.")
-        return sandbox.SKIPPED
-    sandbox.enter()
+@marks.docker
+@marks.peers("postgres", "bun", "traefik")
+@marks.lasts(5)
+def test_tutorial(options):
     # As root, Chromium raises its own priority. In a session of its own that does not starve the tests beside it.
     os.setsid()
     hosts = world.make_hosts(options)

@@ -1,45 +1,46 @@
-"""Runs a web job on real agents through a rolling update and kill -9 of each.
-
-With --daily it runs everyday scenarios, and with --measure it prints how fast a client starts tasks and what they
-cost it. Everything runs in namespaces of its own (network, processes, mounts), with a Docker engine of its own. Needs
-root and Debian's packages docker.io, containernetworking-plugins and busybox-static.
-"""
-import argparse
-import os
-
-from harness import sandbox
+"""Jobs of all drivers on real agents. See docs/internals/workload-tests.md."""
+from harness import marks
 
 from . import daily, hosts, measure, proof
 from .machine import Machine
 
-
-def options():
-    parser = argparse.ArgumentParser(prog="workloads", description=__doc__.splitlines()[0])
-    parser.add_argument("--bin", default=".build/dist", help="directory of nomadd")
-    parser.add_argument("--engine", default="dockerd", help="the program dockerd or podman")
-    parser.add_argument("--daily", action="store_true", help="run everyday scenarios instead")
-    parser.add_argument("--command", metavar="PATH", help="the nomad command for those scenarios")
-    parser.add_argument("--measure", action="store_true", help="measure speed and size instead")
-    parser.add_argument("--nomad", metavar="PATH", help="use HashiCorp's program for the agents")
-    parser.add_argument("--tasks", type=int, default=100, help="number of tasks to measure with")
-    parser.add_argument("--drivers", default="raw_exec,exec,docker", help="drivers to measure with")
-    parser.add_argument("--rootless", action="store_true", help="try an ordinary user with rootless Podman instead")
-    parser.add_argument("--cgroups2", action="store_true", help="try plain processes with cgroups v2 instead")
-    return parser.parse_args()
+pytestmark = marks.docker
 
 
-def main():
-    wanted = options()
-    sandbox.enter()
-    program = [wanted.nomad, "agent"] if wanted.nomad else [os.path.join(wanted.bin, "nomadd")]
-    machine = Machine(program, has_engine=not (wanted.rootless or wanted.cgroups2), engine=wanted.engine)
-    if wanted.rootless:
-        hosts.rootless(machine)
-    elif wanted.cgroups2:
-        hosts.unified(machine)
-    elif wanted.daily:
-        daily.run(machine, wanted.command or wanted.nomad or os.path.join(wanted.bin, "nomad"), not wanted.nomad)
-    elif wanted.measure:
-        measure.run(machine, wanted.tasks, wanted.drivers.split(","))
-    else:
-        proof.run(machine)
+def machine(options, program="nomadd"):
+    return Machine([options.nomad, "agent"] if program == "nomad" else [options.nomadd], engine=options.engine)
+
+
+@marks.lasts(2)
+def test_update_and_kills(options):
+    proof.run(machine(options))
+
+
+@marks.lasts(4)
+@marks.engines("docker")
+def test_daily(options):
+    daily.run(machine(options), options.cli, is_ours=True)
+
+
+@marks.manual
+@marks.peers("nomad")
+@marks.each("agents", ["nomadd", "nomad"])
+def test_nomads_command(options, agents):
+    """The daily scenarios. On Nomad's agents they show whether they are right themselves."""
+    daily.run(machine(options, agents), options.nomad, is_ours=agents == "nomadd")
+
+
+@marks.manual
+@marks.each("agents", ["nomadd"], [(marks.peers("nomad"), ["nomad"])])
+def test_measure(options, agents):
+    measure.run(machine(options, agents), 100, ["raw_exec", "exec", "docker"])
+
+
+@marks.manual
+def test_rootless(options):
+    hosts.rootless(Machine([options.nomadd], has_engine=False))
+
+
+@marks.manual
+def test_cgroups2(options):
+    hosts.unified(Machine([options.nomadd], has_engine=False))

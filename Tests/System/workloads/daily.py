@@ -1,5 +1,4 @@
 """What people do with a cluster every day. Each scenario is one job, run with the `nomad` command."""
-import concurrent.futures
 import functools
 import hashlib
 import http.client
@@ -9,10 +8,9 @@ import pathlib
 import shutil
 import tarfile
 import threading
-import time
 import urllib.request
 
-from harness import Failure, eventually, expect, expect_in, fetch, processes, shell
+from harness import Failure, eventually, expect, expect_in, fetch, in_turn, processes, shell, side_by_side
 
 from .desk import FOREVER, NO_RESTART, Desk, becomes, task, template
 
@@ -345,22 +343,15 @@ def run(machine, command, is_ours):
     servers, clients = machine.cluster(3, 2, f'client {{ chroot_env {{ "{machine.home}/image/bin" = "/bin" }} }}')
     servers[0].await_root_key()
 
-    def play(scenario, *driver):
-        name, start = "-".join([scenario.__name__, *driver]).replace("_", "-"), time.monotonic()
-        desk = Desk(command, servers, clients, name)
-        try:
-            scenario(desk, *driver)
-            desk.nomad("job", "stop", "-detach", name)
-        except (Failure, OSError) as failure:
-            print(f"FAILED  {name}: {failure}", flush=True)
-            return False
-        print(f"ok      {name} ({time.monotonic() - start:.0f} s)", flush=True)
-        return True
+    def play(name, scenario, *driver):
+        desk = Desk(command, servers, clients, name.replace("_", "-"))
+        scenario(desk, *driver)
+        desk.nomad("job", "stop", "-detach", desk.job)
 
-    together = [(each, driver) for each in WITH_EACH_DRIVER for driver in DRIVERS] + [(each,) for each in SIDE_BY_SIDE]
-    with concurrent.futures.ThreadPoolExecutor(6) as pool:
-        results = list(pool.map(lambda each: play(*each), together))
-    results += [play(each) for each in ALONE + (OURS_ONLY if is_ours else [])]
-    print(f"{sum(results)} of {len(results)} scenarios passed")
-    if not all(results):
-        raise Failure("see above")
+    def named(scenarios):
+        return {each.__name__: functools.partial(play, each.__name__, each) for each in scenarios}
+
+    with_drivers = {f"{each.__name__}_{driver}": functools.partial(play, f"{each.__name__}_{driver}", each, driver)
+                    for each in WITH_EACH_DRIVER for driver in DRIVERS}
+    side_by_side(with_drivers | named(SIDE_BY_SIDE), at_once=6)
+    in_turn(named(ALONE + (OURS_ONLY if is_ours else [])))

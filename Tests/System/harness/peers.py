@@ -1,0 +1,29 @@
+"""Other people's programs. scripts/peer.sh installs them into the user's cache when they are first needed."""
+import functools
+import os
+import subprocess
+
+from .sandbox import ROOT
+
+# The arguments of scripts/peer.sh. The Prometheus of conda-forge lacks promtool, so Debian's is used for that.
+PACKAGES = {
+    "bun": "bun 1.3.11", "consul": "consul 1.7.3", "nomad": "nomad 1.11.3", "podman-5": "podman 5.8.2",
+    "postgres": "postgresql 18.6 postgres", "prometheus": "prometheus 2.34.0", "promtool": "prometheus debian promtool",
+    "redis": "redis-server 8.8.0", "traefik": "traefik 3.7.1", "vault": "vault 2.0.1",
+}
+# These are in scripts/packages.txt.
+INSTALLED = {"docker": "dockerd", "podman-4": "/usr/bin/podman"}
+ENGINES = ("docker", "podman-4", "podman-5")
+# The exit status of scripts/peer.sh if it has no way to install a program.
+UNAVAILABLE = 77
+# The paths that --peer has given, by name.
+chosen = {}
+
+
+@functools.cache
+def path(name):
+    """Raises CalledProcessError if the program cannot be installed, which in a sandbox it never can."""
+    if name in chosen:
+        return os.path.abspath(chosen[name])
+    words = [ROOT / "scripts/peer.sh", *PACKAGES.get(name, "").split()]
+    return INSTALLED.get(name) or subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
