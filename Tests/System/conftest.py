@@ -112,7 +112,7 @@ def run_in_sandbox(item, running):
     result = ("skipped", skip.read_text()) if skip.exists() else ("passed", None)
     if option.keep:
         pathlib.Path(home, "test.log").write_text(f"{item.nodeid}\n{output}")
-        item.config.get_terminal_writer().line(f"The logs of {item.nodeid} are in {home}")
+        item.config.get_terminal_writer().line(f"\nThe logs of {item.nodeid} are in {home}")
     else:
         shutil.rmtree(home)
     return result
@@ -137,7 +137,10 @@ def pytest_runtestloop(session):
 
     def run(item):
         start = time.monotonic()
-        return item, *run_in_sandbox(item, running), time.monotonic() - start
+        try:
+            return item, *run_in_sandbox(item, running), time.monotonic() - start
+        except OSError as error:
+            return item, "failed", f"Its sandbox could not be made or removed: {error}", time.monotonic() - start
 
     pool = concurrent.futures.ThreadPoolExecutor(1 if option.capture == "no" else option.jobs)
     try:
