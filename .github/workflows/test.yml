@@ -26,4 +26,4 @@ jobs:
       - name: Check the format
         run: swift format lint --strict --parallel --recursive Package.swift Sources Tools Tests
       - name: Build and test
-        run: make test
+        run: make test-all

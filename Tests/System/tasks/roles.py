@@ -56,7 +56,6 @@ def run(site):
     with control_group() as group:
         system = System(group)
         wait("the leader", lambda: agent.ask("status/leader"))
-        status = site.play([a_server_gets_the_rights_for_tasks_only_while_it_is_a_client,
-                            no_start_changes_the_owner_of_a_volume])
+        site.play([a_server_gets_the_rights_for_tasks_only_while_it_is_a_client,
+                   no_start_changes_the_owner_of_a_volume])
         system.control("stop", "nomadd")
-        return status

@@ -63,8 +63,7 @@ def run(site):
     with concurrent.futures.ThreadPoolExecutor() as pool, control_group() as group:
         system = System(group)
         wait("the leader", lambda: agent.ask("status/leader"))
-        status = site.play([the_job_parser_limits_itself_under_the_unit, a_killed_job_parser_is_replaced,
-                            a_shutdown_kills_a_busy_job_parser])
+        site.play([the_job_parser_limits_itself_under_the_unit, a_killed_job_parser_is_replaced,
+                   a_shutdown_kills_a_busy_job_parser])
         # This removes the unit's private directories from the machine.
         system.control("stop", "nomadd")
-        return status
