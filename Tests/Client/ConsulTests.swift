@@ -463,15 +463,6 @@ private struct ConsulPlayer {
     #expect(world.consul.writes.count { $0 == "service register" } == writes)
   }
 
-  @Test func `a check of an earlier version passes its state on to its successor`() throws {
-    var world = try ConsulPlayer()
-    world.run(seconds: 2)
-    world.consul.probe("passing")
-    world.consul.checks.members[0].name = ConsulService.formerID(ofCheck: world.consul.checks.members[0].name)
-    world.run(seconds: 4)
-    #expect(world.consul.checks.members.map { $0.value["Status"] } == ["passing"] && world.isHealthy == true)
-  }
-
   @Test(arguments: [true, false])
   func `only the client's own services are removed, and only once their allocation has decided`(isDecided: Bool) throws
   {

@@ -104,13 +104,14 @@ import Workload
     #expect(directives.last == "start")
   }
 
-  @Test func `a record of the previous release is read`() throws {
+  @Test func `the format of a record stays readable`() throws {
     var player = try AllocationPlayer(TestAllocation())
     player.report("main", .started)
     var record: [UInt8] = []
     let fields: JSONObject = [
       "Network": [
-        "Group": ["/ns", "172.26.64.2", "", "h"], "Containers": ["main": ["Host": "10.0.0.2", "IsAdvertised": true]],
+        "Group": ["Path": "/ns", "Address": "172.26.64.2", "Hostname": "h"],
+        "Containers": ["main": ["Host": "10.0.0.2", "IsAdvertised": true]],
       ],
       "Held": ["main"], "SignalledAt": ["main": 5], "IsDataMoved": true, "BootID": "b",
       "Rendered": ["main": ["2": "text"]],

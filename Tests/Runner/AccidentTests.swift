@@ -105,6 +105,19 @@ import Workload
     #expect(AllocationRecords.traces(in: [directory]) == [id])
   }
 
+  @Test func `a runner refuses records of another format`() throws {
+    let host = try RunnerHost()
+    defer { host.end() }
+    host.runner?.records.store(RunnerHost.allocation, [1, 2, 3])
+    try host.begin()
+    let path = "\(host.directory)/tasks/allocations/\(RunnerHost.allocation)"
+    var bytes = try #require(FileBytes.readAll(path))
+    bytes[bytes.count - 9] = UInt8(ascii: "1")
+    FileBytes.replace(path, with: bytes)
+    let refusal = #expect(throws: TaskFailure.self) { try host.begin() }
+    #expect(refusal?.text.contains("drain the node") == true)
+  }
+
   @Test func `a record that is out of date is not restored`() throws {
     let host = try RunnerHost()
     defer { host.end() }

@@ -63,13 +63,13 @@ private final class LogWorld {
   }
 
   /// A new process, which knows only what is on disk.
-  func reader(copiedUntil: Int64? = nil) -> EngineLogFiles {
+  func reader() -> EngineLogFiles {
     let output = ContainerOutput(task, in: TaskDirectory(root, task.id), source: "container", checkpoint: checkpoint)
-    return EngineLogFiles(path, to: output, copiedUntil: copiedUntil)
+    return EngineLogFiles(path, to: output)
   }
 
-  func copyAll(copiedUntil: Int64? = nil) {
-    let reader = reader(copiedUntil: copiedUntil)
+  func copyAll() {
+    let reader = reader()
     while reader.copy() {}
   }
 
@@ -182,16 +182,9 @@ private final class LogWorld {
     #expect(world.text().contains(Self.gap) && world.keptCount == 1)
   }
 
-  @Test(arguments: [true, false]) func `after an upgrade, copying goes on after the last time`(isDocker: Bool) throws {
-    let world = try LogWorld(isDocker ? .docker : .podman)
-    world.write(["old"], at: "1970-01-01T01:00:05+01:00")
-    world.rotate()
-    world.write(["old"], at: "1970-01-01T00:00:06.5Z")
-    world.write(["new"], at: "1970-01-01T00:00:06.500000001Z")
-    world.write(["after the clock was set back"], at: "1970-01-01T00:00:01Z")
-    world.copyAll(copiedUntil: 6_500_000_000)
-    world.copyAll()
-    #expect(world.text() == "new\nafter the clock was set back\n")
+  @Test(arguments: ["1970-01-01T01:00:06.5+01:00", "1970-01-01T00:00:06.500000000Z"])
+  func `a timestamp may have a zone and a fraction`(text: String) {
+    #expect(EngineLogRecord.time(ArraySlice(text.utf8)) == 6_500_000_000)
   }
 
   @Test func `escapes, parts of lines and damage are read as the engines write them`() throws {

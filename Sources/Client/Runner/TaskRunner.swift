@@ -156,6 +156,7 @@ public final class TaskRunner {
     self.report = report
     checkLookups = CheckLookups { name, completion in loop.resolve(name, completion: completion) }
     records = AllocationRecords(settings.allocationRecords, on: loop)
+    try records.requireCurrentFormat()
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
     hooks = HookRunner(on: loop, settings: settings, removal: removal) { id, outcome in report(id, .hook(outcome)) }

@@ -15,10 +15,7 @@ struct AllocationNetwork: Record, Sendable {
   }
 
   var phase = Phase.unknown
-  private var namespace: GroupNetwork?
-  /// Stored apart from the rest of `group`, because earlier versions read only a list of four strings.
-  private var resolver: ResolverSettings?
-  private var generation = ""
+  var group: GroupNetwork?
   /// The tasks that were started in a namespace which has been replaced since.
   var strandedTasks: [String] = []
   /// Why a container has lost its ports, by task name. Not stored, because a restarted agent detects the loss again.
@@ -26,27 +23,9 @@ struct AllocationNetwork: Record, Sendable {
   var failure: TaskFailure?
   var containers: NameMap<ContainerAddress> = [:]
 
-  var group: GroupNetwork? {
-    get {
-      var result = namespace
-      result?.resolver = resolver
-      result?.generation = generation
-      return result
-    }
-    set {
-      namespace = newValue
-      resolver = newValue?.resolver
-      generation = newValue?.generation ?? ""
-    }
-  }
-
   mutating func declare(_ field: inout Fields) {
-    field.converted("Group", namespace.map { [$0.path, $0.address, $0.container, $0.hostname] } ?? [String]()) {
-      if $0.count == 4 { namespace = GroupNetwork(path: $0[0], address: $0[1], container: $0[2], hostname: $0[3]) }
-    }
+    field("Group", &group)
     field("Containers", &containers)
-    field("Resolver", &resolver)
-    field("Generation", &generation)
     field("StrandedTasks", &strandedTasks)
   }
 }

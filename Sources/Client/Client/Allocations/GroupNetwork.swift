@@ -20,18 +20,18 @@ public struct NetworkRequest: Hashable, Sendable {
 }
 
 /// A network namespace that is ready for tasks.
-public struct GroupNetwork: Hashable, Sendable {
+public struct GroupNetwork: Record, Hashable, Sendable {
   /// A file that refers to the namespace.
-  public var path: String
+  public var path = ""
   /// Empty if there is only the loopback interface.
-  public var address: String
+  public var address = ""
   /// The container that owns the namespace; empty if the group has no containers.
-  public var container: String
+  public var container = ""
   /// The host name that tasks see inside the namespace.
-  public var hostname: String
+  public var hostname = ""
   /// The resolver that the network's CNI plugins name; nil if they name none.
   public var resolver: ResolverSettings?
-  /// Distinguishes the namespace from a former one in which tasks still run. Empty if an earlier version created it.
+  /// Distinguishes the namespace from a former one in which tasks still run.
   public var generation = ""
 
   /// The name of the network device inside the namespace.
@@ -39,11 +39,23 @@ public struct GroupNetwork: Hashable, Sendable {
   /// The directory in which each namespace has a file that is named after its allocation.
   public static let directory = "/var/run/netns"
 
+  /// Creates an empty network, to decode into.
+  public init() {}
+
   public init(path: String, address: String, container: String, hostname: String) {
     self.path = path
     self.address = address
     self.container = container
     self.hostname = hostname
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Path", &path)
+    field("Address", &address)
+    field("Container", &container)
+    field("Hostname", &hostname)
+    field("Resolver", &resolver)
+    field("Generation", &generation)
   }
 }
 

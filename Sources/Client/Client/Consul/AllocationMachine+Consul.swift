@@ -117,7 +117,7 @@ extension AllocationMachine {
     var consulResults: [String: ConsulCheck] = [:]
     for service in services.offered {
       guard case .registered(let checks) = services.consul.state(of: service) else { continue }
-      for (id, check) in checks { consulResults[ConsulService.formerID(ofCheck: id)] = check }
+      for (id, check) in checks { consulResults[ConsulService.baseID(ofCheck: id)] = check }
     }
     for (index, run) in services.checks.enumerated() where run.usesConsulResult {
       // Check runs are numbered in order. A status from before this run began is about the task's previous run.

@@ -22,9 +22,9 @@ struct ConsulCheckResults: Sendable {
   /// Placeholder output for `nomad alloc checks`. It also distinguishes a critical result from a pending check.
   private static let missingOutput = "Consul has kept no output of this check"
 
-  /// Records a new check's initial status. `isResult` is true if that status is a result from the check's former ID.
-  mutating func begin(_ id: String, status: String, isResult: Bool, at now: Instant) {
-    withoutOutput[id] = TrackedCheck(firstStatus: status, since: now, hasResult: isResult)
+  /// Records a new check's initial status.
+  mutating func begin(_ id: String, status: String, at now: Instant) {
+    withoutOutput[id] = TrackedCheck(firstStatus: status, since: now, hasResult: false)
   }
 
   /// Records that Consul has accepted a script check's result. Returns whether it was the check's first result.

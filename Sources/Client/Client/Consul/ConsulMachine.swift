@@ -445,8 +445,6 @@ public struct ConsulMachine: Sendable {
   private func definition(ofCheck id: String, of service: ConsulService, as key: String) -> JSONObject {
     var result = service.checks[id] ?? JSONObject()
     result[key] = .string(id)
-    // The check continues under a new ID, and must not take its instance out of service until the next probe.
-    if let status = checks[ConsulService.formerID(ofCheck: id)]?["Status"] { result["Status"] = status }
     if let status = inheritedStatus(ofCheck: id, of: service) { result["Status"] = .string(status) }
     return result
   }
@@ -457,10 +455,7 @@ public struct ConsulMachine: Sendable {
   /// instance that gets traffic keeps it until then, unless the job sets an `initial_status`.
   private func inheritedStatus(ofCheck id: String, of service: ConsulService) -> String? {
     guard checks[id] == nil, service.checks[id]?["Status"] == nil else { return nil }
-    // An earlier version of nomadd gave the same script check another ID.
-    let idPrefix = ConsulService.formerID(ofCheck: id) + "."
-    let isRenamed = service.resultDelays[id] == nil && checks.names.contains { $0.hasPrefix(idPrefix) }
-    let isRevised = (isRenamed || entries[service.id]?.isRevised == true) && services[service.id] != nil
+    let isRevised = entries[service.id]?.isRevised == true && services[service.id] != nil
     guard let source = isRevised ? service.id : predecessor(of: service) else { return nil }
     var status = "passing"
     // External checks stay with their service ID, so their status is inherited only when the ID changes.
@@ -480,8 +475,7 @@ public struct ConsulMachine: Sendable {
     events.append(.registered(services: isWhole ? 1 : 0, checks: ids.count))
     for id in ids where checks[id] == nil {
       let status = definition(ofCheck: id, of: service, as: "ID")["Status"]?.string ?? "critical"
-      let isResult = status != "critical" && checks[ConsulService.formerID(ofCheck: id)] != nil
-      results.begin(id, status: status, isResult: isResult, at: now)
+      results.begin(id, status: status, at: now)
     }
     let former = services[service.id]
     if isWhole { services[service.id] = .object(service.definition) }

@@ -128,8 +128,8 @@ struct ConsulService: Hashable, Sendable {
     host.installation.isEmpty ? nil : String(checksum(host.installation), radix: 16)
   }
 
-  /// The ID of a check without the checksum of its definition, which is how earlier versions of nomadd registered it.
-  static func formerID(ofCheck id: String) -> String { String(id.prefix { $0 != "." }) }
+  /// The ID of a check without the checksum of its definition.
+  static func baseID(ofCheck id: String) -> String { String(id.prefix { $0 != "." }) }
 
   /// Whether an entry of `/v1/agent/services` is this service. Consul 1.7.3 adds tagged addresses of its own, and
   /// leaves out what is empty.

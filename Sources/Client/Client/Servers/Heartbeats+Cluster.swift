@@ -59,8 +59,8 @@ extension Heartbeats {
   }
 
   /// Whether the client's cluster was recovered from `other`. A Raft cluster ID holds a generation that grows with each
-  /// recovery. IDs from earlier versions do not, so the client also recognizes the clusters that it has left, and the
-  /// never recovered one, whose Raft cluster ID equals its cluster ID.
+  /// recovery. Two recoveries can have the same one, so the client also recognizes the clusters that it has left, and
+  /// the never recovered one, whose Raft cluster ID equals its cluster ID.
   private func isPredecessor(_ other: ClusterMismatch, _ core: ClientCore) -> Bool {
     guard other.cluster == core.persisted.cluster else { return false }
     return RecoveryGeneration(of: other.raftCluster) < RecoveryGeneration(of: core.persisted.raftCluster)

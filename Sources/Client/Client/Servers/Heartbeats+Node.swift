@@ -91,8 +91,8 @@ extension Heartbeats {
     return true
   }
 
-  /// Handles the leader's rejection of the node's secret. Nomad and earlier versions of nomadd reject every new secret,
-  /// so the former secrets are tried. If none works, the secret was replaced after this disk was copied.
+  /// Handles the leader's rejection of the node's secret. Nomad rejects every new secret, so the former secrets are
+  /// tried. If none works, the secret was replaced after this disk was copied.
   mutating func handleSecretRefusal(_ core: inout ClientCore, _ effects: inout Effects) {
     secretRefusals += 1
     // The secret that the servers have may belong to a clone of this host, which then runs this node's allocations.

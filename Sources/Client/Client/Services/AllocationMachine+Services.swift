@@ -55,7 +55,7 @@ struct AllocationServices: Sendable {
 
   /// A failing service with the Consul provider gets no traffic, as in Consul. With `provider = "nomad"` it stays
   /// listed unless the operator has chosen otherwise. A check that has never passed may simply be wrong, so it
-  /// withdraws nothing, and neither does an upgrade from a version that kept no histories.
+  /// withdraws nothing.
   private func isWithdrawn(_ service: ResolvedService) -> Bool {
     (service.consul != nil || withdrawsNomadServices)
       && service.checks.contains { check in histories[check.id].map { $0.hasEverPassed && $0.failure != nil } ?? false }

@@ -58,13 +58,8 @@ struct TaskPreparation {
       variables: variables ?? self.variables, host: host, secrets: seesSecrets ? secrets : [:], meter: meter)
   }
 
-  /// The task's memory limit, including the size of `secrets/`, which the scheduler adds. Earlier nomadd servers did
-  /// not, so for their allocations it is added here, up to the size that a job may ask for.
-  private var memoryMB: Int64 {
-    let wanted = task.resources
-    guard allocated.memoryMB == Int64(wanted.memoryMB) else { return allocated.memoryMB }
-    return allocated.memoryMB &+ Int64(max(0, min(wanted.secretsMB, wanted.memoryMB)))
-  }
+  /// The task's memory limit, including the size of `secrets/`, which the scheduler adds.
+  private var memoryMB: Int64 { allocated.memoryMB }
   /// The resources that the scheduler has allocated to this task.
   private var allocated: AllocatedResources.Task { resources.tasks[task.name] ?? AllocatedResources.Task() }
 

@@ -77,8 +77,6 @@ final class DockerTask: DriverTask {
   func start() { step { $0.start() } }
 
   func recover() {
-    // An earlier version of nomadd may have started the container without recording its mounts.
-    if let config = try? DockerConfig(of: specification) { directory.recordMounts(of: config.hostSources) }
     if let process = record.process { watch(process) }
     if record.container != nil { standby.watch(specification.id) }
     direct.resume()

@@ -8,7 +8,7 @@ import Workload
 /// Allocation state saved for the next run of the agent, in one small file per allocation.
 ///
 /// A file has the record, zeros, and then `magic`, the record's length and its CRC-32. The zeros reserve space for when
-/// the disk is full and the file must be overwritten in place. Files of earlier versions have only the record.
+/// the disk is full and the file must be overwritten in place.
 ///
 /// A file that cannot be updated is emptied, which needs no space. Its stale record might lack a task's exit. Without
 /// the record, the next agent asks the servers before it starts the task.
@@ -27,13 +27,27 @@ public final class AllocationRecords {
   /// The callbacks that wait for the next fsync.
   private var waiting: [() -> Void] = []
 
-  private static let magic = Array("nomadd:1".utf8)
+  /// The last byte numbers the format of all files that a client keeps about its tasks.
+  private static let magic = Array("nomadd:2".utf8)
   private static let trailerBytes = 16
   private static let spareBytes = 16 << 10
 
   init(_ directory: String, on loop: Loop) {
     self.directory = directory
     self.loop = loop
+  }
+
+  /// Throws if a record has another format, since the state files of its tasks would be misread too.
+  func requireCurrentFormat() throws(TaskFailure) {
+    for name in FileTree.names(in: directory) where AllocationID(name) != nil {
+      guard let file = OpenedFile(onHost: "\(directory)/\(name)")?.readable() else { continue }
+      let mark = file.read(at: max(0, file.size - Int64(Self.trailerBytes)), Self.magic.count)
+      guard mark.starts(with: Self.magic.dropLast()), mark != Self.magic else { continue }
+      throw TaskFailure(
+        .setup,
+        "\(directory) was written by a build of nomadd whose format this one does not read; "
+          + "drain the node with that build, and then delete the directory")
+    }
   }
 
   /// The records that can be read, sorted by ID.

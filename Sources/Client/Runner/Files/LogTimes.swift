@@ -10,7 +10,7 @@ struct LogTimes {
   private static let entryBytes = 16
   static let countMax = 4096
 
-  /// Nil for a log without times, such as one that an earlier version has written.
+  /// Nil for a log without times.
   init?(ofLog name: String, in tree: AllocationTree) {
     guard let path = AllocationPath.root.appending("alloc/logs/.times/\(name)"),
       path.parts.dropLast() == ["alloc", "logs", ".times"],

@@ -22,9 +22,6 @@ struct TaskRecords {
   /// The file that identifies the run of dockerd in which the container was last seen.
   var daemonRunIDPath: String { prefix + ".engine" }
 
-  /// Where earlier versions kept the time of the last line that was copied from a container.
-  var legacyLogMarker: String { prefix + ".log" }
-
   func path(_ run: UInt64) -> String { "\(prefix).\(run)" }
 
   /// Deletes the files of `run` and of the run before it. Call it before `run` starts: the allocation's saved state has
@@ -54,8 +51,7 @@ struct ContainerRecord {
   /// name.
   func save(container id: String) { _ = write("container \(id)") }
 
-  /// Records the process on a second line, which earlier versions do not read. If this fails, the next agent relies on
-  /// the engine alone.
+  /// Records the process on a second line. If this fails, the next agent relies on the engine alone.
   func save(_ process: ContainerProcess, of container: String) {
     _ = write("container \(container)\nprocess \(process.id) \(process.start)\n\(wasMapped ? Self.mappedMark : "")")
   }
@@ -78,7 +74,7 @@ struct ContainerRecord {
     return ContainerProcess(id: id, start: start)
   }
 
-  /// Nil before the container has started and after its exit, and if an earlier version has written the record.
+  /// Nil before the container has started and after its exit.
   var container: String? {
     let words = lines[0].split(separator: " ")
     guard words.count == 2, words[0] == "container", words[1].count == 64, words[1].allSatisfy(\.isHexDigit) else {

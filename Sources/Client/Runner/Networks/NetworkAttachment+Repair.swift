@@ -142,10 +142,10 @@ extension NetworkAttachment {
 
   // MARK: The firewall
 
-  /// The rules that the plugins have written; nil if an earlier version of the agent has made the network.
+  /// The rules that the plugins have written; nil if they could not be read when the network was made.
   var recordedRules: (own: [FirewallRules.Rule], shared: [FirewallRules.Rule])? {
     guard let own = record["ownRules"]?.string, let shared = record["sharedRules"]?.string else { return nil }
-    // The records of earlier versions lack the loopback guards.
+    // A network without rules of its own has recorded no shared ones, but needs the loopback guards too.
     let recorded = FirewallRules(saved: shared).rules
     return (FirewallRules(saved: own).rules, recorded + loopbackGuards.filter { !recorded.contains($0) })
   }

@@ -131,7 +131,7 @@ struct ExecLaunch: LaunchSpecification {
     user.id != 0 && !config.workDirectory.pathParts.isEmpty
   }
 
-  /// This file exists if the running task has the `entrypoint`. A task that an earlier version has started lacks it.
+  /// This file exists if the running task has the `entrypoint`. A recovered task's `config` may not say so.
   private func entrypointMarker(_ task: TaskSpecification) -> String { "\(state)/bundles/\(name(task))/has-entrypoint" }
 
   private func addEntrypoint(of task: TaskSpecification, to mounts: inout ExecMounts) throws(TaskFailure) {

@@ -17,7 +17,7 @@ enum SymlinkBarrier {
   static let liftFlag = "--follow-links"
 
   /// The hook's variable with `ExecMounts.offeredRuntimePaths`. It is no argument, because the hook may be the program
-  /// of an earlier version.
+  /// from before an upgrade.
   private static let offeredVariable = "NOMADD_OFFERED"
   /// The hook's variable with `ExecMounts.groupFile`.
   private static let groupFileVariable = "NOMADD_GROUP_FILE"

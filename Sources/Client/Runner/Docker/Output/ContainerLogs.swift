@@ -95,14 +95,11 @@ final class LogAPIFollower: ContainerLogs {
   /// For how long a response may be silent after the container has exited.
   private static let silenceMax = Interval.seconds(5)
 
-  /// `copiedUntil` is set after an upgrade from a nomadd that kept no checkpoints. It is the time of the last line that
-  /// was copied, in nanoseconds since 1970.
-  init(_ source: LogSource, to output: ContainerOutput, copiedUntil: Int64?, _ engine: DockerEngine, on loop: Loop) {
+  init(_ source: LogSource, to output: ContainerOutput, _ engine: DockerEngine, on loop: Loop) {
     self.source = source
     self.output = output
     self.engine = engine
     self.loop = loop
-    if let copiedUntil { output.write(ContainerOutput.Batch(), upTo: EngineLogFrames.position(after: copiedUntil)) }
     frames = EngineLogFrames(position: output.position, isDocker: !source.isPodman)
     sendRequest(follows: true)
   }

@@ -27,10 +27,8 @@ final class EngineLogFiles {
     var offset: Int64 = 0
     /// A hash of the bytes before `offset`, which shows whether the file has been truncated and rewritten.
     var tailHash: Int64 = 0
-    /// Lines up to this time were copied by a version of nomadd that kept no offsets; 0 once they have been skipped.
-    var copiedUntil: Int64 = 0
 
-    var numbers: [Int64] { [number, offset, tailHash, copiedUntil] }
+    var numbers: [Int64] { [number, offset, tailHash] }
   }
 
   private static let prefix = ".nomadd-log."
@@ -59,19 +57,17 @@ final class EngineLogFiles {
     return unsafe link(path, trial) == 0 || errno == ENOENT
   }
 
-  /// `copiedUntil` is set after an upgrade from a nomadd that kept no offsets. It is the time of the last line that was
-  /// copied, in nanoseconds since 1970.
-  init(_ path: String, to output: ContainerOutput, copiedUntil: Int64?) {
+  init(_ path: String, to output: ContainerOutput) {
     self.path = path
     usesLocalDriver = path.hasSuffix(LocalLogRecord.pathSuffix)
     self.output = output
     directory = Self.directory(of: path)
     linkedNumbers = FileTree.numbers(in: directory, after: Self.prefix)
     let stored = output.position
-    if copiedUntil == nil, stored.count == 4, stored[1] >= 0 {
-      position = Position(number: stored[0], offset: stored[1], tailHash: stored[2], copiedUntil: stored[3])
+    if stored.count == 3, stored[1] >= 0 {
+      position = Position(number: stored[0], offset: stored[1], tailHash: stored[2])
     } else {
-      position = Position(number: Int64(linkedNumbers.first ?? 0), copiedUntil: copiedUntil ?? 0)
+      position = Position(number: Int64(linkedNumbers.first ?? 0))
       output.write(ContainerOutput.Batch(), upTo: position.numbers)
     }
     while let first = linkedNumbers.first, first < position.number, linkedNumbers.count > 1 { releaseOldest() }
@@ -105,8 +101,6 @@ final class EngineLogFiles {
     var lastMillisecond: ArraySlice<UInt8>?
     while let (line, next) = firstRecord(in: bytes[end...]) {
       end = next
-      if position.copiedUntil > 0, (EngineLogRecord.time(of: line) ?? 0) <= position.copiedUntil { continue }
-      position.copiedUntil = 0
       let millisecond = EngineLogRecord.millisecond(of: line)
       if millisecond == nil || millisecond != lastMillisecond, let time = EngineLogRecord.time(of: line) {
         batch.advance(to: time)
@@ -129,7 +123,7 @@ final class EngineLogFiles {
   }
 
   private func begin(at number: Int64, afterGap: Bool) {
-    position = Position(number: number, copiedUntil: position.copiedUntil)
+    position = Position(number: number)
     if afterGap {
       output.writeNotice(Self.gapNote, upTo: position.numbers)
     } else {

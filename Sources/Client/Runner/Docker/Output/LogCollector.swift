@@ -35,7 +35,7 @@ final class LogCollector {
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     changes = DirectoryChanges(on: loop)
     for name in FileTree.names(in: settings.records) where name.hasSuffix(Self.suffix) {
-      // A record without a path is from an earlier version. Its task is followed when it has been recovered.
+      // The task of a record that was cut short is followed when it has been recovered.
       guard let entry = FileBytes.readAll("\(settings.records)/\(name)").flatMap(EndpointRequest.json),
         let allocation = AllocationID(entry["allocation"]?.string ?? ""), let container = entry["container"]?.string,
         let path = entry["path"]?.string
@@ -98,18 +98,10 @@ final class LogCollector {
     let output = ContainerOutput(
       task, in: TaskDirectory(settings.allocations, task.id),
       source: (source.path.isEmpty ? "api:" : "file:") + source.container, checkpoint: records.logCheckpoint)
-    let copiedUntil = FileBytes.read(records.legacyLogMarker).flatMap(Self.time(ofLegacyMarker:))
     let follower: any ContainerLogs =
       source.path.isEmpty
-      ? LogAPIFollower(source, to: output, copiedUntil: copiedUntil, engine, on: loop)
-      : LogFileFollower(EngineLogFiles(source.path, to: output, copiedUntil: copiedUntil), changes, on: loop)
-    // The old marker file can go, because the checkpoint now holds its timestamp.
-    unsafe unlink(records.legacyLogMarker)
+      ? LogAPIFollower(source, to: output, engine, on: loop)
+      : LogFileFollower(EngineLogFiles(source.path, to: output), changes, on: loop)
     logs[task.id] = (source.container, follower)
-  }
-
-  /// An earlier version kept the engine's last timestamp, or for a terminal `SECONDS.NANOSECONDS`.
-  private static func time(ofLegacyMarker text: String) -> Int64? {
-    EngineLogRecord.time(ArraySlice(text.utf8)) ?? Int64(text.filter { $0 != "." })
   }
 }
