@@ -67,7 +67,7 @@ private struct ContainerWorld {
       if !random.chance(faults) { record = exit }
       machine.handleExitStored(record != nil)
     case .end(let outcome): outcomes.append(outcome)
-    case .followLogs, .followLocalLogs, .checkLogs, .recordVolumes, .report, .watchProcess, .watchFirewall: break
+    case .followLogs, .followLocalLogs, .checkLogs, .recordVolumes, .report, .watchProcess, .watchNetwork: break
     }
   }
 

@@ -13,32 +13,11 @@ import Workload
     let jump = "-A PREROUTING -m addrtype --dst-type LOCAL -j \(backend)-HOSTPORT-DNAT\n"
     let own = "-A \(backend)-HOSTPORT-DNAT -p tcp -m comment --comment \"dnat name: \(comment)\" -j \(backend)-DN-1\n"
       .replacing("ID", with: ours)
-    let need = EngineRules.FirewallRequirement(address: IPAddress("10.88.0.3"), hasPorts: true)
+    let need = EngineRules.Requirement(address: IPAddress("10.88.0.3"), hasPorts: true)
     let found = [jump + own, jump, own].map { text in
       [ours, other].filter { EngineRules(saved: text).satisfy(need, of: $0) }
     }
     #expect(found == [[ours], [], []])
-  }
-
-  @Test func `of Docker's rules, those of removed containers and networks are not restored, nor the operator's`() {
-    let kept = "-A DOCKER ! -i docker0 -p tcp -m tcp --dport 81 -j DNAT --to-destination 172.17.0.2:80"
-    var rules = DockerRules(
-      saved: """
-        *filter
-        -A FORWARD -i eth0 -o docker0 -j ACCEPT
-        -A DOCKER-USER -i eth0 -j ACCEPT
-        *nat
-        -A DOCKER -i br-gone -j RETURN
-        \(kept)
-        -A DOCKER ! -i docker0 -p tcp -m tcp --dport 82 -j DNAT --to-destination 172.17.0.2:80
-        """)
-    let port: JSONValue = ["PrivatePort": 80, "PublicPort": 81, "Type": "tcp"]
-    let settings: JSONValue = ["Networks": ["bridge": ["IPAddress": "172.17.0.2"]]]
-    rules.keepBridges { $0 == "docker0" }
-    rules.keepPorts(of: [["Ports": .array([port]), "NetworkSettings": settings]])
-    #expect(rules.hasUserRules)
-    #expect(rules.script(restoringInto: "") == "*nat\n-N DOCKER\n\(kept)\nCOMMIT\n")
-    #expect(rules.script(restoringInto: rules.saved) == "")
   }
 
   @Test func `a Docker container needs both rules of its own network`() {
@@ -58,7 +37,7 @@ import Workload
     ("10.0.0.0/8 -j OTHER", false),
   ])
   func `a Podman container without ports needs its way out`(rule: String, isMet: Bool) {
-    let need = EngineRules.FirewallRequirement(address: IPAddress("10.88.0.3"), hasPorts: false)
+    let need = EngineRules.Requirement(address: IPAddress("10.88.0.3"), hasPorts: false)
     #expect(EngineRules(saved: "-A POSTROUTING -s \(rule)\n").satisfy(need, of: "ab") == isMet)
   }
 
@@ -71,7 +50,7 @@ import Workload
       \t\tfib daddr type local jump NETAVARK-HOSTPORT-DNAT
       \t\tip daddr 127.0.0.1 tcp dport 8080 dnat ip to 10.88.0.3:80
       """
-    let need = EngineRules.FirewallRequirement(address: IPAddress(address), hasPorts: hasPorts)
+    let need = EngineRules.Requirement(address: IPAddress(address), hasPorts: hasPorts)
     #expect(EngineRules(ruleset: ruleset).satisfy(need, of: "ab") == isMet)
   }
 

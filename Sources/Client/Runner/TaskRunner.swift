@@ -135,7 +135,7 @@ public final class TaskRunner {
   private let standby: StandbyLogger
   /// Configures tasks to use the client as their name server.
   public let dns: TaskDNS
-  private let firewallWatch: EngineFirewallWatch
+  private let networkWatch: EngineNetworkWatch
   /// Called when a task without a container ends. Its `alloc exec` sessions must be killed explicitly, whereas those in
   /// a container end with it.
   var unconfinedTaskEnded: (TaskID) -> Void = { _ in }
@@ -171,7 +171,7 @@ public final class TaskRunner {
     }
     standby = StandbyLogger(settings, on: loop)
     dns = TaskDNS(settings, on: loop)
-    firewallWatch = EngineFirewallWatch(settings, on: loop)
+    networkWatch = EngineNetworkWatch(on: loop)
     networks = GroupNetworks(settings, on: loop) { allocation, outcome in
       // The network belongs to the whole allocation, so the report has an empty task name.
       report(TaskID(allocation: allocation, task: ""), .network(outcome))
@@ -197,7 +197,7 @@ public final class TaskRunner {
     records.warn = warn
     removal.warn = warn
     cores.warn = warn
-    firewallWatch.warn = warn
+    networkWatch.warn = warn
     dns.warn = warn
     if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
       warn("plain processes have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
@@ -343,8 +343,8 @@ public final class TaskRunner {
 
   /// Fingerprints the drivers now and every 30 seconds; `report` receives all of them on any change.
   public func watchDrivers(_ report: @escaping ([NodeDriver]) -> Void) {
-    probe = DriverProbe(settings, on: loop) { [firewallWatch] drivers in
-      if getuid() == 0, drivers.contains(where: { $0.name == "docker" && $0.isHealthy }) { firewallWatch.begin() }
+    probe = DriverProbe(settings, on: loop) { [networkWatch] drivers in
+      if getuid() == 0, drivers.contains(where: { $0.name == "docker" && $0.isHealthy }) { networkWatch.begin() }
       report(drivers)
     }
     probe?.begin()
@@ -372,7 +372,7 @@ public final class TaskRunner {
     consul?.close()
     vault?.close()
     images.close()
-    firewallWatch.close()
+    networkWatch.close()
     standby.close(isNeeded: !killingTasks)
     networks.close(removingAll: killingTasks)
   }
@@ -432,7 +432,7 @@ public final class TaskRunner {
       task = ProcessTask(specification, launch, settings, on: loop, report: finish)
     case "docker" where !settings.docker.socket.isEmpty, "podman":
       let container = DockerTask(
-        specification, settings, images: images, standby: standby, ports: firewallWatch, dns: dns, on: loop,
+        specification, settings, images: images, standby: standby, networks: networkWatch, dns: dns, on: loop,
         report: finish)
       container.onEngineUnreachable = { [weak self] in self?.probe?.recheckSoon() }
       task = container

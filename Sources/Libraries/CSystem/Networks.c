@@ -127,35 +127,6 @@ int csystem_route_add(int device, unsigned address, int prefix_length) {
   return change_network(&request, sizeof request);
 }
 
-int csystem_address_add(int device, unsigned address, int prefix_length) {
-  if (prefix_length < 1 || prefix_length > 32) return -EINVAL;
-  struct {
-    struct nlmsghdr head;
-    struct ifaddrmsg address;
-    struct {
-      struct rtattr head;
-      uint32_t value;
-    } attributes[2];
-  } request = {
-      .head = {.nlmsg_len = sizeof request,
-               .nlmsg_type = RTM_NEWADDR,
-               .nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL},
-      .address = {.ifa_family = AF_INET, .ifa_prefixlen = (unsigned char)prefix_length, .ifa_index = (unsigned)device},
-      .attributes = {{{RTA_LENGTH(4), IFA_LOCAL}, htonl(address)},
-                     {{RTA_LENGTH(4), IFA_BROADCAST}, prefix_length > 30 ? 0 : htonl(address | ~0u >> prefix_length)}}};
-  return change_network(&request, sizeof request);
-}
-
-int csystem_link_up(int device) {
-  struct {
-    struct nlmsghdr head;
-    struct ifinfomsg device;
-  } request = {
-      .head = {.nlmsg_len = sizeof request, .nlmsg_type = RTM_SETLINK, .nlmsg_flags = NLM_F_REQUEST | NLM_F_ACK},
-      .device = {.ifi_index = device, .ifi_flags = IFF_UP, .ifi_change = IFF_UP}};
-  return change_network(&request, sizeof request);
-}
-
 // Uses netlink, because sysfs shows the devices of the namespace in which it was mounted, not those of this thread.
 int csystem_link_find(const char *name, struct csystem_link *link) {
   int index = (int)if_nametoindex(name);

@@ -29,18 +29,6 @@ public struct NetworkDevice: Hashable, Sendable {
     return NetworkDevice(index: Int(link.index), master: Int(link.master), isUp: link.is_up != 0)
   }
 
-  /// Brings the device up, and throws if the kernel refuses.
-  public func bringUp() throws(LoopError) {
-    let code = csystem_link_up(Int32(clamping: index))
-    guard code == 0 else { throw LoopError(code, "cannot bring a device up") }
-  }
-
-  /// Gives the device an IPv4 address unless it has that one, and throws if the kernel refuses.
-  public func add(address: UInt32, prefixLength: Int) throws(LoopError) {
-    let code = csystem_address_add(Int32(clamping: index), address, Int32(clamping: prefixLength))
-    guard code == 0 || code == -EEXIST else { throw LoopError(code, "cannot add an address") }
-  }
-
   /// Adds the route to the subnet of one of the device's IPv4 addresses, unless the host has one. Returns whether it
   /// has done so, and throws if the kernel refuses.
   public func restoreRoute(from address: UInt32, prefixLength: Int) throws(LoopError) -> Bool {

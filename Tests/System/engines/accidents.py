@@ -5,6 +5,7 @@ import signal
 
 from harness import eventually, expect, expect_in, fetch, processes, shell, wait
 
+from .bridges import await_first_look, restart_engine
 from .leftovers import RESTARTS, containers_of
 from .output import await_standby, kill_standby
 from .site import BRIDGE, HOLD, container_task
@@ -133,46 +134,15 @@ def work_that_is_pruned_while_the_agent_is_away_runs_once(site):
     expect([(job.directory / "alloc/data/runs").read_text() for job in (done, unlogged, unseen)], ["ran\n"] * 3)
 
 
-def docker_rules():
-    """In the order of each chain."""
-    rules = re.findall(r"^-A (?!DOCKER-USER).*(?:DOCKER|docker0).*", shell("iptables-save"), re.M)
-    return sorted(rules, key=lambda rule: rule.split()[1])
-
-
-def await_copies(site, rules):
-    """Any agent that shares the engine may be the one that restores its rules."""
-    name = "client/tasks/docker-firewall"
-    wait("the first copy of Docker's rules", (site.agent().data / name).exists)
-    for file in [agent.data / name for agent in site.all_agents if agent.runs]:
-        wait(f"the rules in {file}", lambda: not file.exists() or set(rules) <= set(file.read_text().splitlines()),
-             120, 0.5)
-
-
-def dockers_rules_wait_for_those_of_the_operator(site):
-    if site.engine.is_podman:
-        return
-    site.agent()
-    restriction = "DOCKER-USER -s 192.0.2.1/32 -j DROP"
-    shell(f"iptables -I {restriction}")
-    await_copies(site, [f"-A {restriction}"])
-    before = docker_rules()
-    shell("iptables -F")
-    job = site.start(HOLD).reach()
-    wait("the event", lambda: "DOCKER-USER are gone too" in job.events(), 120, 0.5)
-    expect("docker0" in shell("iptables -S FORWARD"), False)
-    shell(f"iptables -I {restriction}")
-    wait("Docker's rules", lambda: docker_rules() == before, 120, 0.5)
-    shell(f"iptables -D {restriction}")
-    job.finish()
-
-
 def ports_come_back_after_a_reload_of_the_firewall(site):
     agent = site.agent()
     script = f"echo hello >/tmp/index.html; httpd -p 80 -h /tmp; {HOLD}"
 
+    def published(port):
+        return {"Networks": [{"ReservedPorts": [{"Label": "http", "Value": port, "To": 80}]}]}
+
     def serving(port, **more):
-        group = {"Networks": [{"ReservedPorts": [{"Label": "http", "Value": port, "To": 80}]}]}
-        return site.start(script, group=group, ports=["http"], **more).reach().await_start()
+        return site.start(script, group=published(port), ports=["http"], **more).reach().await_start()
 
     def answers(port):
         eventually(lambda: expect(fetch(f"http://{agent.address}:{port}/", timeout=1), "hello\n"))
@@ -181,11 +151,7 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
     worker = site.start(HOLD, kind="service").reach().await_start()
     answers(8101)
     for job in (service, batch, worker):
-        [record] = agent.data.rglob(f"{job.id}.t.0")
-        wait("the agent's first look at the rules", lambda: b"\nmapped\n" in record.read_bytes())
-    before = docker_rules()
-    if not site.engine.is_podman:
-        await_copies(site, before)
+        await_first_look(job)
     # The next agent must know that there were rules.
     agent.kill()
     shell("iptables -F; iptables -t nat -F; iptables -X; iptables -t nat -X; nft flush ruleset inet")
@@ -200,10 +166,10 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
                                                        shell("iptables-save; nft list ruleset inet")), 120, 0.5)
     else:
         # Docker's proxy serves the ports meanwhile, but no container with a port starts while Docker lacks its chains.
-        wait("Docker's rules", lambda: docker_rules() == before, 120, 0.5)
-        late = serving(8103)
-        answers(8103)
-        late.finish()
+        for job in (service, batch, worker):
+            eventually(lambda: expect_in(job.events(), "has lost the engine's rules. Restart Docker"))
+        expect("docker0" in shell("iptables-save"), False)
+        expect_in(site.refusal(group=published(8103), ports=["http"]), "Restart Docker")
     # A port answers before the servers have the event.
     starts = [1 + site.engine.is_podman, 1]
     eventually(lambda: expect([job.events().count("Task started") for job in (service, batch)], starts))
@@ -211,10 +177,28 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
     service.collect()
     worker.collect()
     eventually(lambda: expect(containers_of(site, service) + containers_of(site, batch), []))
+    if not site.engine.is_podman:
+        restart_engine(site)
+        late = serving(8103)
+        answers(8103)
+        late.finish()
+
+
+def a_container_that_starts_after_a_flush_is_told_of_it(site):
+    if site.engine.is_podman:
+        return
+    first = site.start(HOLD).reach().await_start()
+    await_first_look(first)
+    first.finish()
+    shell("iptables -F")
+    job = site.start(HOLD).reach()
+    eventually(lambda: expect_in(job.events(), "has lost the engine's rules. Restart Docker"))
+    job.finish()
+    restart_engine(site)
 
 
 ALL = [a_container_that_somebody_restarts_has_not_succeeded, siblings_follow_a_task_into_a_new_network,
        a_container_that_somebody_disconnects_is_replaced, a_container_ends_with_its_monitor]
 ALONE = [a_restart_that_no_wait_has_seen_is_noticed, work_that_ends_while_the_engine_is_away_runs_once,
          work_that_is_pruned_while_the_agent_is_away_runs_once, ports_come_back_after_a_reload_of_the_firewall]
-LONG_ALONE = [dockers_rules_wait_for_those_of_the_operator]
+LONG_ALONE = [a_container_that_starts_after_a_flush_is_told_of_it]

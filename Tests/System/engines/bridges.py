@@ -1,4 +1,4 @@
-"""Somebody changes the engine's own bridge or the host's forwarding. Each repair takes up to ten seconds."""
+"""Somebody changes the engine's own bridge or the host's forwarding. The agent takes up to 20 seconds to say so."""
 import contextlib
 import pathlib
 import socket
@@ -21,41 +21,59 @@ def answers(job):
     eventually(lambda: expect(fetch(f"http://{network_of(job)['IPAddress']}/", timeout=1), "hello\n"))
 
 
+def await_first_look(job):
+    [record] = job.agent.data.rglob(f"{job.id}.t.0")
+    wait("the agent's first look at the rules", lambda: b"\nmapped\n" in record.read_bytes())
+
+
 def bridge_of(job):
-    """Returns the name of the bridge, once the agent has recorded it."""
-    index, name = shell(f"ip -o address show to {network_of(job)['Gateway']}").replace(":", "").split()[:2]
-    eventually(lambda: expect_in((job.agent.data / "client/tasks/engine-bridges").read_text(), f"\n{index} {name} "))
-    return name
+    return shell(f"ip -o address show to {network_of(job)['Gateway']}").split()[1]
 
 
-def the_engines_bridge_and_forwarding_are_restored(site):
+def restart_engine(site):
+    site.engine.kill()
+    site.engine.start()
+    for agent in site.agents.values():
+        site.await_driver(agent)
+
+
+def expect_fault(site, job, problem):
+    remedy = 'Run "podman network reload --all"' if site.engine.is_podman else "Restart Docker"
+    eventually(lambda: expect_in(job.events(), f"cut off from its network: {problem}. {remedy}"))
+
+
+def a_bridge_that_has_lost_its_address_is_reported_and_left_alone(site):
     job = serving(site, kind="service")
-    bridge = bridge_of(job)
-    forwarding = pathlib.Path("/proc/sys/net/ipv4/ip_forward")
+    await_first_look(job)
+    bridge, gateway = bridge_of(job), network_of(job)["Gateway"]
+    address = shell(f"ip -o address show to {gateway}").split()[3]
+    expect("cut off" in job.events(), False)
     job.agent.kill()
-    shell(f"ip address flush dev {bridge}; ip link set {bridge} down")
-    forwarding.write_text("0")
+    shell(f"ip address flush dev {bridge}")
     job.agent.start()
     site.await_driver(job.agent)
+    expect_fault(site, job, f"no bridge has the address {gateway}")
+    expect([shell(f"ip -o address show to {gateway}").strip(), job.events().count("Task started")], ["", 1])
+    shell(f"ip address add {address} dev {bridge}")
     answers(job)
-    eventually(lambda: expect(forwarding.read_text(), "1\n"))
-    expect([job.events().count("Task started"), "cut off" in job.events()], [1, False])
     job.collect()
 
 
-def a_bridge_is_repaired_under_a_running_agent(site):
+def each_fault_of_a_bridge_is_named(site):
     job = serving(site)
+    await_first_look(job)
     bridge = bridge_of(job)
-    for part in ("address", "route"):
-        shell(f"ip {part} flush dev {bridge}")
-        answers(job)
-    job.finish()
-    # Docker 20.10.24 starts a container on a bridge without an address. Podman 5.8.2 has removed its bridge by now.
-    if not site.engine.is_podman:
-        shell(f"ip address flush dev {bridge}")
-        late = serving(site)
-        answers(late)
-        late.finish()
+    shell(f"ip route flush dev {bridge}")
+    expect_fault(site, job, f"the host has no route to the bridge {bridge}")
+    shell(f"ip link set {bridge} down")
+    expect_fault(site, job, f"the bridge {bridge} is down")
+    shell(f"ip link set {bridge} up")
+    forwarding = pathlib.Path("/proc/sys/net/ipv4/ip_forward")
+    forwarding.write_text("0")
+    expect_fault(site, job, "net.ipv4.ip_forward is 0")
+    forwarding.write_text("1")
+    answers(job)
+    expect(job.finish().events().count("cut off"), 3)
 
 
 def a_container_that_has_left_its_bridge_is_replaced(site):
@@ -72,16 +90,15 @@ def a_container_that_has_left_its_bridge_is_replaced(site):
 
 def a_deleted_bridge_is_made_again_or_named(site):
     job = serving(site, kind="service")
+    await_first_look(job)
+    gateway = network_of(job)["Gateway"]
     shell(f"ip link delete {bridge_of(job)}")
     if site.engine.is_podman:
         answers(job)
         return job.collect()
-    eventually(lambda: expect_in(job.events(), "the bridge docker0 was deleted. Restart Docker"))
+    expect_fault(site, job, f"no bridge has the address {gateway}")
     job.collect()
-    site.engine.kill()
-    site.engine.start()
-    for agent in site.agents.values():
-        site.await_driver(agent)
+    restart_engine(site)
 
 
 def a_udp_sender_that_began_first_reaches_a_new_container(site):
@@ -122,7 +139,7 @@ def an_early_udp_sender_does_not_stay_with_dockers_proxy(site):
     job.finish()
 
 
-ALONE = [the_engines_bridge_and_forwarding_are_restored]
-LONG_ALONE = [a_udp_sender_that_began_first_reaches_a_new_container, a_bridge_is_repaired_under_a_running_agent,
+ALONE = [a_bridge_that_has_lost_its_address_is_reported_and_left_alone]
+LONG_ALONE = [a_udp_sender_that_began_first_reaches_a_new_container, each_fault_of_a_bridge_is_named,
               a_container_that_has_left_its_bridge_is_replaced, a_deleted_bridge_is_made_again_or_named,
               an_early_udp_sender_does_not_stay_with_dockers_proxy]

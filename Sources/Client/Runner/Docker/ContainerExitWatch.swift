@@ -48,7 +48,7 @@ final class ContainerExitWatch {
         record.save(standbyExit: exit)
         close()
       case .sendRequest, .end: close()
-      case .prepare, .followLogs, .followLocalLogs, .checkLogs, .watchProcess, .watchFirewall, .recordVolumes, .report:
+      case .prepare, .followLogs, .followLocalLogs, .checkLogs, .watchProcess, .watchNetwork, .recordVolumes, .report:
         break
       }
     }

@@ -36,8 +36,8 @@ struct ContainerMachine {
     case checkLogs(driver: String, dropsWhenFull: Bool)
     /// Watch the container's first process, which has this PID, and call `handleProcessEnd` when it exits.
     case watchProcess(Int32)
-    /// Watch the firewall rules of the running container, which is in one of the engine's networks.
-    case watchFirewall(EngineRules.FirewallRequirement)
+    /// Watch the firewall rules and devices of the running container, which is in one of the engine's networks.
+    case watchNetwork(EngineRules.Requirement)
     /// Record the names of the container's volumes for garbage collection.
     case recordVolumes([String])
     /// Copy the remaining output, then call `handleLogsDrained`.
@@ -341,7 +341,8 @@ struct ContainerMachine {
       if failure.isTransient {
         return retry(.verifying(attempt: attempt, error: failure.text), after: attempt, at: now)
       }
-      failStart(failure.text, isFinal: true)
+      let remedy = ". The host's firewall has lost the engine's rules. Restart Docker on its node"
+      failStart(failure.text + (failure.engineCode == .missingFirewallChain ? remedy : ""), isFinal: true)
     case .verifying where isGone: failStart(failure.text, isFinal: false)
     case .recovering where isGone: if let exitIfGone { enter(.draining(exitIfGone)) } else { end(.lost) }
     case .running where isGone:
@@ -432,8 +433,8 @@ struct ContainerMachine {
     if report == .started, let log = description["HostConfig"]?["LogConfig"], let driver = log["Type"]?.string {
       directives.append(.checkLogs(driver: driver, dropsWhenFull: log["Config"]?["mode"]?.string == "non-blocking"))
     }
-    if report != nil, let requirement = EngineRules.FirewallRequirement(description) {
-      directives.append(.watchFirewall(requirement))
+    if report != nil, let requirement = EngineRules.Requirement(description) {
+      directives.append(.watchNetwork(requirement))
     }
     let volumes = (description["Mounts"]?.array ?? []).filter { $0["Type"]?.string == "volume" }
     if !volumes.isEmpty { directives.append(.recordVolumes(volumes.compactMap { $0["Name"]?.string })) }

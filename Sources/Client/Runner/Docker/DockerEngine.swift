@@ -19,12 +19,15 @@ struct HTTPRequestFailure: Error {
     /// A request of the engine's own, such as one to a registry, was cut off or hit an internal error.
     case upstreamFailure
     case duplicateMountPoint
+    /// Docker cannot map a port, because the firewall has lost its chains.
+    case missingFirewallChain
     case other
   }
 
   /// Classifies the error. Docker and Podman send no codes, so this is the one place that searches their errors.
   var engineCode: EngineCode {
     if text.contains("EOF") || text.contains("API error (500)") { return .upstreamFailure }
+    if text.contains("iptables: No chain/target/match") { return .missingFirewallChain }
     return text.contains("Duplicate mount point") ? .duplicateMountPoint : .other
   }
 }

@@ -24,7 +24,7 @@ final class DockerTask: DriverTask {
   private let standby: StandbyLogger
   private let direct: DirectOutput
   /// Watches the firewall rules and bridges on which the container's ports and network depend.
-  private let firewallWatch: EngineFirewallWatch
+  private let networkWatch: EngineNetworkWatch
   private let dns: TaskDNS
   private let report: (TaskReport) -> Void
   /// Called whenever the engine does not answer.
@@ -45,7 +45,7 @@ final class DockerTask: DriverTask {
 
   init(
     _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
-    ports: EngineFirewallWatch, dns: TaskDNS, on loop: Loop, report: @escaping (TaskReport) -> Void
+    networks: EngineNetworkWatch, dns: TaskDNS, on loop: Loop, report: @escaping (TaskReport) -> Void
   ) {
     self.specification = specification
     self.settings = settings.docker
@@ -57,7 +57,7 @@ final class DockerTask: DriverTask {
     direct = DirectOutput(specification, settings, on: loop)
     self.images = images
     self.standby = standby
-    self.firewallWatch = ports
+    networkWatch = networks
     self.dns = dns
     self.loop = loop
     self.report = report
@@ -111,8 +111,7 @@ final class DockerTask: DriverTask {
     machine.detach()
     direct.close()
     wait?.cancel()
-    firewallWatch.remove(machine.container)
-    firewallWatch.bridges.remove(machine.container)
+    networkWatch.remove(machine.container)
     images.garbageCollector.onDisconnect[machine.container] = nil
     processWatch?.close()
     monitorWatch?.close()
@@ -154,7 +153,7 @@ final class DockerTask: DriverTask {
       watch(process)
       freezeWatch = ContainerFreezeWatch(process, on: loop) { [report] in report(.paused($0)) }
       if isPodman { watchMonitor(of: process) }
-    case .watchFirewall(let need): watchFirewall(for: need)
+    case .watchNetwork(let need): watchNetwork(for: need)
     case .recordVolumes(let names): images.garbageCollector.adopt(volumes: names.filter(isAnonymous(volume:)))
     case .drainLogs where direct.isActive: direct.drain { [self] in step { $0.handleLogsDrained() } }
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
@@ -191,7 +190,7 @@ final class DockerTask: DriverTask {
     monitorWatch = ContainerProcessWatch(ContainerProcess(id: parent, start: start), on: loop, ended: ended)
   }
 
-  private func watchFirewall(for need: EngineRules.FirewallRequirement) {
+  private func watchNetwork(for need: EngineRules.Requirement) {
     // Podman needs no callback: a disconnected container loses its firewall rules, which is detected below.
     if !isPodman {
       images.garbageCollector.onDisconnect[machine.container] = { [weak self] in
@@ -200,32 +199,31 @@ final class DockerTask: DriverTask {
     }
     guard getuid() == 0 else { return }
     resetConntrack()
-    watchBridges(for: need)
     var need = need
     need.isDocker = !isPodman
-    firewallWatch.add(machine.container, need: need, wasMapped: record.wasMapped) { [weak self] finding in
-      guard let self, machine.isRunning else { return }
-      switch finding {
+    networkWatch.add(machine.container, need, process: processWatch?.process, wasMapped: record.wasMapped) {
+      [weak self] event in
+      guard let self else { return }
+      switch event {
       case .mapped: record.recordMapped()
-      case .lost: report(isPodman ? .network(.portsLost) : .message(firewallWatch.rulesLostMessage, details: [:]))
+      case .cutOff(let fault): if machine.isRunning { reportCutOff(by: fault) }
       }
     }
   }
 
-  /// Reports a broken bridge or veth device. A fault that a new container would fix is reported as `detached`: it gets
-  /// a new veth, and Podman, unlike Docker, also recreates a missing bridge.
-  private func watchBridges(for need: EngineRules.FirewallRequirement) {
-    let container = EngineBridges.Container(requirement: need, process: processWatch?.process)
-    firewallWatch.bridges.add(machine.container, container) { [weak self] fault in
-      guard let self, machine.isRunning else { return }
-      guard let problem = fault.bridgeProblem, !(isPodman && fault.isDetached) else {
-        return report(.network(.detached))
-      }
-      let remedy = isPodman ? "Run \"podman network reload --all\"" : "Restart Docker"
-      let text = "The container is cut off from its network: \(problem). \(remedy) on its node"
-      firewallWatch.warn("the container \(machine.container) is cut off from its network: \(problem)")
-      report(.message(text, details: [:]))
+  private func reportCutOff(by fault: EngineNetworkFault) {
+    let problem: String
+    switch fault {
+    case .detached: return report(.network(.detached))
+    case .unrouted(_, isDetached: true) where isPodman: return report(.network(.detached))
+    case .rulesLost where isPodman: return report(.network(.portsLost))
+    case .rulesLost: problem = "the host's firewall has lost the engine's rules"
+    case .unrouted(let text, _): problem = text
     }
+    let remedy = isPodman ? "Run \"podman network reload --all\"" : "Restart Docker"
+    let text = "The container is cut off from its network: \(problem). \(remedy) on its node"
+    networkWatch.warn("\(machine.container): \(text)")
+    report(.message(text, details: [:]))
   }
 
   /// Deletes the UDP conntrack entries of the mapped ports. With Podman 5.8.2, a sender that began before the container
@@ -237,8 +235,8 @@ final class DockerTask: DriverTask {
     loop.submitWork { () -> String? in
       do throws(LoopError) { try Conntrack.deleteUDP(from: 0, orTo: numbers) } catch { return "\(error)" }
       return nil
-    } completion: { [firewallWatch] failure in
-      if let failure { firewallWatch.warn(failure) }
+    } completion: { [networkWatch] failure in
+      if let failure { networkWatch.warn(failure) }
     }
   }
 
@@ -493,7 +491,7 @@ final class DockerTask: DriverTask {
     else { return body }
     do throws(TaskFailure) { return try direct.begin(body, image: image, program: program) } catch {
       direct.remove()
-      firewallWatch.warn(
+      networkWatch.warn(
         "the output of \(machine.container) is read from Docker's log, which can lose lines: \(error.text)")
       return body
     }

@@ -11,24 +11,21 @@ struct EngineRules: Sendable {
     /// Blocks the calling thread.
     func read() throws(TaskFailure) -> EngineRules {
       switch self {
-      case .iptables:
-        let text = try HostNetwork.savedFirewall()
-        var rules = EngineRules(saved: text)
-        rules.docker = DockerRules(saved: text)
-        return rules
-      case .nft: return EngineRules(ruleset: try HostNetwork.inetRuleset())
+      case .iptables: EngineRules(saved: try HostNetwork.savedFirewall())
+      case .nft: EngineRules(ruleset: try HostNetwork.inetRuleset())
       }
     }
   }
 
-  /// The firewall rules that a container depends on.
-  struct FirewallRequirement: Hashable, Sendable {
+  /// What a container needs from the host.
+  struct Requirement: Hashable, Sendable {
     /// The container's address in a network of the engine; nil if it has none.
     let address: IPAddress?
     let hasPorts: Bool
     var isDocker = false
-    /// The gateways of all the container's networks.
-    var gateways: [IPAddress] = []
+    /// The subnet and the gateway of the network in which the container has `address`.
+    var subnet: IPNetwork?
+    var gateway: IPAddress?
   }
 
   /// The containers that have port mappings: IDs among other words for iptables, and IP addresses for nft.
@@ -37,8 +34,6 @@ struct EngineRules: Sendable {
   private let masqueraded: [IPNetwork]
   /// Docker's subnets that can reach other hosts.
   private(set) var dockerSubnets: [IPNetwork] = []
-  /// Nil unless `Tool.iptables` has read the firewall.
-  private(set) var docker: DockerRules?
 
   /// Reads the output of `iptables-save`.
   ///
@@ -77,7 +72,7 @@ struct EngineRules: Sendable {
 
   /// Whether the container's rules exist: the port mappings for a Podman container with ports, and otherwise the
   /// masquerading of its subnet.
-  func satisfy(_ need: FirewallRequirement, of container: String) -> Bool {
+  func satisfy(_ need: Requirement, of container: String) -> Bool {
     if need.hasPorts, portTargets.contains(container) { return true }
     guard let address = need.address else { return false }
     if need.isDocker { return dockerSubnets.contains { $0.contains(address) } }
@@ -89,15 +84,18 @@ struct EngineRules: Sendable {
   }
 }
 
-extension EngineRules.FirewallRequirement {
+extension EngineRules.Requirement {
   /// Reads the engine's description of a container. Nil if the container is in no network of the engine, or in another
   /// container's network: the client itself repairs the network of a group.
   init?(_ description: JSONValue) {
     guard description["HostConfig"]?["NetworkMode"]?.string?.contains(":") != true else { return nil }
     let networks = description["NetworkSettings"]?["Networks"]?.object?.sorted.members ?? []
-    address = networks.compactMap { IPAddress($0.value["IPAddress"]?.string ?? "") }.first
+    let first = networks.first { IPAddress($0.value["IPAddress"]?.string ?? "") != nil }?.value
+    let host = first?["IPAddress"]?.string ?? ""
+    address = IPAddress(host)
     hasPorts = description["HostConfig"]?["PortBindings"]?.object?.members.isEmpty == false
-    gateways = networks.compactMap { IPAddress($0.value["Gateway"]?.string ?? "") }
+    subnet = first?["IPPrefixLen"]?.integer.flatMap { IPNetwork("\(host)/\($0)") }
+    gateway = IPAddress(first?["Gateway"]?.string ?? "")
     if address == nil, !hasPorts { return nil }
   }
 }

@@ -80,9 +80,8 @@ struct FirewallRules: Hashable, Sendable {
     }
   }
 
-  /// Leaves out the rules that neither a CNI plugin nor the agent can have written, of which a host may have very many,
-  /// unless they are `alsoKept`.
-  init(saved text: String, alsoKept: (Rule) -> Bool = { _ in false }) {
+  /// Leaves out the rules that neither a CNI plugin nor the agent can have written, of which a host may have very many.
+  init(saved text: String) {
     var table = ""
     for bytes in text.utf8.split(separator: 0x0A) {
       let words = bytes.split(separator: 0x20, maxSplits: 2).map { String(decoding: $0, as: UTF8.self) }
@@ -92,9 +91,7 @@ struct FirewallRules: Hashable, Sendable {
       guard first == "-A", words.count == 3 else { continue }
       let rule = Rule(table: table, chain: words[1], text: words[2])
       let isOurs = rule.chain.hasPrefix("CNI-") || rule.chain == NetworkSettings.adminChain || rule.isLoopbackGuard
-      guard
-        isOurs || alsoKept(rule)
-          || (Self.builtInChains.contains(rule.chain) && rule.value(of: "-j")?.hasPrefix("CNI-") == true)
+      guard isOurs || (Self.builtInChains.contains(rule.chain) && rule.value(of: "-j")?.hasPrefix("CNI-") == true)
       else { continue }
       rules.append(rule)
       if let owner = rule.owner { rulesByAllocation[owner.allocation, default: []].append(rule) }
@@ -151,8 +148,7 @@ struct FirewallRules: Hashable, Sendable {
       let removed = old.filter { $0.table == table }
       let added = new.filter { $0.table == table }
       // The targets that are not chains, such as `DNAT`, have no hyphen.
-      let needed =
-        added.map(\.chain) + added.compactMap { $0.value(of: "-j") }.filter { $0.contains("-") || $0 == "DOCKER" }
+      let needed = added.map(\.chain) + added.compactMap { $0.value(of: "-j") }.filter { $0.contains("-") }
       let missing = Set(needed).subtracting(Self.builtInChains).subtracting(chains[table] ?? [])
       lines.append("*\(table)")
       lines += missing.sorted().map { "-N \($0)" }

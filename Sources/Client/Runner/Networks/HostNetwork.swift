@@ -10,7 +10,6 @@ enum HostNetwork {
   struct Address: Equatable, Sendable {
     let device: String
     let host: UInt32
-    let prefixLength: Int
   }
 
   /// The directory of named network namespaces, which `ip netns` uses too.
@@ -79,12 +78,15 @@ enum HostNetwork {
       unsafe next = entry.ifa_next
       guard let own = unsafe entry.ifa_addr, unsafe Int32(own.pointee.sa_family) == AF_INET else { continue }
       let number = unsafe UnsafeRawPointer(own).loadUnaligned(as: sockaddr_in.self).sin_addr.s_addr
-      guard let netmask = unsafe entry.ifa_netmask else { continue }
-      let mask = unsafe UnsafeRawPointer(netmask).loadUnaligned(as: sockaddr_in.self).sin_addr.s_addr
       let device = unsafe String(cString: entry.ifa_name)
-      found.append(Address(device: device, host: UInt32(bigEndian: number), prefixLength: mask.nonzeroBitCount))
+      found.append(Address(device: device, host: UInt32(bigEndian: number)))
     }
     return found
+  }
+
+  /// Whether the main table has an IPv4 route through the device. True if that cannot be found out.
+  static func hasRoute(through device: String) -> Bool {
+    FileBytes.read("/proc/net/route", maximum: 4 << 20)?.contains("\n\(device)\t") ?? true
   }
 
   /// The MTU of the device that has the host's preferred default route for IPv4; nil if there is none.

@@ -18,12 +18,6 @@ long csystem_network_read(const char *path, const char *file, void *buffer, long
 /// negative errno, which is -EEXIST if the main table has a route to that subnet.
 int csystem_route_add(int device, unsigned address, int prefix_length);
 
-/// Gives a device an IPv4 address, which is in host byte order. Returns 0 or a negative errno.
-int csystem_address_add(int device, unsigned address, int prefix_length);
-
-/// Brings a device up. Returns 0 or a negative errno.
-int csystem_link_up(int device);
-
 /// Deletes the conntrack entries for IPv4 UDP flows that originate from `source`, or go to one of `ports`. All are in
 /// host byte order. Returns 0 or a negative errno.
 int csystem_udp_flows_delete(unsigned source, const unsigned short *ports, long port_count);
