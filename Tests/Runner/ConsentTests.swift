@@ -162,7 +162,7 @@ import Workload
     let mount = JSONObject(members: [.init(name: field, value: .string(path))])
     let body: JSONValue = ["HostConfig": ["Mounts": [.object(mount)]]]
     try request.rejectSeparatorsInMounts(in: body)
-    request.podmanVersion = 4
+    request.engine = .podman4
     #expect(((try? request.rejectSeparatorsInMounts(in: body)) != nil) == (path == "/a b"))
   }
 
@@ -174,7 +174,7 @@ import Workload
     let device = JSONObject(members: [.init(name: field, value: .string(path))])
     let body: JSONValue = ["HostConfig": ["Devices": [.object(device)]]]
     try request.rejectSeparatorsInMounts(in: body)
-    request.podmanVersion = 4
+    request.engine = .podman4
     #expect(((try? request.rejectSeparatorsInMounts(in: body)) != nil) == (path == "/dev/a"))
   }
 
@@ -206,7 +206,7 @@ import Workload
     task.mounts = [TaskMount(source: source, destination: target, isReadOnly: true, propagation: "rprivate")]
     let request = ContainerRequest(
       specification: task, config: try DockerConfig(["image": .text("busybox")]), settings: DockerSettings(),
-      directory: TaskDirectory("/data", Self.id), readFile: { _ in nil }, podmanVersion: 5)
+      directory: TaskDirectory("/data", Self.id), readFile: { _ in nil }, engine: .podman5)
     #expect(((try? request.body()) != nil) == isAllowed)
   }
 
@@ -252,7 +252,7 @@ import Workload
     ]
     #expect(PodmanAdditions.refusal(ofContainer: ordinary) == nil)
     func accepts(_ image: JSONValue) -> [Bool] {
-      [true, false].map { PodmanAdditions.refusal(ofImage: image, isOldPodman: $0) == nil }
+      [true, false].map { PodmanAdditions.refusal(ofImage: image, passesAnnotations: $0) == nil }
     }
     #expect(accepts(["Annotations": ["org.systemd.property.Description": "'a'"]]) == [false, true])
     #expect(accepts(["Annotations": ["org.opencontainers.image.version": "1"]]) == [true, true])

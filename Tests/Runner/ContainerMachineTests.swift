@@ -60,7 +60,10 @@ private struct ContainerWorld {
 
   private mutating func perform(_ directive: ContainerMachine.Directive) {
     switch directive {
-    case .prepare: machine.handleImage(isPodman: isPodman)
+    case .prepare: machine.handleImage(on: isPodman ? .podman5 : .docker, checks: [.freePorts])
+    case .probe:
+      let lost = HTTPRequestFailure(status: 0, text: "EOF")
+      machine.handle(random.chance(faults) ? .failure(lost) : .success(.clear), at: now)
     case .sendRequest(let call): (pending, calls) = (pending + [call], calls + [call])
     case .drainLogs: machine.handleLogsDrained()
     case .store(let exit):

@@ -47,7 +47,7 @@ final class ContainerExitWatch {
       case .store(let exit):
         record.save(standbyExit: exit)
         close()
-      case .sendRequest, .end: close()
+      case .sendRequest, .probe, .end: close()
       case .prepare, .followLogs, .followLocalLogs, .checkLogs, .watchProcess, .watchNetwork, .recordVolumes, .report:
         break
       }

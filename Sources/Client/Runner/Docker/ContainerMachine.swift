@@ -28,6 +28,8 @@ struct ContainerMachine {
     /// Send the request and pass the response to `handle(_:to:at:)`. If a `create` request cannot be built from the
     /// task, call `handleFailure`.
     case sendRequest(Call)
+    /// Look at the created container or the host, and pass the result to `handle(_:at:)`.
+    case probe(StartChecks.Probe)
     /// Start copying the container's output, unless that has begun. `path` is the engine's log file, or empty.
     case followLogs(path: String)
     /// Like `followLogs`, for Docker's log driver `local`, whose file path is missing from the inspect response.
@@ -53,18 +55,21 @@ struct ContainerMachine {
   private enum State: Hashable {
     /// -> creating, ended
     case preparing
-    /// -> creating, removingNameConflict, locatingLog, starting, removing, ended
+    /// -> creating, removingNameConflict, locatingLog, checking, starting, removing, ended
     case creating(attempt: Int)
     /// Removes a container of the same name, left by an earlier run or agent. If there is no such container, the run
     /// fails with `refusal`, if set. -> creating, removing, ended
     case removingNameConflict(attempt: Int, refusal: TaskFailure?)
     /// Asks Podman for the log file before anything is written to it, since Podman keeps no file that it has rotated.
-    /// -> starting, removing
+    /// -> checking, starting, removing
     case locatingLog
+    /// Waits for a probe. The checks are repeated before each attempt to start. -> checking, starting, verifying,
+    /// removing
+    case checking(remaining: StartChecks, attempt: Int)
     /// -> verifying, describing, removing
     case starting(attempt: Int)
     /// Checks whether a start that reported an error has worked after all, since a retry would then run the task twice.
-    /// -> verifying, starting, running, removing
+    /// -> verifying, checking, starting, running, removing
     case verifying(attempt: Int, error: String)
     /// Asks for the container's log file, address and PID. -> describing, running
     case describing
@@ -98,7 +103,9 @@ struct ContainerMachine {
   private let task: TaskSpecification
   private let wantsProcess: Bool
   private let keepsExited: Bool
-  private var isPodman = false
+  /// Known from `handleImage` on. For a recovered run, the caller sets it when the engine has answered.
+  var engine = EngineProfile.docker
+  private var checks: [StartCheck] = []
   private var state = State.ended
   /// The current state's request is delayed until this time.
   private var requestDueAt: Instant?
@@ -144,6 +151,7 @@ struct ContainerMachine {
   }
 
   var isPreparing: Bool { state == .preparing }
+  var isChecking: Bool { if case .checking = state { true } else { false } }
   var isStarting: Bool { if case .starting = state { true } else { false } }
   var isRunning: Bool { state == .running }
 
@@ -161,9 +169,8 @@ struct ContainerMachine {
     case _ where isAwaitingExitCode && stop == nil: return nil
     case .running: return endedAt + (isEngineUnreachable ? Self.exitTimeouts.unreachable : Self.exitTimeouts.silent)
     case .recovering: return endedAt + (isEngineUnreachable ? Self.exitTimeouts.atRecovery : Self.exitTimeouts.silent)
-    case .preparing, .creating, .removingNameConflict, .locatingLog, .starting, .verifying, .describing, .draining,
-      .storing,
-      .removing, .ended:
+    case .preparing, .creating, .removingNameConflict, .locatingLog, .checking, .starting, .verifying, .describing,
+      .draining, .storing, .removing, .ended:
       return nil
     }
   }
@@ -205,14 +212,27 @@ struct ContainerMachine {
 
   // MARK: Input
 
-  mutating func handleImage(isPodman: Bool = false) {
-    self.isPodman = isPodman
+  /// The task is prepared. Its container must pass `checks` before it starts.
+  mutating func handleImage(on engine: EngineProfile = .docker, checks: [StartCheck] = []) {
+    self.engine = engine
+    self.checks = checks
     if state == .preparing { enter(.creating(attempt: 1)) }
+  }
+
+  /// Takes the answer to `.probe`.
+  mutating func handle(_ answer: Result<StartChecks.Finding, HTTPRequestFailure>, at now: Instant) {
+    guard case .checking(var remaining, let attempt) = state else { return }
+    switch answer {
+    case .failure(let failure): failedToStart(failure, attempt: attempt, at: now)
+    case .success(let finding):
+      do throws(TaskFailure) { try remaining.take(finding) } catch { return handleStartRefused(error) }
+      enter(.checking(remaining: remaining, attempt: attempt))
+    }
   }
 
   mutating func handleFailure(_ failure: TaskFailure) { end(stop == nil ? .failed(failure) : .lost) }
 
-  /// Call it in place of a response to `.sendRequest(.start)` if the agent does not let the container start. The
+  /// Call it in place of a response to `.sendRequest(.start)` if the container's program could not be run. The
   /// container is removed.
   mutating func handleStartRefused(_ failure: TaskFailure) { enter(.removing(stop == nil ? .failed(failure) : .lost)) }
 
@@ -295,15 +315,15 @@ struct ContainerMachine {
     switch state {
     case .creating:
       container = body["Id"]?.string ?? container
-      enter(isPodman ? .locatingLog : .starting(attempt: 1))
+      if engine.logWriter == .monitor { enter(.locatingLog) } else { beginChecks(attempt: 1) }
     case .removingNameConflict(let attempt, _): retry(.creating(attempt: attempt + 1), after: attempt, at: now)
     case .locatingLog:
       let path = Self.logPath(body)
       if !path.isEmpty { directives.append(.followLogs(path: path)) }
-      enter(.starting(attempt: 1))
+      beginChecks(attempt: 1)
     case .starting: enter(.describing)
     case .verifying(let attempt, let error) where status == "created":
-      if attempt < Self.attemptsMax { enter(.starting(attempt: attempt + 1)) } else { failStart(error, isFinal: false) }
+      if attempt < Self.attemptsMax { beginChecks(attempt: attempt + 1) } else { failStart(error, isFinal: false) }
     case .verifying, .describing: enterRunning(body, .started, at: now)
     case .recovering:
       container = body["Id"]?.string ?? container
@@ -319,7 +339,7 @@ struct ContainerMachine {
       enter(.draining(Self.unmonitoredExit))
     case .inspecting(let code): enter(.draining(exit(code: code, describedBy: body)))
     case .removing(let outcome): end(outcome)
-    case .preparing, .draining, .storing, .ended: break
+    case .preparing, .checking, .draining, .storing, .ended: break
     }
   }
 
@@ -333,16 +353,12 @@ struct ContainerMachine {
     case .creating(let attempt):
       let isRetryable = failure.isTransient || isGone || failure.engineCode == .duplicateMountPoint
       let refusal = TaskFailure(.driver, "failed to create container: \(failure.text)", isFinal: !isRetryable)
-      // For a name conflict Docker responds with 409, but Podman 4.3.1 and 5.8.2 with 500, as for most errors.
-      guard isPodman, failure.status == 500, attempt < Self.attemptsMax else { return handleFailure(refusal) }
+      guard engine.hidesNameConflicts, failure.status == 500, attempt < Self.attemptsMax else {
+        return handleFailure(refusal)
+      }
       enter(.removingNameConflict(attempt: attempt, refusal: refusal))
     case .removingNameConflict(_, let refusal?) where isGone: handleFailure(refusal)
-    case .starting(let attempt) where failure.status != 409:
-      if failure.isTransient {
-        return retry(.verifying(attempt: attempt, error: failure.text), after: attempt, at: now)
-      }
-      let remedy = ". The host's firewall has lost the engine's rules. Restart Docker on its node"
-      failStart(failure.text + (failure.engineCode == .missingFirewallChain ? remedy : ""), isFinal: true)
+    case .starting(let attempt) where failure.status != 409: failedToStart(failure, attempt: attempt, at: now)
     case .verifying where isGone: failStart(failure.text, isFinal: false)
     case .recovering where isGone: if let exitIfGone { enter(.draining(exitIfGone)) } else { end(.lost) }
     case .running where isGone:
@@ -356,8 +372,14 @@ struct ContainerMachine {
       awaitEngine(until: now + .seconds(1))
     // These states can continue without the engine's response.
     case .removingNameConflict, .locatingLog, .starting, .describing, .inspecting, .removing: succeeded(.null, at: now)
-    case .preparing, .draining, .storing, .ended: break
+    case .preparing, .checking, .draining, .storing, .ended: break
     }
+  }
+
+  private mutating func failedToStart(_ failure: HTTPRequestFailure, attempt: Int, at now: Instant) {
+    if failure.isTransient { return retry(.verifying(attempt: attempt, error: failure.text), after: attempt, at: now) }
+    let remedy = ". The host's firewall has lost the engine's rules. \(engine.networkRemedy) on its node"
+    failStart(failure.text + (failure.engineCode == .missingFirewallChain ? remedy : ""), isFinal: true)
   }
 
   // MARK: Steps
@@ -366,9 +388,17 @@ struct ContainerMachine {
     state = next
     requestDueAt = nil
     switch next {
-    case .creating where stop != nil, .starting where stop != nil: enter(.removing(.lost))
+    case .creating where stop != nil, .checking where stop != nil: enter(.removing(.lost))
     case .preparing: directives.append(.prepare)
     case .creating: directives.append(.sendRequest(.create))
+    case .checking(var remaining, let attempt):
+      do throws(TaskFailure) {
+        guard let probe = try remaining.nextProbe(of: container) else { return enter(.starting(attempt: attempt)) }
+        state = .checking(remaining: remaining, attempt: attempt)
+        directives.append(.probe(probe))
+      } catch {
+        handleStartRefused(error)
+      }
     case .starting: directives.append(.sendRequest(.start))
     case .locatingLog, .verifying, .describing, .recovering, .inspecting: directives.append(.sendRequest(.inspect))
     case .running: directives.append(.sendRequest(.wait))
@@ -378,6 +408,9 @@ struct ContainerMachine {
     case .ended: break
     }
   }
+
+  /// The only way to `.starting`.
+  private mutating func beginChecks(attempt: Int) { enter(.checking(remaining: StartChecks(checks), attempt: attempt)) }
 
   private mutating func retry(_ next: State, after attempt: Int, at now: Instant) {
     state = next
@@ -445,8 +478,8 @@ struct ContainerMachine {
   private mutating func beginStop(at now: Instant) {
     guard case .wanted(let signal, let limit) = stop else { return }
     if signal.isEmpty {
-      // The engines count whole seconds. With 0, Podman 4.3.1 sends no signal before it kills.
-      let seconds = max(Int(limit.seconds), isPodman && limit > .zero ? 1 : 0)
+      // The engines count whole seconds.
+      let seconds = max(Int(limit.seconds), limit > .zero ? engine.stopSecondsMin : 0)
       stop = .enforcing(seconds: seconds, dueAt: nil, failures: 0)
       directives.append(.sendRequest(.stop(seconds: seconds)))
     } else {

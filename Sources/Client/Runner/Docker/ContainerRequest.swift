@@ -15,8 +15,7 @@ struct ContainerRequest {
   var submounts: (String) -> Submounts = { _ in Submounts() }
   /// Whether a path of the host is known not to exist.
   var isMissing: (String) -> Bool = { _ in false }
-  /// Podman's major version; nil for Docker.
-  var podmanVersion: Int?
+  var engine = EngineProfile.docker
   /// Whether the agent can keep and read the log files in the `DockerStore`.
   var canAccessDockerStore = false
   /// The image's `USER`; empty if it has none.
@@ -26,8 +25,8 @@ struct ContainerRequest {
   /// The `resolv.conf` that makes the client the container's name server.
   var clientResolver: TaskSpecification.File?
 
-  var isPodman: Bool { podmanVersion != nil }
-  var isOldPodman: Bool { podmanVersion.map { $0 < 5 } ?? false }
+  var isPodman: Bool { engine.dialect != .docker }
+  var isOldPodman: Bool { engine.dialect == .podman4 }
 
   static let label = "com.hashicorp.nomad.alloc_id"
   static let hostsPath = "/etc/hosts"
@@ -298,7 +297,8 @@ struct ContainerRequest {
   /// Whether the job's `max-size` is too small to be used. Podman 4.3.1 and 5.8.2 keep no rotated file, and a burst of
   /// output can fill a small one twice before the agent reads it.
   var raisesLogSize: Bool {
-    guard isPodman, settings.collectsLogs(of: specification), let text = config.logOptions["max-size"],
+    guard engine.logWriter == .monitor, settings.collectsLogs(of: specification),
+      let text = config.logOptions["max-size"],
       let size = ByteSize.parse(text.lowercased(), kilo: 1024)
     else { return false }
     return size > 0 && size < 10 << 20
@@ -320,7 +320,7 @@ struct ContainerRequest {
     if dropsLogCompression { options["compress"] = "false" }
     // Prefer the driver `local` if the agent can read its files, because `json-file` replaces invalid UTF-8. Through
     // the API, `json-file` is better: Docker 20.10.24 drops the newline after a `local` line of 16 KB or more.
-    if isDefault, settings.logOptions == nil, isCollected, canAccessDockerStore, !isPodman {
+    if isDefault, settings.logOptions == nil, isCollected, canAccessDockerStore, engine.logWriter == .daemon {
       type = "local"
       options["compress"] = "false"
     }

@@ -36,8 +36,6 @@ final class DockerTask: DriverTask {
   /// The request and the image that `prepare` has produced.
   private var prepared: (request: ContainerRequest, image: ImageStore.LocalImage)?
   private var wait: EndpointRequest?
-  /// Known once the engine has answered.
-  private var isPodman = false
   private var timer: DelayedCall?
   private var processWatch: ContainerProcessWatch?
   private var monitorWatch: ContainerProcessWatch?
@@ -122,6 +120,7 @@ final class DockerTask: DriverTask {
   // MARK: Directives
 
   private var now: Instant { loop.moment.instant }
+  private var profile: EngineProfile { machine.engine }
 
   /// Feeds an input to the state machine and performs its directives. A reentrant call leaves its directives to the
   /// outer call.
@@ -143,6 +142,11 @@ final class DockerTask: DriverTask {
     switch directive {
     case .prepare: do throws(TaskFailure) { try prepare() } catch { machine.handleFailure(error) }
     case .sendRequest(let call): sendRequest(call)
+    case .probe(let probe):
+      look(probe) { [self] answer in
+        if case .failure(let failure) = answer, failure.isUnanswered { onEngineUnreachable() }
+        step { $0.handle(answer, at: now) }
+      }
     case .followLogs(let path): followLogs(at: path)
     case .followLocalLogs: followLogs(at: store.localLog(of: machine.container) ?? "")
     case .checkLogs(let driver, let dropsWhenFull): checkLogs(driver: driver, dropsWhenFull: dropsWhenFull)
@@ -152,7 +156,7 @@ final class DockerTask: DriverTask {
       record.save(process, of: machine.container)
       watch(process)
       freezeWatch = ContainerFreezeWatch(process, on: loop) { [report] in report(.paused($0)) }
-      if isPodman { watchMonitor(of: process) }
+      if profile.logWriter == .monitor { watchMonitor(of: process) }
     case .watchNetwork(let need): watchNetwork(for: need)
     case .recordVolumes(let names): images.garbageCollector.adopt(volumes: names.filter(isAnonymous(volume:)))
     case .drainLogs where direct.isActive: direct.drain { [self] in step { $0.handleLogsDrained() } }
@@ -191,8 +195,9 @@ final class DockerTask: DriverTask {
   }
 
   private func watchNetwork(for need: EngineRules.Requirement) {
+    let isDocker = profile.dialect == .docker
     // Podman needs no callback: a disconnected container loses its firewall rules, which is detected below.
-    if !isPodman {
+    if isDocker {
       images.garbageCollector.onDisconnect[machine.container] = { [weak self] in
         if let self, machine.isRunning { report(.network(.disconnected)) }
       }
@@ -200,7 +205,7 @@ final class DockerTask: DriverTask {
     guard getuid() == 0 else { return }
     resetConntrack()
     var need = need
-    need.isDocker = !isPodman
+    need.isDocker = isDocker
     networkWatch.add(machine.container, need, process: processWatch?.process, wasMapped: record.wasMapped) {
       [weak self] event in
       guard let self else { return }
@@ -215,13 +220,12 @@ final class DockerTask: DriverTask {
     let problem: String
     switch fault {
     case .detached: return report(.network(.detached))
-    case .unrouted(_, isDetached: true) where isPodman: return report(.network(.detached))
-    case .rulesLost where isPodman: return report(.network(.portsLost))
+    case .unrouted(_, isDetached: true) where profile.rebuildsNetworkAtStart: return report(.network(.detached))
+    case .rulesLost where profile.rebuildsNetworkAtStart: return report(.network(.portsLost))
     case .rulesLost: problem = "the host's firewall has lost the engine's rules"
     case .unrouted(let text, _): problem = text
     }
-    let remedy = isPodman ? "Run \"podman network reload --all\"" : "Restart Docker"
-    let text = "The container is cut off from its network: \(problem). \(remedy) on its node"
+    let text = "The container is cut off from its network: \(problem). \(profile.networkRemedy) on its node"
     networkWatch.warn("\(machine.container): \(text)")
     report(.message(text, details: [:]))
   }
@@ -243,7 +247,7 @@ final class DockerTask: DriverTask {
   private func sendRequest(_ call: ContainerMachine.Call) {
     let path = "/containers/\(machine.container)"
     let finish = { [self] (result: Result<HTTPResponse, HTTPRequestFailure>) in
-      if result.podmanVersion != nil { isPodman = true }
+      if prepared == nil, let found = result.engine { machine.engine = found }
       if result.failure?.isUnanswered == true { onEngineUnreachable() }
       reportOutage(after: call, failure: result.failure)
       step { $0.handle(result.map { EndpointRequest.json($0.body) ?? .null }, to: call, at: now) }
@@ -260,11 +264,9 @@ final class DockerTask: DriverTask {
       }
     case .start:
       record.save(container: machine.container)
-      if !isPodman { outages.begin() }
+      if profile.logWriter == .daemon { outages.begin() }
       standby.watch(specification.id)
-      checkPodmanAdditions(failed: finish) { [self] in
-        requireFreePorts { [self] in startContainer(then: finish) }
-      }
+      startContainer(then: finish)
     case .inspect, .reinspect: engine.sendRequest("GET", path + "/json", completion: finish)
     case .wait: wait = engine.sendRequest("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
     case .remove: engine.remove(container: machine.container, completion: finish)
@@ -291,96 +293,53 @@ final class DockerTask: DriverTask {
     }
   }
 
-  /// Rejects the start if Podman has added unsafe settings to the container, unless privileged containers are allowed.
-  private func checkPodmanAdditions(
-    failed: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void, then next: @escaping () -> Void
-  ) {
-    guard let request = prepared?.request, request.isPodman, !settings.allowsPrivileged else { return next() }
-    func inspectAndCheck(
-      _ path: String, by refusal: @escaping (JSONValue) -> TaskFailure?, then next: @escaping (JSONValue) -> Void
-    ) {
-      engine.sendRequest("GET", path) { [self] result in
-        guard machine.isStarting else { return }
-        guard result.failure == nil else { return failed(result) }
-        let description = result.json ?? .null
-        if let refusal = refusal(description) { step { $0.handleStartRefused(refusal) } } else { next(description) }
-      }
-    }
-    inspectAndCheck(PodmanAdditions.path(ofContainer: machine.container), by: PodmanAdditions.refusal(ofContainer:)) {
-      [self] container in
-      guard let path = PodmanAdditions.path(ofImageIn: container) else {
-        let refusal = TaskFailure(.driver, "Podman has not reported the container's image", isFinal: false)
-        return step { $0.handleStartRefused(refusal) }
-      }
-      let refusal = { PodmanAdditions.refusal(ofImage: $0, isOldPodman: request.isOldPodman) }
-      inspectAndCheck(path, by: refusal) { [self] _ in
-        checkRootFileSystem(failed: failed) { [self] in
-          guard request.isOldPodman else { return next() }
-          guard let paths = PodmanAdditions.pathsToWorkingDirectory(ofContainer: container) else {
-            return step { $0.handleStartRefused(PodmanAdditions.workingDirectoryRefusal) }
-          }
-          requireDirectories(paths[...], failed: failed, then: next)
+  private typealias ProbeCompletion = (Result<StartChecks.Finding, HTTPRequestFailure>) -> Void
+
+  private func look(_ probe: StartChecks.Probe, completion: @escaping ProbeCompletion) {
+    switch probe {
+    case .describe(let path):
+      engine.sendRequest("GET", path) { completion($0.map { .description(EndpointRequest.json($0.body) ?? .null) }) }
+    case .directory(let path):
+      let target = "/containers/\(machine.container)/archive?path=\(path.percentEncoded())"
+      let request = engine.sendRequest("HEAD", target) { result in
+        if case .success(let response) = result, response.status >= 500 {
+          return completion(
+            .failure(HTTPRequestFailure(status: response.status, text: "cannot inspect \(path.quoted)")))
         }
+        completion(result.map(PodmanAdditions.finding(ofDirectoryIn:)))
+      }
+      request.acceptsAnyStatus = true
+    case .rootFileSystem: lookAtRootFileSystem(completion)
+    case .freePorts:
+      loop.submitWork { [trustedPorts, ports = prepared?.request.mappedPorts ?? []] () -> TaskFailure? in
+        do throws(TaskFailure) { try PortHolder.requireFree(ports, everywhere: false, trusted: trustedPorts) } catch {
+          return error
+        }
+        return nil
+      } completion: { refusal in
+        completion(.success(refusal.map { .refusal($0) } ?? .clear))
       }
     }
   }
 
-  /// Has Podman mount the container's files, and rejects the start if `ContainerRoot` finds an irregularity.
-  private func checkRootFileSystem(
-    failed: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void, then next: @escaping () -> Void
-  ) {
-    // A rootless Podman has only its user's rights, and mounts where the agent cannot look.
-    if let owner = OpenedFile(onHost: settings.socket)?.status?.st_uid, owner != 0 { return next() }
+  /// Has Podman mount the container's files for `ContainerRoot`.
+  private func lookAtRootFileSystem(_ completion: @escaping ProbeCompletion) {
     let name = machine.container
     engine.sendRequest("POST", PodmanAdditions.path(ofContainer: name, action: "mount")) { [self] result in
-      guard machine.isStarting else { return }
-      guard case .success(let response) = result else { return failed(result) }
-      let path = String(decoding: response.body.prefix { $0 != UInt8(ascii: "\n") }, as: UTF8.self)
+      guard machine.isChecking else { return }
+      let path: String
+      switch result {
+      case .failure(let failure): return completion(.failure(failure))
+      case .success(let response): path = String(decoding: response.body.prefix { $0 != 0x0A }, as: UTF8.self)
+      }
       loop.submitWork {
         ContainerRoot.irregularity(at: path)
       } completion: { [self] irregularity in
-        engine.sendRequest("POST", PodmanAdditions.path(ofContainer: name, action: "unmount")) { [self] result in
-          guard machine.isStarting else { return }
-          if let irregularity { return step { $0.handleStartRefused(PodmanAdditions.refusal(irregularity)) } }
-          if result.failure == nil { next() } else { failed(result) }
+        engine.sendRequest("POST", PodmanAdditions.path(ofContainer: name, action: "unmount")) { result in
+          if let irregularity { return completion(.success(.refusal(PodmanAdditions.refusal(irregularity)))) }
+          completion(result.map { _ in .clear })
         }
       }
-    }
-  }
-
-  /// Rejects the start if the container has something other than a directory at one of these paths.
-  private func requireDirectories(
-    _ paths: ArraySlice<String>, failed: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void,
-    then next: @escaping () -> Void
-  ) {
-    guard let path = paths.first else { return next() }
-    let target = "/containers/\(machine.container)/archive?path=\(path.percentEncoded())"
-    let request = engine.sendRequest("HEAD", target) { [self] result in
-      guard machine.isStarting else { return }
-      guard case .success(let response) = result else { return failed(result) }
-      guard response.status < 500 else {
-        return failed(.failure(HTTPRequestFailure(status: response.status, text: "cannot inspect \(path.quoted)")))
-      }
-      guard PodmanAdditions.showsDirectoryOrNothing(response) else {
-        return step { $0.handleStartRefused(PodmanAdditions.workingDirectoryRefusal) }
-      }
-      requireDirectories(response.status == 404 ? [] : paths.dropFirst(), failed: failed, then: next)
-    }
-    request.acceptsAnyStatus = true
-  }
-
-  /// Fails the start if a host port is in use. This is checked only now, when any leftover container of this task has
-  /// been removed and has released its ports.
-  private func requireFreePorts(then next: @escaping () -> Void) {
-    guard let ports = prepared?.request.mappedPorts, !ports.isEmpty else { return next() }
-    loop.submitWork { [trustedPorts] () -> TaskFailure? in
-      do throws(TaskFailure) { try PortHolder.requireFree(ports, everywhere: false, trusted: trustedPorts) } catch {
-        return error
-      }
-      return nil
-    } completion: { [self] refusal in
-      guard machine.isStarting else { return }
-      if let refusal { step { $0.handleStartRefused(refusal) } } else { next() }
     }
   }
 
@@ -405,19 +364,19 @@ final class DockerTask: DriverTask {
     }
     try record.reserve()
     let paths = config.securityOptions.compactMap(DockerConfig.profilePath)
-    guard let path = paths.first else { return findImage(config, profile: nil) }
+    guard let path = paths.first else { return findImage(config, seccomp: nil) }
     guard paths.count == 1 else {
       throw TaskFailure(.driver, "security_opt names \(paths.count) seccomp profiles; keep one")
     }
     loop.submitWork {
       OpenedFile(onHost: path)?.text(maximum: 1 << 20)
-    } completion: { [self] profile in
-      if machine.isPreparing { findImage(config, profile: profile) }
+    } completion: { [self] seccomp in
+      if machine.isPreparing { findImage(config, seccomp: seccomp) }
     }
   }
 
-  /// `profile` is the content of the seccomp profile that the task names.
-  private func findImage(_ config: DockerConfig, profile: String?) {
+  /// `seccomp` is the content of the seccomp profile that the task names.
+  private func findImage(_ config: DockerConfig, seccomp: String?) {
     images.provide(config, in: directory) { [self] text in
       if machine.isPreparing { report(.message(text, details: ["image": config.image])) }
     } completion: { [self] result in
@@ -432,10 +391,10 @@ final class DockerTask: DriverTask {
         }
         let request = ContainerRequest(
           specification: specification, config: config, settings: settings, directory: directory,
-          readFile: { _ in profile }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
-          isMissing: { OpenedFile(onHost: $0) == nil && errno == ENOENT }, podmanVersion: images.podmanVersion,
+          readFile: { _ in seccomp }, submounts: { [allocations] in Submounts(in: $0, allocations: allocations) },
+          isMissing: { OpenedFile(onHost: $0) == nil && errno == ENOENT }, engine: image.engine,
           canAccessDockerStore: store.directory != nil, imageUser: image.user,
-          needsPingSysctl: images.podmanVersion != nil && PingSysctl.isSupportedByPodman(at: settings.socket))
+          needsPingSysctl: !image.engine.allowsPing && PingSysctl.isSupportedByPodman(at: settings.socket))
         if machine.isPreparing { images.garbageCollector.heldImages[specification.id] = image.id }
         finishPreparing(request, image)
       case .failure(let failure): step { $0.handleFailure(failure) }
@@ -452,7 +411,11 @@ final class DockerTask: DriverTask {
       request.clientResolver = file
       prepared = (request, image)
       for case let warning? in [request.warning, request.resolverWarning] { warn(warning) }
-      step { $0.handleImage(isPodman: request.isPodman) }
+      let checks = request.engine.startChecks(
+        allowsPrivileged: settings.allowsPrivileged,
+        isRootless: OpenedFile(onHost: settings.socket)?.status.map { $0.st_uid != 0 } ?? false,
+        hasPorts: !request.mappedPorts.isEmpty)
+      step { $0.handleImage(on: image.engine, checks: checks) }
     }
   }
 
@@ -471,7 +434,7 @@ final class DockerTask: DriverTask {
       }
       let pinned = try pins.pinSources(
         in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source),
-        isPodman: request.isPodman)
+        on: request.engine)
       try request.rejectSeparatorsInMounts(in: pinned)
       return addDirectOutput(to: try pins.provide(request.tmpfsMounts, in: pinned), of: request, image: image)
     } catch {
@@ -500,8 +463,9 @@ final class DockerTask: DriverTask {
   private func followLogs(at path: String) {
     guard !direct.isActive, settings.collectsLogs(of: specification) else { return }
     let hasTerminal = (try? specification.config["tty"]?.flag("tty")) == true
-    standby.follow(
-      specification, LogSource(container: machine.container, path: path, isPodman: isPodman, hasTerminal: hasTerminal))
+    let source = LogSource(
+      container: machine.container, path: path, mayRepeat: profile.logWriter == .daemon, hasTerminal: hasTerminal)
+    standby.follow(specification, source)
   }
 
   /// Warns with a task event if the log configuration can lose output, since such a loss cannot be marked in the logs.
@@ -522,9 +486,8 @@ final class DockerTask: DriverTask {
   }
 
   /// Reports a dockerd outage with a task event. The logs get no marker, because the position of the loss is unknown.
-  /// Podman is exempt, since output does not pass through its service.
   private func reportOutage(after call: ContainerMachine.Call, failure: HTTPRequestFailure?) {
-    guard !isPodman, !direct.isActive, settings.collectsLogs(of: specification) else { return }
+    guard profile.logWriter == .daemon, !direct.isActive, settings.collectsLogs(of: specification) else { return }
     let time = now
     if let failure {
       guard call == .wait, machine.isRunning, failure.status != 404, outages.handleFailedWait(at: time) else { return }

@@ -16,6 +16,8 @@ final class ImageStore {
     let command: [JSONValue]
     /// The `Test` of the image's `HEALTHCHECK`; empty if it has none.
     var healthCheck: [JSONValue] = []
+    /// The engine that has the image.
+    let engine: EngineProfile
 
     /// Whether `healthCheck` has one of the forms that the engine's API documents.
     var hasValidHealthCheck: Bool {
@@ -27,8 +29,6 @@ final class ImageStore {
   typealias Completion = (Result<LocalImage, TaskFailure>) -> Void
 
   let garbageCollector: DockerGarbageCollector
-  /// Podman's major version, from the last successful image lookup; nil for Docker.
-  private(set) var podmanVersion: Int?
   private let loop: Loop
   private let settings: DockerSettings
   private let runnerSettings: RunnerSettings
@@ -149,15 +149,13 @@ final class ImageStore {
     engine.sendRequest("GET", "/images/\(image.name)/json") { [self] result in
       guard !isClosed else { return }
       let id = result.json?["Id"]?.string
-      if let id {
-        garbageCollector.recordUse(of: id)
-        podmanVersion = result.podmanVersion
-      }
+      if let id { garbageCollector.recordUse(of: id) }
       let config = result.json?["Config"]
       let found = id.map {
         LocalImage(
           id: $0, user: config?["User"]?.string ?? "", entrypoint: config?["Entrypoint"]?.array ?? [],
-          command: config?["Cmd"]?.array ?? [], healthCheck: config?["Healthcheck"]?["Test"]?.array ?? [])
+          command: config?["Cmd"]?.array ?? [], healthCheck: config?["Healthcheck"]?["Test"]?.array ?? [],
+          engine: result.engine ?? .docker)
       }
       next(found, result.failure)
     }

@@ -77,10 +77,10 @@ struct PauseContainer {
   }
 
   private func create(from image: String, hostname: String, mayImport: Bool, _ completion: @escaping Completion) {
-    // The response's headers show whether the engine is Podman.
+    // The response's headers name the engine.
     engine.sendRequest("GET", "/_ping") { result in
       if let failure = result.failure { return completion(.failure(failure)) }
-      let body = createBody(from: image, hostname: hostname, isPodman: result.podmanVersion != nil)
+      let body = createBody(from: image, hostname: hostname, allowsPing: result.engine?.allowsPing ?? true)
       engine.sendRequest("POST", "/containers/create?name=\(name)", body) { result in
         if result.failure?.status == 404, mayImport {
           importImage(hostname: hostname, completion)
@@ -94,9 +94,11 @@ struct PauseContainer {
   }
 
   /// The body of `POST /containers/create`.
-  private func createBody(from image: String, hostname: String, isPodman: Bool) -> JSONValue {
+  private func createBody(from image: String, hostname: String, allowsPing: Bool) -> JSONValue {
     var sysctls: NameMap<String> = [ContainerRequest.lowestPortSysctl: "0"]
-    if isPodman, PingSysctl.isSupportedByPodman(at: engine.socket) { sysctls[PingSysctl.name] = PingSysctl.allGroups }
+    if !allowsPing, PingSysctl.isSupportedByPodman(at: engine.socket) {
+      sysctls[PingSysctl.name] = PingSysctl.allGroups
+    }
     return [
       "Image": .string(image), "Cmd": ["/pause"], "Hostname": .string(hostname), "StopSignal": "SIGKILL",
       "Labels": [ContainerRequest.label: .string("\(allocation)"), Self.ownerLabel: .string(allocations)],

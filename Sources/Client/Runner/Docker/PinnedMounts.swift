@@ -32,9 +32,10 @@ final class PinnedMounts {
 
   /// Takes and returns the body of `POST /containers/create`. With `allowsVolumes`, the job's own mounts may lead
   /// anywhere. `hostVolumes` are the paths of the task's host volumes.
-  func pinSources(in body: JSONValue, allowsVolumes: Bool = false, hostVolumes: [String] = [], isPodman: Bool = false)
-    throws(TaskFailure)
-    -> JSONValue
+  func pinSources(
+    in body: JSONValue, allowsVolumes: Bool = false, hostVolumes: [String] = [], on engine: EngineProfile = .docker
+  )
+    throws(TaskFailure) -> JSONValue
   {
     release()
     guard var result = body.object, var host = body["HostConfig"]?.object else { return body }
@@ -65,8 +66,9 @@ final class PinnedMounts {
     }
     if !allowsVolumes {
       let shared = try coverLogsInPins()
-      // On Podman, only an entry of `Binds` includes the submounts of its source.
-      let needsBind = { (mount: JSONObject) in isPodman && shared.contains(mount["Source"]?.string ?? "") }
+      let needsBind = { (mount: JSONObject) in
+        !engine.mountsRecursively && shared.contains(mount["Source"]?.string ?? "")
+      }
       for mount in mounts where needsBind(mount) {
         let bind = try ContainerRequest.bind(mount["Source"]?.string ?? "", like: .object(mount))
         pinned.append(bind.fields(separatedBy: ":"))

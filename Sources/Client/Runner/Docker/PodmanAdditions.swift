@@ -40,13 +40,13 @@ enum PodmanAdditions {
 
   /// Like `refusal(ofContainer:)`, for the container's image. Podman 4.3.1 passes an image's annotations to the
   /// runtime, which obeys annotations with these prefixes. Podman 5.8.2 passes none.
-  static func refusal(ofImage description: JSONValue, isOldPodman: Bool) -> TaskFailure? {
+  static func refusal(ofImage description: JSONValue, passesAnnotations: Bool) -> TaskFailure? {
     // The OCI image specification allows only entries of the form NAME=VALUE.
     let variables = (description["Config"]?["Env"]?.array ?? []).compactMap(\.string)
     if let malformed = variables.first(where: { !$0.utf8.contains(UInt8(ascii: "=")) }) {
       return refusal("the image's malformed variable \(String(malformed.prefix(100)).quoted)")
     }
-    guard isOldPodman else { return nil }
+    guard passesAnnotations else { return nil }
     let prefixes = ["org.systemd.", "run.oci.", "org.criu.", "cdi.k8s.io"]
     let names = (description["Annotations"]?.object?.members ?? []).map(\.name)
     return names.first { name in prefixes.contains { name.utf8.starts(with: $0.utf8) } }
@@ -76,15 +76,16 @@ enum PodmanAdditions {
     return isInMount ? [] : paths
   }
 
-  /// Whether the response to `HEAD /containers/NAME/archive` shows a directory or nothing at all.
-  static func showsDirectoryOrNothing(_ response: HTTPResponse) -> Bool {
+  /// Reads the response to `HEAD /containers/NAME/archive`.
+  static func finding(ofDirectoryIn response: HTTPResponse) -> StartChecks.Finding {
     guard let header = response.headers.first(named: "x-docker-container-path-stat") else {
-      return response.status == 404
+      return response.status == 404 ? .absent : .refusal(workingDirectoryRefusal)
     }
     // The mode is Go's `FileMode`. A header that cannot be read shows no directory.
     let directoryBit: Int64 = 1 << 31
     let status = (try? Base64.decodeFromURL(header.utf8)).flatMap(EndpointRequest.json)
-    return (status?["mode"]?.integer ?? 0) & directoryBit != 0
+    guard (status?["mode"]?.integer ?? 0) & directoryBit != 0 else { return .refusal(workingDirectoryRefusal) }
+    return response.status == 404 ? .absent : .clear
   }
 
   static func refusal(_ subject: String) -> TaskFailure {

@@ -105,7 +105,7 @@ public final class TaskDNS {
   ) {
     // The networks of a rootless engine are in a namespace of their own.
     guard listen != nil, getuid() == 0, !engine.socket.hasPrefix("/run/user/") else { return completion(nil) }
-    engine.sendRequest("GET", request.isPodman ? "/networks/podman" : "/networks/bridge") { [self] result in
+    engine.sendRequest("GET", "/networks/\(request.engine.defaultNetwork)") { [self] result in
       let task = request.specification
       let network = (result.json?["IPAM"]?["Config"]?.array ?? []).compactMap { range in
         TaskNetwork(subnet: range["Subnet"]?.string ?? "", gateway: range["Gateway"]?.string)

@@ -100,7 +100,7 @@ final class LogAPIFollower: ContainerLogs {
     self.output = output
     self.engine = engine
     self.loop = loop
-    frames = EngineLogFrames(position: output.position, isDocker: !source.isPodman)
+    frames = EngineLogFrames(position: output.position, isDocker: source.mayRepeat)
     sendRequest(follows: true)
   }
 

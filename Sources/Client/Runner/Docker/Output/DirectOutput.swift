@@ -150,7 +150,7 @@ extension ContainerRequest {
   /// written to /proc/1/fd/1 would reach only the engine, and a security profile may forbid the pipes.
   var suitsDirectOutput: Bool {
     let runtime = config.texts["runtime"] ?? ""
-    return !isPodman && settings.collectsLogs(of: specification) && !config.flags.contains("tty")
+    return engine.logWriter == .daemon && settings.collectsLogs(of: specification) && !config.flags.contains("tty")
       && !config.flags.contains("init") && !hasOwnMount(at: "/dev")
       && (runtime.isEmpty || DockerStore.nativeRuntimes.contains(runtime))
       && config.securityOptions.allSatisfy { $0.hasPrefix("no-new-privileges") || $0.hasSuffix("unconfined") }

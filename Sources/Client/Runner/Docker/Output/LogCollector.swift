@@ -11,7 +11,8 @@ struct LogSource: Hashable {
   var container: String
   /// The engine's log file; empty if the log is read through the engine's API.
   var path = ""
-  var isPodman = false
+  /// Whether the engine's API can send a frame twice.
+  var mayRepeat = false
   var hasTerminal = false
 }
 
@@ -44,7 +45,7 @@ final class LogCollector {
       task.logFiles = Int(entry["files"]?.integer ?? 1)
       task.logFileMB = Int(entry["megabytes"]?.integer ?? 1)
       let source = LogSource(
-        container: container, path: path, isPodman: entry["podman"]?.bool == true,
+        container: container, path: path, mayRepeat: entry["repeats"]?.bool == true,
         hasTerminal: entry["terminal"]?.bool == true)
       begin(task, source)
     }
@@ -65,7 +66,7 @@ final class LogCollector {
     if !EngineLogFiles.isReachable(source.path, of: source.container) { source.path = "" }
     let entry: JSONValue = [
       "allocation": .string("\(task.id.allocation)"), "task": .string(task.id.task),
-      "container": .string(source.container), "path": .string(source.path), "podman": .bool(source.isPodman),
+      "container": .string(source.container), "path": .string(source.path), "repeats": .bool(source.mayRepeat),
       "terminal": .bool(source.hasTerminal), "files": .integer(Int64(task.logFiles)),
       "megabytes": .integer(Int64(task.logFileMB)),
     ]
