@@ -25,9 +25,9 @@ import Workload
     var reply = PeerQueryReply()
     reply.allocations = [previous]
     player.machine.allocation.previousAllocation = previous.id
-    player.machine.disk = .awaitingEnd
+    player.machine.disk.phase = .awaitingEnd
     player.machine.handle(reply, about: .allocation(previous.id), token: "", needsHTTPS: false, at: now)
-    #expect((player.machine.disk == .awaitingEnd) == waits)
-    #expect(player.machine.disk != .done)
+    #expect((player.machine.disk.phase == .awaitingEnd) == waits)
+    #expect(player.machine.disk.phase != .done)
   }
 }

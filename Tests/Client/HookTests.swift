@@ -92,7 +92,7 @@ import Workload
       player.report("pre", .started)
       player.exit("pre", 0)
       player.report("main", .started)
-      player.machine.isRestartingLifecycle = true
+      player.machine.groupRestart = .lifecycle
       player.advance()
       #expect(player.take() == ["start main", "stop main 5s"])
       player.exit("main", 130)

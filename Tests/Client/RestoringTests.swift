@@ -124,7 +124,7 @@ import Workload
       decoding: record + "Allocation".packed + allocation.packed, rules: AllocationRules(), at: player.now)
     #expect(machine.network.group?.address == "172.26.64.2" && machine.network.containers["main"]?.isAdvertised == true)
     #expect(machine.tasks[0].phase == .recovering && machine.tasks[0].rendered == [2: "text"])
-    #expect(machine.tasks[0].signalledAt?.unixNanoseconds == 5 && machine.disk == .done && machine.bootID == "b")
+    #expect(machine.tasks[0].signalledAt?.unixNanoseconds == 5 && machine.disk.phase == .done && machine.bootID == "b")
   }
 
   @Test func `the tasks of a damaged record are recovered, not started again`() {

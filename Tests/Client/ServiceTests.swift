@@ -68,7 +68,7 @@ import Testing
     let services: Tree = [["Name": "web", "Provider": "nomad"]]
     var player = try AllocationPlayer(TestAllocation(group: [("Services", services), ("ShutdownDelay", .seconds(3))]))
     player.report("main", .started)
-    (player.machine.isRestartingLifecycle, player.machine.isRestartingAll) = (true, true)
+    player.machine.groupRestart = .lifecycle
     player.advance()
     player.wait(.seconds(2))
     #expect(player.machine.services.offered.isEmpty)

@@ -26,8 +26,17 @@ struct DiskSource: Hashable, Sendable {
   let nodeKey: String
 }
 
-/// After a failed transfer the source is looked up again a few times, and the transfer is repeated if it has changed.
-struct DiskRetry: Hashable, Sendable {
+/// An allocation's ephemeral disk: its way here, and its way on to a replacement.
+struct AllocationDisk: Hashable, Sendable {
+  var phase = DiskMigrationPhase.undecided
+  /// The disk has arrived from another node. Not stored, so a restarted agent may warn needlessly.
+  var wasFetched = false
+  /// Garbage collection skips the allocation until this time. Set when another node reads the disk.
+  var keptUntil: Instant?
+  /// Set with `keptUntil`: an agent that drains its node before it exits stays until then.
+  var servedUntil: Instant?
+
+  /// After a failed transfer the source is looked up again a few times, and the transfer is repeated if it has changed.
   var triedSource: DiskSource?
   var failure = ""
   /// Replaces the token from the list of allocations, which is not sent again when another node's secret changes.
@@ -35,7 +44,7 @@ struct DiskRetry: Hashable, Sendable {
   var remainingLookups = 5
 
   /// The pause before each lookup, in which the other node can register its change.
-  static let pause = Interval.seconds(3)
+  static let lookupPause = Interval.seconds(3)
 }
 
 /// Downloads before tasks start, and the outcomes of all hooks.
@@ -43,15 +52,15 @@ extension AllocationMachine {
   /// Whether the allocation was replaced during its disk migration. It then ends only after the transfer, because the
   /// migrate token of its replacement is not valid for any earlier allocation.
   var fetchesDiskForReplacement: Bool {
-    disk != .undecided && disk != .done && mustStop && ending == nil && !isForgotten
+    disk.phase != .undecided && disk.phase != .done && mustStop && ending == nil && !isForgotten
       && allocation.nextAllocation != nil && !allocation.clientStatus.hasEnded
   }
 
   /// False while tasks must wait for the disk.
   mutating func prepareDisk(_ context: Context, at now: Moment, into out: inout [TaskDirective]) -> Bool {
-    switch disk {
+    switch disk.phase {
     case .undecided:
-      disk = .done
+      disk.phase = .done
       guard group.disk.isSticky || group.disk.migrates, tasks.allSatisfy({ $0.phase == .waiting }) else { break }
       guard let previous = allocation.previousAllocation else {
         if allocation.health?.isCanary == true {
@@ -69,33 +78,33 @@ extension AllocationMachine {
           addDiskEvent("The ephemeral disk may be empty: this node does not have allocation \(holder)", at: now)
         }
       } else if group.disk.migrates {
-        disk = .awaitingEnd
+        disk.phase = .awaitingEnd
         addDiskEvent("Waiting for the ephemeral disk of allocation \(previous)", at: now)
       } else {
         finishDisk(failure: "allocation \(previous) is not on this node, and migrate is not set", at: now)
       }
     case .located(let source):
-      disk = .fetching
-      diskRetry.triedSource = source
+      disk.phase = .fetching
+      disk.triedSource = source
       let names = tasks.map(\.task.name)
       // Every hook belongs to a task, so the first task stands in for the allocation.
       out.append(hook(.fetchDisk(url: source.url, token: source.token, nodeKey: source.nodeKey, tasks: names), of: 0))
     case .awaitingEnd, .locating, .fetching, .renewingToken, .done: break
     }
-    return disk == .done
+    return disk.phase == .done
   }
 
   mutating func finishDisk(failure: String?, at now: Moment) {
-    disk = .done
+    disk.phase = .done
     isChanged = true
     if let failure { addDiskEvent("Starting with an empty ephemeral disk: \(failure)", at: now) }
   }
 
   /// Looks the disk's source up again, or gives up with the failure of the last transfer.
   mutating func retryDisk(at now: Moment) {
-    guard diskRetry.remainingLookups > 0 else { return finishDisk(failure: diskRetry.failure, at: now) }
-    diskRetry.remainingLookups -= 1
-    disk = .renewingToken
+    guard disk.remainingLookups > 0 else { return finishDisk(failure: disk.failure, at: now) }
+    disk.remainingLookups -= 1
+    disk.phase = .renewingToken
   }
 
   private mutating func addDiskEvent(_ text: String, at now: Moment) {
@@ -156,8 +165,8 @@ extension AllocationMachine {
   mutating func cancelFetches(into out: inout [TaskDirective]) {
     if ending != nil {
       // Cancel first, because a poststop task may have just started a download.
-      if disk == .fetching { out.insert(hook(.cancelFetch, of: 0), at: 0) }
-      disk = .done
+      if disk.phase == .fetching { out.insert(hook(.cancelFetch, of: 0), at: 0) }
+      disk.phase = .done
     }
     for index in tasks.indices where tasks[index].isDead && tasks[index].isDownloading {
       tasks[index].isDownloading = false
@@ -186,9 +195,9 @@ extension AllocationMachine {
       isChanged = true
       finishRun(index, .failure, at: now, &effects)
     case .diskFetched(let failure):
-      hasFetchedDisk = failure == nil
-      guard let failure, disk == .fetching else { return finishDisk(failure: failure, at: now) }
-      diskRetry.failure = failure
+      disk.wasFetched = failure == nil
+      guard let failure, disk.phase == .fetching else { return finishDisk(failure: failure, at: now) }
+      disk.failure = failure
       retryDisk(at: now)
     case .answered(let query, .success(let text)):
       handle(.success(.string(text)), to: query, of: tasks[index].task.name)

@@ -10,21 +10,14 @@ extension AllocationMachine {
   /// Whether the reported exit was caused by a reboot of the host, and so is no failure. A run-to-completion task that
   /// succeeded before the reboot stays complete.
   func wasKilledByReboot(_ report: TaskReport, _ run: TaskRun) -> Bool {
-    guard hasRebooted, run.phase == .recovering, case .exited(let exit) = report else { return false }
+    guard recovery == .afterReboot, run.phase == .recovering, case .exited(let exit) = report else { return false }
     return !run.succeeds(with: exit) || run.repeats(in: job.type)
-  }
-
-  /// A short task can start and exit while the agent is down. Its logs are served only if it has a start time.
-  mutating func recordUnseenStart(of index: Int, before report: TaskReport, at now: Moment) {
-    guard case .exited = report, tasks[index].phase == .recovering, tasks[index].state.startedAt.isZero else { return }
-    tasks[index].state.startedAt = GoTime(now.wall)
-    tasks[index].addEvent(TaskEventType.started, "Task started by client", at: now)
   }
 
   /// Continues from the servers' task states, because the local record is gone. Call `recover` next: a task may still
   /// be running unless the servers list it as dead.
   mutating func adopt(_ states: NameMap<TaskState>, at now: Moment) {
-    isAdopted = true
+    recovery = .adopting
     ending = nil
     isInterrupted = false
     for index in tasks.indices {
@@ -93,10 +86,9 @@ extension AllocationMachine {
   /// Stops the tasks because the host is shutting down. They stop as for a restart, so that no exit counts as a failure
   /// or as finished work.
   mutating func stopForShutdown(at now: Moment, into out: inout [TaskDirective]) {
-    // This method is called repeatedly during shutdown. Set `isRestartingAll` only the first time, so that `restart`
-    // applies the group's `shutdown_delay` once.
-    isRestartingAll = !isStoppingForShutdown
-    isStoppingForShutdown = true
+    // This method is called repeatedly during shutdown. Only the first call is a restart that waits for the group.
+    groupRestart.raise(to: .runningTasks)
+    defer { groupRestart = .shutdown }
     let first = tasks.filter(\.isActiveInDriver).map(\.stopRank).min()
     for run in tasks where run.stopRank == first {
       _ = restart(run.task.name, reason: "The host is shutting down", at: now, into: &out)
@@ -126,14 +118,14 @@ extension AllocationMachine {
   /// Continues `alloc restart -all-tasks`: stops every task, and when none runs, resets them to start in lifecycle
   /// order.
   mutating func restartAllTasks(at now: Moment, into out: inout [TaskDirective]) {
-    if ending != nil { isRestartingLifecycle = false }
-    guard isRestartingLifecycle else { return }
+    if ending != nil, groupRestart == .lifecycle { groupRestart = .none }
+    guard groupRestart == .lifecycle else { return }
     for index in tasks.indices {
       _ = restart(tasks[index].task.name, reason: "User requested all tasks to restart", at: now, into: &out)
       if case .delayed = tasks[index].phase { tasks[index].phase = .waiting }
     }
     guard !tasks.contains(where: \.isActiveInDriver) else { return }
-    isRestartingLifecycle = false
+    groupRestart = .none
     isChanged = true
     for index in tasks.indices where tasks[index].kind != .poststop {
       if tasks[index].isDead {

@@ -11,18 +11,44 @@ extension AllocationMachine {
       logEvents(to: &effects.log)
     }
     isPostponed = false
-    let needsAnswer = context.isIdentityUnconfirmed || (hasRebooted && job.type.runsToCompletion)
-    isAwaitingServers =
-      belongsToOriginalNode || context.isHostShuttingDown || (needsAnswer && !context.hasServerAnswered)
+    startBarrier = findStartBarrier(context)
     guard !hasEnded || health != nil || !services.offered.isEmpty || !templates.isEmpty else { return }
+    take(context, at: now.instant)
+    advanceTasks(context, at: now, &effects, into: &out)
+    services.takeConsulResults(at: now)
+    advanceRestarts(context, at: now, into: &out)
+    offerServices(at: now.instant, into: &out)
+    reportConsulProblem(at: now)
+    cancelFetches(into: &out)
+    advanceRestartTurn(at: now)
+    recordEnd(at: now)
+    watchHealth(at: now)
+    if services.isStale { isPostponed = true }
+  }
+
+  private func findStartBarrier(_ context: Context) -> StartBarrier? {
+    if belongsToOriginalNode { return .originalNode }
+    if context.isHostShuttingDown { return .hostShutdown }
+    if context.hasServerAnswered { return nil }
+    if context.isIdentityUnconfirmed { return .unconfirmedIdentity }
+    return recovery == .afterReboot && job.type.runsToCompletion ? .unconfirmedWork : nil
+  }
+
+  /// Updates what follows from the host and the time.
+  private mutating func take(_ context: Context, at now: Instant) {
     chooseCatalog(context.host)
     defineServices(context.host)
     disconnectStopAt = group.disconnect?.stopOnClientAfter.map { max(context.lastContact + $0, context.nextContact) }
     rules = context.host.rules
     if bootID.isEmpty { bootID = context.host.bootID }
-    if let due = resumesAt, now.instant >= due { resumesAt = nil }
+    if let due = resumesAt, now >= due { resumesAt = nil }
+  }
+
+  /// Stops and starts tasks until none changes its phase: a task that dies can stop others, or unblock a later one.
+  private mutating func advanceTasks(
+    _ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
+  ) {
     var before: [TaskRun.Phase]
-    // A task that dies can stop others, or unblock a later one.
     repeat {
       before = tasks.map(\.phase)
       findReasonToStop(at: now)
@@ -33,22 +59,17 @@ extension AllocationMachine {
       advanceVault(at: now.instant, &effects, into: &out)
       startTasks(context, at: now, &effects, into: &out)
     } while before != tasks.map(\.phase)
+  }
+
+  /// Restarts running tasks. A task that has several reasons reports the first.
+  private mutating func advanceRestarts(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
     if context.isNodeIDTaken { stopForDuplicateNode(at: now, into: &out) }
     if context.isHostShuttingDown { stopForShutdown(at: now, into: &out) }
-    applyConsulResults(at: now)
     restartStrandedTasks(at: now, into: &out)
     restartUnhealthy(at: now, into: &out)
     resumeRestarts(at: now, into: &out)
     continueRestarts(at: now.instant, into: &out)
-    if !tasks.contains(where: \.isRestartWanted) { isRestartingAll = false }
-    offerServices(at: now.instant, into: &out)
-    // An update may just have changed the services, and old check results must not make the allocation healthy.
-    applyConsulResults(at: now)
-    cancelFetches(into: &out)
-    advanceRestartTurn(at: now)
-    recordEnd(at: now)
-    watchHealth(at: now)
-    if services.isStale { isPostponed = true }
+    if groupRestart == .runningTasks, !tasks.contains(where: \.isRestartWanted) { groupRestart = .none }
   }
 
   // MARK: Stopping
@@ -163,7 +184,7 @@ extension AllocationMachine {
   private mutating func startTasks(
     _ context: Context, at now: Moment, _ effects: inout Effects, into out: inout [TaskDirective]
   ) {
-    if belongsToOriginalNode, ending != nil {
+    if startBarrier == .originalNode, ending != nil {
       for index in tasks.indices where tasks[index].kind == .poststop && !tasks[index].isActiveInDriver {
         tasks[index].end(at: now)
       }
@@ -173,16 +194,16 @@ extension AllocationMachine {
       _ = prepareDisk(context, at: now, into: &out)
       return
     }
-    guard !isAwaitingServers, context.isUnblocked || tasks.contains(where: { $0.phase != .waiting }) else { return }
+    guard startBarrier == nil, context.isUnblocked || tasks.contains(where: { $0.phase != .waiting }) else { return }
     if case .permanent(let port) = context.portConflict { return refuse(port: port, at: now) }
     guard context.portConflict == nil else { return }
-    guard !isRestartingLifecycle, ending != nil || prepareDisk(context, at: now, into: &out) else { return }
+    guard groupRestart != .lifecycle, ending != nil || prepareDisk(context, at: now, into: &out) else { return }
     var mayStartByKind: [TaskRun.Kind: Bool] = [:]
     for index in tasks.indices where tasks[index].stop == nil && (ending == nil || tasks[index].kind == .poststop) {
       switch tasks[index].phase {
       case .waiting:
         let kind = tasks[index].kind
-        if mayStartByKind[kind] == nil { mayStartByKind[kind] = mayStartInLifecycle(of: tasks[index]) }
+        if mayStartByKind[kind] == nil { mayStartByKind[kind] = tasks[index].mayStart(among: tasks) }
         guard mayStartByKind[kind] == true, prepareNetwork(context.host, into: &out) else { continue }
         if tasks[index].kind == .poststop, ending?.cause == .expired {
           isChanged = true
@@ -196,7 +217,7 @@ extension AllocationMachine {
         continue
       case .rendering: break
       case .delayed(let until) where now.instant >= until: break
-      case .lost where mayResume(context) && mayStartInLifecycle(of: tasks[index]): break
+      case .lost where mayResume(context) && tasks[index].mayStart(among: tasks): break
       case .starting, .running, .recovering, .delayed, .lost, .dead: continue
       }
       guard mayWork() else { continue }
@@ -208,19 +229,6 @@ extension AllocationMachine {
         continue
       }
       start(index, context, at: now, &effects, into: &out)
-    }
-  }
-
-  /// Whether the `lifecycle` order lets the task start now.
-  private func mayStartInLifecycle(of run: TaskRun) -> Bool {
-    switch run.kind {
-    case .prestart: true
-    case .main:
-      tasks.allSatisfy {
-        $0.kind != .prestart || ($0.isSidecar ? $0.state.state == .running : $0.isDead && !$0.hasFailed)
-      }
-    case .poststart: tasks.allSatisfy { $0.kind != .main || $0.state.state != .pending }
-    case .poststop: tasks.allSatisfy { $0.kind == .poststop || $0.isDead }
     }
   }
 
@@ -245,13 +253,13 @@ extension AllocationMachine {
 
   /// After an agent restart: recovers every task that a driver may still be running.
   mutating func recover(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
-    if isAdopted {
-      isAdopted = false
+    if recovery == .adopting {
       bootID = context.host.bootID
       // The group's address was lost with the record, and the services need it.
       if !mustStop, !hasEnded { _ = prepareNetwork(context.host, into: &out) }
     }
-    hasRebooted = !bootID.isEmpty && bootID != context.host.bootID
+    let hasRebooted = !bootID.isEmpty && bootID != context.host.bootID
+    recovery = hasRebooted ? .afterReboot : .ordinary
     if hasRebooted { resumeInOrder(at: now.instant) }
     var host = context.host
     // Drivers have not reported their attributes yet, so an unknown `${attr.NAME}` must not be an error.

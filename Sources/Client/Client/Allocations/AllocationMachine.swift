@@ -62,8 +62,6 @@ struct AllocationMachine: Sendable {
   var job: Job
   var group: JobGroup
   var tasks: [TaskRun]
-  /// The tasks whose containers were paused in their last run. Not stored: a restarted agent detects this again.
-  var pausedTasks: Set<String> = []
   /// Nil until the allocation has to stop.
   var ending: Ending?
   /// Set while the allocation's health is still undecided.
@@ -81,33 +79,17 @@ struct AllocationMachine: Sendable {
   var isInterrupted = false
   /// There are changes to report and to store.
   var isChanged = true
-  var disk = DiskMigrationPhase.undecided
-  var diskRetry = DiskRetry()
-  /// Garbage collection skips the allocation until this time. Set when another node reads its ephemeral disk.
-  var diskKeptUntil: Instant?
-  /// Set with `diskKeptUntil`: an agent that drains its node before it exits stays until then.
-  var diskServedUntil: Instant?
-  /// The ephemeral disk has arrived from another node. Not stored, so a restarted agent may warn needlessly.
-  var hasFetchedDisk = false
+  var disk = AllocationDisk()
   /// The allocation's place in the rolling restart that a changed template causes.
   var restartTurn = RestartTurn.none
   /// The boot of the host during which the tasks were started or recovered.
   var bootID = ""
-  var hasRebooted = false
-  /// No task may start yet. For example, this agent may be a clone, or this is batch work after a reboot, and a power
-  /// cut may have erased a whole run from the record.
-  var isAwaitingServers = false
-  /// The allocation was rebuilt from the servers' copy because its local record was gone, and the drivers have not been
-  /// asked for its tasks yet.
-  var isAdopted = false
+  var recovery = AllocationRecovery.ordinary
+  /// Nil if tasks may start. It follows from the `Context` of the last `advance`.
+  var startBarrier: StartBarrier?
   /// When lost tasks restart even if no server has answered.
   var resumesAt: Instant?
-  /// All tasks stop, then restart in lifecycle order.
-  var isRestartingLifecycle = false
-  /// The whole allocation is restarting, so the group's services are deregistered first.
-  var isRestartingAll = false
-  /// The host is shutting down, so the tasks are stopped until the agent starts again.
-  var isStoppingForShutdown = false
+  var groupRestart = GroupRestart.none
   var rules = AllocationRules()
   /// The remaining `WorkMeter` budget of this event loop turn. A step that must wait for more sets `isPostponed`.
   var remainingBudget = Int.max
@@ -192,7 +174,7 @@ struct AllocationMachine: Sendable {
   var deadline: Instant? {
     guard !hasEnded else { return nil }
     var due = tasks.reduce(earliest(services.deadline, templateDeadline)) { soonest, run in
-      earliest(soonest, run.deadline(mayStart: !isAwaitingServers && (ending == nil || run.kind == .poststop)))
+      earliest(soonest, run.deadline(mayStart: startBarrier == nil && (ending == nil || run.kind == .poststop)))
     }
     due = earliest(due, earliest(restartTurn.deadline, resumesAt))
     if let ending, !ending.hasBegun { due = earliest(due, ending.deadline) }
@@ -284,36 +266,29 @@ struct AllocationMachine: Sendable {
     guard !tasks[index].isDead else { return }
     if case .hook(let outcome) = report { return finishHook(outcome, of: index, at: now, &effects) }
     isChanged = true
-    recordUnseenStart(of: index, before: report, at: now)
+    if case .exited = report { tasks[index].recordUnseenStart(at: now) }
     switch wasKilledByReboot(report, tasks[index]) ? .lost : report {
     case .hook: break
     case .message(let text, let details): tasks[index].addEvent(TaskEventType.driver, text, details, at: now)
     case .checked, .consulStatuses, .network: break
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .paused(let isPaused):
-      if isPaused { pausedTasks.insert(name) } else { pausedTasks.remove(name) }
+      tasks[index].isPaused = isPaused
       tasks[index].addEvent(
         TaskEventType.driver, isPaused ? "The container was paused" : "The container was unpaused", at: now)
     case .started:
-      pausedTasks.remove(name)
-      renewGrace(at: now.instant)
+      tasks[index].isPaused = false
+      services.renewGrace(at: now.instant)
       recordStartForChecks(of: name, at: now.instant)
       recordUnusedConsulKeys(of: index, at: now)
       tasks[index].written = Set(tasks[index].rendered.keys)
       // The task's templates may have defined variables that services use.
       services.isStale = true
-      tasks[index].phase = .running
-      tasks[index].state.state = .running
-      tasks[index].state.startedAt = GoTime(now.wall)
-      tasks[index].addEvent(TaskEventType.started, "Task started by client", at: now)
+      tasks[index].recordStart(at: now)
     case .recovered:
       tasks[index].phase = .running
       // The agent exited after starting the task but before recording that.
-      if tasks[index].state.state != .running {
-        tasks[index].state.state = .running
-        tasks[index].state.startedAt = GoTime(now.wall)
-        tasks[index].addEvent(TaskEventType.started, "Task started by client", at: now)
-      }
+      if tasks[index].state.state != .running { tasks[index].recordStart(at: now) }
     case .lost:
       if tasks[index].stop != nil || tasks[index].state.hasFailed { return tasks[index].end(at: now) }
       recordLoss(of: index, at: now)
@@ -325,21 +300,10 @@ struct AllocationMachine: Sendable {
       }
       finishRun(index, tasks[index].succeeds(with: exit) ? .success : .failure, at: now, &effects)
     case .failed(let failure):
-      addEvent(failure, of: index, at: now)
+      tasks[index].addEvent(failure, at: now)
       if tasks[index].stop != nil { return tasks[index].end(at: now) }
       finishRun(index, failure.isFinal ? .final : .failure, at: now, &effects)
     }
-  }
-
-  private mutating func addEvent(_ failure: TaskFailure, of index: Int, at now: Moment) {
-    let (type, detail) =
-      switch failure.step {
-      case .validation: (TaskEventType.failedValidation, "validation_error")
-      case .hook: (TaskEventType.taskHookFailed, "message")
-      case .setup: (TaskEventType.setupFailure, "setup_error")
-      case .driver: (TaskEventType.driverFailure, "driver_error")
-      }
-    tasks[index].addEvent(type, failure.text, [detail: failure.text], at: now)
   }
 
   mutating func finishRun(
@@ -350,7 +314,7 @@ struct AllocationMachine: Sendable {
     if tasks[index].state.hasFailed { return tasks[index].end(at: now) }
     let ending = tasks[index].isUnhealthy ? .failure : ending
     // When the host shuts down, the service manager may stop a container before this agent does. That is no failure.
-    let isPartial = isStoppingForShutdown && (ending != .success || tasks[index].repeats(in: job.type))
+    let isPartial = groupRestart == .shutdown && (ending != .success || tasks[index].repeats(in: job.type))
     let skipsRestartPolicy = isPartial || (tasks[index].isRestartWanted && !tasks[index].isUnhealthy)
     tasks[index].isRestartWanted = false
     tasks[index].isUnhealthy = false
@@ -381,8 +345,8 @@ struct AllocationMachine: Sendable {
     tasks[index].isRestartWanted = true
     tasks[index].addEvent(TaskEventType.restartSignaled, reason, ["restart_reason": reason], at: now)
     let hasServices = services.defined.contains { $0.owner.task == name || $0.owner.task.isEmpty }
-    let delay =
-      (hasServices ? tasks[index].task.shutdownDelay : .zero) + (isRestartingAll ? group.shutdownDelay ?? .zero : .zero)
+    let groupDelay = groupRestart.waitsForGroup ? group.shutdownDelay ?? .zero : .zero
+    let delay = (hasServices ? tasks[index].task.shutdownDelay : .zero) + groupDelay
     if delay > .zero { tasks[index].stop = .delayed(until: now.instant + delay) } else { sendStop(index, into: &out) }
     return true
   }
@@ -395,19 +359,9 @@ struct AllocationMachine: Sendable {
       return false
     }
     isChanged = true
-    tasks[index].addEvent(
-      TaskEventType.signaling, reason, ["signal": signal, "task_signal": Self.description(of: signal)], at: now)
+    tasks[index].recordSignal(signal, reason: reason, at: now)
     out.append(.signal(TaskID(allocation: id, task: name), signal))
     return true
-  }
-
-  /// Go's description of a signal, for the signals that are commonly sent to tasks.
-  private static func description(of signal: String) -> String {
-    let known = [
-      "SIGHUP": "hangup", "SIGINT": "interrupt", "SIGQUIT": "quit", "SIGTERM": "terminated", "SIGKILL": "killed",
-      "SIGUSR1": "user defined signal 1", "SIGUSR2": "user defined signal 2", "SIGWINCH": "window changed",
-    ]
-    return known[signal.uppercased()] ?? signal
   }
 
   mutating func sendStop(_ index: Int, within limit: Interval? = nil, into out: inout [TaskDirective]) {

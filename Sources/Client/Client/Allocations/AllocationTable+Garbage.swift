@@ -51,7 +51,7 @@ extension AllocationTable {
     // An allocation is kept while a replacement may take over its ephemeral disk, while the servers have not confirmed
     // its restored record, and while that record is being synced to disk.
     let stillNeeded = Set(
-      machines.values.filter { $0.disk != .done && !$0.hasEnded }.flatMap { diskSources(for: $0) }
+      machines.values.filter { $0.disk.phase != .done && !$0.hasEnded }.flatMap { diskSources(for: $0) }
     ).union(restored.unconfirmed).union(machines.keys.filter(isSyncingRecord))
     let ended: [(end: WallTime, id: AllocationID)] = machines.values
       .filter { $0.hasEnded && !unreported.contains($0.id) && !stillNeeded.contains($0.id) }

@@ -7,7 +7,7 @@ extension AllocationTable {
   /// The predecessors that may have the disk that an allocation has yet to take, oldest first. A predecessor that was
   /// replaced before it ran may have left the disk with its own predecessor.
   func diskSources(for machine: AllocationMachine) -> [AllocationID] {
-    guard machine.disk == .undecided, machine.allocation.previousAllocation != nil, machine.hasStickyDisk else {
+    guard machine.disk.phase == .undecided, machine.allocation.previousAllocation != nil, machine.hasStickyDisk else {
       return []
     }
     var holders: [AllocationID] = []
@@ -15,7 +15,7 @@ extension AllocationTable {
     while let id = next, !holders.contains(id) {
       holders.insert(id, at: 0)
       next = machines[id].flatMap {
-        $0.hasBuiltDirectories || $0.hasFetchedDisk ? nil : $0.allocation.previousAllocation
+        $0.hasBuiltDirectories || $0.disk.wasFetched ? nil : $0.allocation.previousAllocation
       }
     }
     return holders
@@ -27,7 +27,7 @@ extension AllocationTable {
   /// Whether a replacement on another node is fetching the disk of this ended allocation, or may still do so.
   func awaitsMigration(of id: AllocationID, endedAt end: WallTime, at now: Moment) -> Bool {
     guard let machine = machines[id], machine.group.disk.migrates else { return false }
-    if let until = machine.diskKeptUntil { return now.instant < until }
+    if let until = machine.disk.keptUntil { return now.instant < until }
     // A replacement that is not in this node's list runs on another node.
     let isMoving = machine.allocation.nextAllocation.map { listed[$0] == nil } ?? machine.allocation.transition.migrates
     return isMoving == true && now.wall < end + Self.migrationTimeout
@@ -36,8 +36,8 @@ extension AllocationTable {
   /// Records that a chunk of the allocation's disk was sent. Even the last chunk may be lost and requested again.
   mutating func recordDiskSent(of allocation: String, isComplete: Bool, at now: Instant) {
     guard let id = AllocationID(allocation), machines[id]?.hasEnded == true else { return }
-    machines[id]?.diskKeptUntil = now + (isComplete ? Self.retentionMin : Self.migrationTimeout)
-    machines[id]?.diskServedUntil = now + (isComplete ? Self.diskFlushTime : Self.shutdownTransferTimeout)
+    machines[id]?.disk.keptUntil = now + (isComplete ? Self.retentionMin : Self.migrationTimeout)
+    machines[id]?.disk.servedUntil = now + (isComplete ? Self.diskFlushTime : Self.shutdownTransferTimeout)
   }
 
   /// How long an agent that is about to exit waits for a replacement to begin, or to continue, the transfer of a disk.
@@ -50,7 +50,7 @@ extension AllocationTable {
     machines.values.contains { machine in
       guard machine.group.disk.migrates, let next = machine.allocation.nextAllocation, listed[next] == nil
       else { return false }
-      if let until = machine.diskServedUntil { return now.instant < until }
+      if let until = machine.disk.servedUntil { return now.instant < until }
       return machine.tasks.contains { now.wall < $0.state.finishedAt.wall + Self.shutdownTransferTimeout }
     }
   }
@@ -70,7 +70,7 @@ extension AllocationTable {
     let candidates = machines.values.filter { $0.canTakeDisk && removed.mayHaveDisk(of: $0.allocation) }
     guard let receiver = candidates.min(by: { $0.id < $1.id }) else { return [] }
     // Skip the receiver's normal migration, which would bring older data from its own predecessor.
-    machines[receiver.id]?.disk = .done
+    machines[receiver.id]?.disk.phase = .done
     return [.task(.moveData(from: removed.id, to: receiver.id, tasks: receiver.tasks.map(\.task.name)))]
   }
 }

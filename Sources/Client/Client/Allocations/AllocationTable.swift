@@ -267,7 +267,7 @@ struct AllocationTable: Sendable {
     // The value is moved out of the dictionary to avoid copy-on-write.
     machines[id] = nil
     var directives: [TaskDirective] = []
-    if machine.isAdopted { machine.recover(context(of: machine), at: now, into: &directives) }
+    if machine.recovery == .adopting { machine.recover(context(of: machine), at: now, into: &directives) }
     if !restored.delaysStart(machine) { advance(&machine, at: now, &effects, into: &directives) }
     if machine.hasEnded, let fresh = revived.removeValue(forKey: id) {
       if machine.isFinished || finished.hasCompletedWork(of: fresh) {

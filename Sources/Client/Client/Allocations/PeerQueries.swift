@@ -17,9 +17,9 @@ enum PeerSubject: Hashable {
 
 extension AllocationMachine {
   var peerSubject: PeerSubject? {
-    if case .locating(let node) = disk { return .node(node) }
-    if disk == .renewingToken { return .migrateToken }
-    if disk == .awaitingEnd { return allocation.previousAllocation.map { .allocation($0) } }
+    if case .locating(let node) = disk.phase { return .node(node) }
+    if disk.phase == .renewingToken { return .migrateToken }
+    if disk.phase == .awaitingEnd { return allocation.previousAllocation.map { .allocation($0) } }
     return restartTurn.isWaiting ? .siblings(job.specification.key) : nil
   }
 }
@@ -52,7 +52,7 @@ struct PeerQueries: Sendable {
     }
     for (id, subject) in wanted where entries[id] == nil {
       let backoff = Backoff(minimum: .seconds(1), maximum: .seconds(15))
-      let pause = subject == .migrateToken ? DiskRetry.pause : .zero
+      let pause = subject == .migrateToken ? AllocationDisk.lookupPause : .zero
       entries[id] = (subject, BlockingQuery(backoff: backoff, nextAt: core.now + pause))
     }
     var freeCalls = Self.callsMax - entries.values.count { $0.query.call != nil }
@@ -174,8 +174,8 @@ extension AllocationMachine {
     switch subject {
     case .siblings: break
     case .migrateToken:
-      diskRetry.renewedToken = reply.migrateTokens["\(id)"]
-      disk = .awaitingEnd
+      disk.renewedToken = reply.migrateTokens["\(id)"]
+      disk.phase = .awaitingEnd
     case .allocation:
       guard let previous = reply.allocations.first, let node = previous.nodeID else {
         return finishDisk(failure: "the previous allocation no longer exists", at: now)
@@ -183,7 +183,7 @@ extension AllocationMachine {
       if previous.clientStatus == .lost || previous.clientStatus == .unknown {
         finishDisk(failure: "the node of the previous allocation is down", at: now)
       } else if previous.clientStatus.hasEnded, !previous.isStillStopping(at: now.wall) {
-        disk = .locating(node: "\(node)")
+        disk.phase = .locating(node: "\(node)")
       }
     case .node:
       guard !reply.httpAddress.isEmpty, let previous = allocation.previousAllocation else {
@@ -192,9 +192,9 @@ extension AllocationMachine {
       if let refusal = reply.diskRefusal(needsHTTPS: needsHTTPS) { return finishDisk(failure: refusal, at: now) }
       let origin = (reply.servesHTTPS ? "https://" : "http://") + reply.httpAddress
       let source = DiskSource(
-        url: "\(origin)/v1/client/allocation/\(previous)/snapshot", token: diskRetry.renewedToken ?? token,
+        url: "\(origin)/v1/client/allocation/\(previous)/snapshot", token: disk.renewedToken ?? token,
         nodeKey: reply.attributes[NodeKey.attribute] ?? "")
-      if source == diskRetry.triedSource { retryDisk(at: now) } else { disk = .located(source) }
+      if source == disk.triedSource { retryDisk(at: now) } else { disk.phase = .located(source) }
     }
   }
 }

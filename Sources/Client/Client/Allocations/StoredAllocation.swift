@@ -77,7 +77,8 @@ private struct StoredSecrets: Record {
 
 extension AllocationMachine {
   func encoded() -> [UInt8] {
-    var stored = StoredAllocation(network: network, allocation: allocation, isDataMoved: disk == .done, bootID: bootID)
+    var stored = StoredAllocation(
+      network: network, allocation: allocation, isDataMoved: disk.phase == .done, bootID: bootID)
     stored.allocation?.encodedTaskStates = Encoded(NameMap(tasks.map { (name: $0.task.name, value: $0.state) }))
     stored.isInterrupted = isInterrupted
     stored.usesConsul = services.consul.isUsed
@@ -108,7 +109,7 @@ extension AllocationMachine {
     let stored = try StoredAllocation(decoding: bytes.bytes)
     guard let allocation = stored.allocation else { throw .malformed }
     do throws(TaskFailure) { try self.init(allocation, at: now) } catch { throw .malformed }
-    if stored.isDataMoved { disk = .done }
+    if stored.isDataMoved { disk.phase = .done }
     // `init` may have set `ending` because of the client status. But that status came from this client, and does not
     // mean that the servers want a stop.
     ending = nil

@@ -87,6 +87,22 @@ extension AllocationServices {
     return exclusion
   }
 
+  /// Passes Consul's results on to the checks. It goes by `defined`, because an update may just have changed a service,
+  /// and the results of its old revision must not make the allocation healthy.
+  mutating func takeConsulResults(at now: Moment) {
+    guard consul.isUsed else { return }
+    var results: [String: ConsulCheck] = [:]
+    for service in defined {
+      guard case .registered(let listed) = consul.state(of: service) else { continue }
+      for (id, check) in listed { results[ConsulService.baseID(ofCheck: id)] = check }
+    }
+    for (index, run) in checks.enumerated() where run.usesConsulResult {
+      // Check runs are numbered in order. A status from before this run began is about the task's previous run.
+      let isCurrent = run.number <= consul.statuses[run.check.serviceID]?.lastRunNumber ?? 0
+      checks[index].take(isCurrent ? results[ConsulService.checkPrefix + run.check.id] : nil, at: now)
+    }
+  }
+
   /// Whether Consul has reported on every service and check, so that the absence of a problem means healthy.
   fileprivate var hasAllConsulResults: Bool {
     registrationProblem == nil && checks.allSatisfy { !$0.usesConsulResult || $0.consulResult?.isPending == false }
@@ -111,23 +127,9 @@ extension AllocationMachine {
     for name in templates.names { templates[name]?.changed = nil }
   }
 
-  /// Passes Consul's results to the checks, and reports problems to the servers. Call it after `offerServices`.
-  mutating func applyConsulResults(at now: Moment) {
+  /// Tells the servers what keeps Consul from sending traffic to the allocation, once that has lasted.
+  mutating func reportConsulProblem(at now: Moment) {
     guard services.consul.isUsed else { return }
-    var consulResults: [String: ConsulCheck] = [:]
-    for service in services.offered {
-      guard case .registered(let checks) = services.consul.state(of: service) else { continue }
-      for (id, check) in checks { consulResults[ConsulService.baseID(ofCheck: id)] = check }
-    }
-    for (index, run) in services.checks.enumerated() where run.usesConsulResult {
-      // Check runs are numbered in order. A status from before this run began is about the task's previous run.
-      let isCurrent = run.number <= services.consul.statuses[run.check.serviceID]?.lastRunNumber ?? 0
-      services.checks[index].take(isCurrent ? consulResults[ConsulService.checkPrefix + run.check.id] : nil, at: now)
-    }
-    reportProblem(at: now)
-  }
-
-  private mutating func reportProblem(at now: Moment) {
     let found = services.currentProblem(isStarting: health != nil)
     let text = found.map { redactedForAllTasks($0.text) }
     guard text != services.consul.syncProblem, text != nil || services.hasAllConsulResults else {

@@ -59,11 +59,8 @@ struct RestartRequests: Sendable {
     probation.isRequested = true
     core.allocations.change(machine.id) { machine in
       machine.services.restartProbation = probation
-      if task.isEmpty, request.isAllTasks || !running.isEmpty { machine.isRestartingAll = true }
-      guard !request.isAllTasks else {
-        machine.isRestartingLifecycle = true
-        return
-      }
+      if request.isAllTasks { return machine.groupRestart.raise(to: .lifecycle) }
+      if task.isEmpty, !running.isEmpty { machine.groupRestart.raise(to: .runningTasks) }
       let reason = "User requested \(task.isEmpty ? "running tasks" : "task") to restart"
       for index in running {
         _ = machine.restart(machine.tasks[index].task.name, reason: reason, at: moment, into: &directives)
@@ -101,7 +98,9 @@ struct RestartRequests: Sendable {
       restart.failsAt = nil
       if let machine, !machine.hasEnded {
         let runs = restart.runs.filter { machine.tasks.indices.contains($0.index) && !machine.tasks[$0.index].isDead }
-        if !machine.isRestartingLifecycle, runs.allSatisfy({ machine.tasks[$0.index].state.restarts != $0.restarts }) {
+        if machine.groupRestart != .lifecycle,
+          runs.allSatisfy({ machine.tasks[$0.index].state.restarts != $0.restarts })
+        {
           restart.answerBy = restart.answerBy ?? core.now + PendingRestart.grace
         }
         let isBack =

@@ -101,6 +101,39 @@ struct AllocationServices: Sendable {
     checks.first { $0.check.countsForHealth && isRecovering($0) }.map { "\($0.check.name): \(Self.recoveryText)" }
   }
 
+  /// Replaces `offered`, and creates the checks that are new or have changed.
+  mutating func offer(_ offered: [ResolvedService], at now: Instant) {
+    let usesConsulResult = consul.isUsed && offered.contains { $0.consul != nil }
+    guard offered != self.offered || checks.contains(where: { $0.usesConsulResult != usesConsulResult }) else { return }
+    self.offered = offered
+    var former = Dictionary(checks.map { ($0.check.id, $0) }) { _, last in last }
+    checks = []
+    for check in offered.flatMap(\.checks) {
+      if let run = former.removeValue(forKey: check.id), run.check == check,
+        run.usesConsulResult == usesConsulResult
+      {
+        checks.append(run)
+        continue
+      }
+      nextNumber += 1
+      let isAwaited = awaitsPassingChecks || restartProbation?.checks.contains(check.id) == true
+      let isUrgent = (isAwaited && check.restartLimit == 0) || check.request.kind == .script
+      let delay = isUrgent ? Self.probationInterval : check.interval / 2
+      var run = CheckRun(
+        check: check, number: nextNumber, usesConsulResult: usesConsulResult, graceEndsAt: now + check.grace)
+      if run.isRunByClient { run.nextAt = now + delay }
+      checks.append(run)
+    }
+  }
+
+  /// Group checks outlive their tasks, and each task that starts needs a new grace period.
+  mutating func renewGrace(at now: Instant) {
+    for (index, run) in checks.enumerated() where run.check.task.isEmpty {
+      checks[index].graceEndsAt = now + run.check.grace
+      checks[index].failures = 0
+    }
+  }
+
   static let recoveryText = "it has not passed for long enough"
 
   /// Whether a failure still keeps the check's service out of DNS, or its last success predates a restart.
@@ -163,28 +196,7 @@ extension AllocationMachine {
     if services.awaitsPassingChecks { services.awaitsPassingChecks = needsProbation(at: now) }
     if let probation = services.restartProbation, now >= probation.endsAt { services.restartProbation = nil }
     let offered = services.defined.filter { isOffering($0.owner.task) }
-    let usesConsulResult = services.consul.isUsed && offered.contains { $0.consul != nil }
-    if offered != services.offered || services.checks.contains(where: { $0.usesConsulResult != usesConsulResult }) {
-      services.offered = offered
-      var former = Dictionary(services.checks.map { ($0.check.id, $0) }) { _, last in last }
-      services.checks = []
-      for check in offered.flatMap(\.checks) {
-        if let run = former.removeValue(forKey: check.id), run.check == check,
-          run.usesConsulResult == usesConsulResult
-        {
-          services.checks.append(run)
-          continue
-        }
-        services.nextNumber += 1
-        let isAwaited = services.awaitsPassingChecks || services.restartProbation?.checks.contains(check.id) == true
-        let isUrgent = (isAwaited && check.restartLimit == 0) || check.request.kind == .script
-        let delay = isUrgent ? AllocationServices.probationInterval : check.interval / 2
-        var run = CheckRun(
-          check: check, number: services.nextNumber, usesConsulResult: usesConsulResult, graceEndsAt: now + check.grace)
-        if run.isRunByClient { run.nextAt = now + delay }
-        services.checks.append(run)
-      }
-    }
+    services.offer(offered, at: now)
     // The longest overdue check starts first, in case the job's limit does not allow all of them.
     let due = services.checks.indices.filter { services.checks[$0].isRunByClient }.compactMap { index in
       services.checks[index].nextAt.flatMap { $0 <= now ? (since: $0, index: index) : nil }
@@ -222,7 +234,7 @@ extension AllocationMachine {
       if lacksNetwork, !tasks.contains(where: { $0.state.state == .running }) { return false }
       // A task's `shutdown_delay` is the time for the group's services to drain too.
       let isDraining = tasks.contains { $0.isRestartWanted && $0.task.shutdownDelay > .zero }
-      return ending == nil && !isRestartingAll && !isStoppingForShutdown && !isDraining
+      return ending == nil && groupRestart == .none && !isDraining
         && tasks.contains { $0.kind != .poststop && $0.phase != .waiting && !$0.isDead }
     }
     return run.state.state == .running && run.stop == nil && (ending == nil || run.kind == .poststop)
@@ -291,14 +303,6 @@ extension AllocationMachine {
     NameMap(services.checks.map { (name: $0.check.id, value: CheckResult($0, group: allocation.name, at: now)) })
   }
 
-  /// Group checks outlive their tasks, and each task that starts needs a new grace period.
-  mutating func renewGrace(at now: Instant) {
-    for (index, run) in services.checks.enumerated() where run.check.task.isEmpty {
-      services.checks[index].graceEndsAt = now + run.check.grace
-      services.checks[index].failures = 0
-    }
-  }
-
   /// Applies `check_restart`. Unlike other requested restarts, these count as failures.
   mutating func restartUnhealthy(at now: Moment, into out: inout [TaskDirective]) {
     for (position, run) in services.checks.enumerated() {
@@ -306,7 +310,7 @@ extension AllocationMachine {
       guard check.restartLimit > 0, run.failures >= check.restartLimit else { continue }
       services.checks[position].failures = 0
       if check.task.isEmpty, !hasTaskToProbe(check) { continue }
-      if check.task.isEmpty { isRestartingAll = true }
+      if check.task.isEmpty { groupRestart.raise(to: .runningTasks) }
       let reason = TaskEvent.restartReason(forCheck: check.name)
       for index in tasks.indices where check.task.isEmpty || check.task == tasks[index].task.name {
         if restart(tasks[index].task.name, reason: reason, at: now, into: &out) { tasks[index].isUnhealthy = true }

@@ -109,7 +109,7 @@ extension AllocationMachine {
 
   /// The description of a running allocation. Unlike `failingChecks`, Nomad's servers keep it and Nomad's CLI shows it.
   var runningDescription: String {
-    if let paused = tasks.first(where: { $0.state.state == .running && pausedTasks.contains($0.task.name) }) {
+    if let paused = tasks.first(where: { $0.state.state == .running && $0.isPaused }) {
       return Allocation.pausedContainerPrefix + paused.task.name
     }
     if let syncProblem = services.consul.syncProblem { return Allocation.serviceProblemPrefix + syncProblem }

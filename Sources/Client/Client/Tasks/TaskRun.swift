@@ -44,6 +44,8 @@ struct TaskRun: Hashable, Sendable {
   /// The `artifact` blocks that are yet to be downloaded.
   var artifacts: ArraySlice<ArtifactBlock> = []
   var isDownloading = false
+  /// The container was paused in its last run. Not stored: a restarted agent detects this again.
+  var isPaused = false
   var counts = TaskCounts()
   /// A restart was requested, for example by a user or a template. It bypasses the restart policy unless `isUnhealthy`.
   var isRestartWanted = false
@@ -87,6 +89,19 @@ struct TaskRun: Hashable, Sendable {
   /// Whether the task is started again after a success.
   func repeats(in type: JobType) -> Bool { kind == .main ? !type.runsToCompletion : isSidecar }
 
+  /// Whether the `lifecycle` order lets the task start now. `tasks` are all those of its group.
+  func mayStart(among tasks: [TaskRun]) -> Bool {
+    switch kind {
+    case .prestart: true
+    case .main:
+      tasks.allSatisfy {
+        $0.kind != .prestart || ($0.isSidecar ? $0.state.state == .running : $0.isDead && !$0.hasFailed)
+      }
+    case .poststart: tasks.allSatisfy { $0.kind != .main || $0.state.state != .pending }
+    case .poststop: tasks.allSatisfy { $0.kind == .poststop || $0.isDead }
+    }
+  }
+
   /// Tasks stop in this order: first the leader, alone; then all others; then sidecars, which the others may need.
   var stopRank: Int { task.isLeader ? 0 : isSidecar ? 2 : 1 }
   var isDead: Bool { phase == .dead }
@@ -113,6 +128,44 @@ struct TaskRun: Hashable, Sendable {
     let event = TaskEvent(type, Self.clipped(message), clipped, at: time)
     state.append(event)
     unlogged.append(event)
+  }
+
+  mutating func addEvent(_ failure: TaskFailure, at now: Moment) {
+    let (type, detail) =
+      switch failure.step {
+      case .validation: (TaskEventType.failedValidation, "validation_error")
+      case .hook: (TaskEventType.taskHookFailed, "message")
+      case .setup: (TaskEventType.setupFailure, "setup_error")
+      case .driver: (TaskEventType.driverFailure, "driver_error")
+      }
+    addEvent(type, failure.text, [detail: failure.text], at: now)
+  }
+
+  mutating func recordStart(at now: Moment) {
+    phase = .running
+    state.state = .running
+    addStartEvent(at: now)
+  }
+
+  /// Call it at an exit. A short task can start and exit while the agent is down, and its logs are served only if it
+  /// has a start time.
+  mutating func recordUnseenStart(at now: Moment) {
+    if phase == .recovering, state.startedAt.isZero { addStartEvent(at: now) }
+  }
+
+  private mutating func addStartEvent(at now: Moment) {
+    state.startedAt = GoTime(now.wall)
+    addEvent(TaskEventType.started, "Task started by client", at: now)
+  }
+
+  mutating func recordSignal(_ signal: String, reason: String, at now: Moment) {
+    // Go's descriptions of the signals that are commonly sent to tasks.
+    let known = [
+      "SIGHUP": "hangup", "SIGINT": "interrupt", "SIGQUIT": "quit", "SIGTERM": "terminated", "SIGKILL": "killed",
+      "SIGUSR1": "user defined signal 1", "SIGUSR2": "user defined signal 2", "SIGWINCH": "window changed",
+    ]
+    let description = known[signal.uppercased()] ?? signal
+    addEvent(TaskEventType.signaling, reason, ["signal": signal, "task_signal": description], at: now)
   }
 
   private static func clipped(_ text: String) -> String {

@@ -300,7 +300,7 @@ extension AllocationMachine {
       // each other's services would restart each other for ever.
       if state.hasNewSecret, case .taken = restartTurn {
         services.restartProbation = RestartProbation(of: services, stopping: stoppingTimeMax, at: now.instant)
-        if group.shutdownDelay ?? .zero > .zero { isRestartingAll = true }
+        if group.shutdownDelay ?? .zero > .zero { groupRestart.raise(to: .runningTasks) }
       }
       if case .taken = restartTurn { repeatGroupChecks(after: name, at: now.instant) }
       state.hasNewSecret = false
