@@ -30,7 +30,7 @@ import Workload
     (task.logFiles, task.logFileMB) = (2, 1)
     let (process, supervisor) = try start(task, on: host)
     host.runner?.close()
-    FileBytes.replace(host.path("t/local/go"), with: [])
+    writeFile(host.path("t/local/go"), with: [])
     #expect(host.wait { isGone(process) && isGone(supervisor) })
     #expect(FileTree.numbers(in: host.path("alloc/logs"), after: "t.stdout.") == [2, 3])
     let kept = host.text("alloc/logs/t.stdout.2") + host.text("alloc/logs/t.stdout.3")
@@ -53,7 +53,7 @@ import Workload
       try host.begin()
       host.perform(.recover(task))
     }
-    FileBytes.replace(host.path("t/local/go"), with: [])
+    writeFile(host.path("t/local/go"), with: [])
     #expect(host.wait { host.exit != nil })
     #expect(host.text("alloc/logs/t.stdout.0") == lines(1...50000))
   }
@@ -64,7 +64,7 @@ import Workload
     let task = RunnerHost.task("t", Self.gate + "exit 4")
     _ = try start(task, on: host)
     try #require(unsafe mkdir("\(host.directory)/tasks/\(RunnerHost.allocation).t.0.new", 0o700) == 0)
-    FileBytes.replace(host.path("t/local/go"), with: [])
+    writeFile(host.path("t/local/go"), with: [])
     #expect(host.wait { host.exit != nil })
     #expect(host.exit == TaskExit(code: 4))
   }
@@ -84,7 +84,7 @@ import Workload
   @Test func `a rotation deletes all files beyond a limit that was lowered`() throws {
     let host = try RunnerHost()
     defer { host.end() }
-    for number in 0...4 { FileBytes.replace("\(host.directory)/t.\(number)", with: []) }
+    for number in 0...4 { writeFile("\(host.directory)/t.\(number)", with: []) }
     let directory = try #require(OpenedFile(onHost: host.directory))
     let log = TaskLog(.init(name: "t", filesMax: 2, megabytesMax: 1), in: directory.descriptor)
     log.append([UInt8](repeating: 0x0A, count: 1 << 20) + Array("next\n".utf8))
@@ -100,7 +100,7 @@ import Workload
     let longer = [UInt8](repeating: 7, count: 4000)
     host.runner?.records.store(id, longer)
     #expect(AllocationRecords.load(from: directory) == [longer])
-    FileBytes.overwrite("\(directory)/\(id)", with: [8])
+    #expect(FileBytes.overwriteInPlace("\(directory)/\(id)", with: [8]))
     #expect(AllocationRecords.load(from: directory).isEmpty)
     #expect(AllocationRecords.traces(in: [directory]) == [id])
   }
@@ -113,7 +113,7 @@ import Workload
     let path = "\(host.directory)/tasks/allocations/\(RunnerHost.allocation)"
     var bytes = try #require(FileBytes.readAll(path))
     bytes[bytes.count - 9] = UInt8(ascii: "1")
-    FileBytes.replace(path, with: bytes)
+    writeFile(path, with: bytes)
     let refusal = #expect(throws: TaskFailure.self) { try host.begin() }
     #expect(refusal?.text.contains("drain the node") == true)
   }
@@ -133,7 +133,7 @@ import Workload
     let host = try RunnerHost()
     defer { host.end() }
     let directory = host.directory + "/tasks/allocations"
-    FileBytes.replace(directory, with: [])
+    writeFile(directory, with: [])
     host.runner?.records.store(RunnerHost.allocation, [1])
     host.perform(.start(RunnerHost.task("t", "")))
     #expect(host.failure?.isFinal == false)
@@ -163,7 +163,7 @@ import Workload
     task.environment["NOMAD_TASK_DIR"] = host.path("t/local")
     let (process, _) = try start(task, on: host)
     try host.begin()
-    FileBytes.replace("\(host.directory)/tasks/\(RunnerHost.allocation).t.0", with: Array("runn".utf8))
+    writeFile("\(host.directory)/tasks/\(RunnerHost.allocation).t.0", with: Array("runn".utf8))
     host.perform(.recover(task))
     #expect(host.wait { host.exit?.code == -1 && isGone(process) })
   }
@@ -245,7 +245,7 @@ import Workload
     try TaskDirectory(root, task.id).build([])
     // Not even root can put a directory in the place of a file.
     HostSystem.removeTree(host.path("alloc/data"))
-    FileBytes.replace(host.path("alloc/data"), with: [])
+    writeFile(host.path("alloc/data"), with: [])
     host.perform(.moveData(from: old, to: task.id.allocation, tasks: ["t"]))
     host.perform(.start(task))
     #expect(host.failure?.text.contains("was not moved") == true)

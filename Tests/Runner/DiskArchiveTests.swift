@@ -73,7 +73,7 @@ import Workload
     try directory.build([.init(path: "local/file", bytes: [1, 2, 3])])
     let file = host.path("t/local/file")
     let failure = #expect(throws: TaskFailure.self) {
-      try archive(directory) { if $0.starts(with: "t/local/file".utf8) { FileBytes.replace(file, with: []) } }
+      try archive(directory) { if $0.starts(with: "t/local/file".utf8) { writeFile(file, with: []) } }
     }
     #expect(failure?.text == "\"t/local/file\" has shrunk meanwhile")
   }

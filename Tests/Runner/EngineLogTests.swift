@@ -1,5 +1,6 @@
 import Base
 import Client
+import Descriptors
 import Foundation
 import Testing
 import Workload
@@ -53,7 +54,7 @@ private final class LogWorld {
 
   func append(_ bytes: [UInt8]) {
     let file = unsafe open(path, O_WRONLY | O_APPEND | O_CREAT, 0o600)
-    #expect(FileBytes.write(bytes, to: file))
+    #expect(Descriptor.writeAll(bytes, to: file))
     close(file)
   }
 
@@ -140,8 +141,8 @@ private final class LogWorld {
     world.write(["one", "two"])
     // What a process leaves that is killed after `count` of 8 bytes, when the file had 4.
     lines[2] = "0 8 0 4"
-    FileBytes.replace(world.checkpoint, with: Array(lines.joined(separator: "\n").utf8))
-    FileBytes.replace(world.logs + "/t.stdout.0", with: Array("old\none\ntwo\n".utf8.prefix(4 + count)))
+    writeFile(world.checkpoint, with: Array(lines.joined(separator: "\n").utf8))
+    writeFile(world.logs + "/t.stdout.0", with: Array("old\none\ntwo\n".utf8.prefix(4 + count)))
     world.write(["three"])
     world.copyAll()
     #expect(world.text() == "old\none\ntwo\nthree\n")

@@ -39,7 +39,7 @@ import Workload
     try write("b\n", at: 7...7)
     #expect(try read(from: 3).seconds == [2, 3, 7])
     #expect(FileBytes.read(logs + "/t.stdout.0") == "a\na\na\nb\n")
-    FileBytes.replace(logs + "/t.stdout.0", with: [])
+    writeFile(logs + "/t.stdout.0", with: [])
     try write("a longer line\n", at: 9...9)
     #expect(try read().seconds == [9])
   }
@@ -62,7 +62,7 @@ import Workload
     let other = logs + "/other/t.stdout.0"
     let entry = String(repeating: "\0", count: 8) + "anything"
     try manager.createDirectory(atPath: logs + "/other", withIntermediateDirectories: true)
-    FileBytes.replace(other, with: Array(entry.utf8))
+    writeFile(other, with: Array(entry.utf8))
     if kind != "folder" { try manager.createDirectory(atPath: logs + "/.times", withIntermediateDirectories: true) }
     switch kind {
     case "folder": try manager.createSymbolicLink(atPath: logs + "/.times", withDestinationPath: "other")
@@ -79,7 +79,7 @@ import Workload
   @Test(arguments: [0, 0x7F, 0xFF] as [UInt8])
   func `damaged times cost no output`(byte: UInt8) throws {
     try write("a\n", at: 1...2)
-    FileBytes.replace(timesFile, with: [UInt8](repeating: byte, count: 100_001))
+    writeFile(timesFile, with: [UInt8](repeating: byte, count: 100_001))
     try write("b\n", at: 3...3)
     #expect(try read().text == "a\na\nb\n")
   }

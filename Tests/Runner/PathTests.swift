@@ -148,7 +148,7 @@ import Workload
     let host = try RunnerHost()
     defer { host.end() }
     try #require(unsafe mkfifo(host.directory + "/pipe", 0o600) == 0)
-    FileBytes.replace(host.directory + "/file", with: Array("text".utf8))
+    writeFile(host.directory + "/file", with: Array("text".utf8))
     let texts = [host.directory + "/pipe", "/dev/null", host.directory + "/file"].map {
       OpenedFile(onHost: $0)?.text(maximum: 4)
     }

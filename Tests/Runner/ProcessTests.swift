@@ -36,7 +36,7 @@ import Workload
     let directory = TaskDirectory(host.directory + "/alloc", RunnerHost.task("web", "").id)
     try directory.build([.init(path: "local/own", bytes: [])])
     let outside = host.directory + "/outside"
-    FileBytes.replace(outside, with: [])
+    writeFile(outside, with: [])
     try FileManager.default.createSymbolicLink(atPath: directory.task + "/local/link", withDestinationPath: outside)
     let tree = try TaskTree(directory)
     #expect(try ExecConfig(["command": .text("own")]).program(in: directory, tree) == "/local/own")
@@ -52,7 +52,7 @@ import Workload
     let host = try RunnerHost()
     defer { host.end() }
     let outside = host.directory + "/outside"
-    FileBytes.replace(outside, with: [])
+    writeFile(outside, with: [])
     try FileManager.default.createSymbolicLink(atPath: host.directory + "/link.0", withDestinationPath: outside)
     try #require(unsafe mkfifo(host.directory + "/pipe.0", 0o600) == 0)
     let directory = try #require(OpenedFile(onHost: host.directory))
@@ -226,5 +226,5 @@ extension RunnerHost {
   /// The first line that the task `web` has printed, as the ID of a process.
   fileprivate var firstNumber: Int32? { Int32(text("alloc/logs/web.stdout.0").prefix { $0 != "\n" }) }
 
-  fileprivate func open(_ gate: String) { FileBytes.replace(path("web/" + gate), with: []) }
+  fileprivate func open(_ gate: String) { writeFile(path("web/" + gate), with: []) }
 }

@@ -45,7 +45,7 @@ import Testing
     var settings = DockerSettings()
     settings.credentialsFile = directory + "/config.json"
     let find = { (file: String, image: String) in
-      FileBytes.replace(settings.credentialsFile, with: Array(file.utf8))
+      writeFile(settings.credentialsFile, with: Array(file.utf8))
       return try RegistryCredentials.find(for: DockerImage(image), settings) { command, input in
         ProgramCall(["sh", "-c", #"printf '{"Username": "%s", "Secret": "%s"}' "$0" "$(cat)""#, command], input: input)
       }

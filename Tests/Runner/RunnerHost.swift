@@ -105,3 +105,8 @@ final class RunnerHost: LoopDelegate {
   func signal(_ signal: LoopSignal) {}
   func turnEnded() { atEndOfTurn() }
 }
+
+/// Creates or replaces a file, and fails the test if it cannot.
+func writeFile(_ path: String, with bytes: [UInt8]) {
+  #expect(FileBytes.truncateAndWrite(path, with: bytes), "cannot write \(path)")
+}

@@ -36,9 +36,10 @@ final class AllocationRemoval {
   /// Removes everything that the allocation has left. `isUnclaimed` means that its state files cannot be trusted to
   /// list its tasks, so the container engine and the host's processes are searched too.
   func remove(_ id: AllocationID, isUnclaimed: Bool, completion: @escaping () -> Void) {
-    // If the agent is killed during the removal, this marker file tells the next agent to finish it.
+    // If the agent is killed during the removal, this marker file tells the next agent to finish it. A full disk
+    // must not prevent the removal that would free it.
     let markerPath = "\(settings.records)/removing.\(id)"
-    FileBytes.replace(markerPath, with: [])
+    _ = FileBytes.truncateAndWrite(markerPath, with: [])
     let keptPath = unmovedDisks.remove(id).map { "\(settings.allocations)/unmoved.\($0)" }
     let finish = { [self] in
       guard steps.isRunning else { return }

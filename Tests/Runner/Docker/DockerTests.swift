@@ -72,7 +72,7 @@ import Workload
     #expect(host.wait { host.text("alloc/logs/web.stdout.0") == "1\n" })
     #expect(host.wait { FileTree.status(host.directory + "/tasks/container-logs") != nil })
     host.runner?.close()
-    FileBytes.replace(host.path("web/local/go"), with: [])
+    writeFile(host.path("web/local/go"), with: [])
     #expect(host.wait { host.text("alloc/logs/web.stdout.0") == "1\n2\n" })
     try host.begin(docker: Self.socket)
     host.perform(.recover(task))

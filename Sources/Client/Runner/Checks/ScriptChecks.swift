@@ -57,7 +57,8 @@ extension DockerEngine {
       let path = "/exec/\(id)"
       let record = "\(records)/\(Self.scriptPrefix)\(id)"
       // A write error is ignored, because a full disk must not fail the check.
-      FileBytes.overwrite(record, with: Array(container.utf8))
+      // If this fails, the check is not killed should the agent die before it ends.
+      _ = FileBytes.overwriteInPlace(record, with: Array(container.utf8))
       runningExecID = id
       step("POST", path + "/start", ["Detach": false], isOutput: true) { _ in
         runningExecID = nil

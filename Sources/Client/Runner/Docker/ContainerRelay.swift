@@ -1,4 +1,5 @@
 import Base
+import Descriptors
 import Glibc
 import HTTP
 
@@ -33,7 +34,7 @@ public struct ContainerRelay {
       return try ContainerRelay(socket: arguments[0], hasTerminal: arguments[2] == "true")
         .execute(Array(arguments[3...]), in: arguments[1])
     } catch {
-      _ = FileBytes.write(Array("\(error.text)\n".utf8), to: STDERR_FILENO)
+      _ = Descriptor.writeAll(Array("\(error.text)\n".utf8), to: STDERR_FILENO)
       return Self.cannotRunExitCode
     }
   }
@@ -167,13 +168,13 @@ public struct ContainerRelay {
   private func writeOutput(_ output: inout [UInt8]) -> Bool {
     if hasTerminal {
       defer { output = [] }
-      return FileBytes.write(output, to: STDOUT_FILENO)
+      return Descriptor.writeAll(output, to: STDOUT_FILENO)
     }
     // The 8-byte header of a frame has the stream (2 is stderr), three unused bytes, and the big-endian length.
     while output.count >= 8 {
       let end = 8 + output[4..<8].reduce(0) { $0 << 8 | Int($1) }
       guard end <= output.count else { break }
-      guard FileBytes.write(Array(output[8..<end]), to: output[0] == 2 ? STDERR_FILENO : STDOUT_FILENO) else {
+      guard Descriptor.writeAll(Array(output[8..<end]), to: output[0] == 2 ? STDERR_FILENO : STDOUT_FILENO) else {
         return false
       }
       output.removeFirst(end)
@@ -227,7 +228,7 @@ public struct ContainerRelay {
     let request = HTTPClient.request(
       method, path, host: "docker", headers: headers + [HTTPHeader("Content-Type", "application/json")],
       body: body?.serialized ?? [])
-    guard code == 0, FileBytes.write(request, to: stream) else {
+    guard code == 0, Descriptor.writeAll(request, to: stream) else {
       throw HTTPRequestFailure(status: 0, text: "\(socket): \(TaskDirectory.reason)")
     }
     return stream

@@ -240,6 +240,7 @@ final class DockerGarbageCollector {
   private func storeVolumes() { store(volumes.sorted(), in: Self.volumesFile) }
 
   private func store(_ lines: [String], in file: String) {
-    FileBytes.replace(settings.records + file, with: Array(lines.joined(separator: "\n").utf8))
+    // If this fails, the next agent only leaves these images or volumes where they are.
+    _ = FileBytes.truncateAndWrite(settings.records + file, with: Array(lines.joined(separator: "\n").utf8))
   }
 }

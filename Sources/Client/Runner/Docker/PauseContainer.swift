@@ -70,7 +70,8 @@ struct PauseContainer {
           return completion(
             .failure(HTTPRequestFailure(status: 409, text: "cannot import \(PauseImage.name): \(reason)")))
         }
-        FileBytes.replace(imageRecord, with: Array(image.utf8))
+        // If this fails, the image is imported again for the next network.
+        _ = FileBytes.truncateAndWrite(imageRecord, with: Array(image.utf8))
         create(from: image, hostname: hostname, mayImport: false, completion)
       }
     }

@@ -166,7 +166,8 @@ final class PinnedMounts {
   private func makeMountPoint(isDirectory: Bool) -> String {
     let place = "\(parent)/\(count)"
     unsafe mkdir(parent, 0o700)
-    if isDirectory { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
+    // A failure shows when the caller mounts on it.
+    if isDirectory { unsafe mkdir(place, 0o700) } else { _ = FileBytes.truncateAndWrite(place, with: []) }
     count += 1
     return place
   }

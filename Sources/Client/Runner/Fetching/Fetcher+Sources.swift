@@ -188,8 +188,6 @@ extension Fetcher {
   }
 
   private func store(_ bytes: [UInt8], as path: String) throws(TaskFailure) {
-    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-    defer { close(descriptor) }
-    guard descriptor >= 0, FileBytes.write(bytes, to: descriptor) else { throw TaskDirectory.failure("write \(path)") }
+    guard FileBytes.truncateAndWrite(path, with: bytes) else { throw TaskDirectory.failure("write \(path)") }
   }
 }

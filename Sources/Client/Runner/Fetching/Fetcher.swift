@@ -1,5 +1,6 @@
 import Base
 import Client
+import Descriptors
 import Glibc
 import Reactor
 import Workload
@@ -30,7 +31,7 @@ public func runFetcher() -> Int32 {
 }
 
 private func report(_ failure: TaskFailure, exitCode: Int32) -> Int32 {
-  _ = FileBytes.write(Array((failure.text + "\n").utf8), to: STDERR_FILENO)
+  _ = Descriptor.writeAll(Array((failure.text + "\n").utf8), to: STDERR_FILENO)
   return exitCode
 }
 

@@ -1,5 +1,6 @@
 import Base
 import Client
+import Descriptors
 import Glibc
 import Reactor
 
@@ -43,7 +44,7 @@ struct ImageArchive {
     guard unsafe chmod(Fetcher.tree, 0o700) == 0, let tree = OpenedFile(Fetcher.tree, in: AT_FDCWD) else {
       throw TaskDirectory.failure("read the unpacked archive")
     }
-    var archive = DiskArchive(keepsOwners: false) { FileBytes.write($0, to: STDOUT_FILENO) }
+    var archive = DiskArchive(keepsOwners: false) { Descriptor.writeAll($0, to: STDOUT_FILENO) }
     try archive.write(directory: tree)
   }
 

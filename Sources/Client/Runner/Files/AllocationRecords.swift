@@ -68,7 +68,7 @@ public final class AllocationRecords {
   public func store(_ id: AllocationID, _ record: [UInt8]?) {
     let hadFailed = unwritten.removeValue(forKey: id) != nil
     guard let record else {
-      for suffix in ["", ".new"] { unsafe unlink("\(directory)/\(id)\(suffix)") }
+      for suffix in ["", FileBytes.draftSuffix] { unsafe unlink("\(directory)/\(id)\(suffix)") }
       return
     }
     do throws(TaskFailure) {
@@ -134,18 +134,12 @@ public final class AllocationRecords {
   }
 
   private func write(_ record: [UInt8], to path: String) throws(TaskFailure) {
-    let temporaryPath = path + ".new"
-    unsafe unlink(temporaryPath)
     let bytes = Self.wrap(record, size: record.count + Self.spareBytes)
-    var isWritten = FileBytes.overwrite(temporaryPath, with: bytes)
-    if !isWritten, errno == ENOENT, unsafe mkdir(directory, 0o700) == 0 {
-      isWritten = FileBytes.overwrite(temporaryPath, with: bytes)
-    }
-    if isWritten, unsafe rename(temporaryPath, path) == 0 { return }
+    if FileBytes.replaceAtomically(path, with: bytes) { return }
+    if errno == ENOENT, unsafe mkdir(directory, 0o700) == 0, FileBytes.replaceAtomically(path, with: bytes) { return }
     let failure = TaskDirectory.failure("write \(path)")
-    unsafe unlink(temporaryPath)
     guard let size = FileTree.status(path)?.st_size, size >= record.count + Self.trailerBytes,
-      FileBytes.overwrite(path, with: Self.wrap(record, size: Int(size)))
+      FileBytes.overwriteInPlace(path, with: Self.wrap(record, size: Int(size)))
     else { throw failure }
   }
 

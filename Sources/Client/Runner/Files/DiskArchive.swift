@@ -1,5 +1,6 @@
 import Base
 import Client
+import Descriptors
 import Glibc
 import Reactor
 
@@ -14,11 +15,11 @@ public func runArchiver(arguments: [String]) -> Int32 {
     {
       return try runToEnd(tool + [RootlessNamespace.agentProgram, DiskArchive.subcommand] + arguments)
     }
-    var archive = DiskArchive { FileBytes.write($0, to: STDOUT_FILENO) }
+    var archive = DiskArchive { Descriptor.writeAll($0, to: STDOUT_FILENO) }
     try archive.write(tree, tasks: tasks)
     return 0
   } catch {
-    _ = FileBytes.write(Array((error.text + "\n").utf8), to: STDERR_FILENO)
+    _ = Descriptor.writeAll(Array((error.text + "\n").utf8), to: STDERR_FILENO)
     return 1
   }
 }

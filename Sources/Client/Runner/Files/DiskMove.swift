@@ -1,5 +1,6 @@
 import Base
 import Client
+import Descriptors
 import Glibc
 import Reactor
 import Workload
@@ -16,7 +17,7 @@ public enum DiskMove {
       try move(from: AllocationTree(root: arguments[0]), to: AllocationTree(root: arguments[1]), Array(arguments[2...]))
       return 0
     } catch {
-      _ = FileBytes.write(Array((error.text + "\n").utf8), to: STDERR_FILENO)
+      _ = Descriptor.writeAll(Array((error.text + "\n").utf8), to: STDERR_FILENO)
       return 1
     }
   }

@@ -23,6 +23,6 @@ public enum MemoryDirectory {
   public static func key(in directory: String) -> AESGCM? {
     let path = directory + "/secrets-key"
     if let key = FileBytes.readAll(path, maximum: 32).flatMap(AESGCM.init(key:)) { return key }
-    return SecureRandom.bytes(32).flatMap { FileBytes.overwrite(path, with: $0) ? AESGCM(key: $0) : nil }
+    return SecureRandom.bytes(32).flatMap { FileBytes.overwriteInPlace(path, with: $0) ? AESGCM(key: $0) : nil }
   }
 }

@@ -29,7 +29,8 @@ struct RetainedLogs {
       var reader = FileReader(request, in: allocations)
       var bytes: [UInt8] = []
       while case .content(let chunk) = reader.next() { bytes += chunk }
-      FileBytes.replace("\(root)/alloc/logs/\(id.task).\(stream).0", with: bytes)
+      // These copies are a courtesy, and must not keep an allocation from being removed.
+      _ = FileBytes.truncateAndWrite("\(root)/alloc/logs/\(id.task).\(stream).0", with: bytes)
     }
     let all = FileTree.names(in: directory).map { "\(directory)/\($0)" }.map {
       (FileTree.status($0)?.st_mtim.tv_sec ?? 0, $0)

@@ -1,5 +1,6 @@
 import Base
 import Client
+import Descriptors
 import Glibc
 
 /// A container's part of the `/etc/hosts` that all containers in a group's network share.
@@ -36,8 +37,9 @@ extension TaskDirectory {
       else { continue }
       paths.append(ArraySlice(file.path.description.utf8))
     }
-    // The list only grows, so overwriting it in place never loses an entry.
-    if paths != known { FileBytes.overwrite(mountedFiles, with: paths.flatMap { Array($0) + [0] }) }
+    // The list only grows, so overwriting it in place never loses an entry. A file that it lacks is replaced like
+    // any other, so its container keeps the old content.
+    if paths != known { _ = FileBytes.overwriteInPlace(mountedFiles, with: paths.flatMap { Array($0) + [0] }) }
   }
 
   func isMounted(_ path: AllocationPath) -> Bool { mountedPaths.contains(ArraySlice(path.description.utf8)) }
@@ -63,7 +65,7 @@ extension TaskDirectory {
     let descriptor = unsafe Glibc.open(path, flags, 0o644)
     guard descriptor >= 0 else { throw Self.failure("write \(path)") }
     defer { close(descriptor) }
-    guard fchmod(descriptor, 0o644) == 0, FileBytes.write(added.flatMap { Array($0.utf8) + [0x0A] }, to: descriptor)
+    guard fchmod(descriptor, 0o644) == 0, Descriptor.writeAll(added.flatMap { Array($0.utf8) + [0x0A] }, to: descriptor)
     else { throw Self.failure("write \(path)") }
   }
 }

@@ -161,7 +161,7 @@ struct TaskDirectory: Sendable {
       let user = unsafe entry.pointee.pw_uid
       if fchown(descriptor, user, gid_t.max) == 0 { permissions = 0o600 }
     }
-    guard FileBytes.write(file.bytes, to: descriptor), fchmod(descriptor, permissions) == 0 else {
+    guard Descriptor.writeAll(file.bytes, to: descriptor), fchmod(descriptor, permissions) == 0 else {
       throw Self.failure(operation)
     }
     if (file.user ?? file.group) != nil, fchown(descriptor, file.user ?? .max, file.group ?? .max) != 0 {
@@ -190,48 +190,5 @@ struct TaskDirectory: Sendable {
     for tool in RootlessNamespace.tools where FileTree.isDirectory(path) {
       ProgramCall(tool + ["rm", "-rf", "--one-file-system", "--", path], within: .seconds(10))
     }
-  }
-}
-
-enum FileBytes {
-  /// Returns false and sets `errno` on failure.
-  static func write(_ bytes: [UInt8], to descriptor: Int32) -> Bool { Descriptor.writeAll(bytes, to: descriptor) }
-
-  /// Nil if the file cannot be read or exceeds `maximum`. Not for files that a job names: see `OpenedFile`.
-  static func readAll(_ path: String, maximum: Int = 64 << 20) -> [UInt8]? {
-    let descriptor = unsafe open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
-    guard descriptor >= 0 else { return nil }
-    defer { close(descriptor) }
-    var bytes: [UInt8] = []
-    var buffer = [UInt8](repeating: 0, count: 64 << 10)
-    while bytes.count <= maximum {
-      let count = unsafe buffer.withUnsafeMutableBytes { unsafe Glibc.read(descriptor, $0.baseAddress, $0.count) }
-      if count < 0, errno == EINTR { continue }
-      guard count >= 0 else { return nil }
-      if count == 0 { return bytes }
-      bytes += buffer[..<count]
-    }
-    return nil
-  }
-
-  /// Replaces a file's content, not atomically, and ignores errors. For files that the agent can do without.
-  static func replace(_ path: String, with bytes: [UInt8]) {
-    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { return }
-    _ = write(bytes, to: descriptor)
-    close(descriptor)
-  }
-
-  /// Writes over the beginning of a file, which needs no free space if the file is long enough. Sets `errno` on
-  /// failure.
-  @discardableResult static func overwrite(_ path: String, with bytes: [UInt8]) -> Bool {
-    let descriptor = unsafe open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { return false }
-    defer { close(descriptor) }
-    return write(bytes, to: descriptor)
-  }
-
-  static func read(_ path: String, maximum: Int = 64 << 10) -> String? {
-    readAll(path, maximum: maximum).map { String(decoding: $0, as: UTF8.self) }
   }
 }

@@ -107,6 +107,6 @@ struct ContainerRecord {
 
   private func write(_ line: String) -> Bool {
     let padding = [UInt8](repeating: UInt8(ascii: "\n"), count: Self.size)
-    return FileBytes.overwrite(path, with: Array((Array(line.utf8) + padding).prefix(Self.size)))
+    return FileBytes.overwriteInPlace(path, with: Array((Array(line.utf8) + padding).prefix(Self.size)))
   }
 }

@@ -77,7 +77,7 @@ extension NetworkAttachment {
     let file = "/proc/sys/net/ipv4/conf/\(bridgeName)/forwarding"
     // Turning `ip_forward` on enables forwarding on all devices.
     guard FileBytes.read(file) == "0\n", FileBytes.read(HostNetwork.ipForwardPath) != "0\n" else { return false }
-    guard FileBytes.overwrite(file, with: Array("1".utf8)) else {
+    guard FileBytes.overwriteInPlace(file, with: Array("1".utf8)) else {
       throw TaskDirectory.failure("turn forwarding on for the bridge \(bridgeName)")
     }
     return true
@@ -130,8 +130,8 @@ extension NetworkAttachment {
       FileTree.status("\(directory)/\(address)") == nil
     else { return false }
     for place in ["\(directory)/..".canonicalPath, directory] { unsafe mkdir(place, 0o755) }
-    FileBytes.replace("\(directory)/\(address)", with: Array("\(allocation)\r\n\(GroupNetwork.interface)".utf8))
-    guard FileTree.status("\(directory)/\(address)") != nil else {
+    let lease = Array("\(allocation)\r\n\(GroupNetwork.interface)".utf8)
+    guard FileBytes.truncateAndWrite("\(directory)/\(address)", with: lease) else {
       throw TaskDirectory.failure("write \(directory)/\(address)")
     }
     return true

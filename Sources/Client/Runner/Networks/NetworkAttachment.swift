@@ -221,11 +221,7 @@ struct NetworkAttachment: Sendable {
   }
 
   private func write(to file: String) throws(TaskFailure) {
-    let draft = file + ".new"
-    let descriptor = unsafe open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-    guard descriptor >= 0 else { throw TaskDirectory.failure("write \(draft)") }
-    defer { close(descriptor) }
-    guard FileBytes.write(JSONValue.object(record).serialized, to: descriptor), unsafe rename(draft, file) == 0 else {
+    guard FileBytes.replaceAtomically(file, with: JSONValue.object(record).serialized) else {
       throw TaskDirectory.failure("write \(file)")
     }
   }

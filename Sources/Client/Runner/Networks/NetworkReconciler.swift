@@ -35,7 +35,7 @@ struct NetworkReconciler: Sendable {
       if attachment.isLive { live.append(attachment) }
     }
     if live.contains(where: \.needsForwarding), FileBytes.read(HostNetwork.ipForwardPath) == "0\n" {
-      let isDone = FileBytes.overwrite(HostNetwork.ipForwardPath, with: Array("1".utf8))
+      let isDone = FileBytes.overwriteInPlace(HostNetwork.ipForwardPath, with: Array("1".utf8))
       if isDone { changes.append("turned net.ipv4.ip_forward on again, which bridge networks need") }
       if !isDone { failures.append(TaskDirectory.failure("turn net.ipv4.ip_forward on").text) }
     }

@@ -1,4 +1,5 @@
 import Client
+import Descriptors
 import Glibc
 import Reactor
 import Workload
@@ -97,6 +98,6 @@ struct ControlGroup: Sendable {
     let descriptor = unsafe open(path, O_WRONLY | O_CLOEXEC)
     guard descriptor >= 0 else { return false }
     defer { close(descriptor) }
-    return FileBytes.write(Array(value.utf8), to: descriptor)
+    return Descriptor.writeAll(Array(value.utf8), to: descriptor)
   }
 }

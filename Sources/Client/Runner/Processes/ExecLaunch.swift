@@ -1,4 +1,5 @@
 import Client
+import Descriptors
 import Glibc
 import HTTP
 import Workload
@@ -97,7 +98,7 @@ struct ExecLaunch: LaunchSpecification {
     let descriptor = unsafe open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
     guard descriptor >= 0 else { throw TaskDirectory.failure("write \(file)") }
     defer { close(descriptor) }
-    guard FileBytes.write(writer.finish(), to: descriptor) else { throw TaskDirectory.failure("write \(file)") }
+    guard Descriptor.writeAll(writer.finish(), to: descriptor) else { throw TaskDirectory.failure("write \(file)") }
     let pidFile = pidFile(task)
     var words = [runtime, "--root", state, "run", "--detach", "--pid-file", pidFile, "--bundle", bundle]
     words.append(container(task))
@@ -140,7 +141,7 @@ struct ExecLaunch: LaunchSpecification {
     }
     try mounts.addFile(entrypointProgram, at: Self.entrypoint)
     let marker = entrypointMarker(task)
-    guard FileBytes.overwrite(marker, with: []) else { throw TaskDirectory.failure("write \(marker)") }
+    guard FileBytes.overwriteInPlace(marker, with: []) else { throw TaskDirectory.failure("write \(marker)") }
   }
 
   // MARK: The container
@@ -252,8 +253,10 @@ struct ExecLaunch: LaunchSpecification {
     guard let resolver = task.resolver ?? (isMissing ? HostResolver.read(HostResolver.path) : nil) else { return }
     let path = "\(state)/bundles/\(name(task))/\(TaskSpecification.resolverPath)"
     let own = task.files.first { file in file.path == TaskSpecification.resolverPath }
-    FileBytes.replace(path, with: own?.bytes ?? Array(resolver.file.utf8))
-    guard unsafe chmod(path, 0o644) == 0 else { throw TaskDirectory.failure("write \(path)") }
+    let bytes = own?.bytes ?? Array(resolver.file.utf8)
+    guard FileBytes.truncateAndWrite(path, with: bytes), unsafe chmod(path, 0o644) == 0 else {
+      throw TaskDirectory.failure("write \(path)")
+    }
     try mounts.addFile(path, at: HostResolver.path)
   }
 }

@@ -1,4 +1,5 @@
 import Client
+import Descriptors
 import Glibc
 import Reactor
 
@@ -20,7 +21,7 @@ public func runTaskMounts(arguments: [String]) -> Int32 {
     unsafe execv(command[0], words)
     throw TaskDirectory.failure("run \(command[0])")
   } catch {
-    _ = FileBytes.write(Array((error.text + "\n").utf8), to: STDERR_FILENO)
+    _ = Descriptor.writeAll(Array((error.text + "\n").utf8), to: STDERR_FILENO)
     return 1
   }
 }
@@ -154,7 +155,8 @@ struct HostBindMounts {
     guard let file = OpenedFile(onHost: given), let source = file.resolvedPath else {
       throw TaskDirectory.failure("mount \(given)")
     }
-    if file.kind == S_IFDIR { unsafe mkdir(place, 0o700) } else { FileBytes.replace(place, with: []) }
+    // A failure shows in the mount.
+    if file.kind == S_IFDIR { unsafe mkdir(place, 0o700) } else { _ = FileBytes.truncateAndWrite(place, with: []) }
     guard file.withDescriptorPath({ unsafe mount($0, place, nil, UInt(MS_BIND | MS_REC), nil) }) == 0 else {
       throw TaskDirectory.failure("mount \(given)")
     }

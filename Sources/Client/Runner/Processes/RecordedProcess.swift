@@ -67,7 +67,8 @@ final class RecordedProcess {
     if !isPresent {
       if let next = successor(), next != id, let nextStart = ProcessStatus(of: next)?.start {
         successor = { nil }
-        FileBytes.replace(record, with: Array("running \(next) \(nextStart) \(supervisor) 0\n".utf8))
+        // If this fails, the task is reported as ended without an exit code.
+        _ = FileBytes.truncateAndWrite(record, with: Array("running \(next) \(nextStart) \(supervisor) 0\n".utf8))
         return watchExit(ended)
       }
       // Only right after the exit is the ID sure to still refer to its process group.

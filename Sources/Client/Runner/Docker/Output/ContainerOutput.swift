@@ -75,7 +75,8 @@ final class ContainerOutput {
     let lines = [position, outputWrite, errorsWrite].map { $0.map { "\($0)" }.joined(separator: " ") }
     let text = Array(([source] + lines).joined(separator: "\n").utf8)
     let padding = [UInt8](repeating: UInt8(ascii: "\n"), count: max(1, Self.checkpointBytes - text.count))
-    FileBytes.overwrite(checkpoint, with: text + padding)
+    // If this fails, the next process may repeat output, which is better than to drop it now.
+    _ = FileBytes.overwriteInPlace(checkpoint, with: text + padding)
   }
 }
 

@@ -122,8 +122,8 @@ final class DirectOutput {
     let copy = directory + "/entrypoint"
     let statusPath = directory + "/status"
     guard unsafe mkdir(parent, 0o700) == 0, unsafe mkdir(directory, 0o700) == 0, unsafe chmod(directory, 0o755) == 0,
-      FileBytes.overwrite(copy, with: code), unsafe chmod(copy, 0o555) == 0,
-      FileBytes.overwrite(statusPath, with: []), unsafe chmod(statusPath, 0o666) == 0
+      FileBytes.overwriteInPlace(copy, with: code), unsafe chmod(copy, 0o555) == 0,
+      FileBytes.overwriteInPlace(statusPath, with: []), unsafe chmod(statusPath, 0o666) == 0
     else { throw TaskDirectory.failure("create \(directory)") }
     // This fails on a file system that is mounted `noexec`.
     guard unsafe access(copy, X_OK) == 0 else { throw TaskDirectory.failure("execute \(copy)") }

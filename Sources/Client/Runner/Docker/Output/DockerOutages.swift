@@ -21,8 +21,9 @@ struct DockerOutages {
     self.record = record
   }
 
-  /// Records the current run of dockerd. Must be called before the container starts.
-  func begin() { FileBytes.replace(record, with: Array(daemonRunID.utf8)) }
+  /// Records the current run of dockerd. Must be called before the container starts. If the write fails, an
+  /// outage is noticed only while an agent runs.
+  func begin() { _ = FileBytes.truncateAndWrite(record, with: Array(daemonRunID.utf8)) }
 
   /// Records a failed `wait` request. Returns whether that begins an outage.
   mutating func handleFailedWait(at now: Instant) -> Bool {

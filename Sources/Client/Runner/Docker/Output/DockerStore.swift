@@ -27,7 +27,8 @@ struct DockerStore {
       unsafe unlink(cachePath)
       return
     }
-    if found != directory { FileBytes.replace(cachePath, with: Array(found.utf8)) }
+    // Without this file, logs are read through the API, and each task gets an event that says so.
+    if found != directory { _ = FileBytes.truncateAndWrite(cachePath, with: Array(found.utf8)) }
   }
 
   var supportsDirectOutput: Bool { FileBytes.read(directOutputMarker) != nil }
@@ -44,7 +45,8 @@ struct DockerStore {
       unsafe unlink(directOutputMarker)
       return
     }
-    if !supportsDirectOutput { FileBytes.replace(directOutputMarker, with: Array("supported".utf8)) }
+    // Without this file, output is read from the engine's log.
+    if !supportsDirectOutput { _ = FileBytes.truncateAndWrite(directOutputMarker, with: Array("supported".utf8)) }
   }
 
   func localLog(of container: String) -> String? { directory.map { "\($0)/\(container)\(LocalLogRecord.pathSuffix)" } }

@@ -70,7 +70,8 @@ final class LogCollector {
       "terminal": .bool(source.hasTerminal), "files": .integer(Int64(task.logFiles)),
       "megabytes": .integer(Int64(task.logFileMB)),
     ]
-    FileBytes.replace(record(task.id), with: entry.serialized)
+    // If this fails, the next process follows the container only once its task has been recovered.
+    _ = FileBytes.truncateAndWrite(record(task.id), with: entry.serialized)
     begin(task, source)
   }
 

@@ -1,5 +1,6 @@
 import Base
 import Client
+import Descriptors
 import Glibc
 
 /// File operations by path. They do not guard against symlink swaps, so no task may be able to replace a part of a
@@ -160,7 +161,7 @@ enum FileTree {
       guard let bytes = FileBytes.readAll("/proc/self/fd/\(source)") else {
         throw TaskFailure(.setup, "\(name.text.quoted) is too large for secrets/")
       }
-      guard FileBytes.write(bytes, to: file) else { throw TaskDirectory.failure(operation) }
+      guard Descriptor.writeAll(bytes, to: file) else { throw TaskDirectory.failure(operation) }
     }
     guard fchown(file, status.st_uid, status.st_gid) == 0, fchmod(file, status.st_mode & 0o777) == 0 else {
       throw TaskDirectory.failure(operation)
