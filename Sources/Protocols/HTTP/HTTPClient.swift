@@ -52,6 +52,9 @@ public struct HTTPClient {
   /// The response so far, once its head is complete. That is the whole response to `HEAD`, whatever length it declares.
   public var head: HTTPResponse? { parser.message.isHeadComplete ? response(parser.message) : nil }
 
+  /// The status of the latest response if that is final (200 or above), even if the rest is malformed or missing.
+  public var finalStatus: Int? { parser.status >= 200 ? parser.status : nil }
+
   /// Removes and returns the decoded body bytes of an incomplete response with status 200, for endless streams. `nil`
   /// while the head is incomplete, and for other responses.
   public mutating func takePartialBody() -> [UInt8]? {

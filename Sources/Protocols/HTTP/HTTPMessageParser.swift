@@ -46,6 +46,9 @@ import CHTTPParser
     return outcome()
   }
 
+  /// The digits of the last status line, as far as they have been read; 0 before the first.
+  var status: Int { unsafe Int(parser.status_code) }
+
   mutating func takeMessage() -> HTTPMessage {
     defer {
       let limits = message.limits

@@ -165,26 +165,20 @@ final class CheckProbe {
     if answer.count > Self.answerBytesMax { end("the answer is not valid HTTP") }
   }
 
-  /// The final HTTP status of the response, skipping any 1xx status.
-  private var status: Int? {
-    guard request.kind == .http, answer.starts(with: "HTTP/1.".utf8) else { return nil }
-    return answer.split(separator: 0x0A).lazy.filter { $0.starts(with: "HTTP/1.".utf8) }
-      .compactMap { Int(String(decoding: $0.dropFirst("HTTP/1.1 ".count).prefix(3), as: UTF8.self)) }
-      .first { $0 >= 200 }
-  }
-
-  /// The response body, for the check's output. Empty if it is truncated or malformed.
-  private var body: String {
-    let answer = answer
+  /// Nil if the bytes have no final HTTP status. The body, for the check's output, is empty if it is cut short or
+  /// malformed.
+  static func outcome(ofHTTP answer: [UInt8]) -> CheckOutcome? {
     var (parser, offset) = (HTTPClient(), 0)
     var response = try? parser.parse(answer.bytes, from: &offset)
+    guard let status = parser.finalStatus else { return nil }
     if response == nil { response = try? parser.finish() }
-    return String(decoding: (response?.body ?? []).prefix(CheckRequest.outputBytesMax), as: UTF8.self)
+    let body = status == 200 ? [] : response?.body ?? []
+    return .answered(status: status, body: String(decoding: body.prefix(CheckRequest.outputBytesMax), as: UTF8.self))
   }
 
   /// Finishes with the HTTP status if one has arrived, and otherwise fails with `reason`.
   private func end(_ reason: String) {
-    if let status { return finish(.answered(status: status, body: status == 200 ? "" : body)) }
+    if request.kind == .http, let outcome = Self.outcome(ofHTTP: answer) { return finish(outcome) }
     finish(.failed("\(request.command.first ?? request.address): \(reason)"))
   }
 
