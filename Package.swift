@@ -123,7 +123,7 @@ let package = Package(
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto", "Descriptors"]),
     module("System/Durable", ["Base", "CLMDB", "Descriptors"]),
 
-    module("Client/Client", ["ACLRecords", "Audit", "Policies", "Gossip", "JobFile", "RPC", "Templates", "Workload"]),
+    module("Client/Client", ["ACLRecords", "Audit", "Policies", "JobFile", "Metrics", "RPC", "Templates", "Workload"]),
     module("Client/Discovery", ["HTTP", "Workload"]),
     module("Client/Runner", ["Client", "Descriptors", "Discovery", "HTTP", "Reactor"]),
 

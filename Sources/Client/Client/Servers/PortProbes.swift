@@ -1,5 +1,4 @@
 import Base
-import Gossip
 import Wire
 
 /// Finds out what listens at an address that was given as a server's and does not speak RPC. Every wrong port just
@@ -36,6 +35,10 @@ struct PortProbes: Sendable {
   private static let timeout = Interval.seconds(3)
   private static let countMax = 8
   private static let answerBytesMax = 4096
+
+  /// The first bytes of memberlist's messages, as in `GossipMessageKind`. A client needs nothing else of `Gossip`.
+  private static let gossipPing: UInt8 = 0
+  private static func isGossipKind(_ byte: UInt8) -> Bool { byte <= 13 || byte == 244 }
 
   var deadline: Instant? { probes.values.map(\.deadline).min() }
 
@@ -100,7 +103,7 @@ struct PortProbes: Sendable {
   private static func bytes(of greeting: Greeting) -> [UInt8] {
     switch greeting {
     case .http: return Array("GET /v1/agent/health?type=server&stale HTTP/1.0\r\n\r\n".utf8)
-    case .gossip: return [GossipMessageKind.ping.rawValue] + EncodedFields("SeqNo", 1).packed
+    case .gossip: return [gossipPing] + EncodedFields("SeqNo", 1).packed
     case .tls:
       // The RPC mode byte for TLS, then a ClientHello of TLS 1.2 with one cipher suite (RFC 5246, 7.4.1.2).
       // Its fields are the version, 32 bytes of "random", an empty session ID, the suite, and no compression.
@@ -123,7 +126,7 @@ struct PortProbes: Sendable {
     }
     // The TLS records of an alert and of a handshake.
     if first == 21 || first == 22 { return .tls }
-    return GossipMessageKind(rawValue: first) == nil ? .otherProtocol : .gossip
+    return isGossipKind(first) ? .gossip : .otherProtocol
   }
 }
 
