@@ -47,8 +47,8 @@ final class ContainerExitWatch {
       case .store(let exit):
         record.save(standbyExit: exit)
         close()
-      case .sendRequest, .end: close()
-      case .prepare, .followLogs, .followLocalLogs, .checkLogs, .watchProcess, .watchFirewall, .recordVolumes, .report:
+      case .sendRequest, .probe, .end: close()
+      case .prepare, .followLogs, .followLocalLogs, .checkLogs, .watchProcess, .watchNetwork, .recordVolumes, .report:
         break
       }
     }

@@ -77,7 +77,7 @@ extension NetworkAttachment {
     let file = "/proc/sys/net/ipv4/conf/\(bridgeName)/forwarding"
     // Turning `ip_forward` on enables forwarding on all devices.
     guard FileBytes.read(file) == "0\n", FileBytes.read(HostNetwork.ipForwardPath) != "0\n" else { return false }
-    guard FileBytes.overwrite(file, with: Array("1".utf8)) else {
+    guard FileBytes.overwriteInPlace(file, with: Array("1".utf8)) else {
       throw TaskDirectory.failure("turn forwarding on for the bridge \(bridgeName)")
     }
     return true
@@ -130,8 +130,8 @@ extension NetworkAttachment {
       FileTree.status("\(directory)/\(address)") == nil
     else { return false }
     for place in ["\(directory)/..".canonicalPath, directory] { unsafe mkdir(place, 0o755) }
-    FileBytes.replace("\(directory)/\(address)", with: Array("\(allocation)\r\n\(GroupNetwork.interface)".utf8))
-    guard FileTree.status("\(directory)/\(address)") != nil else {
+    let lease = Array("\(allocation)\r\n\(GroupNetwork.interface)".utf8)
+    guard FileBytes.truncateAndWrite("\(directory)/\(address)", with: lease) else {
       throw TaskDirectory.failure("write \(directory)/\(address)")
     }
     return true
@@ -142,10 +142,10 @@ extension NetworkAttachment {
 
   // MARK: The firewall
 
-  /// The rules that the plugins have written; nil if an earlier version of the agent has made the network.
+  /// The rules that the plugins have written; nil if they could not be read when the network was made.
   var recordedRules: (own: [FirewallRules.Rule], shared: [FirewallRules.Rule])? {
     guard let own = record["ownRules"]?.string, let shared = record["sharedRules"]?.string else { return nil }
-    // The records of earlier versions lack the loopback guards.
+    // A network without rules of its own has recorded no shared ones, but needs the loopback guards too.
     let recorded = FirewallRules(saved: shared).rules
     return (FirewallRules(saved: own).rules, recorded + loopbackGuards.filter { !recorded.contains($0) })
   }

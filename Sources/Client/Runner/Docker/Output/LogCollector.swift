@@ -11,7 +11,8 @@ struct LogSource: Hashable {
   var container: String
   /// The engine's log file; empty if the log is read through the engine's API.
   var path = ""
-  var isPodman = false
+  /// Whether the engine's API can send a frame twice.
+  var mayRepeat = false
   var hasTerminal = false
 }
 
@@ -35,7 +36,7 @@ final class LogCollector {
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     changes = DirectoryChanges(on: loop)
     for name in FileTree.names(in: settings.records) where name.hasSuffix(Self.suffix) {
-      // A record without a path is from an earlier version. Its task is followed when it has been recovered.
+      // The task of a record that was cut short is followed when it has been recovered.
       guard let entry = FileBytes.readAll("\(settings.records)/\(name)").flatMap(EndpointRequest.json),
         let allocation = AllocationID(entry["allocation"]?.string ?? ""), let container = entry["container"]?.string,
         let path = entry["path"]?.string
@@ -44,7 +45,7 @@ final class LogCollector {
       task.logFiles = Int(entry["files"]?.integer ?? 1)
       task.logFileMB = Int(entry["megabytes"]?.integer ?? 1)
       let source = LogSource(
-        container: container, path: path, isPodman: entry["podman"]?.bool == true,
+        container: container, path: path, mayRepeat: entry["repeats"]?.bool == true,
         hasTerminal: entry["terminal"]?.bool == true)
       begin(task, source)
     }
@@ -65,11 +66,12 @@ final class LogCollector {
     if !EngineLogFiles.isReachable(source.path, of: source.container) { source.path = "" }
     let entry: JSONValue = [
       "allocation": .string("\(task.id.allocation)"), "task": .string(task.id.task),
-      "container": .string(source.container), "path": .string(source.path), "podman": .bool(source.isPodman),
+      "container": .string(source.container), "path": .string(source.path), "repeats": .bool(source.mayRepeat),
       "terminal": .bool(source.hasTerminal), "files": .integer(Int64(task.logFiles)),
       "megabytes": .integer(Int64(task.logFileMB)),
     ]
-    FileBytes.replace(record(task.id), with: entry.serialized)
+    // If this fails, the next process follows the container only once its task has been recovered.
+    _ = FileBytes.truncateAndWrite(record(task.id), with: entry.serialized)
     begin(task, source)
   }
 
@@ -98,18 +100,10 @@ final class LogCollector {
     let output = ContainerOutput(
       task, in: TaskDirectory(settings.allocations, task.id),
       source: (source.path.isEmpty ? "api:" : "file:") + source.container, checkpoint: records.logCheckpoint)
-    let copiedUntil = FileBytes.read(records.legacyLogMarker).flatMap(Self.time(ofLegacyMarker:))
     let follower: any ContainerLogs =
       source.path.isEmpty
-      ? LogAPIFollower(source, to: output, copiedUntil: copiedUntil, engine, on: loop)
-      : LogFileFollower(EngineLogFiles(source.path, to: output, copiedUntil: copiedUntil), changes, on: loop)
-    // The old marker file can go, because the checkpoint now holds its timestamp.
-    unsafe unlink(records.legacyLogMarker)
+      ? LogAPIFollower(source, to: output, engine, on: loop)
+      : LogFileFollower(EngineLogFiles(source.path, to: output), changes, on: loop)
     logs[task.id] = (source.container, follower)
-  }
-
-  /// An earlier version kept the engine's last timestamp, or for a terminal `SECONDS.NANOSECONDS`.
-  private static func time(ofLegacyMarker text: String) -> Int64? {
-    EngineLogRecord.time(ArraySlice(text.utf8)) ?? Int64(text.filter { $0 != "." })
   }
 }
