@@ -13,10 +13,6 @@ SEED    ?= $(shell od -An -N4 -tu4 /dev/urandom | tr -d ' ')
 
 # The programs for installation: optimised, with Swift's libraries linked in and symbols stripped.
 DIST = $(SCRATCH)/dist
-VERSION = $(shell scripts/release.sh version)
-ARCHITECTURE = $(shell dpkg --print-architecture)
-DEB = $(DIST)/nomadd_$(VERSION)_$(ARCHITECTURE).deb
-ARCHIVE = $(DIST)/nomadd-$(VERSION)-linux-$(ARCHITECTURE).tar.gz
 # The package manager locks its directory. With one of its own, a release can be built while the tests run.
 OPTIMISED = $(SCRATCH)/optimised
 # The functions that serve requests lie side by side, on few pages (docs/internals/build-time.md). Only gold reads this.
@@ -36,7 +32,7 @@ SHELL := bash
 .SHELLFLAGS := -o pipefail -c
 
 .PHONY: help deps build release tools test up down bench bench-gossip fuzz simulator sim sim-soak sim-flaws torture \
-  conformance install deb archive clean
+  conformance install packages clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -122,19 +118,12 @@ install: ## Install programs, manual pages, systemd unit, system user, examples 
 	install -m 644 deploy/completion/nomadd.bash $(DESTDIR)$(PREFIX)/share/bash-completion/completions/nomadd
 	install -m 644 deploy/completion/nomad.zsh $(DESTDIR)$(PREFIX)/share/zsh/site-functions/_nomad
 
-deb: release ## Build a Debian 12 package, in .build/dist
+packages: release ## Build the .deb, the .rpm and the archive, which need only glibc 2.34, in .build/packages
 	@scripts/deps.sh package
-	@rm -rf $(SCRATCH)/deb
-	@$(MAKE) --no-print-directory install DESTDIR=$(SCRATCH)/deb PREFIX=/usr >/dev/null
-	@scripts/deb.sh $(SCRATCH)/deb $(DEB) $(VERSION)
-	@rm -rf $(SCRATCH)/deb
-
-archive: release ## Build a tar.gz for other distributions, whose programs need only glibc, in .build/dist
+	@rm -rf $(SCRATCH)/portable $(SCRATCH)/packages
 	@scripts/portable.sh $(OPTIMISED) $(SCRATCH)/portable
-	@rm -rf $(SCRATCH)/archive
-	@$(MAKE) --no-print-directory install DIST=$(SCRATCH)/portable DESTDIR=$(SCRATCH)/archive >/dev/null
-	@scripts/archive.sh $(SCRATCH)/archive$(PREFIX) $(ARCHIVE)
-	@rm -rf $(SCRATCH)/archive
+	@scripts/pack.sh $(SCRATCH)/portable $(SCRATCH)/packages
+	@ls $(SCRATCH)/packages/*
 
 clean: down ## Stop the cluster of make up and remove everything that was built, including its data
 	rm -rf $(SCRATCH) run

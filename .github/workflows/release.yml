@@ -1,5 +1,5 @@
-# A tag such as v0.1.0 publishes a Debian package and an archive as a GitHub release, with that version's section of
-# CHANGELOG.md as its notes.
+# A tag such as v0.1.0 builds and tests the packages of both processors, signs them, and publishes them as a GitHub
+# release, with that version's section of CHANGELOG.md as its notes. CONTRIBUTING.md says how to set up the keys.
 name: Release
 
 on:
@@ -9,46 +9,66 @@ on:
 permissions:
   contents: read
 
+defaults:
+  run:
+    shell: bash
+
 jobs:
   build:
-    runs-on: ubuntu-24.04
-    container: swift:6.3-bookworm
-    timeout-minutes: 60
-    defaults:
-      run:
-        shell: bash
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    container:
+      image: swift:6.3-bookworm
+      # The packages are installed on hosts in namespaces, and some tests need IPv6 on loopback.
+      options: --privileged --sysctl net.ipv6.conf.all.disable_ipv6=0
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
-      - name: Install make
-        run: apt-get update -q && apt-get install -yq make
       - name: Compare the tag with the version of the sources
         run: |
           version=$(scripts/release.sh version)
           [ "$GITHUB_REF_NAME" = "v$version" ] || { echo "$GITHUB_REF_NAME is not v$version"; exit 1; }
-      - name: Build the Debian package and the archive
-        run: make deb archive
-      - name: Collect the files of the release
+      - name: Install the libraries, with their latest fixes, and the tools
         run: |
-          mkdir release
-          cp .build/dist/*.deb .build/dist/*.tar.gz release
-          cd release && sha256sum -- * > SHA256SUMS
+          apt-get update -q && apt-get upgrade -yq && apt-get install -yq make
+          scripts/deps.sh build checks
+      - name: Test
+        run: make test
+      - name: Build the packages
+        run: make packages
+      - name: Install, upgrade and remove these packages
+        run: FULL=1 PACKAGES=.build/packages .ci/gates/install
       - uses: actions/upload-artifact@v6
         with:
-          name: release
-          path: release
+          name: ${{ matrix.runner }}
+          path: .build/packages/*
+          include-hidden-files: true
           if-no-files-found: error
 
   publish:
     needs: build
     runs-on: ubuntu-24.04
+    environment: release
     permissions:
       contents: write
     steps:
       - uses: actions/checkout@v6
       - uses: actions/download-artifact@v7
         with:
-          name: release
           path: release
+          merge-multiple: true
+      - name: Sign
+        env:
+          RELEASE_KEY: ${{ secrets.RELEASE_KEY }}
+          APT_KEY: ${{ secrets.APT_KEY }}
+        run: |
+          keys=$(mktemp -d)
+          trap 'rm -rf "$keys"' EXIT
+          printenv RELEASE_KEY >"$keys/release.pem"
+          printenv APT_KEY >"$keys/apt.asc"
+          scripts/sign.sh "$keys" release "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/latest/download"
       - name: Publish
         env:
           GH_TOKEN: ${{ github.token }}
