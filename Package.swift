@@ -135,7 +135,8 @@ let package = Package(
     module("Agent/Configuration", ["Agent", "Discovery", "Flags", "HCL"]),
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
-    executable("Programs/nomadd", ["Daemon"]),
+    module("Programs/SetUp", ["Daemon"]),
+    executable("Programs/nomadd", ["SetUp"]),
     executable("Programs/nomad", ["Archive", "Descriptors", "Flags", "HTTP", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
     .executableTarget(
@@ -199,7 +200,7 @@ let package = Package(
 )
 
 // No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
-let coldModules = ["Client", "Configuration", "Dashboard", "Flags", "Joining", "Runner", "Templates", "nomad"]
+let coldModules = ["Client", "Configuration", "Dashboard", "Flags", "Joining", "Runner", "SetUp", "Templates", "nomad"]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 }

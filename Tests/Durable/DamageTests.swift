@@ -157,7 +157,6 @@ import Testing
     #expect(try bench.refusal("missing") == name)
   }
 
-  /// Directories of earlier versions have no mark.
   @Test func `without a mark a cut journal is refused if it has lost a batch, and mended if not`() throws {
     let bench = try Bench()
     try bench.fill()

@@ -189,7 +189,7 @@ import Testing
     #expect(try LogStore(directory: directory.path, limits: Self.limits()).load().bounds == 1...40)
   }
 
-  @Test func `a log from the version without a journal is upgraded`() throws {
+  @Test func `a log that was written without a journal gets one`() throws {
     let directory = try TemporaryDirectory()
     var limits = LogStore.Limits()
     limits.journalBytes = 0

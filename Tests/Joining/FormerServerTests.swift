@@ -5,15 +5,16 @@ import Testing
 @Suite struct FormerServerTests {
   private func disposition(
     _ log: FormerServer.Log, id: String? = "member", hasLeader: Bool = true, cluster: String = "ours",
-    adjust: (inout FormerServer) -> Void = { _ in }
+    hasOtherAuthority: Bool = false, adjust: (inout FormerServer) -> Void = { _ in }
   ) -> String {
     var region = RegionDetails()
     region.hasLeader = hasLeader
+    region.serverID = "peer"
     region.raftCluster = cluster
     region.members = cluster.isEmpty ? [] : [AgentIdentity(id: "member", address: "10.0.0.1:4647")]
     var former = FormerServer(id: id, log: log)
     adjust(&former)
-    switch former.disposition(in: region) {
+    switch former.disposition(in: region, hasOtherAuthority: hasOtherAuthority) {
     case .keep: return "keep"
     case .refuse: return "refuse"
     case .setAside(let reason): return reason
@@ -21,7 +22,7 @@ import Testing
   }
 
   @Test(arguments: [true, false]) func `a member keeps its log, also under another CA`(hasLeader: Bool) {
-    #expect(disposition(.present(cluster: "ours"), hasLeader: hasLeader) { $0.hasOtherAuthority = true } == "keep")
+    #expect(disposition(.present(cluster: "ours"), hasLeader: hasLeader, hasOtherAuthority: true) == "keep")
     #expect(disposition(.present(cluster: ""), hasLeader: hasLeader) == "keep")
   }
 
@@ -48,10 +49,12 @@ import Testing
     #expect(disposition(.present(cluster: "ours")) { $0.isCopy = true }.contains("copy"))
   }
 
-  @Test func `a server that says nothing about its region leaves the decision to the CA`() {
-    var former = FormerServer(id: "member", log: .present(cluster: "any"))
-    #expect(former.disposition(in: nil) == .keep)
-    former.hasOtherAuthority = true
-    #expect(former.disposition(in: nil) != .keep)
+  @Test func `a prepared recovery goes on only with the server that answers, and only without a leader`() {
+    func outcome(keeping servers: String, hasLeader: Bool) -> String {
+      disposition(.present(cluster: "ours"), hasLeader: hasLeader) { $0.pendingRecovery = ("peers.json", servers) }
+    }
+    #expect(outcome(keeping: "member peer", hasLeader: false) == "keep")
+    #expect(outcome(keeping: "member", hasLeader: false) == "refuse")
+    #expect(outcome(keeping: "member peer", hasLeader: true).contains("recovery"))
   }
 }

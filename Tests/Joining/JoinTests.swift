@@ -186,7 +186,7 @@ extension JoinDialer {
     bench.cluster.details = { details }
     #expect(try bench.ask(.token(bench.token(.server))).grant?.details == details)
     let forClient = try #require(try bench.ask(.token(bench.token(.client))).grant)
-    #expect(forClient.details?.stateCluster == "cluster" && forClient.packed.firstRange(of: "secret".utf8) == nil)
+    #expect(forClient.details.stateCluster == "cluster" && forClient.packed.firstRange(of: "secret".utf8) == nil)
   }
 
   @Test func `a server without the log admits nobody, and spends no use`() throws {

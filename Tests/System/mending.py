@@ -282,7 +282,9 @@ def wrong_clocks():
     server.run("faketime -f +400d nomadd init --no-start")
     expect_in(server.run("nomadd init", 1), "--new-ca")
     expect_in(server.run("nomadd join-token client", 1), "--new-ca")
-    client.join(printed_tokens(server.run("nomadd init --new-ca"))["c"])
+    token = printed_tokens(server.run("nomadd init --new-ca"))["c"]
+    expect_in(client.run(f"faketime -f +10m nomadd join {token} --no-start"), "s ahead of the server's")
+    expect("the server's" in client.join(token), False)
     server.await_cluster([server], [client])
     tasks = server.run_job("steady", 200000, 1)
     expect_in(server.run("nomadd init --new-ca"), "it is kept")

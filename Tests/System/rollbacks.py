@@ -333,7 +333,7 @@ def a_recovery_is_withdrawn():
     hasty.kill()
     hasty.run("nomadd operator raft recover -data-dir /var/lib/nomadd -yes")
     first.ask("nomad var put -force meanwhile a=b")
-    expect_in(hasty.join(first.token("server")), "is withdrawn")
+    expect_in(hasty.join(first.token("server")), "set aside", "a recovery was prepared")
     cluster.check()
 
 

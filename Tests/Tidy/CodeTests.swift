@@ -11,7 +11,7 @@ import Testing
     "/nomad-bench/", "/Harness/", "Base/RawBytes.swift", "MessagePack/MessagePackWriter.swift",
     "Flags/StandardError.swift", "Archive/Gzip.swift", "Configuration/DiskFiles.swift", "JobFile/Values/Number.swift",
     "JobFile/Functions/Secrets.swift", "JobFile/Functions/YAMLEvents.swift", "Allocations/Shared.swift",
-    "Dashboard/WebUIFiles.swift", "/Descriptors/",
+    "Dashboard/WebUIFiles.swift", "/Descriptors/", "Programs/SetUp/",
   ]
 
   @Test func `nothing in Sources traps on purpose`() {
@@ -50,7 +50,7 @@ import Testing
   @Test func `machines are deterministic`() {
     let shells: Set<String> = [
       "Reactor", "Durable", "Logging", "Daemon", "Configuration", "nomadd", "nomad", "nomad-bench", "nomad-simulate",
-      "Harness",
+      "Harness", "SetUp",
     ]
     let banned = [
       "SystemRandomNumberGenerator", "ContinuousClock", "SuspendingClock", "Date()", "Date.now", "UUID()",

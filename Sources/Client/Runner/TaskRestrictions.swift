@@ -85,7 +85,7 @@ public struct TaskRestrictions: Sendable {
   }
 
   /// Whether the driver passes `driver.allowlist` and `driver.denylist`.
-  func allows(driver: String) -> Bool {
+  public func allows(driver: String) -> Bool {
     !deniedDrivers.contains(driver) && (allowedDrivers.isEmpty || allowedDrivers.contains(driver))
   }
 

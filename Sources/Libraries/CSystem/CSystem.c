@@ -9,6 +9,7 @@
 #include <signal.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/timex.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -280,3 +281,8 @@ void csystem_return_large_blocks(void) {
 }
 
 void csystem_return_free_pages(void) { malloc_trim(0); }
+
+long csystem_clock_error_max(void) {
+  struct timex state = {0};
+  return adjtimex(&state) < 0 ? -1 : state.maxerror;
+}

@@ -153,6 +153,7 @@ public struct DiagnosticScan {
       row.urls = ingress?.urls(of: observed.job.key) ?? []
       return row
     }
+    overview.notes = HostFlaw.notes(on: nodes.map(\.node))
     overview.nodes = nodes.prefix(Overview.rowsMax).map(\.row)
     if max(topLevel.count, nodes.count) > Overview.rowsMax {
       overview.limits = "Only the first \(Overview.rowsMax) jobs and nodes are listed; the diagnostics cover all."

@@ -41,6 +41,8 @@ public struct Overview: Record, Hashable, Sendable {
   public var totals = Totals()
   /// The worst first.
   public var diagnostics: [Diagnostic] = []
+  /// One line for each `HostFlaw` that nodes have.
+  public var notes: [String] = []
   /// By namespace and ID, without children.
   public var jobs: [JobRow] = []
   /// By name.
@@ -70,6 +72,7 @@ public struct Overview: Record, Hashable, Sendable {
     field("Rights", &grants)
     field("Totals", &totals)
     field("Verdicts", &diagnostics)
+    field("Notes", &notes, .omitEmpty)
     field("Jobs", &jobs)
     field("Nodes", &nodes)
     field("Activity", &activity)

@@ -122,17 +122,17 @@ extension AgentConfiguration {
     return restrictions.withheldVariables(among: Array(environmentForTasks.names))
   }
 
-  /// Throws if a driver option has a value that would keep the client from starting.
-  func checkDriverValues() throws(StartFailure) {
-    var restrictions = TaskRestrictions()
-    var docker = DockerSettings()
+  /// The drivers' part of the runner's settings. Throws if a driver option would keep the client from starting.
+  func driverSettings() throws(StartFailure) -> RunnerSettings {
+    var settings = RunnerSettings(allocations: "", records: "")
     do throws(TaskFailure) {
-      try restrictions.apply(options)
-      try docker.apply(options)
-      try docker.findEngine(endpoint: options["docker.endpoint"], environment: ProcessEnvironment.all)
+      try settings.restrictions.apply(options)
+      try settings.docker.apply(options)
+      try settings.docker.findEngine(endpoint: options["docker.endpoint"], environment: ProcessEnvironment.all)
     } catch {
       throw StartFailure(sentence: error.text)
     }
+    return settings
   }
 
   /// The environment variables that an artifact download gets in addition to `set_environment_variables`.

@@ -42,6 +42,7 @@ extension AgentShell {
       }
       recordFreeSpace(found.allocationsDisk)
       checkHost()
+      reportHostFlaws()
     }
   }
 

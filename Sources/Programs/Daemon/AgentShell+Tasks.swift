@@ -63,6 +63,8 @@ extension AgentShell {
     } catch {
       throw StartFailure(sentence: error.text)
     }
+    inspection = try HostInspection(configuration)
+    reportHostFlaws()
   }
 
   /// Fingerprints the host volume plugins. Called at startup and on every reload.

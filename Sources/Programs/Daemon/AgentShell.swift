@@ -38,6 +38,9 @@ final class AgentShell: LoopDelegate {
   var discoveryProgress = DiscoveryProgress()
   /// The host facts from which the client's node description was last computed.
   var lastHostFacts: HostFacts?
+  /// Nil unless the agent is a client.
+  var inspection: HostInspection?
+  var reportedFlaws: [HostFlaw] = []
   var printer: LogPrinter
   /// The audit log, and the thread that writes it; nil while it is off.
   var auditLog: (file: AuditFile, thread: WorkThread)?

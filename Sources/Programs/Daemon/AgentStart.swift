@@ -44,7 +44,7 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
       if configuration.isServer, configuration.serverDirectory != nil {
         try ServerSecrets(configuration).requireNoUnfinishedRestore()
       }
-      try PackagedService.checkConfinement(of: configuration)
+      try ServiceUnit.checkConfinement(of: configuration)
       try ServerSecrets.requireNotCloned(configuration)
       var start = AgentStart(
         configuration: configuration, warnings: warnings, arguments: arguments, announcement: announcement,
@@ -57,15 +57,17 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
 }
 
 /// An error that keeps an agent from starting or a command from finishing, with a message for the operator.
-struct StartFailure: Error, CustomStringConvertible {
-  var sentence: String
-  var description: String { sentence }
+package struct StartFailure: Error, CustomStringConvertible {
+  package var sentence: String
+  package var description: String { sentence }
+
+  package init(sentence: String) { self.sentence = sentence }
 }
 
 /// Prints `text` with control characters replaced, because it may quote names and errors that remote hosts chose.
 /// Returns false and sets `errno` on failure, which must not stop an agent or a setup that only reports its progress.
 @discardableResult
-func printText(_ text: String, to descriptor: Int32) -> Bool {
+package func printText(_ text: String, to descriptor: Int32) -> Bool {
   let scalars = text.unicodeScalars.map { scalar -> Unicode.Scalar in
     scalar.properties.generalCategory != .control || scalar == "\n" || scalar == "\t" ? scalar : "?"
   }
@@ -76,7 +78,7 @@ func printText(_ text: String, to descriptor: Int32) -> Bool {
 
 /// Prints what a command was run for, such as a token. Throws if it cannot be written, so that no script goes on with
 /// an empty file.
-func printResult(_ text: String) throws {
+package func printResult(_ text: String) throws {
   guard !printText(text, to: STDOUT_FILENO) else { return }
   let code = errno
   // A reader such as `head` closes its pipe on purpose, and needs no message.

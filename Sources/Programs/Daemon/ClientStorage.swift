@@ -6,7 +6,7 @@ import Runner
 import Wire
 
 /// A client's identity and its last server list: one small file, replaced whenever the list changes.
-final class ClientStorage {
+package final class ClientStorage {
   private let file: SmallFile?
   private let lock: DirectoryLock?
   /// In development mode, the temporary directory for tasks, which is removed when the agent exits.
@@ -15,7 +15,7 @@ final class ClientStorage {
   let taskDirectory: String
 
   /// If `directory` is nil, nothing is persisted.
-  init(directory: String?) throws(DurableError) {
+  package init(directory: String?) throws(DurableError) {
     lock = try directory.map { path throws(DurableError) in try DirectoryLock(path) }
     file = directory.map { SmallFile($0 + "/client-state") }
     ephemeral = directory == nil ? try EphemeralDirectory(name: "nomadd-client") : nil
@@ -24,7 +24,7 @@ final class ClientStorage {
 
   /// Loads the previous run's identity, or creates one. The system's random source is used, because an identity
   /// includes the node secret.
-  func load(machineID: String) throws(DurableError) -> ClientPersistedState {
+  package func load(machineID: String) throws(DurableError) -> ClientPersistedState {
     do throws(DurableError) {
       if let state = try stored() { return state }
     } catch {
@@ -67,5 +67,5 @@ final class ClientStorage {
   /// Whether task records are persisted, so that the agent's next run can find the tasks again.
   var keepsTasks: Bool { ephemeral == nil }
 
-  func save(_ state: ClientPersistedState) throws(DurableError) { try file?.replaceChecked(state.packed) }
+  package func save(_ state: ClientPersistedState) throws(DurableError) { try file?.replaceChecked(state.packed) }
 }

@@ -5,12 +5,12 @@ import Glibc
 
 /// An agent's `data_dir`, created and locked for as long as the value lives. The directory of each role has a lock of
 /// its own; this one also keeps a client out of the directory of a running server.
-final class DataDirectory {
+package final class DataDirectory {
   private var descriptor: Int32 = -1
   private(set) var warnings: [String] = []
 
   init(_ configuration: AgentConfiguration) throws(StartFailure) {
-    if let warning = try PackagedService.checkDataDirectory(of: configuration) { warnings.append(warning) }
+    if let warning = try ServiceUnit.checkDataDirectory(of: configuration) { warnings.append(warning) }
     let server = configuration.serverDirectory
     let client = configuration.clientDirectory
     try Self.rejectNomadDirectory(in: server, theirs: "raft/raft.db", ours: "raft/data.mdb")
@@ -59,7 +59,7 @@ final class DataDirectory {
   }
 
   /// Whether an agent is running on the directory.
-  static func isInUse(_ path: String) -> Bool {
+  package static func isInUse(_ path: String) -> Bool {
     let descriptor = unsafe open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard descriptor >= 0 else { return false }
     defer { close(descriptor) }

@@ -29,7 +29,7 @@ extension HostFacts {
 
   /// The host facts for a starting agent. Without a default route the saved addresses are used. Their location is in
   /// the configuration, which cannot be resolved without an address, so it is first resolved with a placeholder.
-  static func forAgent(_ arguments: [String]) -> HostFacts {
+  package static func forAgent(_ arguments: [String]) -> HostFacts {
     var facts = current
     facts.dataDirectory = defaultDataDirectory
     for (name, value) in ProcessEnvironment.all { facts.environment[name] = value }

@@ -2,8 +2,8 @@ import Base
 import HTTP
 
 /// The format of `serf.keyring`: a JSON list of keys in base64, the primary first.
-enum KeyringFile {
-  static func encode(_ keys: [[UInt8]]) -> [UInt8] {
+package enum KeyringFile {
+  package static func encode(_ keys: [[UInt8]]) -> [UInt8] {
     Array(JSONValue.array(keys.map { .string(Base64.encode($0.bytes)) }).text().utf8)
   }
 

@@ -4,8 +4,8 @@ import Glibc
 
 /// Refuses a path that another user has made first in a directory such as `/tmp`. He could add configuration files
 /// there, or replace the agent's state, and so run programs as the agent's user.
-enum PlantedPaths {
-  static func refuse(in configuration: AgentConfiguration) throws(StartFailure) {
+package enum PlantedPaths {
+  package static func refuse(in configuration: AgentConfiguration) throws(StartFailure) {
     let paths: [String?] = [
       configuration.dataDirectory, configuration.serverDirectory, configuration.clientDirectory,
       configuration.allocationDirectory, configuration.volumesDirectory, configuration.volumePluginDirectory,
@@ -16,7 +16,7 @@ enum PlantedPaths {
 
   /// Checks the components that exist. As with the kernel's `fs.protected_symlinks`, a shared directory is one that is
   /// sticky and world-writable, and its owner is trusted.
-  static func refuse(_ path: String) throws(StartFailure) {
+  package static func refuse(_ path: String) throws(StartFailure) {
     let sudoUser: uid_t = ProcessEnvironment.all["SUDO_UID"].flatMap { uid_t($0) } ?? 0
     let trusted: [uid_t] = [0, geteuid(), sudoUser]
     var current = ""

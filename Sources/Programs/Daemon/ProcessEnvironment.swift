@@ -2,7 +2,7 @@ import Glibc
 import Workload
 
 /// The environment variables this agent reads.
-enum ProcessEnvironment {
+package enum ProcessEnvironment {
   /// Only the variables of systemd's notification and watchdog protocol.
   static var systemdVariables: [String: String] {
     var result: [String: String] = [:]
@@ -13,7 +13,7 @@ enum ProcessEnvironment {
   }
 
   /// The agent's whole environment, which tasks inherit if they share the agent's file system.
-  static var all: NameMap<String> {
+  package static var all: NameMap<String> {
     var list: [(name: String, value: String)] = []
     var next = unsafe environ
     while let entry = unsafe next.pointee {
@@ -26,7 +26,7 @@ enum ProcessEnvironment {
 }
 
 /// Replaces this process by the same program; returns only when that fails.
-func replaceProcess(arguments: [String]) -> StartFailure {
+package func replaceProcess(arguments: [String]) -> StartFailure {
   let argv = unsafe arguments.map { unsafe strdup($0) } + [nil]
   // Execute the resolved path rather than `/proc/self/exe`, so that `ps` still shows the program's name.
   var path = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)

@@ -3,15 +3,15 @@ import Configuration
 import Reactor
 
 /// The addresses of an agent with every name looked up. Names are looked up once, at start.
-struct ResolvedAddresses {
-  var bindHTTP: [SocketAddress]
-  var bindRPC: SocketAddress
+package struct ResolvedAddresses {
+  package var bindHTTP: [SocketAddress]
+  package var bindRPC: SocketAddress
   var bindSerf: SocketAddress
-  var advertiseHTTP: SocketAddress
+  package var advertiseHTTP: SocketAddress
   var advertiseRPC: SocketAddress
   var advertiseSerf: SocketAddress
 
-  init(_ configuration: AgentConfiguration) throws(StartFailure) {
+  package init(_ configuration: AgentConfiguration) throws(StartFailure) {
     func address(_ endpoint: HostAndPort, _ what: String) throws(StartFailure) -> SocketAddress {
       switch endpoint {
       case .address(let address): return address

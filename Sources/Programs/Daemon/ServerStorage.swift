@@ -10,14 +10,14 @@ import Wire
 /// Everything a server keeps on disk, in Nomad's layout where Nomad has one:
 /// `node-id`, `serf/snapshot`, `raft/` (log and term), `raft/snapshots/`, and `bootstrap` for the initial voters
 /// that this server has agreed to bootstrap with.
-final class ServerStorage {
+package final class ServerStorage {
   let directory: String
   let log: LogStore
-  let snapshots: SnapshotStore
-  let bootstrapFile: SmallFile
-  let gossipFile: SmallFile
+  package let snapshots: SnapshotStore
+  package let bootstrapFile: SmallFile
+  package let gossipFile: SmallFile
   /// Nomad's `serf.keyring`: a JSON list of base64 keys, the first is the primary.
-  let keyringFile: SmallFile
+  package let keyringFile: SmallFile
   /// The last committed Raft configuration, in a form that can be used as `peers.json`.
   let currentPeersFile: SmallFile
   /// Holds the index and term of the last entry known to be committed.
@@ -34,7 +34,7 @@ final class ServerStorage {
   /// Opens the storage and creates missing files. If `directory` is nil, the state is temporary. Pass `lock` if the
   /// caller already holds the directory's lock. Throws `.damaged`, here or in `load`, if the store ends before `mark`;
   /// see `ServerRepair`.
-  init(directory: String?, lock: DirectoryLock? = nil, mustReach mark: HighWaterMark.Content? = nil)
+  package init(directory: String?, lock: DirectoryLock? = nil, mustReach mark: HighWaterMark.Content? = nil)
     throws(DurableError)
   {
     if let directory {
@@ -80,7 +80,7 @@ final class ServerStorage {
     return id
   }
 
-  static func highWaterMarkPath(in directory: String) -> String { directory + "/high-water" }
+  package static func highWaterMarkPath(in directory: String) -> String { directory + "/high-water" }
 
   /// The high-water mark, which records how far the log was written; nil if there is none. The mark is ignored once
   /// both the ID and the store are gone, which is how an operator makes a new server.
@@ -279,7 +279,7 @@ extension SnapshotStore {
   }
 
   /// Makes one of Raft's snapshots durable. Blocks.
-  func save(_ metadata: SnapshotMetadata, _ state: Spool) throws(DurableError) {
+  package func save(_ metadata: SnapshotMetadata, _ state: Spool) throws(DurableError) {
     let encoded = metadata.encoded(paddedTo: Self.reservedMetadataBytes)
     try save(StoredSnapshot(index: metadata.index.value, term: metadata.term.value, metadata: encoded, state: state))
   }

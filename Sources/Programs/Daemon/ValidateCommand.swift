@@ -23,7 +23,7 @@ public func runValidate(arguments: some Sequence<String>) -> Int32 {
       printText(text, to: STDERR_FILENO)
       return status
     case .run(let configuration, let warnings):
-      if configuration.isClient { try configuration.checkDriverValues() }
+      if configuration.isClient { _ = try configuration.driverSettings() }
       let rejectionReason = try AgentCertificates(configuration, at: Loop.wallNow())?.rejectionReason
       for warning in warnings + (rejectionReason.map { [$0] } ?? []) {
         printText("Warning: " + warning, to: STDERR_FILENO)

@@ -3,8 +3,8 @@ import HTTP
 
 /// The diagnostics of `/v1/overview`, as `nomad status` prints them.
 enum DiagnosticReport {
-  /// Prints the diagnostics and the age of the last backup. Prints nothing if the agent lacks `/v1/overview`, which
-  /// only nomadd serves. Returns false if there is no leader.
+  /// Prints the diagnostics, the notes and the age of the last backup. Prints nothing if the agent lacks
+  /// `/v1/overview`, which only nomadd serves. Returns false if there is no leader.
   static func print(_ client: APIClient, _ call: Invocation) -> Bool {
     // Any other failure also affects the request for the job list, which reports it.
     guard let overview = try? client.get("/v1/overview", as: OverviewView.self), let diagnostics = overview.diagnostics
@@ -15,6 +15,7 @@ enum DiagnosticReport {
     for diagnostic in diagnostics { call.console.print(text(of: diagnostic, at: now, call.console) + "\n") }
     let omitted = overview.totals.diagnostics - Int64(diagnostics.count)
     if omitted > 0 { call.console.print("... and \(omitted) more\n") }
+    for note in overview.notes { call.console.print("Note on \(note.withoutControls())\n") }
     printLastBackup(of: overview.backups, at: now, call.console)
     if overview.cluster.state == "ready" { return true }
     let jobs = overview.jobs.map { job in

@@ -1,5 +1,6 @@
 import Daemon
 import Glibc
+import SetUp
 
 let words = CommandLine.arguments.dropFirst()
 // The `container-*`, `task-*`, `job-parser` and `dns-standby` commands are helper processes that the agent starts.

@@ -70,8 +70,8 @@ public struct DuplicateNodeWatch: Sendable {
     case .failure: isOriginalRunning = false
     case .success(let grant):
       // The former address may still reach the local server, which then lists itself at its new address.
-      let listed = grant.details?.members.first { $0.id == serverID }
-      let isOriginal = grant.details?.serverID == serverID && listed?.address == "\(address)"
+      let listed = grant.details.members.first { $0.id == serverID }
+      let isOriginal = grant.details.serverID == serverID && listed?.address == "\(address)"
       if isOriginal, !isOriginalRunning {
         effects.log.log(.error, "agent", "this server's original is running", ["address": "\(address)"])
       }

@@ -345,7 +345,9 @@ public struct JoinAcceptor: Sendable {
     grant.datacenter = cluster.datacenter
     let servers = role == .server ? cluster.gossipAddresses : cluster.rpcAddresses
     grant.servers = servers.distinct.prefix(Self.serversMax).map(\.description)
-    grant.details = role == .server ? cluster.details() : cluster.details()?.forClients
+    guard let details = cluster.details() else { throw CryptoError("this server lacks the cluster's state") }
+    grant.details = role == .server ? details : details.forClients
+    grant.issuedAt = now.unixSeconds
     if role == .server {
       grant.authorityKey = authority.pem
       grant.gossipKey = cluster.gossipKey

@@ -17,8 +17,7 @@ struct JoinRequest: Record {
   var certificate: [UInt8] = []
   /// From `nomadd rotate-ca`: the fingerprint of the CA whose key it holds. A `RotationOrder` follows the reply.
   var authority: [UInt8] = []
-  /// From a client that a server has prompted: the fingerprints of the CAs that it trusts. Older servers leave fields
-  /// that they do not know out of the challenge, so an ordinary renewal must not set `trusted` or `failure`.
+  /// From a client that a server has prompted: the fingerprints of the CAs that it trusts.
   var trusted: [[UInt8]] = []
   /// From a client that a server has prompted with `Client.CheckCertificate`: why its last renewal failed.
   var failure = ""
@@ -33,8 +32,6 @@ struct JoinRequest: Record {
   var newRegion: NewRegion?
 
   mutating func declare(_ field: inout Fields) {
-    // A server that does not know a field cannot check the proof, so fields added in later versions are left out unless
-    // they are needed.
     field("Authority", &authority, .omitEmpty)
     field("Awaited", &awaited, .sparse)
     field("Certificate", &certificate, .omitEmpty)
@@ -74,9 +71,10 @@ public struct JoinGrant: Record, Sendable {
   public var datacenter = ""
   /// `ip:port` of the servers: their gossip ports for a server, their RPC ports for a client.
   public var servers: [String] = []
-  /// The state of the region. Nil from a server of an earlier version, which also knows no `JoinDialer.Purpose` but
-  /// admission.
-  public var details: RegionDetails?
+  /// The state of the region.
+  public var details = RegionDetails()
+  /// The server's clock, in seconds since 1970.
+  public var issuedAt: Int64 = 0
   /// For a client, during a rotation: all CAs that it must trust, in DER and oldest first. Empty means `authority`.
   var trusted: [[UInt8]] = []
   /// For a client, at the end of a rotation: the fingerprints of the keys of the servers that have taken part.
@@ -95,8 +93,9 @@ public struct JoinGrant: Record, Sendable {
     field("BootstrapExpect", &bootstrapExpect, .omitEmpty)
     field("Certificate", &certificate, .omitEmpty)
     field("Datacenter", &datacenter)
-    field("Details", &details, .sparse)
+    field("Details", &details)
     field("GossipKey", &gossipKey, .omitEmpty)
+    field("IssuedAt", &issuedAt)
     field("Region", &region)
     field("ServerKeys", &serverKeys, .omitEmpty)
     field("Servers", &servers)

@@ -20,7 +20,7 @@ public final class CommitMarkFile: Sendable {
 
   deinit { close(descriptor) }
 
-  /// Nil if nothing was written yet, or the content is damaged or of an earlier version.
+  /// Nil if nothing was written yet, or the content is damaged.
   public func read() throws(DurableError) -> (index: UInt64, term: UInt64)? { try Self.read(path) }
 
   /// Reads the mark without creating the file. Nil if the file is missing or holds no valid mark.

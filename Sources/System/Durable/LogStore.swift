@@ -147,24 +147,21 @@ public final class LogStore: Sendable {
     return unreadable
   }
 
+  /// Whether the database has a signature, which it gets with its first batch. Throws if that is of another format.
   private static func checkSignature(_ database: Database, _ path: String) throws(DurableError) -> Bool {
-    // Nil: no signature. `.some(nil)`: the older format. Otherwise: whether it is the current format.
-    let found = try database.read { (reader) throws(DurableError) -> Bool?? in
-      try reader.with(key: RecordFormat.versionKey) { (record) throws(DurableError) -> Bool? in
+    let isCurrent = try database.read { (reader) throws(DurableError) -> Bool? in
+      try reader.with(key: RecordFormat.versionKey) { (record) throws(DurableError) -> Bool in
         do throws(RecordDefect) {
-          let payload = try RecordFormat.payload(RecordFormat.versionKey, record)
-          if payload.equals(RecordFormat.signatureWithoutJournal) { return nil }
-          return payload.equals(RecordFormat.signature)
+          return try RecordFormat.payload(RecordFormat.versionKey, record).equals(RecordFormat.signature)
         } catch {
           throw .damaged(path: path, what: "unreadable signature (\(error))")
         }
       }
     }
-    // A log from an older version gets the signature of this version with its next batch.
-    if found == .some(.some(false)) {
+    guard isCurrent != false else {
       throw .unusable(path: path, what: "not a log of this version", remedy: "start the nomadd that wrote it")
     }
-    return found == .some(.some(true))
+    return isCurrent != nil
   }
 
   // MARK: Writing

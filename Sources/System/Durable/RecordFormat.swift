@@ -12,9 +12,8 @@ enum RecordFormat {
   static let hardStateKey: [UInt8] = [UInt8(ascii: "H")]
   static let sequenceKey: [UInt8] = [UInt8(ascii: "J")]
   static let entryPrefix = UInt8(ascii: "L")
-  /// Identifies the file as ours. Version 2 has a journal next to it.
+  /// Identifies the file as ours.
   static let signature = Array("nomadd log 2".utf8)
-  static let signatureWithoutJournal = Array("nomadd log 1".utf8)
 
   static func key(_ index: UInt64) -> [UInt8] {
     var key: [UInt8] = [entryPrefix]

@@ -26,6 +26,10 @@ public enum HostSystem {
     return String(decoding: bytes.prefix(size).map { UInt8(bitPattern: $0) }, as: UTF8.self)
   }
 
+  /// Whether no NTP client keeps the wall clock right, by the rule of `timedatectl`: the kernel's bound on its error
+  /// has grown to the limit of 16 seconds.
+  public static var isClockUnsynchronized: Bool { csystem_clock_error_max() >= 16_000_000 }
+
   /// The ID that Linux generates at each boot; nil if there is none.
   public static var bootID: String? { beginning(of: "/proc/sys/kernel/random/boot_id", count: 36) }
 

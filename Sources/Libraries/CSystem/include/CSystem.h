@@ -98,4 +98,7 @@ void csystem_return_large_blocks(void);
 /// Returns the free pages inside the heaps to the system.
 void csystem_return_free_pages(void);
 
+/// The kernel's bound on the error of the wall clock in microseconds, or -1 if it does not tell.
+long csystem_clock_error_max(void);
+
 #endif

@@ -8,6 +8,7 @@ struct OverviewView: APIView {
   /// The time at which the reported state was last known to be current.
   var asOf: Int64? { json["AsOf"]?.integer }
   var diagnostics: [DiagnosticView]? { json["Verdicts"]?.array?.map(DiagnosticView.init) }
+  var notes: [String] { json.texts("Notes") }
   var totals: OverviewTotalsView { json.view("Totals") }
   var backups: [BackupView] { json.views("Backups") }
   var cluster: OverviewClusterView { json.view("Cluster") }

@@ -78,7 +78,7 @@ extension JoinAcceptor {
     var report = region
     report.trusted = authority.trusted.map(\.pin)
     report.checkIns = rotation.checkIns.values.sorted { $0.key.lexicographicallyPrecedes($1.key) }
-    finish(id, OrderReply(knowsRotation: true, report: report), &effects)
+    finish(id, OrderReply(report: report), &effects)
   }
 
   // MARK: Decisions
@@ -95,7 +95,7 @@ extension JoinAcceptor {
         ["from": "\(connection.from)"], at: now)
       return decline(id, Self.untrusted, &effects)
     }
-    effects.outbox.send(id, bytes: JoinFrame.wrapping(OrderReply(knowsRotation: true)))
+    effects.outbox.send(id, bytes: JoinFrame.wrapping(OrderReply()))
     connections[id]?.state = .awaitingOrder(JoinFrame(limit: RotationOrder.bytesMax), from: signer.pin)
     connections[id]?.deadline = now + Self.orderTimeout
   }
@@ -129,7 +129,7 @@ extension JoinAcceptor {
     // Only orders for the newest CA are carried out, so two rotations cannot leave the servers with different CAs.
     let isKnown = authority.trusted.contains { $0.pin == next.pin }
     guard next.pin == authority.newestPin || (order.step == .trust && !isKnown) else {
-      return finish(id, OrderReply(knowsRotation: true, refusal: "another CA is newer", isSuperseded: true), &effects)
+      return finish(id, OrderReply(refusal: "another CA is newer", isSuperseded: true), &effects)
     }
     var strippedOrder = order
     strippedOrder.authorityKey = ""
@@ -151,8 +151,7 @@ extension JoinAcceptor {
     case .survey: break
     case .trust:
       changed.trust(next)
-      // The command of an earlier version does not say which CAs are in use.
-      if !order.issuers.isEmpty { changed.makeRoom(keeping: order.issuers) }
+      changed.makeRoom(keeping: order.issuers)
       guard changed == authority || next.isCurrent(at: now) else {
         throw JoinFailure("by its clock the new CA is not valid now; compare the clocks")
       }
@@ -199,6 +198,6 @@ extension JoinAcceptor {
   }
 
   private mutating func decline(_ id: ConnectionID, _ reason: String, _ effects: inout Effects) {
-    finish(id, OrderReply(knowsRotation: true, refusal: reason), &effects)
+    finish(id, OrderReply(refusal: reason), &effects)
   }
 }

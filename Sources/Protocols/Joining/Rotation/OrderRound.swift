@@ -148,7 +148,6 @@ public struct OrderRound: Sendable {
   }
 
   private static func refusal(in reply: OrderReply) -> OrderAnswer? {
-    guard reply.knowsRotation else { return .refused("it runs an older nomadd; upgrade it") }
     if reply.isSuperseded { return .superseded }
     return reply.refusal.isEmpty ? nil : .refused(JoinAcceptor.printable(reply.refusal, limit: 400))
   }

@@ -51,9 +51,6 @@ struct RotationOrder: Record, Hashable, Sendable {
 struct OrderReply: Record {
   static let bytesMax = 64 << 20
 
-  /// Whether the server supports rotation. False in the refusal of an older nomadd, which mistakes the proof for a bad
-  /// token.
-  var knowsRotation = false
   /// Why the order was not carried out; empty if it was.
   var refusal = ""
   /// A later rotation has reached this server, so the rotation that sent the order can never finish.
@@ -61,7 +58,6 @@ struct OrderReply: Record {
   var report: ServerReport?
 
   mutating func declare(_ field: inout Fields) {
-    field("KnowsRotation", &knowsRotation)
     field("Refusal", &refusal, .omitEmpty)
     field("Report", &report)
     field("Superseded", &isSuperseded, .omitEmpty)

@@ -229,7 +229,7 @@ private struct Findings {
       } else if session.isBanned {
         list.add(machine, leftOutBecause: "its key is banned")
       } else if !node.canRotate {
-        addBlocker(machine, "it runs Nomad or an older nomadd, or has a certificate of your own")
+        addBlocker(machine, "it runs Nomad, or has a certificate of your own")
       } else {
         list.add(machine)
         list.issuers.insert(session.authority)

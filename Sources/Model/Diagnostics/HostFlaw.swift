@@ -1,0 +1,58 @@
+import Workload
+
+/// Something about a host that will hurt later. `init` and `join` name each, and `nomad status` those of nodes.
+///
+/// A flaw is a note and not a diagnostic, so it raises no alert: the cluster works, and the flaw may be harmless there.
+public enum HostFlaw: String, CaseIterable, Sendable {
+  case noEngine = "engine"
+  case noNetworkPlugins = "cni"
+  case oldRuntime = "runc"
+  case unsynchronizedClock = "clock"
+
+  /// The node attribute, with a value such as `runc,clock`. It is absent on a host without flaws.
+  public static let attribute = "unique.nomadd.flaws"
+
+  /// What is wrong and what to do, in one line.
+  public var sentence: String {
+    switch self {
+    case .noEngine: "No container engine is available, so no container can run; install and start Docker or Podman."
+    case .noNetworkPlugins:
+      "The CNI plugins are missing, so no job can use a bridge network; install containernetworking-plugins and "
+        + "restart the agent."
+    case .oldRuntime:
+      "By its version, runc lacks the security fixes of 1.2.8 and 1.3.3; unless your distribution has backported "
+        + "them, upgrade it and restart the agent, or run only jobs that you trust."
+    case .unsynchronizedClock:
+      "The clock is not synchronized, and certificates depend on it; run an NTP client, as with 'timedatectl set-ntp "
+        + "true'."
+    }
+  }
+
+  /// Whether the output of `runc --version` names a release from before the fixes. False if it names none.
+  public static func isOldRuntime(_ output: String) -> Bool {
+    let words = output.prefix { $0 != "\n" }.split(separator: " ")
+    guard words.count == 3, words[0] == "runc" else { return false }
+    let numbers = words[2].prefix { $0.isNumber || $0 == "." }.split(separator: ".").compactMap { Int($0) }
+    guard numbers.count == 3 else { return false }
+    // The fixes also came with the third release candidate of 1.4.0.
+    if numbers == [1, 4, 0] { return ["rc.1", "rc.2"].contains { words[2].firstRange(of: $0) != nil } }
+    return numbers.lexicographicallyPrecedes(numbers.starts(with: [1, 3]) ? [1, 3, 3] : [1, 2, 8])
+  }
+
+  /// The line on a clock that is this many seconds ahead of the cluster's; nil if the difference is harmless.
+  public static func sentence(onClockOffset seconds: Int64) -> String? {
+    guard seconds.magnitude > 10 else { return nil }
+    return "The clock is \(seconds.magnitude) s \(seconds > 0 ? "ahead of" : "behind") the server's, and certificates "
+      + "depend on both; run an NTP client on each host."
+  }
+
+  /// One line for each flaw that a ready node has, beginning with the names of those nodes.
+  static func notes(on nodes: [Node]) -> [String] {
+    var names: [HostFlaw: [String]] = [:]
+    for node in nodes where node.status == Node.ready {
+      let flaws = (node.attribute(attribute) ?? "").split(separator: ",").compactMap { HostFlaw(rawValue: String($0)) }
+      for flaw in Set(flaws) { names[flaw, default: []].append(node.name) }
+    }
+    return allCases.compactMap { flaw in names[flaw].map { "\(listed($0)): \(flaw.sentence)" } }
+  }
+}
