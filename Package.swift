@@ -131,8 +131,9 @@ let package = Package(
     // The files of the web page, as constants.
     .target(name: "CPage", path: "Sources/Agent/Page", exclude: ["Files"]),
     module("Agent/Dashboard", ["API", "CPage", "Diagnostics"]),
-    module("Agent/Agent", ["API", "Archive", "Client", "Dashboard", "Logging", "Server"]),
-    module("Agent/Configuration", ["Agent", "Discovery", "Flags", "HCL"]),
+    module("Agent/Settings", ["Dashboard", "Metrics", "RPC"]),
+    module("Agent/Agent", ["Archive", "Client", "Logging", "Server", "Settings"]),
+    module("Agent/Configuration", ["Client", "Discovery", "Flags", "HCL", "Server", "Settings"]),
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
     executable("Programs/nomadd", ["Daemon"]),

@@ -1,5 +1,4 @@
 import API
-import Agent
 import Base
 import Client
 import HTTP
@@ -7,6 +6,7 @@ import JobRules
 import RPC
 import Region
 import Server
+import Settings
 import State
 import Templates
 import Wire
