@@ -10,7 +10,7 @@ import Testing
   private func run(_ options: String, _ messages: String...) -> Int32 {
     let sources = (1...2).map { #"{"Source": \#($0), "Name": "web.g[\#($0)]", "Task": "t", "Stream": "stdout"}"# }
     let list = sources.joined(separator: ",")
-    agent.messages = [#"{"Type": "sources", "Follows": false, "Sources": [\#(list)]}"#] + messages
+    agent.messages = [#"{"Type": "sources", "Sources": [\#(list)]}"#] + messages
     return agent.run("job logs \(options) web")
   }
 
@@ -33,14 +33,6 @@ import Testing
     #expect(run("-since=1m", first, #"{"Type": "lines", "Source": 2, "Lines": ["a"], "Times": [0]}"#, end) == 0)
     #expect(agent.output == "- g[2] t stdout | a\n")
     #expect(agent.errors.contains("without a time") && !agent.errors.contains("earlier output"))
-  }
-
-  @Test func `an agent that would never end the output is not waited for`() {
-    agent.messages = [#"{"Type": "sources", "Sources": [{"Source": 1}]}"#, first]
-    #expect(agent.run("job logs web") == 1)
-    #expect(agent.errors.contains("can only follow logs"))
-    agent.run("job logs -f web")
-    #expect(agent.output.contains("| c"))
   }
 
   @Test func `a terminal gets colours, and no other control characters`() {

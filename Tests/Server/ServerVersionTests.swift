@@ -18,6 +18,6 @@ import Testing
     let current = RegionMachine.protocolVersion
     #expect(try entry(version: current, alerts: nil).lacksAlerts)
     #expect(try entry(version: current, alerts: "1").lacksAlerts == false)
-    #expect(try entry(version: 5, alerts: nil).lacksAlerts == false)
+    #expect(try entry(version: 0, alerts: nil).lacksAlerts == false)
   }
 }

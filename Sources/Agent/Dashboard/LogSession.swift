@@ -248,7 +248,7 @@ final class LogSession: DashboardSession {
       }
     }
     let message = SourcesMessage(
-      follows: request.follows, omitted: listing.wantedCount - listing.wanted.count,
+      omitted: listing.wantedCount - listing.wanted.count,
       sources: sources.sorted { $0.number < $1.number }.map { .init(number: $0.number, $0.task, stream: $0.streamName) }
     )
     pendingSources = message == sentSources ? nil : message
@@ -318,14 +318,11 @@ extension LogSession {
       }
     }
 
-    /// Earlier nomadd versions omit this field, and keep the stream open even with `follow=false`.
-    var follows = true
     var omitted = 0
     var sources: [Entry] = []
 
     mutating func declare(_ field: inout Fields) {
       field.derived("Type", "sources")
-      field("Follows", &follows)
       field("Omitted", &omitted)
       field("Sources", &sources, .neverNil)
     }

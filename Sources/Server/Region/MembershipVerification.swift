@@ -12,8 +12,7 @@ public struct ServerIdentity: Record, Hashable, Sendable {
   var cluster = ""
   /// `RaftNode.committedConfigurationIndex`
   var configurationIndex: UInt64 = 0
-  /// What the server announces in gossip. The name, the address and the tags are empty without TLS, and from earlier
-  /// versions.
+  /// What the server announces in gossip. The name, the address and the tags are empty without TLS.
   var gossipName = ""
   var gossipAddress = ""
   var tags: NameMap<String> = [:]

@@ -12,7 +12,7 @@ extension RegionMachine {
       var peer = BootstrapView.Peer(
         server: BootstrapServer(id: entry.raftID, address: "\(entry.address)"), name: entry.gossipName,
         expect: entry.expect, isAlive: entry.status == .alive, isVoter: entry.isVoter,
-        bootstrapsAlone: entry.bootstrapsAlone, supportsBootstrapRPC: entry.nomaddVersion >= 1)
+        bootstrapsAlone: entry.bootstrapsAlone, supportsBootstrapRPC: !entry.isNomad)
       // Only a server with `bootstrap_expect = 1` asks Nomad servers for their voters. With a higher value, bootstrap
       // is left to the Nomad servers anyway.
       let mayHaveCluster = entry.isNomad && configuration.bootstrapExpect == 1 && nomadVoters[entry.id]?.addresses != []

@@ -13,7 +13,7 @@ extension RegionMachine {
   public var build: String { announcement.build }
 
   /// ID of the cluster that this server belongs to, once there is one. Raft's cluster ID outlasts the restore of
-  /// another cluster's backup; clusters that Nomad or an earlier nomadd bootstrapped only have the ID in their state.
+  /// another cluster's backup; clusters that Nomad bootstrapped only have the ID in their state.
   public var cluster: String? { (mixesClusters ? nil : raft.cluster) ?? replicatedSettings.cluster }
 
   /// A bug that only tests inject: cluster IDs are not compared.

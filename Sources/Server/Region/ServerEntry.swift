@@ -108,11 +108,9 @@ public struct ServerEntry: Hashable, Sendable {
 
   /// Whether the server signs the default identities of tasks when a client fetches them. Other servers need them in
   /// the log.
-  public var signsIdentities: Bool { nomaddVersion >= 3 }
-  /// Whether the server records who stopped a job, in the job version that the stop creates.
-  public var recordsWhoStopped: Bool { nomaddVersion >= 4 }
-  /// Whether the server is known to have no receiver for notifications. Older servers do not announce theirs.
-  public var lacksAlerts: Bool { nomaddVersion >= 6 && !sendsAlerts }
+  public var signsIdentities: Bool { !isNomad }
+  /// Whether the server is known to have no receiver for notifications. Nomad has no notifications.
+  public var lacksAlerts: Bool { !isNomad && !sendsAlerts }
 
   /// The ID in the Raft configuration: `id` from Raft protocol 3 on, and the address before that.
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }

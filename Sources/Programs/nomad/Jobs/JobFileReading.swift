@@ -16,7 +16,7 @@ struct SubmittedJob {
   var id: String { view.id }
 
   /// The CLI's warnings about the job, one sentence each. nomadd's servers report unused keys too, but the agent may be
-  /// unreachable or run an earlier version.
+  /// unreachable or run Nomad.
   var warnings: [String] {
     JobWarnings.all(in: view)
       + ignoredKeys.map { "job: constraint.\($0) has no effect; write operator = \($0.quoted)" }

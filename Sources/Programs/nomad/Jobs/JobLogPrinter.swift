@@ -53,10 +53,6 @@ struct JobLogPrinter {
         return finish(failure: "the agent sent no JSON")
       }
       if message.type == "end" { return finish(failure: sources.isEmpty ? "no such task has started" : nil) }
-      // An agent that can stop at the end of the logs confirms it with `Follows: false`. Older ones omit the field.
-      if message.type == "sources", !call.flags.bool(.f), message.follows != false {
-        return finish(failure: "this agent's version can only follow logs; add -f, or use 'nomad alloc logs'")
-      }
       handleMessage(message, at: now)
     case .tick, .input, .inputEnded: break
     }

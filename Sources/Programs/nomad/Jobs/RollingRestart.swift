@@ -29,7 +29,7 @@ enum RollingRestart {
       call.console.error("Error restarting job: \(error.text)")
       // An agent without the route treats the suffix as part of the job ID (404); a server without the RPC returns 501.
       if error.status == 404 || error.status == 501 {
-        call.console.printHint("Nomad agents and older nomadd agents have no rolling restart. Leave out -rolling.")
+        call.console.printHint("Nomad agents have no rolling restart. Leave out -rolling.")
       }
       return 1
     }

@@ -122,7 +122,6 @@ struct LogMessageView: APIView {
   let json: JSONValue
 
   var type: String { json.text("Type") }
-  var follows: Bool? { json["Follows"]?.bool }
   var sources: [LogSourceView] { json.views("Sources") }
   /// The number of tasks whose logs the agent leaves out.
   var omitted: Int64 { json.integer("Omitted") }

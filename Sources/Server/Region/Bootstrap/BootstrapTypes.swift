@@ -46,7 +46,7 @@ public struct BootstrapRecord: Hashable, Sendable {
     public var servers: [BootstrapServer]
     /// Whether every server is known to have promised, so that the configuration may be written.
     public var isDecided: Bool
-    /// The ID that the cluster gets; empty if the proposer runs an older version that generates none.
+    /// The ID that the cluster gets.
     public var cluster = ""
   }
 
@@ -138,7 +138,7 @@ public struct BootstrapRequest: Hashable, Sendable {
   public var cluster = ""
   /// The proposer's `BootstrapView.isForced`, so that an operator need not force the bootstrap on every server.
   public var isForced = false
-  /// The server that the sender means to ask. Its fields are empty from earlier versions.
+  /// The server that the sender means to ask. Without an ID, any server may answer.
   public var recipient = BootstrapServer()
 
   public init(kind: Kind, ballot: Ballot, sender: BootstrapServer, expect: Int, servers: [BootstrapServer]) {

@@ -75,11 +75,11 @@ struct IdentityClaims: Sendable {
   let isMeantForAPI: Bool
   /// The short fingerprint of the TLS key with which the node was registered when the identity was signed.
   let clientKey: String?
-  /// The `createIndex` of the node's record when the identity was signed. Nil if Nomad or an earlier nomadd signed it.
+  /// The `createIndex` of the node's record when the identity was signed. Nil if Nomad signed it.
   let nodeCreateIndex: UInt64?
   /// The pool that a node was in when the identity was signed.
   let nodePool: String?
-  /// The `digest(ofSecret:)` of the node's secret at that time. Nil if Nomad or an earlier nomadd signed the identity.
+  /// The `digest(ofSecret:)` of the node's secret at that time. Nil if Nomad signed the identity.
   private let secretDigest: String?
   /// The secret that `Authenticator` has found to match, which spares each heartbeat a hash.
   var matchedSecret: String?

@@ -35,7 +35,7 @@ struct BackupPeers {
     for other in others where isRefresh || !notifiedServers.contains(other.gossipName) {
       core.call(.nomaddBackupStatus, to: other.address, within: .seconds(10), own.packed, &effects) {
         server, answer, _ in
-        // A server of an earlier version refuses the method, and keeps no backups.
+        // A server that does not answer is asked again at the next refresh.
         guard case .reply(let bytes) = answer, let report = try? BackupReport(decoding: bytes.bytes) else { return }
         server.core.backupReports.storeReport(report, of: other.gossipName, at: server.core.now.instant)
       }

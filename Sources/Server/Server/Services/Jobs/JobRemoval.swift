@@ -41,11 +41,7 @@ struct JobRemoval: Sendable {
     var message = JobDeregistration(key, purges: request.purges && isLastEntry, evaluation)
     message.skipsShutdownDelay = request.skipsShutdownDelay
     message.submitTime = core.now.wall
-    // A server of an earlier build would store the stopped version without the author, and its state would differ
-    // permanently.
-    if core.region.directory.local.allSatisfy({ $0.status == .left || $0.isNomad || $0.recordsWhoStopped }) {
-      message.author = author
-    }
+    message.author = author
     let data = core.workEntry(.jobDeregister, message)
     core.propose(data, isLastEntry ? .reply(JobDeregistrationReply(evaluation?.id)) : next, caller, &effects)
   }

@@ -92,7 +92,7 @@ extension StateStore {
 }
 
 extension ServerDirectory {
-  /// Whether JWTs must be stored in the log, because a server (Nomad, or an older nomadd) cannot sign them on demand.
+  /// Whether JWTs must be stored in the log, because a Nomad server cannot sign them on demand.
   var storesIdentities: Bool { local.contains { !$0.signsIdentities && $0.status != .left } }
 }
 

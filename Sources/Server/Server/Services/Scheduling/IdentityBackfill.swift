@@ -4,8 +4,8 @@ import State
 import Wire
 import Workload
 
-/// Writes the workload identities of existing allocations to the log, once a server has joined that cannot sign them on
-/// demand (Nomad, or an older nomadd).
+/// Writes the workload identities of existing allocations to the log, once a Nomad server has joined, which cannot sign
+/// them on demand.
 enum IdentityBackfill {
   /// Asks for a scan that signs some identities, whose result goes to `write`.
   static func step(_ core: ServerCore) -> DutyOutcome {
