@@ -5,11 +5,28 @@ import Testing
 import Wire
 import Workload
 
+@testable import Server
+
 @Suite struct PeriodicLaunchTests {
   private let server: LoneServer
   private let web = JobKey(id: "web")
 
   init() throws { server = try LoneServer() }
+
+  /// Times are in seconds. The launch at 1000 is the first after 900.
+  @Test func `a launch is skipped only on evidence against it`() {
+    func time(_ seconds: Int64) -> WallTime { WallTime(unixNanoseconds: seconds * 1_000_000_000) }
+    let table: [(evidence: LaunchEvidence, now: Int64, restart: Int64?)] = [
+      (.launch(nil), 1000, nil), (.launch(time(999)), 1000, nil), (.launch(time(1000)), 1000, 1000),
+      (.launch(time(1060)), 1000, 1060), (.launch(time(1061)), 1000, nil),
+      (.lostRecords, 950, nil), (.lostRecords, 1005, nil), (.lostRecords, 1006, 1006),
+      (.clockJump, 5000, nil), (.clockJump, 840, nil), (.clockJump, 839, 839),
+    ]
+    for row in table {
+      let restart = row.evidence.restart(ofLaunchAt: time(1000), after: time(900), at: time(row.now))
+      #expect(restart?.unixSeconds == row.restart, "\(row)")
+    }
+  }
 
   @Test func `only the dispatched child of a parameterized job is periodic, until it is stopped`() throws {
     let job: JSONObject = ["ParameterizedJob": [:], "Periodic": ["Specs": ["*/2 * * * * * *"]]]

@@ -8,8 +8,8 @@ extension Allocation {
   /// Whether the allocation is terminal, but some of its tasks have yet to exit. An allocation is `failed` as soon as
   /// one task has failed, while the other tasks still shut down and the poststop tasks still run.
   public func isStillStopping(at now: WallTime) -> Bool {
-    guard isTerminal, clientStatus != .lost, clientStatus != .unknown, !modifyTime.isAhead(of: now),
-      now < modifyTime + Self.stoppingTimeMax
+    guard isTerminal, clientStatus != .lost, clientStatus != .unknown, let age = modifyTime.age(at: now),
+      age < Self.stoppingTimeMax
     else { return false }
     let tasks = taskStates().values
     if tasks.contains(where: { $0.state == .running }) { return true }

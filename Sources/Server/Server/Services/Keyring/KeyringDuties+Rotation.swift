@@ -51,7 +51,7 @@ extension KeyringDuties {
     deadline = now.instant + Self.clockCheckInterval
     let activeSince = max(active.createTime, active.publishTime)
     // A key that is dated in the future may have any age, and must not stay until that date.
-    guard activeSince.isAhead(of: now.wall) || now.wall - activeSince >= lifetime / 2,
+    guard activeSince.age(at: now.wall) ?? lifetime >= lifetime / 2,
       nextKeyRequestedAt.map({ now.instant - $0 >= Self.keyRequestTimeout }) ?? true
     else { return }
     var rotation = KeyRotation()

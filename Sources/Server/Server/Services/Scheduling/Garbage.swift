@@ -44,7 +44,7 @@ public struct Garbage: Sendable {
   /// was written before that jump, so it is at least that old.
   init(in state: StateStore, keeping retention: Retention, purgeLimit: Int, steadyTime: Interval, at now: WallTime) {
     func isOld(_ time: WallTime, _ age: Interval) -> Bool {
-      age == .zero || time + age <= now || (time.isAhead(of: now) && steadyTime >= age)
+      age == .zero || time.age(at: now) ?? steadyTime >= age
     }
     func age(_ type: JobType?) -> Interval {
       type?.runsToCompletion == true ? retention.batchEvaluations : retention.evaluations

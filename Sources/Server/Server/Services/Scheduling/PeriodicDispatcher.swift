@@ -18,25 +18,21 @@ struct PeriodicDispatcher {
   mutating func jobChanged(_ key: JobKey, _ job: Job?, _ core: ServerCore) {
     launches[key] = nil
     if let job { scheduleLaunch(of: job, core) }
-    if let parent = job?.parentKey { skipCoveredLaunch(of: parent, core) }
+    // A forced launch covers the scheduled ones up to its time.
+    if let parent = job?.parentKey { skip(parent, given: .launch(core.replica.state.lastLaunch(of: parent)?.wall), core) }
   }
 
   /// Skips the launches that `previous` made after the restored state was prepared, which that state does not record.
-  mutating func skipLaunches(madeBy previous: PeriodicDispatcher) {
-    for (key, former) in previous.launches {
-      if let next = launches[key], next.time <= former.last {
-        launches[key] = NextLaunch(next.schedule, after: former.last)
-      }
-    }
+  mutating func skipLaunches(madeBy previous: PeriodicDispatcher, _ core: ServerCore) {
+    for (key, former) in previous.launches { skip(key, given: .launch(former.last), core) }
   }
 
   /// Continues the schedules from the new time after the wall clock has jumped.
   mutating func adjustForClockJump(_ core: ServerCore) {
-    let now = core.now.wall
-    for (key, next) in launches where next.last.isAhead(of: now) {
-      launches[key] = NextLaunch(next.schedule, after: now)
+    for key in Array(launches.keys) {
+      skip(key, given: .clockJump, core)
+      if core.replica.state.mayHaveLostLaunches(of: key) { skip(key, given: .lostRecords, core) }
     }
-    for key in Array(launches.keys) { skipLostLaunch(of: key, core) }
   }
 
   /// Schedules the first launch after the previous one.
@@ -55,25 +51,17 @@ struct PeriodicDispatcher {
     let now = core.now.wall
     let last = [recorded ?? job.submitTime, job.submitTime].filter { !$0.isAhead(of: now) }.max()
     launches[job.key] = NextLaunch(schedule, after: recorded?.isAhead(of: now) == true ? now : last ?? now)
-    skipLostLaunch(of: job.key, core)
+    if core.replica.state.mayHaveLostLaunches(of: job.key) { skip(job.key, given: .lostRecords, core) }
   }
 
-  /// After a restore or a recovery, a launch that is overdue when a leader begins, or when its clock is corrected, may
-  /// have been made by the lost servers. Such a launch is skipped. A launch that is late by no more than an election
-  /// takes is still run.
-  private mutating func skipLostLaunch(of job: JobKey, _ core: ServerCore) {
-    guard let next = launches[job], core.now.wall - next.time > NextLaunch.electionDelay,
-      core.replica.state.mayHaveLostLaunches(of: job)
-    else { return }
-    launches[job] = NextLaunch(next.schedule, after: core.now.wall)
-  }
-
-  /// Skips a scheduled launch that is not later than the last recorded one, as happens after a forced launch.
-  private mutating func skipCoveredLaunch(of parent: JobKey, _ core: ServerCore) {
-    guard let next = launches[parent], let last = core.replica.state.lastLaunch(of: parent)?.wall, next.time <= last,
-      !last.isAhead(of: core.now.wall)
-    else { return }
-    launches[parent] = NextLaunch(next.schedule, after: last)
+  /// Moves the job's next launch if the evidence speaks against it, and returns whether it did.
+  @discardableResult
+  private mutating func skip(_ job: JobKey, given evidence: LaunchEvidence, _ core: ServerCore) -> Bool {
+    guard let next = launches[job],
+      let start = evidence.restart(ofLaunchAt: next.time, after: next.last, at: core.now.wall)
+    else { return false }
+    launches[job] = NextLaunch(next.schedule, after: start)
+    return true
   }
 
   // MARK: Launching
@@ -91,16 +79,13 @@ struct PeriodicDispatcher {
     let due = launches.filter { $0.value.time <= now && !core.isChanging($0.key) }
     guard let (key, next) = due.min(by: { ($0.value.time, $0.key) < ($1.value.time, $1.key) }) else { return .notDue }
     // If the clock was slow when this launch was scheduled, the last recorded launch may already cover it.
-    skipCoveredLaunch(of: key, core)
-    guard launches[key]?.time == next.time else { return .done }
+    if skip(key, given: .launch(core.replica.state.lastLaunch(of: key)?.wall), core) { return .done }
     let isLate = now - next.time > .seconds(1)
     // A launch under a slow clock sets the recorded launch time back, and only the children still show what has run
     // since then.
-    if isLate, let last = core.replica.state.children(of: key).compactMap(\.launchTime).filter({ $0 <= now }).max(),
-      next.time <= last
-    {
-      launches[key] = NextLaunch(next.schedule, after: last)
-      return .done
+    if isLate {
+      let latest = core.replica.state.children(of: key).compactMap(\.launchTime).filter { $0 <= now }.max()
+      if skip(key, given: .launch(latest), core) { return .done }
     }
     // A late launch counts as now, so that it covers all missed launches.
     let time = isLate ? now : next.time
@@ -174,10 +159,30 @@ struct DueLaunch: Sendable {
   }
 }
 
+/// Something that may speak against a scheduled launch.
+enum LaunchEvidence {
+  /// The latest launch that some record shows, if any.
+  case launch(WallTime?)
+  /// The state was restored or recovered, so it may lack launches that the lost servers made.
+  case lostRecords
+  case clockJump
+
+  /// A launch that is late by no more than an election takes was made by nobody.
+  private static let electionDelay = Interval.seconds(5)
+
+  /// Judges the launch at `time`, the first of its schedule after `last`. Returns the time after which the schedule
+  /// continues instead, or nil if the launch stands.
+  func restart(ofLaunchAt time: WallTime, after last: WallTime, at now: WallTime) -> WallTime? {
+    switch self {
+    case .launch(let made): made.flatMap { time <= $0 && !$0.isAhead(of: now) ? $0 : nil }
+    case .lostRecords: now - time > Self.electionDelay ? now : nil
+    case .clockJump: last.isAhead(of: now) ? now : nil
+    }
+  }
+}
+
 /// When a periodic job is launched next. The schedule is kept, because reading it means decoding the whole job.
 private struct NextLaunch {
-  static let electionDelay = Interval.seconds(5)
-
   let schedule: PeriodicSchedule
   let time: WallTime
   /// `time` is the first launch of the schedule after this time.

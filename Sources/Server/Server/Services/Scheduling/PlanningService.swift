@@ -105,7 +105,7 @@ struct PlanningService: Service {
       periodic.scheduleLaunch(of: job, core)
       if job.type == .system, !job.isStopped { systemJobs.insert(job.key) }
     }
-    periodic.skipLaunches(madeBy: previousDispatcher)
+    periodic.skipLaunches(madeBy: previousDispatcher, core)
     drainer.recheck()
     collector.schedule(core)
     EvaluationBroker.write(duplicates, &core, &effects)
