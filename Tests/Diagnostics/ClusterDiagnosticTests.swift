@@ -75,8 +75,10 @@ import Workload
     servers(.forming, 2, of: 3)
     #expect(
       scene.said == ["warning Cluster: The cluster is forming: 2 of 3 servers are here. s1 and s2 wait for 1 more."])
+    scene.cluster.remarks = " Joining fails."
+    #expect(scene.diagnostic.cause == "s1 and s2 wait for 1 more. Joining fails.")
     scene.cluster.cause = "bootstrap_expect is 3 here but not on s2"
-    #expect(scene.diagnostic.cause == "bootstrap_expect is 3 here but not on s2.")
+    #expect(scene.diagnostic.cause == "bootstrap_expect is 3 here but not on s2. Joining fails.")
     servers(.ready, 3, of: 3)
     #expect(scene.said == ["warning Cluster: There is no node yet, so no job can run."])
   }

@@ -13,15 +13,31 @@ import Workload
     try scene.job("api", count: 2)
   }
 
-  private mutating func block(_ missing: Int, reason: String) {
+  private mutating func block(_ missing: Int, cause: String) {
     var metric = PlacementMetric()
-    (metric.coalescedFailures, metric.reason, metric.nodesEvaluated) = (missing - 1, reason, 3)
+    (metric.coalescedFailures, metric.cause, metric.nodesEvaluated) = (missing - 1, cause, 3)
     (metric.dimensionExhausted, metric.constraintFiltered) = (["memory": 2], ["missing drivers": 1])
     scene.evaluation(.blocked) { $0.failedGroups = ["main": metric] }
   }
 
+  @Test mutating func `a job that waits for a node that is down asks for that node`() throws {
+    try scene.node("pi 2") { $0.status = Node.down }
+    var metric = PlacementMetric()
+    metric.unavailableNode = "pi 2"
+    scene.evaluation(.blocked) { $0.failedGroups = ["main": metric] }
+    #expect(scene.overview().diagnostics.first { $0.kind == .unplaced }?.remedy == "Bring pi 2 back.")
+  }
+
+  @Test(arguments: TemplateGap.allCases) mutating func `a template's gap decides the remedy`(gap: TemplateGap) {
+    let text = Allocation.templateProblemPrefix + "a template of task app " + gap.text(about: "consul")
+    scene.allocation(.running) { $0.clientDescription = text }
+    let remedy = scene.overview().diagnostics.first { $0.kind == .templateIncomplete }?.remedy
+    let special: [TemplateGap: String] = [.renderingError: "Correct the value", .serviceWithoutInstance: "Without Consul"]
+    #expect(remedy?.hasPrefix(special[gap] ?? "Correct the name") == true)
+  }
+
   @Test mutating func `a job that does not fit says what the emptiest node lacks`() {
-    block(2, reason: "none of 2 placed; needs 4096 MB of memory, the emptiest node pi1 has 1024 MB free")
+    block(2, cause: "needs 4096 MB of memory, the emptiest node pi1 has 1024 MB free")
     #expect(
       scene.said == [
         "error api: None of the 2 instances can be placed. Needs 4096 MB of memory, the emptiest node pi1 has "
@@ -34,7 +50,7 @@ import Workload
 
   @Test mutating func `without the scheduler's sentence its counts are put into words`() {
     scene.allocation(.running)
-    block(1, reason: "")
+    block(1, cause: "")
     #expect(
       scene.said == [
         "warning api: 1 of 2 instances cannot be placed. Memory is exhausted on 2 nodes; \"missing drivers\" rules "
@@ -76,7 +92,7 @@ import Workload
 
   @Test mutating func `a system job counts nodes`() throws {
     try scene.job("agent", #""Type":"system","#)
-    block(1, reason: "")
+    block(1, cause: "")
     #expect(scene.diagnostic.summary == "It cannot be placed on any node.")
     scene.allocation(.running)
     #expect(scene.diagnostic.summary == "It cannot be placed on 1 of 2 nodes.")
@@ -177,7 +193,7 @@ import Workload
   @Test mutating func `equal problems are one verdict`() throws {
     for name in ["a", "b", "c"] {
       try scene.job(name)
-      block(1, reason: "")
+      block(1, cause: "")
     }
     #expect(scene.overview().diagnostics.map(\.otherAffectedJobs) == [["b@default", "c@default"]])
   }
@@ -261,7 +277,7 @@ import Workload
     scene.deployment(.paused)
     for number in 0..<120 {
       try scene.job("z\(number)")
-      block(1, reason: "none of 1 placed; reason \(number)")
+      block(1, cause: "reason \(number)")
     }
     let overview = scene.overview()
     #expect(overview.totals.diagnostics == 121 && overview.diagnostics.count <= 100)

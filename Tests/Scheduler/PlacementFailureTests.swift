@@ -102,8 +102,10 @@ import Workload
       "ID": "web", "Constraints": [["LTarget": "${node.unique.name}", "Operand": "=", "RTarget": "a"]],
       "TaskGroups": [["Name": "g", "Tasks": [["Name": "t", "Driver": "exec"]]]],
     ]
-    let text = player.dryRun(try Job(job)).placementFailures.first?.description
-    #expect(text == "none of 1 placed; the node a meets its constraints, but is down or disconnected")
+    let plan = player.dryRun(try Job(job))
+    let cause = "the node a meets its constraints, but is down or disconnected"
+    let metric = try #require(plan.evaluation.failedGroups["g"])
+    #expect([metric.reason, metric.cause, metric.unavailableNode] == ["none of 1 placed; " + cause, cause, "a"])
   }
 
   @Test func `an ineligible node with room is pointed out`() throws {

@@ -62,11 +62,10 @@ struct JobDiagnostics {
       var diagnostic = observed.diagnostic(.unplaced, group?.running ?? 0 > 0 ? .warning : .error, summary)
       diagnostic.group = name
       diagnostic.since = evaluation.createTime.unixMilliseconds
-      // The scheduler's reason begins with counts that `summary` already gives, so only the rest is used.
-      diagnostic.cause = (metric.reason.after(" placed; ") ?? Self.cause(from: metric)).asSentence
+      diagnostic.cause = (metric.cause.isEmpty ? Self.cause(from: metric) : metric.cause).asSentence
       diagnostic.remedy = remedy(forOversized: name, metric) ?? sentences(Self.remedy(for: metric), outlook)
       diagnostic.actions = [diagnostic.edit]
-      if let node = nodes.unavailable(namedIn: metric.reason) { _ = suggestReactivation(node, in: &diagnostic) }
+      if let node = nodes.unavailable(named: metric.unavailableNode) { _ = suggestReactivation(node, in: &diagnostic) }
       setVolumeCause(in: &diagnostic, use: group?.volumeUse)
       return diagnostic
     }
@@ -98,7 +97,7 @@ struct JobDiagnostics {
       ? "The instance\(ofGroup) cannot be placed." : "None of the \(wanted) instances\(ofGroup) can be placed."
   }
 
-  /// The fallback for a failure recorded by Nomad's scheduler, which gives counts of nodes but no `reason`.
+  /// The fallback for a failure recorded by Nomad's scheduler, which gives counts of nodes but no `cause`.
   private static func cause(from metric: PlacementMetric) -> String {
     guard metric.nodesEvaluated > 0 else { return "no node of its datacenters and node pool is ready" }
     let exhausted = metric.dimensionExhausted.map { "\($0.name) is exhausted on \(counted($0.value, "node"))" }
@@ -123,7 +122,7 @@ struct JobDiagnostics {
     let amounts = ["memory", "cpu", "disk", "cores"].filter(exhausted.contains)
     return if !amounts.isEmpty {
       "Ask for less \(listed(amounts)), stop other jobs, or add a node."
-    } else if exhausted.contains(where: { $0.after("port") != nil }) {
+    } else if metric.lacksPorts {
       "Use another port or a dynamic one, lower the count, or add a node."
     } else if metric.nodesEvaluated == 0 {
       "Bring up a node that is eligible for the job, or change the job's datacenters or node pool."
@@ -250,12 +249,12 @@ struct JobDiagnostics {
     diagnostic.remedy =
       "Correct the name, or create the missing data and let the job read it. If it may be absent, say so in the "
       + "template with 'else', 'or' or 'nomadVarExists'."
-    if problem.after(" cannot be rendered: ") != nil {
+    if TemplateGap.renderingError.subject(in: problem) != nil {
       diagnostic.cause = "The task keeps the template's last output, but a new allocation would fail."
       diagnostic.remedy = "Correct the value that has changed, or the template."
     }
-    let unquoted = problem.filter { character in character != "\"" }
-    for name in ["consul", "nomad", "nomad-client"] where unquoted.hasSuffix("service \(name), which has no instance") {
+    let service = TemplateGap.serviceWithoutInstance.subject(in: problem)?.filter { character in character != "\"" }
+    if let name = service, ["consul", "nomad", "nomad-client"].contains(name) {
       diagnostic.remedy =
         "Without Consul, templates list only the services of jobs. Write the DNS name \(name).service.consul instead."
     }

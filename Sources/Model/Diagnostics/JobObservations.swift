@@ -490,8 +490,3 @@ extension PlacementMetric {
     min(max(0, type.runsEverywhere ? nodesExhausted &- 1 : coalescedFailures), 1 << 30) + 1
   }
 }
-
-extension Deployment {
-  /// The version to which the job went back when this deployment failed; nil if it did not.
-  var rollbackVersion: UInt64? { statusDescription.after(" - rolling back to job version ").flatMap { UInt64($0) } }
-}

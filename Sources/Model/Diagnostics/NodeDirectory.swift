@@ -31,11 +31,8 @@ final class NodeDirectory {
     first
   }
 
-  /// Parses the scheduler's `reason` for the name of a node that would fit but takes no work. Returns that node if it
-  /// is still not schedulable.
-  func unavailable(namedIn reason: String) -> NodeObservations? {
-    reason.after(" placed; the node ").flatMap { unschedulableByName[String($0.prefix { $0 != " " })] }
-  }
+  /// The node of this name, if it is not schedulable.
+  func unavailable(named name: String) -> NodeObservations? { name.isEmpty ? nil : unschedulableByName[name] }
 
   /// The nodes that offer a host volume of this name. The ID of a static volume is empty.
   func holders(ofVolume name: String) -> [Holder] { volumes[name] ?? [] }

@@ -1,4 +1,5 @@
 import ACL
+import Base
 import Wire
 
 extension Overview {
@@ -67,7 +68,10 @@ extension Overview {
     /// The names of the running servers that have no receiver for notifications, if another server has one.
     public var serversWithoutAlerts: [String] = []
     /// The agent's own explanation of why there is no leader or no response, and the remedy. Either may be empty.
+    /// While `state` is `forming`, there is no cause if only servers are missing.
     public var cause = "", remedy = ""
+    /// While `state` is `forming`: sentences on further problems, such as a join that fails.
+    public var remarks = ""
     /// While `state` is `forming`: the cluster has had a leader before, and the answering server lacks its data.
     public var hasFormed = false
 
@@ -107,6 +111,7 @@ extension Overview {
       copy.servers = []
       copy.cause = ""
       copy.remedy = ""
+      copy.remarks = ""
       copy.serversWithDuplicateID = []
       copy.fullDisks = []
       copy.serversWithoutAlerts = []
@@ -198,9 +203,6 @@ extension Overview {
       return diagnostic
     }
 
-    /// Classifies `cause`, which a server sends as text: whether only missing servers delay the bootstrap.
-    private var lacksOnlyServers: Bool { cause.isEmpty || cause.hasPrefix("waiting for servers") }
-
     private var forming: Diagnostic {
       if hasFormed {
         var diagnostic = Diagnostic(
@@ -217,11 +219,11 @@ extension Overview {
       var diagnostic = Diagnostic(.forming, .warning, Self.subject, summary)
       let here = servers.filter(\.isReachable).map(\.name)
       let waiting = here.isEmpty ? "" : "\(listed(here)) \(here.count == 1 ? "waits" : "wait")"
-      let awaitsServers = present < expected && lacksOnlyServers
+      let awaitsServers = present < expected && cause.isEmpty
       if !awaitsServers {
-        diagnostic.cause = cause.asSentence
+        diagnostic.cause = sentences(cause.asSentence, remarks.asSentence)
       } else if !waiting.isEmpty {
-        diagnostic.cause = sentences("\(waiting) for \(expected - present) more.", cause.after(". ") ?? "")
+        diagnostic.cause = sentences("\(waiting) for \(expected - present) more.", remarks.trimmed())
       }
       diagnostic.remedy = remedy.isEmpty && awaitsServers ? "Start the other servers, and let them join." : remedy
       return diagnostic

@@ -215,7 +215,7 @@ final class TaskProblem {
     var latest: (task: String, event: TaskEvent)?
     for (name, state) in states where state.state == .pending {
       guard let event = state.decodedEvents().last else { continue }
-      if event.type == TaskEventType.template, let missing = event.message.after("Missing: ") {
+      if let missing = event.missingTemplateData {
         return TaskProblem(allocation, name, .template(missing, TemplateDependency(event)), .waiting, at: event.time)
       }
       if event.time >= latest?.event.time ?? event.time { latest = (name, event) }

@@ -72,10 +72,4 @@ extension String {
 
   /// The prefix of a UUID that the CLI shows and accepts.
   var shortID: String { String(prefix(8)) }
-
-  /// The text after the first `mark`; nil without one.
-  func after(_ mark: String) -> String? {
-    let start = utf8.indices.first { utf8[$0...].starts(with: mark.utf8) }
-    return start.map { String(decoding: utf8[$0...].dropFirst(mark.utf8.count), as: UTF8.self) }
-  }
 }

@@ -40,10 +40,19 @@ public struct QuorumReport: Hashable, Sendable {
   public var needed: Int
   /// One line for each server that the report covers.
   public var servers: [Server]
-  /// The state of the quorum in words.
-  public var summary: String
+  /// The state of the quorum, in one sentence.
+  var situation: String
+  /// Further sentences on problems, each after a space.
+  public var remarks = ""
+  /// Why there is no cluster yet, as a clause; empty once there is a configuration.
+  public var obstacle = ""
+  /// Whether `obstacle` says only that too few servers are present.
+  public var lacksOnlyServers = false
   /// What the operator can do; empty when nothing is needed.
   public var remedy: String
+
+  /// The state of the quorum in words.
+  public var summary: String { situation + remarks }
 }
 
 extension RegionMachine {
@@ -61,27 +70,29 @@ extension RegionMachine {
     var report = QuorumReport(
       leader: raft.leader?.address ?? "", term: raft.term.value, expected: self.configuration.bootstrapExpect,
       present: alive.count, voters: configuration.voterCount, needed: configuration.isEmpty ? 0 : configuration.quorum,
-      servers: reportedServers, summary: "", remedy: "")
+      servers: reportedServers, situation: "", remedy: "")
     let storing = reachable.count - report.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
     if let leader = raft.leader {
-      report.summary = "The leader is \(leader.address)."
+      report.situation = "The leader is \(leader.address)."
       if leaderState?.isFallbackLeader ?? false {
-        report.summary = "The leader is \(leader.address), a witness, because no other voter answers."
+        report.situation = "The leader is \(leader.address), a witness, because no other voter answers."
         report.remedy = "Start another voter."
       }
     } else if raft.isStaleSoleVoter {
-      report.summary = Self.staleSoleVoterSummary
+      report.situation = Self.staleSoleVoterSummary
       report.remedy = Self.staleSoleVoterRemedy
     } else if configuration.isEmpty {
       let opening = self.configuration.hasFormed ? "This server lacks its cluster's data" : "There is no cluster yet"
-      report.summary = "\(opening): \(bootstrapText)."
+      report.obstacle = bootstrapText
+      report.situation = "\(opening): \(report.obstacle)."
+      if case .tooFew = bootstrap.bootstrapStatus { report.lacksOnlyServers = true }
       if let failure = joinFailure(includingUnreachable: bootstrap.bootstrapStatus == .notJoined) {
-        report.summary += " Joining fails: \(failure)."
+        report.remarks += " Joining fails: \(failure)."
       }
       report.remedy = bootstrapRemedy
     } else if reachable.count < configuration.quorum {
       let missing = configuration.servers.filter { !reachable.contains($0) && $0.isVoter }.map(\.address)
-      report.summary =
+      report.situation =
         "There is no quorum: \(reachable.count) of \(configuration.voterCount) voters are reachable, "
         + "\(configuration.quorum) are needed; missing: \(missing.joined(separator: ", "))."
       report.remedy = "Start enough of the missing servers that \(configuration.quorum) voters are reachable."
@@ -96,11 +107,11 @@ extension RegionMachine {
           + "'nomadd operator raft recover'."
       }
     } else if storing < configuration.quorum {
-      report.summary =
+      report.situation =
         "There is no quorum: \(storing) of \(configuration.voterCount) voters can store writes, "
         + "\(configuration.quorum) are needed."
     } else {
-      report.summary =
+      report.situation =
         "An election is under way (term \(raft.term)); \(reachable.count) of "
         + "\(configuration.voterCount) voters are reachable."
     }

@@ -101,19 +101,19 @@ extension RegionMachine {
     let silent = unresponsiveServers
     let names = directory.localAlive.filter { silent.contains($0.raftID) }.map(\.gossipName)
     guard !names.isEmpty else { return }
-    report.summary += " The leader gets no answer from \(names.joined(separator: ", "))."
+    report.remarks += " The leader gets no answer from \(names.joined(separator: ", "))."
     report.add(remedy: "Start the agent there. If it runs, check its RPC port, its certificate and its clock.")
   }
 
   private func addStalls(to report: inout QuorumReport) {
     let diskStall = raft.diskStall(at: now.instant)
     if let diskStall {
-      report.summary += " This server's disk has not completed a write for \(Int(diskStall.seconds)) seconds."
+      report.remarks += " This server's disk has not completed a write for \(Int(diskStall.seconds)) seconds."
       report.add(remedy: "Repair the disk of this server's data directory, or replace the server.")
     }
     let names = report.servers.filter { $0.isStalled && (diskStall == nil || $0.id != configuration.id) }.map(\.name)
     guard !names.isEmpty else { return }
-    report.summary += " Writes are not being stored on \(names.joined(separator: ", "))."
+    report.remarks += " Writes are not being stored on \(names.joined(separator: ", "))."
     report.add(
       remedy: "Run 'nomad operator quorum' there, which tells whether a disk hangs. If none does, check that large "
         + "packets get through to the leader and back (the MTU).")
@@ -129,12 +129,12 @@ extension RegionMachine {
   func addProblems(to report: inout QuorumReport) {
     let copies = serversWithDuplicateIDs
     if !copies.isEmpty {
-      report.summary += " A data directory was copied: \(copies.joined(separator: ", ")) have the same ID."
+      report.remarks += " A data directory was copied: \(copies.joined(separator: ", ")) have the same ID."
       report.add(remedy: "Switch the copy off, or make it a server of its own with 'nomadd join' or a new data_dir.")
     }
     let duplicates = duplicateNames
     for (name, member, claimant) in duplicates {
-      report.summary += " Two running servers have the name \(name): \(member) and \(claimant)."
+      report.remarks += " Two running servers have the name \(name): \(member) and \(claimant)."
     }
     if !duplicates.isEmpty {
       report.add(remedy: "Switch off the one that the leader does not list, or run 'nomadd join --name' there.")
@@ -143,13 +143,13 @@ extension RegionMachine {
     addUnresponsiveServers(to: &report)
     let blocked = udpBlockedServers
     if !blocked.isEmpty {
-      report.summary +=
+      report.remarks +=
         " UDP is blocked between this server and \(blocked.joined(separator: ", ")): only TCP gets through."
       report.add(
         remedy: "Allow UDP on port \(configuration.gossipAdvertise.port) between the servers, in both directions.")
     }
     if let resolution = currentNameConflict, resolution.isDecided, !resolution.isOurs {
-      report.summary +=
+      report.remarks +=
         " This server is not in the pool: its name '\(configuration.gossipName)' belongs to the server "
         + "at \(resolution.claimant), say \(resolution.answers - resolution.agreeing) of \(resolution.answers) members."
       report.add(remedy: "Give this server a name of its own (name in its configuration) and start it again.")

@@ -92,16 +92,16 @@ struct TaskTemplates: Sendable {
 
   /// Describes data that a template refers to but cannot get or use. The text continues "a template of task NAME".
   var missingDataProblem: String? {
-    if let error = list.lazy.compactMap(\.error).first { return "cannot be rendered: \(error)" }
+    if let error = list.lazy.compactMap(\.error).first { return TemplateGap.renderingError.text(about: "\(error)") }
     if let query = denied.filter({ $0.kind == .variable }).min() {
-      return "may not read the variable \(query.name)"
+      return TemplateGap.deniedVariable.text(about: query.name)
     }
     if let missingDependency, missingDependency.reason == .absentVariable {
-      return "reads the variable \(missingDependency.path), which does not exist"
+      return TemplateGap.absentVariable.text(about: missingDependency.path)
     }
     switch list.lazy.compactMap(\.missingData).first {
-    case .item(let name)?: return "prints the item \(name), which does not exist"
-    case .service(let name)?: return "lists the service \(name), which has no instance"
+    case .item(let name)?: return TemplateGap.absentItem.text(about: name)
+    case .service(let name)?: return TemplateGap.serviceWithoutInstance.text(about: name)
     case nil: return nil
     }
   }

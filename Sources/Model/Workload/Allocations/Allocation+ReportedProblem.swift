@@ -25,3 +25,28 @@ extension Allocation {
     return .serviceUnavailable
   }
 }
+
+/// What a template lacks. Nomad's servers would drop a field for it, so it travels in `clientDescription`. One table
+/// serves for writing and for reading.
+public enum TemplateGap: CaseIterable, Sendable {
+  case renderingError, deniedVariable, absentVariable, absentItem, serviceWithoutInstance
+
+  private var words: (before: String, after: String) {
+    switch self {
+    case .renderingError: ("cannot be rendered: ", "")
+    case .deniedVariable: ("may not read the variable ", "")
+    case .absentVariable: ("reads the variable ", ", which does not exist")
+    case .absentItem: ("prints the item ", ", which does not exist")
+    case .serviceWithoutInstance: ("lists the service ", ", which has no instance")
+    }
+  }
+
+  /// The words that continue "a template of task NAME". `subject` is the error, or the name of what is missing.
+  public func text(about subject: String) -> String { words.before + subject + words.after }
+
+  /// The subject, if the detail of a `templateIncomplete` ends with a `text` of this kind.
+  public func subject(in detail: String) -> String? {
+    guard detail.hasSuffix(words.after), let start = detail.firstRange(of: " " + words.before) else { return nil }
+    return String(detail[start.upperBound...].dropLast(words.after.count))
+  }
+}

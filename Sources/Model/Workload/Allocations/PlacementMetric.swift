@@ -52,6 +52,10 @@ public struct PlacementMetric: Record, Hashable, Sendable {
   public var coalescedFailures = 0
   /// nomadd only: why placement failed, in one sentence. Nomad ignores it.
   public var reason = ""
+  /// nomadd only, for diagnostics: `reason` without its counts.
+  public var cause = ""
+  /// nomadd only, for diagnostics: the name of a node that would fit but takes no work; empty for none.
+  public var unavailableNode = ""
 
   /// The maximum number of nodes in `scores`.
   public static let scoresMax = 5
@@ -60,6 +64,7 @@ public struct PlacementMetric: Record, Hashable, Sendable {
 
   public mutating func declare(_ field: inout Fields) {
     field("AllocationTime", &duration)
+    field("Cause", &cause, [.sparse, .hidden])
     field("ClassExhausted", &classExhausted)
     field("ClassFiltered", &classFiltered)
     field("CoalescedFailures", &coalescedFailures)
@@ -76,5 +81,6 @@ public struct PlacementMetric: Record, Hashable, Sendable {
     field("ResourcesExhausted", &resourcesExhausted)
     field("ScoreMetaData", &scores)
     field.derived("Scores", NameMap<Double>())
+    field("UnavailableNode", &unavailableNode, [.sparse, .hidden])
   }
 }

@@ -52,6 +52,18 @@ public struct PlacementFailure: Hashable, Sendable {
   }
 }
 
+extension PlacementMetric {
+  /// Stores the failure's sentence, and beside it the parts that diagnostics need.
+  mutating func record(_ failure: PlacementFailure) {
+    reason = failure.description
+    cause = failure.reason.description
+    switch failure.reason {
+    case .idle(_, let node), .lost(let node): unavailableNode = node
+    case .amounts, .filterReason, .noNodes, .allDown, .tooLarge, .tooSlow: unavailableNode = ""
+    }
+  }
+}
+
 extension PlacementFailure: CustomStringConvertible {
   /// `2 of 3 placed; needs 4096 MB of memory, the emptiest node nas1 has 2900 MB free`
   public var description: String {

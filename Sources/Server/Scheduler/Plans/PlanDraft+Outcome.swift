@@ -110,7 +110,7 @@ extension PlanDraft {
   ) {
     for group in groups where failed[group.name] != nil {
       explainFailure(group, queued[group.name] ?? 0)
-      failed[group.name]?.reason = plan.placementFailures.last.map { "\($0)" } ?? ""
+      if let failure = plan.placementFailures.last { failed[group.name]?.record(failure) }
     }
   }
 

@@ -134,8 +134,8 @@ extension RegionMachine {
     }.map(\.name)
     if cluster.state == .forming {
       cluster.hasFormed = configuration.hasFormed
-      // The cause is the part of the summary after its first colon and space.
-      cluster.cause = String(report.summary.drop { $0 != ":" }.dropFirst(2))
+      cluster.cause = report.lacksOnlyServers && cluster.present < cluster.expected ? "" : report.obstacle
+      cluster.remarks = report.remarks
       cluster.remedy = report.remedy
     }
     return cluster
