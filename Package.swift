@@ -98,7 +98,8 @@ let package = Package(
     module("Model/JobSchema", ["JSON", "Records"]),
     module("Model/Workload", ["JobSchema", "Wire"]),
     module("Model/JobRules", ["JobSchema"]),
-    module("Model/Diagnostics", ["ACL", "JobRules", "Workload"]),
+    module("Model/IngressRecords", ["JSON"]),
+    module("Model/Diagnostics", ["ACL", "IngressRecords", "JobRules", "Workload"]),
 
     module("Protocols/Gossip", ["MessagePack", "Metrics"]),
     module("Protocols/Membership", ["Gossip", "Patterns"]),
@@ -137,7 +138,7 @@ let package = Package(
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
     executable("Programs/nomadd", ["Daemon"]),
-    executable("Programs/nomad", ["Archive", "Descriptors", "Flags", "HTTP", "JobRules", "Subreaper", "Templates"]),
+    executable("Programs/nomad", ["Archive", "Descriptors", "Flags", "HTTP", "IngressRecords", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
     .executableTarget(
       name: "nomadd-entrypoint", path: "Sources/Programs/nomadd-entrypoint",

@@ -1,4 +1,5 @@
 import HTTP
+import IngressRecords
 import Testing
 
 @testable import nomad
@@ -71,7 +72,7 @@ import Testing
   }
 
   @Test func `oversized tags are refused`() {
-    let tag = "http.middlewares.m.addprefix.prefix=" + String(repeating: "a", count: ServiceTags.bytesMax)
+    let tag = "http.middlewares.m.addprefix.prefix=" + String(repeating: "a", count: TraefikTags.bytesMax)
     #expect(NamespaceRoutes([instance(rule, tag)], settings).claims.map(\.decision) == [.refused(ServiceTags.tooLarge)])
   }
 
@@ -183,7 +184,7 @@ import Testing
         statuses.append(status)
       }
     }
-    let report = IngressReportView(json: NameStatus.report(of: statuses))
+    let report = NameStatus.report(of: statuses)
     #expect(report.omitsUnroutedNames(of: "unrouted"))
     #expect(!report.omitsUnroutedNames(of: "routed"))
     #expect(!report.omitsUnroutedNames(of: "small"))
@@ -230,7 +231,7 @@ import Testing
     status.probe = probe
     let router = try #require(status.claim.routers.first)
     let good = ProxyState(handshakes: [probe: (true, 0)], routers: ["default": [router: ""]])
-    func states(beside other: ProxyState?) -> [NameStatus.State] {
+    func states(beside other: ProxyState?) -> [IngressReport.State] {
       var machine = OutcomeMachine()
       let proxies = other.map { ["a": good, "b": $0] } ?? [:]
       return [0, OutcomeMachine.loadingSeconds].map { machine.confirm([status], with: proxies, at: $0)[0].state }
@@ -421,7 +422,7 @@ extension IngressRouteTests {
     let copy = instance(rule + " && Path(`/a`)", job: "copy", index: 2)
     var statuses = NamespaceRoutes([instance(rule), copy], settings).claims.map(NameStatus.init)
     for position in statuses.indices { statuses[position].isRouted = true }
-    let names = IngressReportView(json: NameStatus.report(of: statuses)).names
+    let names = NameStatus.report(of: statuses).names
     let notes = IngressStatus.sharingNotes(on: names) { $0.job == "copy" }
     #expect(notes.map { $0.hasPrefix("The jobs copy, job each") } == [true])
   }
@@ -446,8 +447,8 @@ extension IngressRouteTests {
     let statuses = NamespaceRoutes([instance(rule)], settings).claims.map(NameStatus.init)
     var machine = OutcomeMachine()
     for now: Int64 in [100, 130] {
-      let report = IngressReportView(json: NameStatus.report(of: machine.confirm(statuses, with: [:], at: now)))
-      #expect(report.names.map { $0.json.integer("PendingSince") } == [100])
+      let report = NameStatus.report(of: machine.confirm(statuses, with: [:], at: now))
+      #expect(report.names.map { $0.pendingSince } == [100])
     }
   }
 

@@ -1,6 +1,7 @@
 import Base
 import Crypto
 import HTTP
+import IngressRecords
 import Testing
 
 @testable import nomad
@@ -256,7 +257,7 @@ import Testing
     let claims = (0..<100).flatMap { number in
       [long, "b"].map { NameClaim(name: "n\(number)", namespace: $0, job: $0, service: $0, decision: .plainHTTP) }
     }
-    let report = IngressReportView(json: NameStatus.report(of: claims.map(NameStatus.init)))
+    let report = NameStatus.report(of: claims.map(NameStatus.init))
     #expect(report.names.count { $0.namespace == "b" } == 100)
   }
 
@@ -286,10 +287,21 @@ import Testing
     let claims = (0...1000).map { number in
       NameClaim(name: "n\(number)", namespace: number < 1000 ? "a" : "b", job: "j", service: "s", decision: .plainHTTP)
     }
-    let report = IngressReportView(json: NameStatus.report(of: claims.map(NameStatus.init)))
-    #expect(report.json.text().utf8.count < 62 << 10)
-    #expect(report.names.count + Int(report.omitted) == 1001)
+    let report = NameStatus.report(of: claims.map(NameStatus.init))
+    #expect(report.text.utf8.count < 62 << 10)
+    #expect(report.names.count + report.omitted == 1001)
     #expect(report.names.contains { $0.namespace == "b" })
+  }
+
+  @Test func `a report is read as it was written, with whose remedy it is`() throws {
+    var status = NameStatus(NameClaim(name: "n", namespace: "a", job: "j", service: "s", decision: .plainHTTP))
+    (status.notAfter, status.renewAt, status.retryAt, status.pendingSince) = (1, 2, 3, 4)
+    (status.url, status.isRouted, status.isShared) = ("http://n", true, true)
+    let statuses = [status.with(.failed, .lostOrder(for: "n")), status.with(.refused, .namespaceFull)]
+    let written = NameStatus.report(of: statuses)
+    let read = try #require(IngressReport(written.text))
+    #expect(read.names == written.names && read.invalid == 2)
+    #expect(read.names.map(\.needsOperator) == [true, false])
   }
 
   @Test func `OpenSSL accepts a signing request for a name of any length`() throws {

@@ -77,10 +77,10 @@ import Workload
     #expect(hung.urls == [])
   }
 
-  @Test func `flags between spaces in a tag do not stall the scan`() throws {
-    var flagged = try scene(running: ["ingress"])
-    flagged.services[0].tags[1] += String(repeating: " \u{1F1E9}\u{1F1EA}", count: 25_000)
-    #expect(flagged.diagnostic.summary == "No certificate can be ordered for shop.test.")
+  @Test func `tags that the issuer would refuse for their size are not read`() throws {
+    var large = try scene(running: ["ingress"])
+    large.services[0].tags.append("traefik.a=" + String(repeating: " \u{1F1E9}\u{1F1EA}", count: 25_000))
+    #expect(large.said == [])
   }
 
   @Test func `a name that a dead issuer has never seen is found in the tags`() throws {
@@ -135,6 +135,15 @@ import Workload
     #expect(seen.key == "ingress-unreachable/default/shop")
     #expect(seen.remedy.hasSuffix("ask an operator for that step."))
     #expect(down.diagnostic.remedy == "'nomad ingress status' says why.")
+  }
+
+  @Test(arguments: [false, true]) func `the report says whose remedy it is`(needsOperator: Bool) throws {
+    var failed = try #require(entry("failed", cause: "It points elsewhere.").object)
+    failed["NeedsOperator"] = .bool(needsOperator)
+    var rules = PolicyRules()
+    rules.namespaces = [.init("default", [.readJob])]
+    let seen = try #require(try scene(.object(failed)).overview(for: Rights(merging: [rules])).diagnostics.first)
+    #expect(seen.remedy.hasSuffix("ask an operator for that step.") == needsOperator)
   }
 
   @Test func `a name with only plain HTTP lacks no certificate`() throws {

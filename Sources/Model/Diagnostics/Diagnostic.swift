@@ -127,6 +127,8 @@ public struct Diagnostic: Record, Hashable, Sendable {
   public var otherAffectedJobs: [String] = []
   /// The actions offered to the operator; may be empty.
   public var actions: [Action] = []
+  /// Whether the remedy needs access to the namespace of the ingress. This is not sent.
+  var needsOperator = false
 
   /// Identifies the problem, and stays the same for as long as the problem lasts.
   public var key: String {

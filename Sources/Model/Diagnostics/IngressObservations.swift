@@ -1,5 +1,6 @@
 import ACL
 import Base
+import IngressRecords
 import Wire
 import Workload
 
@@ -49,14 +50,15 @@ public struct IngressObservations {
     isIssuerWorking = !hasIssuerError && allocations.contains { $0.jobKey == Self.issuerJob && $0.isWorking }
     reportedAt = report?.writtenAt
     let parsed: IngressReport? = if let report { IngressReport(report.text) } else { IngressReport() }
-    entries = Dictionary(grouping: (parsed?.entries ?? []).filter { isActive($0.job) }, by: \.job)
+    entries = Dictionary(grouping: (parsed?.names ?? []).filter { isActive($0.jobKey) }.map(\.sanitized), by: \.jobKey)
     omitted = parsed?.omitted
   }
 
   mutating func add(_ registration: ServiceRegistration, of job: JobKey) {
     guard !isIssuerWorking || entries[job] != nil else { return }
     guard lastTags.updateValue(registration.tags, forKey: job) != registration.tags else { return }
-    for name in registration.routedHostNames where requestedNames[job]?.count ?? 0 < Self.requestedNamesMax {
+    for name in TraefikTags.hostNames(in: registration.tags).filter(\.isHostName)
+    where requestedNames[job]?.count ?? 0 < Self.requestedNamesMax {
       requestedNames[job, default: []].insert(name)
     }
   }
@@ -65,13 +67,13 @@ public struct IngressObservations {
   func urls(of job: JobKey) -> [String] {
     guard isProxyRunning, let requested = requestedNames[job] else { return [] }
     let served = (entries[job] ?? []).filter { entry in requested.contains(entry.name) && isServed(entry) }
-    return Array(Set(served.compactMap(\.url)).sorted().prefix(Self.urlsMax))
+    return Array(Set(served.map(\.url).filter { !$0.isEmpty }).sorted().prefix(Self.urlsMax))
   }
 
   private func isServed(_ entry: IngressReport.Entry) -> Bool {
     guard entry.state != .refused, entry.state != .broken, entry.state != .unreachable else { return false }
     // A plain HTTP route is valid without a certificate.
-    return entry.expiresAt.map { now < $0 } ?? (entry.state == .valid)
+    return entry.time(\.notAfter).map { now < $0 } ?? (entry.state == .valid)
   }
 
   // MARK: Diagnostics
@@ -86,7 +88,7 @@ public struct IngressObservations {
   func diagnostics(for rights: Rights) -> [Diagnostic] {
     var visible = diagnostics.filter { rights.allows(.readJob, in: $0.namespace) }
     guard !rights.allows(.readJob, in: Self.proxyJob.namespace) else { return visible }
-    for position in visible.indices where visible[position].remedy.after(" ingress") != nil {
+    for position in visible.indices where visible[position].needsOperator {
       visible[position].remedy += " Your token has no access to the ingress, so ask an operator for that step."
     }
     return visible
@@ -119,9 +121,10 @@ public struct IngressObservations {
   private func diagnostic(on entry: IngressReport.Entry) -> Diagnostic? {
     guard let (severity, summary) = problem(of: entry) else { return nil }
     var diagnostic = Diagnostic(
-      entry.state == .refused ? .ingressRefused : .ingressCertificate, severity, on: entry.job, summary)
+      entry.state == .refused ? .ingressRefused : .ingressCertificate, severity, on: entry.jobKey, summary)
     diagnostic.cause = entry.cause
     diagnostic.remedy = entry.remedy
+    diagnostic.needsOperator = entry.needsOperator
     if entry.state == .refused {
       diagnostic.actions = [diagnostic.edit]
     } else if !isIssuerWorking {
@@ -129,8 +132,9 @@ public struct IngressObservations {
     } else if entry.cause.isEmpty, severity != .notice {
       diagnostic.cause = "The issuer runs, but has neither finished the order nor reported a failure."
       diagnostic.remedy = "Read the logs of the job certificates in the namespace ingress, and restart that job."
+      diagnostic.needsOperator = true
     } else {
-      diagnostic.setNextEvent("Next try", at: entry.retryAt)
+      diagnostic.setNextEvent("Next try", at: entry.time(\.retryAt))
     }
     return diagnostic
   }
@@ -139,9 +143,10 @@ public struct IngressObservations {
   private func outage(of entry: IngressReport.Entry) -> Diagnostic? {
     guard entry.state == .unreachable || !isProxyRunning && entry.state != .refused else { return nil }
     let summary = "\(entry.name) is not served\(isProxyRunning ? " by every proxy" : "")."
-    var diagnostic = Diagnostic(.ingressUnreachable, .error, on: entry.job, summary)
+    var diagnostic = Diagnostic(.ingressUnreachable, .error, on: entry.jobKey, summary)
     diagnostic.cause = isProxyRunning ? entry.cause : "No proxy of the ingress is working."
     diagnostic.remedy = isProxyRunning ? entry.remedy : "'nomad ingress status' says why."
+    diagnostic.needsOperator = !isProxyRunning || entry.needsOperator
     if isProxyRunning, !isIssuerWorking { diagnostic.setIssuerAsCause() }
     return diagnostic
   }
@@ -150,29 +155,30 @@ public struct IngressObservations {
   private func sharing(of entry: IngressReport.Entry) -> Diagnostic? {
     guard entry.isShared else { return nil }
     var diagnostic = Diagnostic(
-      .ingressShared, .warning, on: entry.job, "Another job may get requests for \(entry.name).")
+      .ingressShared, .warning, on: entry.jobKey, "Another job may get requests for \(entry.name).")
     diagnostic.cause = "A namespace that was given the same domain has routes for this name too."
     diagnostic.remedy =
       "Change one of the names, or repeat 'nomad ingress init' with -domain \(entry.name)=NAMESPACES added."
+    diagnostic.needsOperator = true
     return diagnostic
   }
 
   private func problem(of entry: IngressReport.Entry) -> (Diagnostic.Severity, summary: String)? {
-    switch (entry.state, entry.expiresAt) {
+    switch (entry.state, entry.time(\.notAfter)) {
     case (.refused, _):
       return (.error, "The ingress refuses \(entry.name.isEmpty ? "the service " + entry.service : entry.name).")
     case (.broken, _): return (.error, "The certificate of \(entry.name) is unusable.")
     case (.valid, nil), (.unreachable, nil): return nil
-    case (.pending, nil) where entry.url?.hasPrefix("http://") == true: return nil
+    case (.pending, nil) where entry.url.hasPrefix("http://"): return nil
     case (.pending, nil)
-    where isIssuerWorking && now - (entry.pendingSince ?? reportedAt ?? now) < Self.orderGracePeriod:
+    where isIssuerWorking && now - (entry.time(\.pendingSince) ?? reportedAt ?? now) < Self.orderGracePeriod:
       return (.notice, "\(entry.name) is waiting for its first certificate.")
     case (.pending, nil), (.failed, nil): return (.error, "\(entry.name) has no certificate.")
     case (.valid, let end?), (.pending, let end?), (.failed, let end?), (.unreachable, let end?):
       let day = CalendarTime(clamping: end.unixSeconds).text.prefix(10)
       guard now < end else { return (.error, "The certificate of \(entry.name) expired on \(day).") }
       let gracePeriod = isIssuerWorking ? Self.orderGracePeriod : .zero
-      guard entry.state == .failed || now - (entry.renewAt ?? end) > gracePeriod else { return nil }
+      guard entry.state == .failed || now - (entry.time(\.renewAt) ?? end) > gracePeriod else { return nil }
       return (.warning, "The certificate of \(entry.name) was not renewed, and expires on \(day).")
     }
   }
@@ -211,6 +217,7 @@ extension Diagnostic {
   fileprivate mutating func setIssuerAsCause() {
     cause = sentences("The job that orders certificates is not working.", cause)
     remedy = "'nomad ingress status' says why, and how to start it again."
+    needsOperator = true
   }
 }
 
@@ -221,20 +228,39 @@ extension Allocation {
   }
 }
 
-extension ServiceRegistration {
-  /// The arguments of `Host` in the rules of Traefik's tags, in lower case. Whether the ingress accepts those rules is
-  /// for the issuer's report to say.
-  fileprivate var routedHostNames: [String] {
-    // Removing spaces can join short runs of flags or combining marks into one that takes quadratic time to read.
-    let tags = tags.map { tag in tag.lowercased().filter { !$0.isWhitespace }.streamSafe }
-    let isEnabled = tags.contains { $0.after("traefik.enable=").flatMap(Bool.init(word:)) == true }
-    guard isEnabled, !tags.contains("nomadd.ingress=false") else { return [] }
-    let rules = tags.filter { $0.hasPrefix("traefik.http.routers.") }.compactMap { $0.after(".rule=") }
-    return rules.flatMap { rule in
-      let parts = rule.split { $0 == "`" || $0 == "\"" }.map(String.init)
-      return zip(parts, parts.dropFirst()).compactMap { before, argument in
-        before.hasSuffix("host(") && !before.hasSuffix("!host(") && argument.isHostName ? argument : nil
-      }
+extension IngressReport.Entry {
+  /// A time in the year 2223. Much later ones do not fit into `WallTime`.
+  private static let unixSecondsMax: Int64 = 8_000_000_000
+
+  fileprivate var jobKey: JobKey { JobKey(namespace: namespace, id: job) }
+
+  /// Nil for a time that the report leaves open.
+  fileprivate func time(_ field: KeyPath<Self, Int64>) -> WallTime? {
+    let seconds = min(self[keyPath: field], Self.unixSecondsMax)
+    return seconds > 0 ? WallTime(unixNanoseconds: seconds * 1_000_000_000) : nil
+  }
+
+  /// The entry with texts of one bounded line, and without its URL unless that leads to the name itself.
+  fileprivate var sanitized: Self {
+    var entry = self
+    for field in [\Self.name, \.service, \.cause, \.remedy] { entry[keyPath: field] = self[keyPath: field].asClause }
+    if !entry.isURLOfName { entry.url = "" }
+    return entry
+  }
+
+  /// Whether the URL is just a scheme, the name and perhaps a port.
+  private var isURLOfName: Bool {
+    guard name.isHostName, let start = ["https://" + name, "http://" + name].first(where: url.hasPrefix) else {
+      return false
     }
+    let rest = url.dropFirst(start.count)
+    return rest.isEmpty || UInt16(rest.dropFirst()).map { port in rest == ":\(port)" } == true
+  }
+}
+
+extension String {
+  /// Whether the text has the length and the characters of a DNS name, and so has no other meaning in a URL.
+  fileprivate var isHostName: Bool {
+    (1...253).contains(utf8.count) && allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || ".-".contains($0)) }
   }
 }

@@ -4,12 +4,19 @@ import HTTP
 
 /// Why a name has no route or no certificate. Both parts are full sentences without secrets.
 struct IngressProblem: Error, Equatable, CustomStringConvertible {
-  let cause: String
+  var cause: String
   let remedy: String
+  /// Whether the remedy needs access to the namespace of the ingress, which the owner of a job may lack.
+  var needsOperator = false
 
   init(_ cause: String, remedy: String) {
     self.cause = cause
     self.remedy = remedy
+  }
+
+  init(_ cause: String, forOperator remedy: String) {
+    self.init(cause, remedy: remedy)
+    needsOperator = true
   }
 
   var description: String { cause + " " + remedy }
@@ -110,7 +117,7 @@ struct IngressSettings: Equatable {
     guard domain(of: host, in: namespace) == nil else { return nil }
     return IngressProblem(
       "The namespace \(namespace) may not use the name \(host).",
-      remedy: "Change the rule, or repeat 'nomad ingress init' with -domain \(host)=\(namespace) added.")
+      forOperator: "Change the rule, or repeat 'nomad ingress init' with -domain \(host)=\(namespace) added.")
   }
 
   /// The text by which Traefik's API finds the routers of a namespace. No other namespace can guess it.

@@ -1,12 +1,13 @@
 import Base
 import HTTP
+import IngressRecords
 
 /// The health of the two jobs and the issuer's last report, as `nomad ingress status` and `init` print them.
 struct IngressStatus {
   private let settings: IngressSettings
   private let proxies: IngressJobHealth
   private let issuer: IngressJobHealth
-  private let report: IngressReportView
+  private let report: IngressReport
   private let now: Int64
   private let isStale: Bool
 
@@ -20,13 +21,18 @@ struct IngressStatus {
     report = try Self.report(client)
   }
 
-  static func report(_ client: IngressClient) throws -> IngressReportView {
-    guard let text = try client.read(IngressClient.Path.status).items["report"] else { return .missing }
-    return IngressReportView(json: try JSONValue(parsing: Array(text.utf8)))
+  static func report(_ client: IngressClient) throws -> IngressReport {
+    guard let text = try client.read(IngressClient.Path.status).items["report"] else { return IngressReport() }
+    guard let report = IngressReport(text) else {
+      throw IngressProblem(
+        "The issuer's report cannot be read.",
+        remedy: "Run 'nomad var purge -namespace=ingress status', and the issuer writes a new one.")
+    }
+    return report
   }
 
   /// Returns notes on the names that jobs may share by mistake, as they do after one has been copied.
-  static func sharingNotes(on names: [NameStatusView], about isOfInterest: (NameStatusView) -> Bool) -> [String] {
+  static func sharingNotes(on names: [IngressReport.Entry], about isOfInterest: (IngressReport.Entry) -> Bool) -> [String] {
     var notes: [String] = []
     for (name, entries) in Dictionary(grouping: names.filter(\.isRouted), by: \.name).sortedByKey {
       let namespaces = Set(entries.map(\.namespace)).sorted()
@@ -62,7 +68,7 @@ struct IngressStatus {
     return [
       "Domains": list(settings.domains.flatMap(\.grants)), "Proxies": list(proxies.workingNodes),
       "Issuers": list(issuer.workingNodes), "Problems": list(jobProblems.map(\.description)),
-      "Names": .array(entries), "Omitted": .integer(report.omitted),
+      "Names": .array(entries), "Omitted": .integer(Int64(report.omitted)),
     ]
   }
 
@@ -91,19 +97,19 @@ struct IngressStatus {
     return [table([["Name", "Namespace", "Job", "State", "Expires"]] + rows)] + rest
   }
 
-  private func state(of entry: NameStatusView) -> String {
+  private func state(of entry: IngressReport.Entry) -> String {
     if hasExpired(entry) { return "expired" }
-    return entry.state == .valid && (isStale || !issuer.problems.isEmpty) ? "unknown" : entry.state?.rawValue ?? ""
+    return entry.state == .valid && (isStale || !issuer.problems.isEmpty) ? "unknown" : entry.state.rawValue
   }
 
-  private func explanation(_ entry: NameStatusView) -> String {
+  private func explanation(_ entry: IngressReport.Entry) -> String {
     let retry = entry.retryAt > now ? " The next attempt is at \(time(entry.retryAt))." : ""
     return "\(entry.subject): \(entry.cause) \(entry.remedy)\(retry)"
   }
 
   /// Checks the expiry time itself, because the last report of an issuer that has stopped working still calls an
   /// expired certificate valid.
-  private func hasExpired(_ entry: NameStatusView) -> Bool { entry.notAfter > 0 && entry.notAfter < now }
+  private func hasExpired(_ entry: IngressReport.Entry) -> Bool { entry.notAfter > 0 && entry.notAfter < now }
 
   private func time(_ unixSeconds: Int64) -> String { unixSeconds > 0 ? localTime(Int(unixSeconds)) : "" }
 }

@@ -1,38 +1,5 @@
 import HTTP
-
-/// The item `report` of the ingress's status variable.
-struct IngressReportView: APIView {
-  let json: JSONValue
-
-  var names: [NameStatusView] { json.views("Names") }
-  var omitted: Int64 { json.integer("Omitted") }
-  /// How many entries are not valid, including omitted ones.
-  var invalid: Int64 { json.integer("Invalid") }
-
-  /// Whether a name of the namespace that has no route may be missing from `names`.
-  func omitsUnroutedNames(of namespace: String) -> Bool {
-    json.texts("Incomplete").contains { $0 == namespace || $0 == "*" }
-  }
-}
-
-/// The stored form of a `NameStatus`.
-struct NameStatusView: APIView {
-  let json: JSONValue
-
-  var name: String { json.text("Name") }
-  var namespace: String { json.text("Namespace") }
-  var job: String { json.text("Job") }
-  var service: String { json.text("Service") }
-  var state: NameStatus.State? { NameStatus.State(rawValue: json.text("State")) }
-  var notAfter: Int64 { json.integer("NotAfter") }
-  var retryAt: Int64 { json.integer("RetryAt") }
-  var cause: String { json.text("Cause") }
-  var remedy: String { json.text("Remedy") }
-  var isRouted: Bool { json.flag("Routed") }
-
-  /// What the entry is about, to start a message with.
-  var subject: String { !name.isEmpty ? name : service.isEmpty ? "Namespace \(namespace)" : "Service \(service)" }
-}
+import IngressRecords
 
 /// An element of `/api/http/routers` in Traefik's API.
 struct TraefikRouterView: APIView {
@@ -52,7 +19,7 @@ extension JobView {
   func asksForRoutes(to name: String) -> Bool {
     let services = taskGroups.flatMap { group in group.services + group.tasks.flatMap(\.services) }
     return services.contains { service in
-      (service.name == name || service.name.contains("${")) && ServiceTags.asksForRoutes(service.tags)
+      (service.name == name || service.name.contains("${")) && TraefikTags.asksForRoutes(service.tags)
     }
   }
 

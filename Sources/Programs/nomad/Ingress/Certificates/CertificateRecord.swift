@@ -97,6 +97,7 @@ extension CertificateRecord {
     attempts = UInt8(items["attempts", default: ""]) ?? 0
     retryAt = Int64(UInt32(items["retry_at", default: ""]) ?? 0)
     failure = items["cause"].map { IngressProblem($0, remedy: items["remedy", default: ""]) }
+    failure?.needsOperator = items["needs_operator"] != nil
     isRenewalRequested = items["renew"] != nil
   }
 
@@ -104,7 +105,8 @@ extension CertificateRecord {
     let all: [String: String?] = [
       "crt": pair?.chain, "key": pair?.key, "issued_by": issuedBy, "ordered_from": orderedFrom, "order": order,
       "next_key": nextKey, "attempts": "\(attempts)", "retry_at": "\(retryAt)", "cause": failure?.cause,
-      "remedy": failure?.remedy, "renew": isRenewalRequested ? "true" : nil,
+      "remedy": failure?.remedy, "needs_operator": failure?.needsOperator == true ? "true" : nil,
+      "renew": isRenewalRequested ? "true" : nil,
     ]
     return all.compactMapValues { $0 }
   }

@@ -24,7 +24,7 @@ extension IssuerMachine {
     if now < validity.lowerBound {
       return IngressProblem(
         "The certificate in \(record.path) is not valid yet.",
-        remedy: "Check the clock of the issuer's host, or run \(IngressProblem.renewCommand(record.name)).")
+        forOperator: "Check the clock of the issuer's host, or run \(IngressProblem.renewCommand(record.name)).")
     }
     if pair != live[record.name]?.pair {
       return displacedName(by: pair, of: record.name).map { Self.overlap(of: record, with: $0) }
@@ -53,6 +53,6 @@ extension IssuerMachine {
   private static func overlap(of record: CertificateRecord, with name: String) -> IngressProblem {
     IngressProblem(
       "The certificate in \(record.path) is also for \(name), which gets another one.",
-      remedy: "Store the same certificate for both names, or run \(IngressProblem.renewCommand(record.name)).")
+      forOperator: "Store the same certificate for both names, or run \(IngressProblem.renewCommand(record.name)).")
   }
 }

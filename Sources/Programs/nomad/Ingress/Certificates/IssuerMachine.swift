@@ -1,4 +1,5 @@
 import Base
+import IngressRecords
 
 /// Decides the issuer's next step, without I/O.
 ///
@@ -112,11 +113,11 @@ struct IssuerMachine {
           status.probe = ProxyState.Probe(host: claim.name, certificate: pair.leaf)
         }
         // While the last copy is served the site works, and only the replacement of its certificate has failed.
-        if status.state == .broken, let problem = status.problem, let copy = live[name]?.pair, copy != record.pair,
+        if status.state == .broken, var problem = status.problem, let copy = live[name]?.pair, copy != record.pair,
           copy.isValid(at: now)
         {
-          let cause = problem.cause + " The last good certificate is still served."
-          status = status.with(.failed, IngressProblem(cause, remedy: problem.remedy))
+          problem.cause += " The last good certificate is still served."
+          status = status.with(.failed, problem)
         }
       }
       return status
@@ -177,7 +178,7 @@ struct IssuerMachine {
 
   private func condition(
     of record: CertificateRecord, at now: Int64
-  ) -> (state: NameStatus.State, problem: IngressProblem?) {
+  ) -> (state: IngressReport.State, problem: IngressProblem?) {
     if record.isRenewalRequested { return (.pending, obstacle) }
     // What became of an order at a former ACME server no longer matters.
     if record.orderedFrom == settings.acmeServer {
@@ -218,22 +219,22 @@ extension IngressProblem {
   static func lostOrder(for name: String) -> Self {
     Self(
       "The order for \(name) was interrupted, and its result is unknown.",
-      remedy: "Wait for the next attempt, or run \(renewCommand(name)).")
+      forOperator: "Wait for the next attempt, or run \(renewCommand(name)).")
   }
 
   fileprivate static func brokenCertificate(_ record: CertificateRecord, _ defect: String) -> Self {
     Self(
       "The variable \(record.path) cannot serve \(record.name), because \(defect).",
-      remedy: "Restore the variable, or run \(renewCommand(record.name)).")
+      forOperator: "Restore the variable, or run \(renewCommand(record.name)).")
   }
 
   fileprivate static func dueTooSoon(_ name: String) -> Self {
     Self(
       "The certificate for \(name) is due again too soon after its last order.",
-      remedy: "Check the clock of the issuer's host, then run \(renewCommand(name)).")
+      forOperator: "Check the clock of the issuer's host, then run \(renewCommand(name)).")
   }
 
   fileprivate static let tooManyCertificates = Self(
     "The domain has reached its limit of \(IssuerMachine.certificatesPerDomainMax) certificates.",
-    remedy: "Use a wildcard domain, or purge unused variables below certs/ in the namespace ingress.")
+    forOperator: "Use a wildcard domain, or purge unused variables below certs/ in the namespace ingress.")
 }

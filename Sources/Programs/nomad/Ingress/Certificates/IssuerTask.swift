@@ -50,7 +50,7 @@ struct IssuerTask {
       try perform(directive, of: machine, at: now)
       return true
     }
-    let report = NameStatus.report(of: try statuses(of: machine, at: now)).text()
+    let report = NameStatus.report(of: try statuses(of: machine, at: now)).text
     try client.update(
       IngressClient.Path.status, to: ["report": report, "issuer": allocationID, "settings_index": stored.index])
     if heartbeat.catalogIndex != catalog.index || abs(now - heartbeat.time) >= IssuerHeartbeat.intervalSeconds {
@@ -74,7 +74,7 @@ struct IssuerTask {
       } catch {
         failures[namespace] = IngressProblem(
           "The owners of its rules cannot be stored (\(FailureLog.text(of: error))).",
-          remedy: "If this lasts, repeat 'nomad ingress init'.")
+          forOperator: "If this lasts, repeat 'nomad ingress init'.")
       }
     }
     // Read again the namespaces whose owners have changed, so that the report does not refuse a service because of an
@@ -181,7 +181,7 @@ struct IssuerTask {
     guard call.environment("ACME_SETUP") == settings.acmeSetup else {
       return IngressProblem(
         "The order waits until the job certificates has the new ACME settings.",
-        remedy: "If this lasts, repeat 'nomad ingress init'.")
+        forOperator: "If this lasts, repeat 'nomad ingress init'.")
     }
     return settings.usesDNSChallenge ? nil : try challengeObstacle()
   }
@@ -196,6 +196,6 @@ struct IssuerTask {
     guard Set(statuses) != [200] else { return nil }
     return IngressProblem(
       "The order waits until the proxies send challenges to the issuer.",
-      remedy: "If this lasts, check the job ingress, and that the clients reach each other's HTTP port.")
+      forOperator: "If this lasts, check the job ingress, and that the clients reach each other's HTTP port.")
   }
 }

@@ -37,25 +37,25 @@ struct OrderFailure {
     if let detail = text(after: .noDirectory) {
       return IngressProblem(
         "The ACME server cannot be reached (\(detail)).",
-        remedy: "Check -acme-server, -acme-ca and the firewall, \(thenRenew)")
+        forOperator: "Check -acme-server, -acme-ca and the firewall, \(thenRenew)")
     }
     if text(after: .unknownProvider) != nil {
       return IngressProblem(
-        "lego does not know the DNS provider.", remedy: "Repeat 'nomad ingress init' with another -dns, \(thenRenew)")
+        "lego does not know the DNS provider.", forOperator: "Repeat 'nomad ingress init' with another -dns, \(thenRenew)")
     }
     if let names = text(after: .missingCredentials) {
       return IngressProblem(
         "The DNS provider needs \(names).",
-        remedy: "Store that with 'nomad var put -namespace ingress dns NAME=VALUE', \(thenRenew)")
+        forOperator: "Store that with 'nomad var put -namespace ingress dns NAME=VALUE', \(thenRenew)")
     }
     if text(after: .notPresented) != nil || text(after: .notPropagated) != nil, usesDNSChallenge {
       return IngressProblem(
         "The DNS provider has not published the challenge for \(name).",
-        remedy: "Check its credentials in the variable dns, or \(Self.readLog).")
+        forOperator: "Check its credentials in the variable dns, or \(Self.readLog).")
     }
     return IngressProblem(
       "lego has ended without a usable certificate for \(name).",
-      remedy: "Wait for the next attempt, or \(Self.readLog).")
+      forOperator: "Wait for the next attempt, or \(Self.readLog).")
   }
 
   /// Explains an error of RFC 8555, section 6.7, which lego prints as `TYPE :: DETAIL`.
@@ -68,14 +68,14 @@ struct OrderFailure {
         usesDNSChallenge
         ? "Check that the DNS provider serves the name's zone"
         : "Point all A and AAAA records of the name at this cluster's clients and open port 80"
-      return IngressProblem("The CA could not validate \(name) (\(detail)).", remedy: "\(repair), \(thenRenew)")
+      return IngressProblem("The CA could not validate \(name) (\(detail)).", forOperator: "\(repair), \(thenRenew)")
     case "rateLimited":
       return IngressProblem(
         "The CA is rate-limiting orders for \(name) (\(detail)).", remedy: "Wait for the next attempt.")
     default:
       return IngressProblem(
         "The CA has refused the order for \(name) (\(detail)).",
-        remedy: "Fix the problem that the CA reports, \(thenRenew)")
+        forOperator: "Fix the problem that the CA reports, \(thenRenew)")
     }
   }
 

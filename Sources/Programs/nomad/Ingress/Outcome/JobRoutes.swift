@@ -1,5 +1,6 @@
 import Base
 import HTTP
+import IngressRecords
 
 /// Tells `job plan` and `job run` what the ingress makes of a job's tags.
 struct JobRoutes {
@@ -94,14 +95,14 @@ struct JobRoutes {
   static func unregisteredServices(of job: JobView, among registered: [ServiceRegistrationView]) -> [String] {
     // A batch job may have ended, and withdrawn its services, by now.
     guard !job.type.hasSuffix("batch") else { return [] }
-    let found: [Set<String>] = registered.map { Set($0.tags.filter(ServiceTags.isForTraefik)) }
+    let found: [Set<String>] = registered.map { Set($0.tags.filter(TraefikTags.isForTraefik)) }
     var missing: [String] = []
     for group in job.taskGroups where group.count != 0 {
       let maxParallel: UInt64? = group.update.maxParallel ?? job.update.maxParallel
       guard maxParallel == 0 else { continue }
       let lasting = group.tasks.filter { $0.lifecycle.hook.isEmpty || $0.lifecycle.sidecar }
-      for service in group.services + lasting.flatMap(\.services) where ServiceTags.asksForRoutes(service.tags) {
-        let wanted = service.tags.filter(ServiceTags.isForTraefik)
+      for service in group.services + lasting.flatMap(\.services) where TraefikTags.asksForRoutes(service.tags) {
+        let wanted = service.tags.filter(TraefikTags.isForTraefik)
         let literal = wanted.filter { !$0.contains("${") }
         let isRegistered = found.contains { tags in tags.count <= wanted.count && tags.isSuperset(of: literal) }
         if !isRegistered { missing.append(service.name) }
@@ -126,8 +127,8 @@ struct JobRoutes {
     guard try IssuerHeartbeat.wait(for: client.catalogIndex(), client, call.system) else {
       return [IngressProblem.staleReport.description]
     }
-    var names: [NameStatusView] = []
-    var unrouted: [NameStatusView] = []
+    var names: [IngressReport.Entry] = []
+    var unrouted: [IngressReport.Entry] = []
     var isIncomplete = false
     for _ in 0..<Self.confirmationSeconds {
       let report = try IngressStatus.report(client)
@@ -154,7 +155,7 @@ struct JobRoutes {
 
   /// Whether an entry of the report concerns this job. An entry has no job if the issuer could not read its service,
   /// and has no service either if the issuer could not read the whole namespace.
-  private func isAboutJob(_ entry: NameStatusView) -> Bool {
+  private func isAboutJob(_ entry: IngressReport.Entry) -> Bool {
     guard entry.namespace == namespace else { return false }
     if entry.state == .refused, accepted.contains(entry.service) { return true }
     guard entry.job.isEmpty else { return entry.job == job.id && expectsInstances(of: entry.service) }
@@ -189,7 +190,7 @@ struct JobRoutes {
     for group in job.taskGroups {
       for service in group.services + group.tasks.flatMap(\.services) {
         let isBridged = group.networks.first?.mode == "bridge" && ["alloc", "driver"].contains(service.addressMode)
-        for tags in [service.tags, service.canaryTags] where ServiceTags.asksForRoutes(tags) {
+        for tags in [service.tags, service.canaryTags] where TraefikTags.asksForRoutes(tags) {
           requests.append((service.name, tags, isBridged))
         }
       }
@@ -201,7 +202,7 @@ struct JobRoutes {
     _ tags: [String], of service: String, isBridged: Bool, in namespace: String, _ settings: IngressSettings?
   ) throws(IngressProblem) {
     // Only a client knows the values of variables, so the tags that have any are judged after the deployment.
-    let literal = tags.filter { !ServiceTags.isForTraefik($0) || !$0.contains("${") }
+    let literal = tags.filter { !TraefikTags.isForTraefik($0) || !$0.contains("${") }
     let parsed = try ServiceTags(literal)
     if isBridged, !parsed.onlyDefinesMiddlewares, !tags.contains(AddressPolicy.routableTag) { throw .bridgeAddress }
     guard literal == tags, !service.isEmpty, !service.contains("${"), !parsed.onlyDefinesMiddlewares else { return }

@@ -94,25 +94,25 @@ struct OutcomeMachine {
 extension IngressProblem {
   fileprivate static let slowOrder = Self(
     "The order has not finished within \(OutcomeMachine.orderingSeconds / 60) minutes.",
-    remedy: "Read 'nomad job logs -namespace ingress certificates'.")
+    forOperator: "Read 'nomad job logs -namespace ingress certificates'.")
 
   fileprivate static let noInstance = Self(
     "The service has no healthy instance.", remedy: "Run 'nomad status' to see which check fails.")
 
-  fileprivate static let noProxy = Self("No proxy is running.", remedy: "If this lasts, repeat 'nomad ingress init'.")
+  fileprivate static let noProxy = Self("No proxy is running.", forOperator: "If this lasts, repeat 'nomad ingress init'.")
 
   fileprivate static let notProbed = Self("The issuer has not tried every proxy yet.", remedy: "Ask again soon.")
 
   fileprivate static func silentProxy(at address: String, _ reason: String) -> Self {
     Self(
       "The proxy at \(address) does not answer (\(reason)).",
-      remedy: "If this lasts, check the job ingress, and that the clients reach each other's HTTPS port.")
+      forOperator: "If this lasts, check the job ingress, and that the clients reach each other's HTTPS port.")
   }
 
   fileprivate static func notServed(_ object: String, at address: String) -> Self {
     Self(
       "The proxy at \(address) does not serve the \(object).",
-      remedy: "If this lasts, read 'nomad job logs -namespace ingress ingress'.")
+      forOperator: "If this lasts, read 'nomad job logs -namespace ingress ingress'.")
   }
 
   fileprivate static func rejectedRouter(_ error: String) -> Self {

@@ -1,5 +1,6 @@
 import Base
 import HTTP
+import IngressRecords
 
 /// Keeps the routes of namespaces current. Each namespace has its own limits, and an error in reading one does not
 /// affect the others.
@@ -133,14 +134,14 @@ struct CatalogReader {
     let list = try client.api.get("/v1/services", [("namespace", namespace)], bytesMax: Self.namespaceBytesMax)
     guard let services = list.value?.list(of: ServiceListView.self).flatMap(\.services) else { return nil }
     // The list merges the tags of all instances, of which only some may be enabled.
-    let enabled = services.filter { service in service.tags.contains { ServiceTags.asksForRoutes([$0]) } }
+    let enabled = services.filter { service in service.tags.contains { TraefikTags.asksForRoutes([$0]) } }
     let names = enabled.map { (bytes: $0.tags.byteCount, name: $0.serviceName) }.sorted(by: <).map(\.name)
     return (names, Set(services.map(\.serviceName)).subtracting(names))
   }
 
   private static func withoutOtherTags(_ instance: ServiceRegistrationView) -> ServiceRegistrationView {
-    let own = [ServiceTags.optOutTag, AddressPolicy.routableTag]
-    let tags = instance.tags.filter { ServiceTags.isForTraefik($0) || own.contains($0) }
+    let own = [TraefikTags.optOutTag, AddressPolicy.routableTag]
+    let tags = instance.tags.filter { TraefikTags.isForTraefik($0) || own.contains($0) }
     var object = instance.json.object ?? [:]
     object["Tags"] = .array(tags.map(JSONValue.string))
     object["Meta"] = nil

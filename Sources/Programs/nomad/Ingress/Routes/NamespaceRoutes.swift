@@ -1,4 +1,5 @@
 import Base
+import IngressRecords
 
 /// A service's request for a host name, and the decision about it.
 struct NameClaim: Equatable {
@@ -146,7 +147,7 @@ struct NamespaceRoutes {
 
   /// Returns the candidates, the oldest first, and records the refusal of all other services.
   private mutating func candidates(among instances: [ServiceRegistrationView], passing: Set<String>?) -> [Candidate] {
-    let enabled = instances.filter { ServiceTags.asksForRoutes($0.tags) }
+    let enabled = instances.filter { TraefikTags.asksForRoutes($0.tags) }
     let groups = Dictionary(grouping: enabled.sorted(by: Self.isOlder), by: Self.identity).values
     var middlewares = SharedMiddlewares()
     var parsed: [(tags: ServiceTags, instances: [ServiceRegistrationView])] = []
@@ -286,7 +287,7 @@ struct NamespaceRoutes {
   /// Returns a digest that is equal for the instances of one backend. It leaves out port numbers, because those differ
   /// among instances with dynamic ports.
   private static func identity(_ instance: ServiceRegistrationView) -> String {
-    let tags = instance.tags.filter(ServiceTags.isForTraefik).map { ServiceTags.port(in: $0)?.service ?? $0 }
+    let tags = instance.tags.filter(TraefikTags.isForTraefik).map { ServiceTags.port(in: $0)?.service ?? $0 }
     let parts = [instance.namespace, instance.jobID, instance.serviceName] + tags
     return parts.map { "\($0.utf8.count):\($0)" }.joined().sha256
   }

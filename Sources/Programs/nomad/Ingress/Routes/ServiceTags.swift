@@ -1,13 +1,11 @@
 import Base
+import IngressRecords
 
 /// The Traefik tags of a service, limited to the options that cannot affect another service or read the proxy's files.
 struct ServiceTags: Hashable {
   /// The values of one router, service or middleware, by the rest of the tag's key in lower case.
   typealias Options = [String: String]
 
-  static let bytesMax = 16 << 10
-  /// A service with this tag is left to another Traefik.
-  static let optOutTag = "nomadd.ingress=false"
   static let portOption = "loadbalancer.server.port"
 
   private(set) var routers: [String: Options] = [:]
@@ -17,25 +15,13 @@ struct ServiceTags: Hashable {
   /// A service may be enabled only to define middlewares for others.
   var onlyDefinesMiddlewares: Bool { routers.isEmpty && !middlewares.isEmpty }
 
-  /// Whether a tag is meant for Traefik. Case and leading spaces are ignored, because a tag with such a typo may
-  /// configure an access check, which must not be dropped silently.
-  static func isForTraefik(_ tag: String) -> Bool {
-    tag.drop(while: \.isWhitespace).prefix(8).lowercased() == "traefik."
-  }
-
-  /// As in Traefik, the last of several values counts.
-  static func asksForRoutes(_ tags: [String]) -> Bool {
-    let last = tags.filter { $0.hasPrefix("traefik.enable") }.map(split).last { $0.key == "traefik.enable" }
-    return Bool(word: last?.value ?? "") == true && !tags.contains(optOutTag)
-  }
-
   static func marksCanary(_ tags: [String]) -> Bool {
     tags.contains("traefik.nomad.canary=true") || tags.contains("traefik.consulcatalog.canary=true")
   }
 
   /// Returns the Traefik service and the port that a tag sets; `nil` for any other tag.
   static func port(in tag: String) -> (service: String, port: String)? {
-    let (key, value) = split(tag)
+    let (key, value) = TraefikTags.split(tag)
     let parts = key.split(separator: ".", maxSplits: 4)
     guard parts.count == 5, parts[..<3].joined(separator: ".").lowercased() == "traefik.http.services",
       parts[4].lowercased() == portOption, TagSection.ValueType.port.accepts(value)
@@ -45,13 +31,13 @@ struct ServiceTags: Hashable {
 
   /// Throws for the first tag that is not allowed. Leaving only that tag out could drop an access check.
   init(_ tags: [String]) throws(IngressProblem) {
-    let own = tags.filter(Self.isForTraefik)
-    guard own.byteCount <= Self.bytesMax else { throw Self.tooLarge }
-    for (key, value) in own.map(Self.split) where !Self.isIgnored(key.lowercased(), value) { try add(key, value) }
+    let own = tags.filter(TraefikTags.isForTraefik)
+    guard own.byteCount <= TraefikTags.bytesMax else { throw Self.tooLarge }
+    for (key, value) in own.map(TraefikTags.split) where !Self.isIgnored(key.lowercased(), value) { try add(key, value) }
   }
 
   static let tooLarge = IngressProblem(
-    "The Traefik tags of the service, or those of its middlewares, exceed \(bytesMax >> 10) KiB.",
+    "The Traefik tags of the service, or those of its middlewares, exceed \(TraefikTags.bytesMax >> 10) KiB.",
     remedy: "Divide them among several services.")
 
   /// Splits a comma-separated list by bytes, as Traefik does. Splitting by `Character` would miss a comma that is
@@ -87,11 +73,6 @@ struct ServiceTags: Hashable {
     case .services: services[name, default: [:]][option] = value
     case .middlewares: middlewares[name, default: [:]][option] = value
     }
-  }
-
-  private static func split(_ tag: String) -> (key: String, value: String) {
-    let key = tag.prefix { $0 != "=" }
-    return (String(key).trimmed(), String(tag[key.endIndex...].dropFirst()).trimmed())
   }
 
   /// Whether a tag asks for what the ingress does anyway, or means nothing to Traefik 3 outside Docker. The other tags

@@ -1,4 +1,5 @@
 import Base
+import IngressRecords
 
 /// Rewrites the tags of one backend, so that its routers match only allowed names and refer only to its own objects.
 struct TagRewriter {
@@ -112,7 +113,7 @@ struct TagRewriter {
       guard !name.hasSuffix("@file"), copied.insert(name).inserted else { continue }
       var options = try middleware(name)
       copiedBytes += options.map { key, value in key.utf8.count + value.utf8.count }.reduce(0, +)
-      guard copiedBytes <= ServiceTags.bytesMax else { throw ServiceTags.tooLarge }
+      guard copiedBytes <= TraefikTags.bytesMax else { throw ServiceTags.tooLarge }
       if let chain = options["chain.middlewares"] {
         pending += ServiceTags.list(chain)
         options["chain.middlewares"] = middlewareNames(chain).joined(separator: ",")
@@ -148,7 +149,7 @@ struct TagRewriter {
       // Thousands of services can use one shared chain, so a long one is neither split in full nor read many times.
       let chain = options["chain.middlewares", default: ""]
       chainBytes += chain.utf8.count
-      guard chainBytes <= ServiceTags.bytesMax else { throw ServiceTags.tooLarge }
+      guard chainBytes <= TraefikTags.bytesMax else { throw ServiceTags.tooLarge }
       pending += ServiceTags.list(chain, maxSplits: Self.middlewaresMax)
       count += 1
       if options["retry.attempts"] != nil { retries += 1 }

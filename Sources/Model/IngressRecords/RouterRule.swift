@@ -1,6 +1,6 @@
 /// A parser for the rules of Traefik 3. It accepts only complete, balanced expressions, so that a rule cannot escape
 /// the parentheses in which `TagRewriter` wraps it to limit it to the allowed host names.
-struct RouterRule {
+public struct RouterRule {
   private static let depthMax = 16
   /// The matchers, and how many arguments each takes.
   private static let matchers: [Substring: ClosedRange<Int>] = [
@@ -20,12 +20,12 @@ struct RouterRule {
   private static let never = "false"
 
   /// The arguments of the `Host` matchers that are not negated, in lower case.
-  private(set) var hosts: [String] = []
+  public private(set) var hosts: [String] = []
   private var root = Node.any([])
   private var rest: Substring
 
   /// Returns `nil` if the text is not a rule.
-  init?(_ text: String) {
+  public init?(_ text: String) {
     rest = text[...]
     guard text.utf8.allSatisfy({ (0x20...0x7E).contains($0) }), let node = expression(depth: 0, isNegated: false),
       rest.isEmpty
@@ -35,7 +35,7 @@ struct RouterRule {
 
   /// Returns a canonical form of the rule as it applies to requests for `host`, which is used to compare rules.
   /// Quoting, spacing, the order of operands and the rule's other host names do not affect the result.
-  func condition(for host: String) -> String { Self.condition(root, for: host) }
+  public func condition(for host: String) -> String { Self.condition(root, for: host) }
 
   private static func condition(_ node: Node, for host: String) -> String {
     func join(_ nodes: [Node], with separator: String, neutral: String, decisive: String) -> String {
