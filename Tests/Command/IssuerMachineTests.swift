@@ -304,11 +304,11 @@ import Testing
     #expect(read.names.map(\.needsOperator) == [true, false])
   }
 
-  @Test func `OpenSSL accepts a signing request for a name of any length`() throws {
+  @Test func `a signing request asks for its one name`() throws {
     let key = try PrivateKey.generate()
-    for count in 1...AllowedDomain.nameBytesMax {
-      let request = try CertificateRequest(forHost: String(repeating: "a", count: count), key: key)
-      #expect(request.publicKey == key.publicKey)
-    }
+    let request = try CertificateRequest(der: CertificateRequest(for: key, host: "*.example.com").der)
+    #expect(request.publicKey == key.publicKey)
+    #expect(request.der.firstRange(of: Array("*.example.com".utf8)) != nil)
+    #expect(throws: CryptoError.self) { try CertificateRequest(for: key, host: "a.test,DNS:b.test") }
   }
 }

@@ -79,7 +79,7 @@ public struct CertificateAuthority: Hashable, Sendable {
 }
 
 /// A certificate that is not signed yet.
-@safe private final class CertificateDraft {
+@safe final class CertificateDraft {
   private let certificate = unsafe X509_new()
   private var issuer: OpaquePointer?
   let serialNumber: String

@@ -1,18 +1,30 @@
+import Base
 import COpenSSL
 
-/// A PKCS #10 request: a public key, signed with its private half. It asks for no names; the authority chooses them.
+/// A PKCS #10 request: a public key, signed with its private half.
 public struct CertificateRequest: Hashable, Sendable {
   /// The binary (DER) encoding.
   public let der: [UInt8]
   /// The key that is to be certified.
   public let publicKey: PublicKey
 
-  /// Signs a new request with the key and SHA-256. Throws if OpenSSL cannot load the key or sign.
-  public init(for privateKey: PrivateKey) throws(CryptoError) {
+  /// Signs a new request with the key and SHA-256. Its subject is empty, and it asks for no name but `host`.
+  /// Throws if that is not a DNS name, or if OpenSSL cannot load the key or sign.
+  public init(for privateKey: PrivateKey, host: String? = nil) throws(CryptoError) {
     let key = try unsafe privateKey.load()
     defer { unsafe EVP_PKEY_free(key) }
     let request = unsafe X509_REQ_new()
     defer { unsafe X509_REQ_free(request) }
+    if let host {
+      let value = try CertificateDraft.dnsName(host)
+      let name = unsafe X509V3_EXT_nconf_nid(nil, nil, NID_subject_alt_name, value)
+      defer { unsafe X509_EXTENSION_free(name) }
+      let extensions = unsafe OPENSSL_sk_new_null()
+      defer { unsafe OPENSSL_sk_free(extensions) }
+      guard unsafe name != nil, unsafe OPENSSL_sk_push(extensions, UnsafeRawPointer(name)) == 1,
+        unsafe X509_REQ_add_extensions(request, extensions) == 1
+      else { throw OpenSSL.failure("\(host.quoted) cannot be put into a certificate request") }
+    }
     guard unsafe X509_REQ_set_pubkey(request, key) == 1, unsafe X509_REQ_sign(request, key, EVP_sha256()) > 0,
       let der = unsafe OpenSSL.encode({ unsafe i2d_X509_REQ(request, $0) })
     else { throw OpenSSL.failure("no certificate request can be made") }

@@ -152,12 +152,12 @@ struct IssuerTask {
   /// Signs a request with the record's next key, or with a new key if that one is missing or damaged.
   private static func request(for record: CertificateRecord) throws -> (PrivateKey, CertificateRequest) {
     if let pem = record.nextKey, let key = try? PrivateKey(pem: pem),
-      let request = try? CertificateRequest(forHost: record.name, key: key)
+      let request = try? CertificateRequest(for: key, host: record.name)
     {
       return (key, request)
     }
     let key = try PrivateKey.generate()
-    return (key, try CertificateRequest(forHost: record.name, key: key))
+    return (key, try CertificateRequest(for: key, host: record.name))
   }
 
   private func store(_ record: CertificateRecord) throws {

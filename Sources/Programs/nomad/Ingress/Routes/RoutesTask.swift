@@ -3,10 +3,9 @@ import Descriptors
 import Glibc
 import HTTP
 
-/// `nomad ingress routes`: serves the `ProxyCatalog` on a Unix socket, to the Traefik of the same allocation.
+/// `nomad ingress routes`: plays Nomad for the Traefik of the same allocation, by serving the `ProxyCatalog` on a Unix
+/// socket.
 struct RoutesTask {
-  private static let requestBytesMax = 16 << 10
-
   private let client: IngressClient
   private let call: Invocation
   private var reader: CatalogReader
@@ -29,11 +28,37 @@ struct RoutesTask {
       let connection = accept(listener, nil, nil)
       guard connection >= 0 else { throw SystemError(text: "accept \(path): \(systemMessage(errno))") }
       defer { close(connection) }
-      guard let target = Self.readTarget(from: connection) else { continue }
-      let content = target.hasPrefix("/v1/services") ? ProxyCatalog.services : currentCatalog()
-      if !Descriptor.writeAll(Self.response(content), to: connection) {
-        log.console.error("Traefik did not take the routes: \(systemMessage(errno))")
+      var limit = timeval(tv_sec: 10, tv_usec: 0)
+      for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
+        unsafe setsockopt(connection, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
       }
+      answerRequest(on: connection)
+    }
+  }
+
+  /// Answers the first request of a connection. The socket's timeouts stand in for those of `HTTPMachine`.
+  private mutating func answerRequest(on connection: Int32) {
+    var http = HTTPMachine()
+    var effects = Effects(seed: 0)
+    let id = effects.outbox.makeConnectionID()
+    http.handleAccepted(id, from: SocketAddress(.loopback, port: 0), at: .start, effects: &effects)
+    while effects.outbox.isEmpty {
+      var chunk = [UInt8](repeating: 0, count: 4096)
+      let count = unsafe read(connection, &chunk, 4096)
+      guard count > 0 else { return }
+      chunk.removeLast(chunk.count - count)
+      http.handleReceived(id, chunk.bytes, at: .start, effects: &effects)
+      guard case .request(let requestID, let request)? = http.takeEvents().first else { continue }
+      let content = request.path == "/v1/services" ? ProxyCatalog.services : currentCatalog()
+      http.respond(requestID, Self.response(content), at: .start, effects: &effects)
+    }
+    var bytes: [UInt8] = []
+    for directive in effects.outbox.directives {
+      if case .send(_, let payload) = directive { bytes += effects.outbox.arena[payload] }
+      if case .sendLarge(_, let payload) = directive { bytes += payload }
+    }
+    if !Descriptor.writeAll(bytes, to: connection) {
+      log.console.error("Traefik did not take the routes: \(systemMessage(errno))")
     }
   }
 
@@ -57,29 +82,12 @@ struct RoutesTask {
   }
 
   /// Without content the response is an error, after which Traefik keeps its routes. An empty list would delete them.
-  private static func response(_ content: JSONValue?) -> [UInt8] {
-    let body = content?.text() ?? ""
-    let lines = [
-      "HTTP/1.1 " + (content == nil ? "503 Service Unavailable" : "200 OK"), "Content-Type: application/json",
-      "Content-Length: \(body.utf8.count)", "Connection: close", "X-Nomad-Index: 1", "X-Nomad-LastContact: 0", "", body,
+  private static func response(_ content: JSONValue?) -> HTTPResponse {
+    let headers = [
+      HTTPHeader("Content-Type", "application/json"), HTTPHeader("Connection", "close"),
+      HTTPHeader("X-Nomad-Index", "1"), HTTPHeader("X-Nomad-LastContact", "0"),
     ]
-    return Array(lines.joined(separator: "\r\n").utf8)
-  }
-
-  /// Reads the head of a request, and returns its target; `nil` if the head is incomplete.
-  private static func readTarget(from connection: Int32) -> String? {
-    var limit = timeval(tv_sec: 10, tv_usec: 0)
-    for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
-      unsafe setsockopt(connection, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
-    }
-    var head: [UInt8] = []
-    var chunk = [UInt8](repeating: 0, count: requestBytesMax)
-    while !head.suffix(4).elementsEqual("\r\n\r\n".utf8) {
-      let count = unsafe read(connection, &chunk, requestBytesMax - head.count)
-      guard count > 0 else { return nil }
-      head += chunk[..<count]
-    }
-    return head.split(separator: UInt8(ascii: " ")).dropFirst().first.map { String(decoding: $0, as: UTF8.self) }
+    return HTTPResponse(status: content == nil ? 503 : 200, headers: headers, body: Array((content?.text() ?? "").utf8))
   }
 
   private static func listen(at path: String) throws(SystemError) -> Int32 {
