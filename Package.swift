@@ -132,13 +132,15 @@ let package = Package(
     // The files of the web page, as constants.
     .target(name: "CPage", path: "Sources/Agent/Page", exclude: ["Files"]),
     module("Agent/Dashboard", ["API", "CPage", "Diagnostics"]),
-    module("Agent/Settings", ["Dashboard", "Metrics", "RPC"]),
-    module("Agent/Agent", ["Archive", "Client", "Logging", "Server", "Settings"]),
-    module("Agent/Configuration", ["Client", "Discovery", "Flags", "HCL", "Server", "Settings"]),
+    module("Agent/AgentSettings", ["Dashboard", "Metrics", "RPC"]),
+    module("Agent/Agent", ["Archive", "Client", "Logging", "Server", "AgentSettings"]),
+    module("Agent/Configuration", ["Client", "Discovery", "Flags", "HCL", "Server", "AgentSettings"]),
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
     executable("Programs/nomadd", ["Daemon"]),
-    executable("Programs/nomad", ["Archive", "Descriptors", "Flags", "HTTP", "IngressRecords", "JobRules", "Subreaper", "Templates"]),
+    module("Programs/APIClient", ["Archive", "Descriptors", "HTTP"]),
+    module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile"]),
+    executable("Programs/nomad", ["Flags", "Ingress", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
     .executableTarget(
       name: "nomadd-entrypoint", path: "Sources/Programs/nomadd-entrypoint",
@@ -186,6 +188,7 @@ let package = Package(
     tests("Configuration", ["Configuration"], excluding: ["CommandLines.txt"]),
     tests("API", ["API", "Archive", "nomad"], excluding: ["Corpus"]),
     tests("Command", ["HTTP", "Policies", "nomad"], excluding: ["Corpus"]),
+    tests("Ingress", ["Ingress"]),
     tests("Reactor", ["Reactor"]),
     // The program becomes the parent of the processes that the tests start.
     tests("Runner", ["HTTP", "Runner", "nomadd"], excluding: ["Corpus"] + testsWithoutEngine),
@@ -201,7 +204,9 @@ let package = Package(
 )
 
 // No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
-let coldModules = ["Client", "Configuration", "Dashboard", "Flags", "Joining", "Runner", "Templates", "nomad"]
+let coldModules = [
+  "APIClient", "Client", "Configuration", "Dashboard", "Flags", "Ingress", "Joining", "Runner", "Templates", "nomad",
+]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 }

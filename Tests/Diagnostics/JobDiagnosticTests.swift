@@ -32,7 +32,9 @@ import Workload
     let text = Allocation.templateProblemPrefix + "a template of task app " + gap.text(about: "consul")
     scene.allocation(.running) { $0.clientDescription = text }
     let remedy = scene.overview().diagnostics.first { $0.kind == .templateIncomplete }?.remedy
-    let special: [TemplateGap: String] = [.renderingError: "Correct the value", .serviceWithoutInstance: "Without Consul"]
+    let special: [TemplateGap: String] = [
+      .renderingError: "Correct the value", .serviceWithoutInstance: "Without Consul",
+    ]
     #expect(remedy?.hasPrefix(special[gap] ?? "Correct the name") == true)
   }
 

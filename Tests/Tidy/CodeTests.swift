@@ -11,7 +11,7 @@ import Testing
     "/nomad-bench/", "/Harness/", "Base/RawBytes.swift", "MessagePack/MessagePackWriter.swift",
     "Flags/StandardError.swift", "Archive/Gzip.swift", "Configuration/DiskFiles.swift", "JobFile/Values/Number.swift",
     "JobFile/Functions/Secrets.swift", "JobFile/Functions/YAMLEvents.swift", "Allocations/Shared.swift",
-    "Dashboard/WebUIFiles.swift", "/Descriptors/",
+    "Dashboard/WebUIFiles.swift", "/Descriptors/", "APIClient/AgentConnection.swift", "Routes/RoutesTask.swift",
   ]
 
   @Test func `nothing in Sources traps on purpose`() {

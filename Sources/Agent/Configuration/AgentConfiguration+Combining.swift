@@ -1,4 +1,5 @@
 import API
+import AgentSettings
 import Base
 import Client
 import HTTP
@@ -6,7 +7,6 @@ import JobRules
 import RPC
 import Region
 import Server
-import Settings
 import State
 import Templates
 import Wire

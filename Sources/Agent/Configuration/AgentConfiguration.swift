@@ -1,11 +1,11 @@
 import ACL
 import API
+import AgentSettings
 import Base
 import Client
 import Discovery
 import Region
 import Server
-import Settings
 import Wire
 import Workload
 

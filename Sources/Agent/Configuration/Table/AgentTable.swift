@@ -1,10 +1,10 @@
 import API
+import AgentSettings
 import Base
 import HTTP
 import RPC
 import Region
 import Server
-import Settings
 import Wire
 
 extension SettingBlock {

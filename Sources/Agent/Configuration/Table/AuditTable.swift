@@ -1,9 +1,9 @@
+import AgentSettings
 import Audit
 import Base
 import Client
 import JSON
 import Server
-import Settings
 
 extension SettingBlock {
   /// Nomad Enterprise's block `audit`. Its filters only leave lines out, so ignoring them loses nothing.

@@ -1,10 +1,10 @@
 import API
+import AgentSettings
 import Base
 import JobRules
 import Raft
 import Region
 import Server
-import Settings
 
 extension SettingBlock {
   static let server = SettingBlock(

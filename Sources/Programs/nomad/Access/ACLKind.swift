@@ -161,8 +161,3 @@ extension Invocation {
     return 0
   }
 }
-
-extension String {
-  /// This RFC 3339 time as Go prints it: `2026-12-17 08:42:15.5 +0000 UTC`. The times of ACL objects are in UTC.
-  var asGoTime: String { hasSuffix("Z") ? dropLast().replacing("T", with: " ") + " +0000 UTC" : self }
-}

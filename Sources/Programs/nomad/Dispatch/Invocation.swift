@@ -92,22 +92,3 @@ struct Invocation {
     }
   }
 }
-
-/// Reads members of JSON objects. Commands go through an `APIView` for objects of the API.
-extension JSONValue {
-  /// The member as text: empty if it is missing or null, and its JSON if it is not a string.
-  func text(_ name: String) -> String {
-    switch self[name] {
-    case .string(let text)?: text
-    case .null?, nil: ""
-    case let value?: value.text()
-    }
-  }
-
-  func flag(_ name: String) -> Bool { self[name]?.bool ?? false }
-  func integer(_ name: String) -> Int64 { self[name]?.integer ?? 0 }
-  /// The elements of the array with this name; empty if there is none.
-  func rows(_ name: String) -> [JSONValue] { self[name]?.array ?? [] }
-  /// The members of the object with this name, sorted by name.
-  func members(_ name: String) -> [JSONObject.Member] { self[name]?.object?.sorted.members ?? [] }
-}

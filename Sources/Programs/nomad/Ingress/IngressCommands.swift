@@ -1,6 +1,7 @@
 import Base
 import Flags
 import HTTP
+import Ingress
 
 /// `nomad ingress`.
 enum IngressCommands {
@@ -53,11 +54,12 @@ enum IngressCommands {
       }
       guard let client = call.client().map(IngressClient.init) else { return 1 }
       do {
-        try IngressInstaller(client: client, options: options, call: call).install()
+        let installer = IngressInstaller(client, options, isForced: call.flags.bool(.force), call)
+        try installer.install(within: call.flags.duration(.timeout))
       } catch let error as ClientError where error.isPermissionDenied {
         throw IngressProblem("Permission denied.", remedy: "Use a management token.")
       }
-      let status = try IngressStatus(client, call.system)
+      let status = try IngressStatus(client, call)
       call.console.print(status.text)
       return status.jobProblems.isEmpty ? 0 : 2
     }
@@ -67,7 +69,7 @@ enum IngressCommands {
     guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     guard let client = call.client().map(IngressClient.init) else { return 1 }
     return call.attempt("Error reading the status of the ingress") {
-      let status = try IngressStatus(client, call.system)
+      let status = try IngressStatus(client, call)
       if !call.wantsJSONOrTemplate {
         call.console.print(status.text)
       } else if call.printJSONOrTemplate(status.json) != 0 {
@@ -81,20 +83,7 @@ enum IngressCommands {
     guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <name>") }
     guard let client = call.client().map(IngressClient.init) else { return 1 }
     return call.attempt("Error requesting a renewal") {
-      let host = call.arguments[0].lowercased()
-      let settings = try client.settings()
-      let name = settings.certificateName(of: host)
-      let path = CertificateRecord(name: name).path
-      let report = try IngressStatus.report(client)
-      let isListed = report.names.contains { $0.state != .refused && settings.certificateName(of: $0.name) == name }
-      guard isListed || report.omitted > 0, case let variable = try client.read(path), !variable.items.isEmpty else {
-        throw IngressProblem(
-          "No service has a certificate or an order for \(host.quoted).",
-          remedy: "'nomad ingress status' lists the names.")
-      }
-      var record = CertificateRecord(path: path, variable)
-      record.isRenewalRequested = true
-      try client.write(record.items, to: path, at: record.index)
+      let name = try client.requestRenewal(of: call.arguments[0].lowercased())
       call.console.print("An order for \(name) is requested; 'nomad ingress status' shows its outcome.")
       return 0
     }
@@ -116,8 +105,17 @@ enum IngressCommands {
     }
     guard let client = call.client().map(IngressClient.init) else { return 1 }
     exitQuietlyOnInterrupt()
-    var task = IssuerTask(
-      client: client, spool: OrderSpool(directory: call.arguments[0]), allocationID: allocation, call: call)
+    var task = IssuerTask(client, directory: call.arguments[0], allocationID: allocation, call)
     task.run()
   }
+}
+
+extension Invocation: IngressCall {
+  var wallTime: WallTime { WallTime(unixNanoseconds: system.now()) }
+
+  func pause(milliseconds: Int) { system.pause(milliseconds) }
+  func secretBytes(_ count: Int) -> [UInt8] { randomBytes(count) }
+  func printResult(_ line: String) { console.print(line) }
+  func printError(_ line: String) { console.error(line) }
+  func printJobWarnings(_ text: String) { RegistrationOutput.printWarnings(text, self) }
 }

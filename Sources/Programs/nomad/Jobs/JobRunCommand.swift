@@ -1,6 +1,7 @@
 import Base
 import Flags
 import HTTP
+import Ingress
 import JobRules
 
 /// `nomad job run`.

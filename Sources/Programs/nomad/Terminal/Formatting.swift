@@ -10,10 +10,7 @@ struct IDShortener {
   func callAsFunction(_ id: String) -> String { String(id.prefix(count)) }
 }
 
-/// Nanoseconds since 1970.
-struct Timestamp {
-  var nanoseconds: Int64
-
+extension Timestamp {
   var roundedSeconds: Int64 {
     let (sum, overflow) = nanoseconds.addingReportingOverflow(500_000_000)
     return (overflow ? nanoseconds : sum) / 1_000_000_000
@@ -41,34 +38,7 @@ struct Timestamp {
   }
 }
 
-extension Timestamp {
-  /// Returns `nil` for an invalid time, and for Go's zero time.
-  init?(rfc3339 text: String) {
-    guard !text.hasPrefix("0001-"), let nanoseconds = unixNanoseconds(text) else { return nil }
-    self.init(nanoseconds: nanoseconds)
-  }
-}
-
 extension JSONValue {
-  /// A member with nanoseconds since 1970.
-  func unixTime(_ name: String) -> Timestamp { Timestamp(nanoseconds: integer(name)) }
-
-  /// A member such as `2026-12-17T08:42:15.5Z`; `nil` when there is none, and for Go's zero time.
-  func timestamp(_ name: String) -> Timestamp? { Timestamp(rfc3339: text(name)) }
-
-  /// A member that is a percentage, with two decimals: `12.50%`.
-  func percent(_ name: String) -> String {
-    let hundredths = (self[name]?.number ?? 0) * 100
-    guard hundredths >= 0, hundredths < 1e12 else { return "0.00%" }
-    let whole = Int64(hundredths + 0.5)
-    return "\(whole / 100).\((whole % 100).digits(2))%"
-  }
-
-  /// The entries of a map of integers, sorted by name.
-  func counts(_ name: String) -> [(name: String, count: Int64)] {
-    members(name).map { ($0.name, $0.value.integer ?? 0) }
-  }
-
   /// Removes fields that Nomad's CLI does not show in the recordings of Tests/Command/Corpus. A path is a list of keys
   /// joined by dots, in which `*` stands for every key. It applies to each element of an array.
   func without(_ paths: String...) -> JSONValue {
@@ -91,8 +61,6 @@ extension JSONValue {
     default: return self
     }
   }
-
-  func texts(_ name: String) -> [String] { rows(name).compactMap(\.string) }
 }
 
 extension Array where Element: IndexedView {

@@ -1,4 +1,4 @@
-// All system calls of the CLI, except those for sockets.
+// All system calls of the CLI, except those for sockets and files.
 import Base
 import Descriptors
 import Glibc
@@ -33,13 +33,6 @@ func writeBytes(_ bytes: [UInt8], to stream: StandardStream) -> Int32? {
 func environment(_ name: String) -> String? {
   guard let value = unsafe getenv(name) else { return nil }
   return unsafe String(cString: value)
-}
-
-/// Returns the text of an error number, in lower case as Go writes it.
-func systemMessage(_ code: Int32) -> String {
-  guard let text = unsafe strerror(code) else { return "errno \(code)" }
-  let message = unsafe String(cString: text)
-  return message.prefix(1).lowercased() + message.dropFirst()
 }
 
 func isTerminal(_ descriptor: Int32) -> Bool { isatty(descriptor) == 1 }
@@ -80,100 +73,6 @@ func readStandardInput() -> [UInt8] {
   exit(255)
 }
 
-private func readAll(descriptor: Int32) -> [UInt8]? {
-  var bytes: [UInt8] = []
-  var chunk = [UInt8](repeating: 0, count: 64 << 10)
-  while true {
-    let count = unsafe chunk.withUnsafeMutableBytes { unsafe read(descriptor, $0.baseAddress, $0.count) }
-    if count < 0 {
-      if errno == EINTR { continue }
-      return nil
-    }
-    if count == 0 { return bytes }
-    bytes.append(contentsOf: chunk[..<count])
-  }
-}
-
-struct SystemError: Error {
-  /// The message, such as `open x: no such file or directory`.
-  var text: String
-}
-
-func readFile(_ path: String) throws(SystemError) -> [UInt8] {
-  let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
-  guard descriptor >= 0 else { throw SystemError(text: "open \(path): \(systemMessage(errno))") }
-  defer { close(descriptor) }
-  guard let bytes = readAll(descriptor: descriptor) else {
-    throw SystemError(text: "read \(path): \(systemMessage(errno))")
-  }
-  return bytes
-}
-
-func fileExists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
-
-/// Creates a file's missing parent directories with mode 0700. Errors surface when the file is written.
-func makeDirectories(above path: String) {
-  for slash in path.indices.dropFirst() where path[slash] == "/" { _ = unsafe mkdir(String(path[..<slash]), 0o700) }
-}
-
-func removeFile(_ path: String) throws(SystemError) {
-  guard unsafe unlink(path) == 0 else { throw SystemError(text: "remove \(path): \(systemMessage(errno))") }
-}
-
-func renameFile(_ path: String, to destination: String) throws(SystemError) {
-  guard unsafe rename(path, destination) == 0 else {
-    throw SystemError(text: "rename \(path) \(destination): \(systemMessage(errno))")
-  }
-}
-
-/// Writes a temporary file next to the destination and renames it, so that the destination is never half written.
-func writeFile(_ path: String, _ bytes: [UInt8], mode: mode_t = 0o600) throws(SystemError) {
-  let file = try NewFile(path, mode: mode)
-  file.append(bytes)
-  try file.commit()
-}
-
-/// A file that is written in chunks under a temporary name, and removed unless it is committed.
-final class NewFile {
-  let temporaryPath: String
-  private let path: String
-  private let descriptor: Int32
-  private var failure: Int32?
-
-  init(_ path: String, mode: mode_t = 0o600) throws(SystemError) {
-    let temporary = path + ".tmp"
-    // An existing file would keep its owner and mode, so another user could prepare one to receive a key or a snapshot.
-    unsafe unlink(temporary)
-    let descriptor = unsafe open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode)
-    guard descriptor >= 0 else { throw SystemError(text: "open \(temporary): \(systemMessage(errno))") }
-    self.path = path
-    self.temporaryPath = temporary
-    self.descriptor = descriptor
-  }
-
-  deinit {
-    close(descriptor)
-    unsafe unlink(temporaryPath)
-  }
-
-  /// Appends the bytes. A write error is deferred until `synchronize`.
-  func append(_ bytes: [UInt8]) {
-    if failure == nil, !Descriptor.writeAll(bytes, to: descriptor) { failure = errno }
-  }
-
-  func synchronize() throws(SystemError) {
-    guard failure == nil, fsync(descriptor) == 0 else {
-      throw SystemError(text: "write \(temporaryPath): \(systemMessage(failure ?? errno))")
-    }
-  }
-
-  /// Syncs the file and renames it to its final path.
-  func commit() throws(SystemError) {
-    try synchronize()
-    try renameFile(temporaryPath, to: path)
-  }
-}
-
 /// Opens a file that can be read in chunks, and more than once. A pipe is read into memory.
 func openSpool(_ path: String) throws(SystemError) -> Spool {
   var status = stat()
@@ -205,19 +104,6 @@ private final class InputFile: SpoolFile {
       throw SpoolError("read \(path): \(count < 0 ? systemMessage(errno) : "unexpected EOF")")
     }
     return bytes
-  }
-}
-
-/// Overwrites a file in place, preserving its owner, mode and links.
-func overwriteFile(_ path: String, _ bytes: [UInt8]) throws(SystemError) {
-  let descriptor = unsafe open(path, O_WRONLY | O_CLOEXEC)
-  guard descriptor >= 0 else { throw SystemError(text: "open \(path): \(systemMessage(errno))") }
-  defer { close(descriptor) }
-  // Detect a full disk before overwriting the old content.
-  let code = bytes.isEmpty ? 0 : posix_fallocate(descriptor, 0, bytes.count)
-  if code == ENOSPC || code == EDQUOT { throw SystemError(text: "write \(path): \(systemMessage(code))") }
-  guard Descriptor.writeAll(bytes, to: descriptor), ftruncate(descriptor, bytes.count) == 0 else {
-    throw SystemError(text: "write \(path): \(systemMessage(errno))")
   }
 }
 
@@ -263,30 +149,6 @@ func currentDirectory() -> String {
   return unsafe String(cString: text)
 }
 
-/// Returns the names in a directory, those of directories with a slash at the end; none if it cannot be read.
-func listDirectory(_ directory: String) -> [String] {
-  guard let stream = unsafe opendir(directory) else { return [] }
-  defer { unsafe closedir(stream) }
-  var names: [String] = []
-  while let entry = unsafe readdir(stream) {
-    let isDirectory = unsafe entry.pointee.d_type == UInt8(DT_DIR)
-    let name = unsafe withUnsafePointer(to: &entry.pointee.d_name) {
-      unsafe $0.withMemoryRebound(to: CChar.self, capacity: 256) { unsafe String(cString: $0) }
-    }
-    if name != ".", name != ".." { names.append(isDirectory ? name + "/" : name) }
-  }
-  return names
-}
-
-/// Returns the paths of all files below a directory, relative to it.
-func listFiles(below directory: String, levels: Int = 32) -> [String] {
-  guard levels > 0 else { return [] }
-  return listDirectory(directory).flatMap { name in
-    name.utf8.last == UInt8(ascii: "/")
-      ? listFiles(below: directory + "/" + name.dropLast(), levels: levels - 1).map { name + $0 } : [name]
-  }
-}
-
 /// The process forked by `runConcurrently`, or 0.
 private let forkedChild = Atomic<pid_t>(0)
 
@@ -318,12 +180,6 @@ func localTime(_ unixSeconds: Int) -> String {
 
 /// Reads an RFC 3339 time as seconds since 1970; `nil` for anything else.
 func unixSeconds(_ text: String) -> Int? { GoTime(text: text).map { Int($0.unixSeconds) } }
-
-/// Like `unixSeconds`, but in nanoseconds, including the fraction.
-func unixNanoseconds(_ text: String) -> Int64? {
-  // A time that does not fit into 64 bits has been clamped to `.min` or `.max`.
-  GoTime(text: text).map(\.wall.unixNanoseconds).flatMap { $0 == .min || $0 == .max ? nil : $0 }
-}
 
 /// Exits with 0 on an interrupt, the usual way to end an endless stream.
 func exitQuietlyOnInterrupt() {

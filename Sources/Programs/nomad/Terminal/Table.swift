@@ -42,14 +42,6 @@ func binarySize(_ bytes: UInt64) -> String {
 }
 
 extension String {
-  /// Replaces control characters, because names and messages from jobs could contain terminal escape sequences.
-  func withoutControls(but kept: String = "") -> String {
-    func isHarmless(_ scalar: Unicode.Scalar) -> Bool {
-      scalar.properties.generalCategory != .control || kept.unicodeScalars.contains(scalar)
-    }
-    return String(String.UnicodeScalarView(unicodeScalars.map { isHarmless($0) ? $0 : "?" }))
-  }
-
   /// Keeps line ends, tabs, and the SGR sequences whose parameters `allowsStyle` accepts, such as `1;31`.
   func forTerminal(allowsStyle: (String) -> Bool) -> String {
     // Split at ESC (0x1B). Each ESC is put back if it begins an allowed style, and otherwise becomes `?`.

@@ -197,8 +197,8 @@ extension StateStore {
     }
   }
 
-  /// Whether a ban has revoked the allocation's identities: its node is banned, or was while it ran there. This does not
-  /// rely on the client status, which a node reports itself.
+  /// Whether a ban has revoked the allocation's identities: its node is banned, or was while it ran there. This does
+  /// not rely on the client status, which a node reports itself.
   func isEndedByBan(_ allocation: Allocation) -> Bool {
     guard let id = allocation.nodeID.map({ NodeID($0) }) else { return false }
     if isBanned(id) { return true }

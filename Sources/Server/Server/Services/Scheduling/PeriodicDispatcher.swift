@@ -19,7 +19,9 @@ struct PeriodicDispatcher {
     launches[key] = nil
     if let job { scheduleLaunch(of: job, core) }
     // A forced launch covers the scheduled ones up to its time.
-    if let parent = job?.parentKey { skip(parent, given: .launch(core.replica.state.lastLaunch(of: parent)?.wall), core) }
+    if let parent = job?.parentKey {
+      skip(parent, given: .launch(core.replica.state.lastLaunch(of: parent)?.wall), core)
+    }
   }
 
   /// Skips the launches that `previous` made after the restored state was prepared, which that state does not record.

@@ -1,0 +1,93 @@
+import APIClient
+import Base
+
+/// Explains why lego has delivered no certificate. lego has one exit code for all errors, so this reads its log.
+struct OrderFailure {
+  /// The phrases of lego's log that decide the explanation.
+  private enum Phrase: String, CaseIterable {
+    case acmeError = "urn:ietf:params:acme:error:"
+    case noDirectory = "get directory at"
+    case unknownProvider = "unrecognized DNS provider"
+    case missingCredentials = "some credentials information are missing"
+    case notPresented = "error presenting token"
+    case notPropagated = "time limit exceeded"
+    case validated = "Validations succeeded"
+  }
+
+  /// The regular expressions for the parts of the log that may leave the lego task. The errors of a DNS provider are
+  /// not among them, because they can quote its credentials.
+  static let publicPatterns = Phrase.allCases.map { phrase in
+    phrase.rawValue + ([.acmeError, .noDirectory, .missingCredentials].contains(phrase) ? ".*" : "")
+  }
+
+  private static let readLog =
+    "run 'nomad alloc exec -namespace ingress -task lego -job certificates cat /secrets/failure.log' for details"
+
+  let log: String
+  let name: String
+  let usesDNSChallenge: Bool
+
+  /// Whether the CA may have issued a certificate, or has asked for a pause.
+  var needsLongDelay: Bool {
+    Phrase.allCases.allSatisfy { text(after: $0) == nil } || text(after: .validated) != nil
+      || text(after: .acmeError)?.hasPrefix("rateLimited") == true
+  }
+
+  var problem: IngressProblem {
+    if let error = text(after: .acmeError) { return refusal(error) }
+    if let detail = text(after: .noDirectory) {
+      return IngressProblem(
+        "The ACME server cannot be reached (\(detail)).",
+        forOperator: "Check -acme-server, -acme-ca and the firewall, \(thenRenew)")
+    }
+    if text(after: .unknownProvider) != nil {
+      return IngressProblem(
+        "lego does not know the DNS provider.",
+        forOperator: "Repeat 'nomad ingress init' with another -dns, \(thenRenew)")
+    }
+    if let names = text(after: .missingCredentials) {
+      return IngressProblem(
+        "The DNS provider needs \(names).",
+        forOperator: "Store that with 'nomad var put -namespace ingress dns NAME=VALUE', \(thenRenew)")
+    }
+    if text(after: .notPresented) != nil || text(after: .notPropagated) != nil, usesDNSChallenge {
+      return IngressProblem(
+        "The DNS provider has not published the challenge for \(name).",
+        forOperator: "Check its credentials in the variable dns, or \(Self.readLog).")
+    }
+    return IngressProblem(
+      "lego has ended without a usable certificate for \(name).",
+      forOperator: "Wait for the next attempt, or \(Self.readLog).")
+  }
+
+  /// Explains an error of RFC 8555, section 6.7, which lego prints as `TYPE :: DETAIL`.
+  private func refusal(_ error: String) -> IngressProblem {
+    let type = error.prefix(while: \.isLetter)
+    let detail = error[type.endIndex...].drop { " :".contains($0) }
+    switch type {
+    case "connection", "dns", "unauthorized", "incorrectResponse", "tls":
+      let repair =
+        usesDNSChallenge
+        ? "Check that the DNS provider serves the name's zone"
+        : "Point all A and AAAA records of the name at this cluster's clients and open port 80"
+      return IngressProblem("The CA could not validate \(name) (\(detail)).", forOperator: "\(repair), \(thenRenew)")
+    case "rateLimited":
+      return IngressProblem(
+        "The CA is rate-limiting orders for \(name) (\(detail)).", remedy: "Wait for the next attempt.")
+    default:
+      return IngressProblem(
+        "The CA has refused the order for \(name) (\(detail)).",
+        forOperator: "Fix the problem that the CA reports, \(thenRenew)")
+    }
+  }
+
+  private var thenRenew: String { "then run \(IngressProblem.renewCommand(name))." }
+
+  /// Returns the rest of the last line with the phrase. lego logs a bad nonce too, but then retries by itself.
+  private func text(after phrase: Phrase) -> String? {
+    let line = log.split(separator: "\n").last { $0.hasPrefix(phrase.rawValue) && !$0.contains("error:badNonce") }
+    return line.map { line in
+      String(line.dropFirst(phrase.rawValue.count).drop { " :".contains($0) }.prefix(300)).withoutControls()
+    }
+  }
+}

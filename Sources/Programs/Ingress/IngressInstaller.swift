@@ -1,0 +1,190 @@
+import APIClient
+import Base
+import Crypto
+import HTTP
+import JobFile
+
+/// The steps of `nomad ingress init`. Each can be repeated, so a second run completes an interrupted one.
+package struct IngressInstaller {
+  /// Marks the namespace and the policies that `init` has written.
+  private static let description = "Written by 'nomad ingress init'"
+
+  private let client: IngressClient
+  private let options: IngressOptions
+  private let isForced: Bool
+  private let call: any IngressCall
+
+  /// With `isForced` it drops domains, replaces changed jobs, and uses an existing namespace.
+  package init(_ client: IngressClient, _ options: IngressOptions, isForced: Bool, _ call: any IngressCall) {
+    self.client = client
+    self.options = options
+    self.isForced = isForced
+    self.call = call
+  }
+
+  /// Sets the ingress up, and waits until its jobs work, fail or run out of time.
+  package func install(within timeout: Interval) throws {
+    let deadline = Interval(nanoseconds: call.wallTime.unixNanoseconds) + timeout
+    for name in options.settings.namespaces where try namespace(name) == nil {
+      throw IngressProblem(
+        "The namespace \(name) does not exist.", remedy: "Create it with 'nomad namespace apply \(name)'.")
+    }
+    if !isForced { try refuseLosses() }
+    let customized = isForced ? [] : try IngressJob.allCases.filter(isCustomized)
+    if try namespace(IngressClient.namespace) == nil {
+      let body: RequestBody<NamespaceField> = [
+        .name: .string(IngressClient.namespace), .description: .string(Self.description),
+      ]
+      try client.api.put("/v1/namespace", [], body)
+    }
+    try writePolicies()
+    let account = try client.read(IngressClient.Path.account)
+    if account.items["key"] == nil {
+      try client.write(["key": PrivateKey.generate().pem], to: IngressClient.Path.account, at: account.index)
+    }
+    var settings = options.settings
+    let token = try client.read(IngressClient.Path.settings).items["proxy_token"] ?? ""
+    settings.proxyToken = token.isAlphanumeric(or: "") ? token : call.secretBytes(16).hexadecimal
+    var items = settings.items
+    items["options"] = options.givenNames.isEmpty ? nil : options.givenNames.joined(separator: " ")
+    try client.update(IngressClient.Path.settings, to: items)
+    for warning in settings.sharingWarnings { call.printError("Warning: " + warning) }
+    // The proxies start first, because the CA may send the first challenge to any of them.
+    for job in IngressJob.allCases {
+      let isKept = customized.contains(job)
+      let evaluation = isKept ? nil : try register(job)
+      call.printResult("==> Waiting for the job \(job.rawValue)" + (isKept ? ", which keeps your changes" : ""))
+      try wait(for: job, evaluation, until: deadline)
+    }
+  }
+
+  /// Throws if the run would take over the operator's namespace, or take a site offline.
+  private func refuseLosses() throws {
+    guard let existing = try namespace(IngressClient.namespace) else { return }
+    let stored = try client.read(IngressClient.Path.settings).items
+    let grants = stored["domains"]?.split(separator: " ").map(String.init)
+    guard existing.description == Self.description || grants != nil else {
+      throw IngressProblem(
+        "The namespace ingress already exists, and whoever may deploy there could read the private keys.",
+        remedy: "Add -force to use it anyway.")
+    }
+    if let dropped = Set(grants ?? []).subtracting(options.settings.domains.flatMap(\.grants)).min() {
+      throw IngressProblem(
+        "-domain \(dropped) is allowed now, and would lose its routes.", remedy: "Repeat it, or add -force to drop it.")
+    }
+    let omitted = stored["options", default: ""].split(separator: " ").filter { !options.givenNames.contains("\($0)") }
+    guard omitted.isEmpty else {
+      throw IngressProblem(
+        "The ingress was set up with \(omitted.joined(separator: ", ")), which would be dropped.",
+        remedy: "Repeat all options, or add -force.")
+    }
+    // Missing or damaged settings give no namespace a name, and this run repairs them.
+    guard let former = try? IngressSettings(items: stored) else { return }
+    try Self.refuseTransfers(from: former, to: options.settings, client, at: call.unixSeconds)
+  }
+
+  /// Throws if a namespace would lose a name that it uses. This reads the catalog, because the issuer's report may be
+  /// out of date or leave names out.
+  static func refuseTransfers(
+    from former: IngressSettings, to settings: IngressSettings, _ client: IngressClient, at now: Int64
+  ) throws {
+    let added = Set(settings.domains.map(\.pattern)).subtracting(former.domains.map(\.pattern))
+    let parents = former.domains.filter { domain in added.contains(where: domain.covers) }
+    let affected = Set(parents.flatMap(\.namespaces)).sorted()
+    guard !affected.isEmpty else { return }
+    var reader = CatalogReader(client)
+    reader.proxies = try client.allProxies()
+    try reader.update(affected, former, at: now)
+    for (namespace, entry) in reader.entries.sortedByKey {
+      if let failure = entry.failure {
+        throw IngressProblem(
+          "The names that the namespace \(namespace) serves are unknown. \(failure.cause)",
+          remedy: "Try again, or add -force.")
+      }
+      for claim in entry.routes.claims where settings.domain(of: claim.name, in: namespace) == nil {
+        if case .refused = claim.decision { continue }
+        throw IngressProblem(
+          "The namespace \(namespace) serves \(claim.name), and would lose it to a more specific domain.",
+          remedy: "Add -domain \(claim.name)=\(namespace), or -force.")
+      }
+    }
+  }
+
+  /// Whether the operator has changed the job. Throws if the options would change it too.
+  private func isCustomized(_ job: IngressJob) throws -> Bool {
+    let name = job.rawValue
+    guard let stored = try client.find("/v1/job/\(name)", as: JobView.self) else { return false }
+    func file(ofVersion version: Int64) throws -> String? {
+      try client.find("/v1/job/\(name)/submission", [("version", "\(version)")], as: SubmissionView.self)?.source
+    }
+    if stored.stop {
+      // Stopping a job creates a version that may have no source file, so fall back to the version before it.
+      guard let last = try file(ofVersion: stored.version) ?? file(ofVersion: max(stored.version - 1, 0)),
+        !IngressJob.isUnchanged(last)
+      else { return false }
+      throw IngressProblem(
+        "The job \(name) was changed by hand and is stopped.",
+        remedy: "Run your modified job file again first, or add -force to replace it.")
+    }
+    let source = try file(ofVersion: stored.version) ?? ""
+    if IngressJob.isUnchanged(source) { return false }
+    guard source.hasPrefix(job.file(options).prefix { $0 != "\n" }) else {
+      throw IngressProblem(
+        "The job \(name) was changed by hand, and these options would replace it.",
+        remedy: "Run the output of -print \(name) with your changes first, or add -force.")
+    }
+    return true
+  }
+
+  private func namespace(_ name: String) throws -> NamespaceView? {
+    try client.find("/v1/namespace/" + name, as: NamespaceView.self)
+  }
+
+  private func writePolicies() throws {
+    do {
+      for job in IngressJob.allCases {
+        for policy in job.policies(for: options.settings) { try write(policy, of: job) }
+      }
+    } catch let error as ClientError where error.code == .aclDisabled {
+      call.printError("Warning: This cluster has no ACLs, so whoever may read variables can read the private keys.")
+    }
+  }
+
+  private func write(_ policy: IngressJob.Policy, of job: IngressJob) throws {
+    let name = "nomadd-ingress-" + policy.task
+    let workload: RequestBody<JobACLField> = [
+      .namespace: .string(IngressClient.namespace), .jobID: .string(job.rawValue), .group: .string(job.group),
+      .task: .string(policy.task),
+    ]
+    let body: RequestBody<ACLPolicyField> = [
+      .name: .string(name), .description: .string(Self.description), .rules: .string(policy.rules),
+      .jobACL: workload.json,
+    ]
+    try client.api.put("/v1/acl/policy/" + name, [], body)
+  }
+
+  /// Registers the job and returns the ID of its evaluation. An unchanged job keeps its version and its allocations.
+  private func register(_ job: IngressJob) throws -> String {
+    let file = job.file(options)
+    let request = JobFileRequest(
+      name: job.rawValue + ".nomad.hcl", bytes: Array(file.utf8), random: RandomSource(seed: 0))
+    let parsed = try request.parseWithIgnoredKeys().get()
+    let submission: RequestBody<SubmissionField> = [
+      .source: .string(file), .format: "hcl2", .variableFlags: .object([:]), .variables: "",
+    ]
+    let body: RequestBody<JobRequestField> = [.job: .object(parsed.job), .submission: submission.json]
+    let reply = try client.api.json(client.api.put("/v1/jobs", [], body)).as(WriteReplyView.self)
+    call.printJobWarnings(reply.warnings)
+    return reply.evalID
+  }
+
+  private func wait(for job: IngressJob, _ evaluation: String?, until deadline: Interval) throws {
+    func health() throws -> IngressJobHealth { try IngressJobHealth(job, client, at: call.unixSeconds) }
+    let before = try health()
+    while call.wallTime.unixNanoseconds < deadline.nanoseconds {
+      let scheduling = try evaluation.flatMap { try client.find("/v1/evaluation/" + $0, as: EvaluationView.self) }
+      if scheduling?.status != "pending", try health().hasSettled(since: before) { return }
+      call.pause(milliseconds: 1000)
+    }
+  }
+}

@@ -1,0 +1,313 @@
+import APIClient
+import Base
+
+/// The two jobs of the ingress. Each registers a service of its own name.
+package enum IngressJob: String, CaseIterable {
+  case ingress, certificates
+
+  /// The ACL policy of one task's workload identity.
+  struct Policy {
+    var task: String
+    var rules: String
+  }
+
+  /// Starts the tag with which a proxy registers its port for HTTPS.
+  static let httpsPortTag = "https_port="
+
+  var group: String { self == .ingress ? "proxy" : "issuer" }
+
+  /// Every workload identity may read services, so no rule is needed for that.
+  func policies(for settings: IngressSettings) -> [Policy] {
+    typealias Path = IngressClient.Path
+    func variables(read: [String], write: [String] = []) -> String {
+      let lines =
+        read.map { #"    path "\#($0)" { capabilities = ["list", "read"] }"# }
+        + write.map { #"    path "\#($0)" { capabilities = ["list", "read", "write", "destroy"] }"# }
+      return "namespace \"ingress\" {\n  variables {\n\(lines.joined(separator: "\n"))\n  }\n}\n"
+    }
+    switch self {
+    case .ingress:
+      return [
+        Policy(task: "routes", rules: variables(read: [Path.settings, Path.owners + "*"])),
+        Policy(task: "traefik", rules: variables(read: [Path.live + "*"])),
+      ]
+    case .certificates:
+      // A namespace is listed only to callers that have some capability in it.
+      let namespaces = "namespace \"*\" { capabilities = [\"list-jobs\"] }\n"
+      // Only a job's definition tells a removed service from one that is scaled to zero or fails its checks.
+      let jobs = settings.namespaces.map { "namespace \"\($0)\" { capabilities = [\"list-jobs\", \"read-job\"] }\n" }
+      let folders = [Path.certificates, Path.live, Path.owners].map { $0 + "*" }
+      let own = variables(read: [Path.settings], write: folders + [Path.status, Path.heartbeat])
+      return [
+        Policy(task: "issuer", rules: namespaces + jobs.joined() + own),
+        Policy(task: "lego", rules: variables(read: [Path.account, Path.dns])),
+      ]
+    }
+  }
+
+  /// Returns the job file. Its first line has a checksum of the rest, by which `init` notices an operator's changes.
+  package func file(_ options: IngressOptions) -> String {
+    Self.withChecksum(self == .ingress ? Self.proxy(options) : Self.issuer(options))
+  }
+
+  static func isUnchanged(_ file: String) -> Bool {
+    file == withChecksum(String(file.drop { $0 != "\n" }.dropFirst()))
+  }
+
+  private static func withChecksum(_ body: String) -> String {
+    let checksum = body.sha256.prefix(8)
+    return "# Written by 'nomad ingress init' (checksum \(checksum)).\n" + body
+  }
+
+  private static func proxy(_ options: IngressOptions) -> String {
+    #"""
+    job "ingress" {
+      namespace = "ingress"
+      type      = "system"
+
+      # A job that could preempt the proxies would get their ports, and with them every name.
+      priority = 100
+
+      update {
+        max_parallel = 1
+      }
+
+      group "proxy" {
+        shutdown_delay = "1s"
+
+        network {
+          port "web" { static = \#(options.settings.httpPort) }
+          port "websecure" { static = \#(options.settings.httpsPort) }
+        }
+
+        restart {
+          attempts = 10
+          interval = "1m"
+          delay    = "5s"
+          mode     = "delay"
+        }
+
+        service {
+          name     = "ingress"
+          provider = "nomad"
+          port     = "web"
+          tags     = ["\#(httpsPortTag)${NOMAD_PORT_websecure}"]
+
+          check {
+            name     = "routes are loaded"
+            type     = "http"
+            path     = "\#(ProxyCatalog.readyPath)"
+            interval = "3s"
+            timeout  = "2s"
+          }
+        }
+
+        # Shows Traefik the healthy instances of the allowed services, with checked tags.
+        task "routes" {
+          \#(indented(cliTask("routes", "/alloc/tmp/routes.sock"), by: 6))
+
+          lifecycle {
+            hook    = "prestart"
+            sidecar = true
+          }
+        }
+
+        task "traefik" {
+          driver       = "docker"
+          kill_timeout = "15s"
+
+          config {
+            image        = "\#(options.traefikImage)"
+            network_mode = "host"
+            entrypoint   = ["traefik"]
+            args = [
+              "--entrypoints.web.address=:${NOMAD_PORT_web}",
+              "--entrypoints.websecure.address=:${NOMAD_PORT_websecure}",
+              "--entrypoints.websecure.http.tls=true",
+              "--providers.nomad.endpoint.address=unix:///alloc/tmp/routes.sock",
+              "--providers.nomad.exposedByDefault=false",
+              "--providers.nomad.refreshInterval=2s",
+              "--providers.providersThrottleDuration=100ms",
+              "--providers.file.directory=/secrets/traefik",
+              "--serversTransport.forwardingTimeouts.dialTimeout=3s",
+              "--ping.manualRouting=true",
+              "--api=true",
+              "--api.dashboard=false",
+              "--global.checkNewVersion=false",
+              "--log.noColor=true",
+            ]
+          }
+
+          # Traefik reloads this file by itself.
+          # Without a default certificate, Traefik generates an RSA key before each change of its routes, which can
+          # take longer than a shutdown_delay on a busy host.
+          template {
+            destination = "secrets/traefik/certificates.yml"
+            change_mode = "noop"
+            data        = <<-EOT
+              {{ $isFirst := true }}
+              {{- range nomadVarList "live/" }}{{ if nomadVarExists .Path }}{{ with nomadVar .Path }}
+              {{- if and .crt .key }}
+              {{- if print .crt.Value .key.Value | regexMatch "^[A-Za-z0-9+/= \r\n-]+$" }}
+              {{- if $isFirst }}{{ $isFirst = false }}
+              tls:
+                stores:
+                  default:
+                    defaultCertificate:
+                      certFile: {{ .crt.Value | toJSON }}
+                      keyFile: {{ .key.Value | toJSON }}
+                certificates:
+              {{- end }}
+                  - certFile: {{ .crt.Value | toJSON }}
+                    keyFile: {{ .key.Value | toJSON }}
+              {{- end }}{{ end }}{{ end }}{{ end }}{{ end }}
+            EOT
+          }
+
+          resources {
+            cpu    = 200
+            memory = 256
+          }
+        }
+      }
+    }
+
+    """#
+  }
+
+  private static func issuer(_ options: IngressOptions) -> String {
+    let arguments = ["--server=" + options.settings.acmeServer] + options.challengeArguments
+    return #"""
+      job "certificates" {
+        namespace = "ingress"
+        priority  = 100
+
+        group "issuer" {
+          shutdown_delay = "1s"
+
+          network {
+            port "challenges" {}
+          }
+
+          # A certificate that is not stored yet moves with the allocation.
+          ephemeral_disk {
+            sticky  = true
+            migrate = true
+          }
+
+          restart {
+            attempts = 5
+            delay    = "5s"
+          }
+
+          service {
+            name     = "certificates"
+            provider = "nomad"
+            port     = "challenges"
+          }
+
+          # Decides which certificates are due, makes their keys, and stores the results.
+          task "issuer" {
+            \#(indented(cliTask("issuer", "/alloc/data"), by: 6))
+
+            env {
+              ACME_SETUP = "\#(options.settings.acmeSetup)"
+            }
+          }
+
+          # Takes the issuer's signing requests to the CA.
+          task "lego" {
+            driver       = "docker"
+            kill_timeout = "30s"
+
+            config {
+              image        = "\#(options.legoImage)"
+              network_mode = "host"
+              entrypoint   = ["/bin/sh", "/local/orders.sh"]
+              args = [
+                \#(indented(arguments.map { "\"\($0)\"," }.joined(separator: "\n"), by: 10))
+              ]
+            }
+
+            \#(indented(environment(options), by: 6))
+
+            template {
+              destination = "secrets/account.key"
+              data        = "{{ with nomadVar \"account\" }}{{ .key }}{{ end }}"
+            }
+
+            template {
+              destination = "secrets/dns.env"
+              env         = true
+              splay       = "0s"
+              data        = <<-EOT
+                {{ if nomadVarExists "dns" }}{{ range $name, $item := nomadVar "dns" }}
+                {{ $name }}={{ $item.Value | trimSpace | toJSON }}
+                {{ end }}{{ end }}
+              EOT
+            }
+
+            template {
+              destination = "local/orders.sh"
+              data        = <<-EOT
+                \#(indented(OrderSpool.script, by: 10))
+              EOT
+            }
+
+            resources {
+              cpu    = 50
+              memory = 128
+            }
+          }
+        }
+      }
+
+      """#
+  }
+
+  private static func environment(_ options: IngressOptions) -> String {
+    let account = "  ACME_EMAIL = \"\(options.email)\"\n  ACME_HOST  = \"\(options.accountDirectory)\""
+    guard let authorities = options.authorities else { return "env {\n\(account)\n}" }
+    return """
+      env {
+      \(account)
+
+        LEGO_CA_CERTIFICATES = "/local/ca.pem"
+      }
+
+      template {
+        destination = "local/ca.pem"
+        data        = <<-EOT
+          \(indented(authorities.trimmed(), by: 4))
+        EOT
+      }
+      """
+  }
+
+  /// The body of a task that runs the client's own `nomad` with the task's identity.
+  private static func cliTask(_ command: String, _ path: String) -> String {
+    """
+    driver = "exec"
+
+    config {
+      command = "nomad"
+      args    = ["ingress", "\(command)", "-address=unix:///secrets/api.sock", "\(path)"]
+    }
+
+    identity {
+      env = true
+    }
+
+    resources {
+      cpu    = 50
+      memory = 128
+    }
+    """
+  }
+
+  /// Indents every line but the first and the empty ones.
+  private static func indented(_ text: String, by count: Int) -> String {
+    let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
+    return lines.map { $0.isEmpty ? "" : String(repeating: " ", count: count) + $0 }.joined(separator: "\n").trimmed()
+  }
+}

@@ -1,0 +1,20 @@
+/// The options of `nomad ingress init`. They go into job files unquoted, so the command checks them first.
+package struct IngressOptions {
+  package let settings: IngressSettings
+  package var email = ""
+  package var traefikImage = ""
+  package var legoImage = ""
+  /// The arguments that choose lego's challenge.
+  package var challengeArguments: [String] = []
+  /// The certificates of `-acme-ca` in PEM.
+  package var authorities: String?
+  /// The names of the given options that have a default. A later `init` must not reset them by leaving them out.
+  package var givenNames: [String] = []
+
+  package init(_ settings: IngressSettings) { self.settings = settings }
+
+  /// The directory in which lego looks for the accounts at this ACME server.
+  var accountDirectory: String {
+    String(settings.acmeServer.trimmingPrefix("https://").prefix { $0 != "/" }).replacing(":", with: "_")
+  }
+}

@@ -1,0 +1,45 @@
+import APIClient
+import HTTP
+import IngressRecords
+
+/// An element of `/api/http/routers` in Traefik's API.
+struct TraefikRouterView: APIView {
+  let json: JSONValue
+
+  /// The name without its provider.
+  var name: String { String(json.text("name").prefix { $0 != "@" }) }
+  var isDisabled: Bool { json.text("status") == "disabled" }
+  var errors: [String] { json.texts("error") }
+}
+
+extension JobView {
+  /// Whether this is a batch job that has ended. A service job that is scaled to zero is dead too, but may come back.
+  var hasCompleted: Bool { json.text("Status") == "dead" && json.text("Type").hasSuffix("batch") }
+
+  /// Whether the job defines a service that asks for routes, and has this name or may get it by interpolation.
+  func asksForRoutes(to name: String) -> Bool {
+    let services = taskGroups.flatMap { group in group.services + group.tasks.flatMap(\.services) }
+    return services.contains { service in
+      (service.name == name || service.name.contains("${")) && TraefikTags.asksForRoutes(service.tags)
+    }
+  }
+
+  /// Whether the listed job was changed after the index, and runs with no allocation still to start.
+  func runsVersion(after index: Int64) -> Bool {
+    let groups = json["JobSummary"]?["Summary"]?.object?.members.map(\.value) ?? []
+    return json.text("Status") == "running" && jobModifyIndex > index
+      && groups.contains { $0.integer("Running") > 0 }
+      && groups.allSatisfy { $0.integer("Starting") == 0 && $0.integer("Queued") == 0 }
+  }
+}
+
+extension OverviewView {
+  var showsIngress: Bool {
+    jobs.contains { !$0.urls.isEmpty } || (diagnostics ?? []).contains(where: \.isAboutIngress)
+  }
+}
+
+extension DiagnosticView {
+  var isAboutIngress: Bool { kind.hasPrefix("ingress-") }
+  var isIngressRefusal: Bool { kind == "ingress-refused" }
+}

@@ -1,0 +1,111 @@
+import Base
+import Descriptors
+import Glibc
+import HTTP
+
+/// `nomad ingress routes`: plays Nomad for the Traefik of the same allocation, by serving the `ProxyCatalog` on a Unix
+/// socket.
+package struct RoutesTask {
+  private let client: IngressClient
+  private let call: any IngressCall
+  private var reader: CatalogReader
+  private var log: FailureLog
+  /// The last catalog. It stays in use while the servers cannot be reached.
+  private var catalog: JSONValue?
+
+  package init(_ client: IngressClient, _ call: any IngressCall) {
+    self.client = client
+    self.call = call
+    reader = CatalogReader(client)
+    log = FailureLog(call: call)
+  }
+
+  /// Answers one request at a time, which is how Traefik sends them.
+  package mutating func serve(at path: String) throws(SystemError) -> Never {
+    let listener = try Self.listen(at: path)
+    signal(SIGPIPE, SIG_IGN)
+    while true {
+      let connection = accept(listener, nil, nil)
+      guard connection >= 0 else { throw SystemError(text: "accept \(path): \(systemMessage(errno))") }
+      defer { close(connection) }
+      var limit = timeval(tv_sec: 10, tv_usec: 0)
+      for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
+        unsafe setsockopt(connection, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
+      }
+      answerRequest(on: connection)
+    }
+  }
+
+  /// Answers the first request of a connection. The socket's timeouts stand in for those of `HTTPMachine`.
+  private mutating func answerRequest(on connection: Int32) {
+    var http = HTTPMachine()
+    var effects = Effects(seed: 0)
+    let id = effects.outbox.makeConnectionID()
+    http.handleAccepted(id, from: SocketAddress(.loopback, port: 0), at: .start, effects: &effects)
+    while effects.outbox.isEmpty {
+      var chunk = [UInt8](repeating: 0, count: 4096)
+      let count = unsafe read(connection, &chunk, 4096)
+      guard count > 0 else { return }
+      chunk.removeLast(chunk.count - count)
+      http.handleReceived(id, chunk.bytes, at: .start, effects: &effects)
+      guard case .request(let requestID, let request)? = http.takeEvents().first else { continue }
+      let content = request.path == "/v1/services" ? ProxyCatalog.services : currentCatalog()
+      http.respond(requestID, Self.response(content), at: .start, effects: &effects)
+    }
+    var bytes: [UInt8] = []
+    for directive in effects.outbox.directives {
+      if case .send(_, let payload) = directive { bytes += effects.outbox.arena[payload] }
+      if case .sendLarge(_, let payload) = directive { bytes += payload }
+    }
+    if !Descriptor.writeAll(bytes, to: connection) {
+      call.printError("Traefik did not take the routes: \(systemMessage(errno))")
+    }
+  }
+
+  private mutating func currentCatalog() -> JSONValue? {
+    var log = log
+    log.attempt("Some routes are not updated") { try update() }
+    self.log = log
+    return catalog
+  }
+
+  private mutating func update() throws {
+    var settings = try client.settings()
+    // Prefer this allocation's port, because the job may have been edited or reverted since `init` stored the settings.
+    settings.httpsPort = call.environment("NOMAD_PORT_websecure").flatMap { Int($0) } ?? settings.httpsPort
+    reader.proxies = try client.allProxies()
+    try reader.update(settings.namespaces, settings, at: call.unixSeconds)
+    let entries = reader.entries.sortedByKey.map(\.value)
+    let issuers = try client.instances(of: .certificates)
+    catalog = ProxyCatalog.instances(of: entries.map(\.routes), issuers: issuers, settings)
+    if let failure = entries.compactMap(\.failure).first { throw failure }
+  }
+
+  /// Without content the response is an error, after which Traefik keeps its routes. An empty list would delete them.
+  private static func response(_ content: JSONValue?) -> HTTPResponse {
+    let headers = [
+      HTTPHeader("Content-Type", "application/json"), HTTPHeader("Connection", "close"),
+      HTTPHeader("X-Nomad-Index", "1"), HTTPHeader("X-Nomad-LastContact", "0"),
+    ]
+    return HTTPResponse(status: content == nil ? 503 : 200, headers: headers, body: Array((content?.text() ?? "").utf8))
+  }
+
+  private static func listen(at path: String) throws(SystemError) -> Int32 {
+    var address = sockaddr_un()
+    address.sun_family = sa_family_t(AF_UNIX)
+    guard path.utf8.count < MemoryLayout.size(ofValue: address.sun_path) else {
+      throw SystemError(text: "listen \(path): \(systemMessage(ENAMETOOLONG))")
+    }
+    unsafe withUnsafeMutableBytes(of: &address.sun_path) { unsafe $0.copyBytes(from: path.utf8) }
+    if fileExists(path) { try removeFile(path) }
+    let listener = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    let result = unsafe withUnsafeBytes(of: address) { bytes in
+      unsafe bind(listener, bytes.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t(bytes.count))
+    }
+    // Traefik runs as another user. The allocation's directory keeps everybody else out.
+    guard result == 0, unsafe chmod(path, 0o666) == 0, Glibc.listen(listener, 16) == 0 else {
+      throw SystemError(text: "listen \(path): \(systemMessage(errno))")
+    }
+    return listener
+  }
+}

@@ -1,0 +1,3 @@
+// Nearly every command needs these.
+@_exported import APIClient
+@_exported import Descriptors

@@ -1,0 +1,94 @@
+import Base
+import Crypto
+import Flags
+import Ingress
+
+/// Reads the flags of `nomad ingress init`. The checks leave no character that a job file or a shell would interpret.
+extension IngressOptions {
+  static let declarations: [Option] = [
+    Option(.email, .string, "<address>", "Contact address of the ACME account. Required."),
+    Option(
+      .domain, .strings, "<domain>[=<namespace>,...]",
+      "Allow this domain and the names below it, for the namespace default unless others are named. *.<domain> gets "
+        + "one wildcard certificate. Required and repeatable."),
+    Option(.acmeServer, .string, "<url>", default: "https://acme-v02.api.letsencrypt.org/directory", "ACME directory."),
+    Option(.acmeCA, .string, "<path>", "CA certificate to verify a private ACME server with."),
+    Option(.dns, .string, "<provider>", "Use DNS challenges through this provider of lego, instead of HTTP."),
+    Option(.dnsResolver, .strings, "<host>:<port>", "Name server that lego asks for DNS challenges. Repeatable."),
+    Option(.dnsSkipCheck, help: "Do not wait until the authoritative name servers have a challenge."),
+    Option(.httpPort, .integer(1...65535), "<port>", default: "80", "Port for HTTP."),
+    Option(.httpsPort, .integer(1...65535), "<port>", default: "443", "Port for HTTPS."),
+    Option(.traefikImage, .string, "<image>", default: "traefik:v3.7.1", "Image of Traefik."),
+    Option(.legoImage, .string, "<image>", default: "goacme/lego:v4.9.1", "Image of lego."),
+  ]
+
+  init(_ flags: CommandFlags, _ system: LocalSystem) throws(IngressProblem) {
+    try Self.checkSyntax(flags)
+    let settings = IngressSettings(
+      domains: try flags.strings(.domain).map(AllowedDomain.init), acmeServer: flags.string(.acmeServer),
+      usesDNSChallenge: flags.isGiven(.dns), httpPort: flags.integer(.httpPort), httpsPort: flags.integer(.httpsPort))
+    try Self.checkCombination(settings, flags)
+    self.init(settings)
+    email = flags.string(.email)
+    traefikImage = flags.string(.traefikImage)
+    legoImage = flags.string(.legoImage)
+    let resolvers = flags.strings(.dnsResolver).map { "--dns.resolvers=\($0)" }
+    challengeArguments =
+      settings.usesDNSChallenge
+      ? ["--dns=\(flags.string(.dns))"] + resolvers + (flags.bool(.dnsSkipCheck) ? ["--dns.disable-cp"] : [])
+      : ["--http", "--http.port=${NOMAD_ADDR_challenges}"]
+    authorities = flags.isGiven(.acmeCA) ? try Self.certificates(at: flags.string(.acmeCA), system) : nil
+    let optional: [FlagName] = [
+      .acmeServer, .acmeCA, .dns, .dnsResolver, .dnsSkipCheck, .httpPort, .httpsPort, .traefikImage, .legoImage,
+    ]
+    givenNames = optional.filter(flags.isGiven).map { "-\($0)" }
+  }
+
+  private static func checkSyntax(_ flags: CommandFlags) throws(IngressProblem) {
+    guard flags.isGiven(.email), flags.isGiven(.domain) else {
+      throw IngressProblem(
+        "-email and -domain are required.", remedy: "Run 'nomad ingress init -email ADDRESS -domain DOMAIN'.")
+    }
+    func check(_ flag: FlagName, like example: String, _ isValid: (String) -> Bool) throws(IngressProblem) {
+      guard let bad = flags.strings(flag).first(where: { !isValid($0) }) else { return }
+      throw IngressProblem("-\(flag) \(bad.quoted) is not valid.", remedy: "Give a value such as \(example).")
+    }
+    try check(.email, like: "you@example.com") { $0.isAlphanumeric(or: "@.+-_") && $0.split(separator: "@").count == 2 }
+    try check(.acmeServer, like: "https://ca.example.com/directory") { url in
+      url.isAlphanumeric(or: ":/.-_~") && url.hasPrefix("https://") && (try? Address(url)) != nil
+    }
+    try check(.dns, like: "cloudflare") { $0.isAlphanumeric(or: "-") }
+    try check(.dnsResolver, like: "192.0.2.1:53") { $0.isAlphanumeric(or: ".:-[]") }
+    try check(.traefikImage, like: "traefik:v3.7.1") { $0.isAlphanumeric(or: ":/.-_@") }
+    try check(.legoImage, like: "goacme/lego:v4.9.1") { $0.isAlphanumeric(or: ":/.-_@") }
+  }
+
+  private static func checkCombination(_ settings: IngressSettings, _ flags: CommandFlags) throws(IngressProblem) {
+    let dnsOption = [FlagName.dnsResolver, .dnsSkipCheck].first(where: flags.isGiven).map { "-\($0)" }
+    if !settings.usesDNSChallenge, let subject = dnsOption ?? settings.domains.first(where: \.isWildcard)?.pattern {
+      throw IngressProblem("\(subject) needs DNS challenges.", remedy: "Add -dns with the name of your DNS provider.")
+    }
+    if settings.httpPort == settings.httpsPort {
+      throw IngressProblem("-http-port and -https-port are equal.", remedy: "Choose two different ports.")
+    }
+    if flags.isGiven(.namespace) {
+      throw IngressProblem(
+        "-namespace does not apply, because the ingress has its own.",
+        remedy: "Allow a namespace with -domain DOMAIN=NAMESPACE.")
+    }
+    if settings.namespaces.contains(IngressClient.namespace) {
+      throw IngressProblem(
+        "The namespace ingress holds the private keys, and gets no domain.", remedy: "Run applications in another.")
+    }
+  }
+
+  private static func certificates(at path: String, _ system: LocalSystem) throws(IngressProblem) -> String {
+    do {
+      return try Certificate.all(inPEM: String(decoding: system.read(path), as: UTF8.self)).map(\.pem).joined()
+    } catch {
+      throw IngressProblem(
+        "-acme-ca \(path.quoted) cannot be used: \((error as? SystemError)?.text ?? "\(error)").",
+        remedy: "Name a file with certificates in PEM.")
+    }
+  }
+}
