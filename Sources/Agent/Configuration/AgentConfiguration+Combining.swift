@@ -1,5 +1,5 @@
 import API
-import Agent
+import AgentSettings
 import Base
 import Client
 import HTTP

@@ -1,6 +1,6 @@
 import ACL
 import API
-import Agent
+import AgentSettings
 import Base
 import Client
 import Discovery

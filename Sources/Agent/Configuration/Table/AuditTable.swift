@@ -1,4 +1,4 @@
-import Agent
+import AgentSettings
 import Audit
 import Base
 import Client
