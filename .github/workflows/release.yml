@@ -35,7 +35,7 @@ jobs:
           apt-get update -q && apt-get upgrade -yq && apt-get install -yq make
           scripts/deps.sh build checks
       - name: Test
-        run: make test
+        run: make test-all
       - name: Build the packages
         run: make packages
       - name: Install, upgrade and remove these packages
