@@ -47,15 +47,15 @@ struct RequestsAwaitingToken {
 
 /// Authentication of HTTP API requests.
 extension AgentMachine {
-  func sender(of request: HTTPRequest, handshake token: String? = nil) -> Sender {
+  mutating func sender(of request: HTTPRequest, handshake token: String? = nil) -> Sender {
     let host = request.remote.host
     var sender = Sender(request, handshake: token)
     sender.isServer =
-      server?.region.directory.hasServer(at: host) ?? client?.status.servers.contains { $0.host == host }
-      ?? false
+      server?.inPlace { $0.region.directory.hasServer(at: host) }
+      ?? client?.status.servers.contains { $0.host == host } ?? false
     sender.isTask = request.remote.isTaskSocket
     sender.ownNode = client?.persisted.nodeID
-    sender.isLeaderless = server?.knowsLeader == false
+    sender.isLeaderless = server?.inPlace { $0.knowsLeader } == false
     return sender
   }
 

@@ -167,7 +167,7 @@ public struct AgentMachine {
   /// Runs the timers that are due at `now`. Harmless when none is.
   public mutating func handleTimeout(at now: Moment) {
     self.now = now
-    if server?.deadline.map({ $0 <= now.instant }) ?? false {
+    if serverDeadline().map({ $0 <= now.instant }) ?? false {
       server?.handleTimeout(at: now, effects: &effects)
     }
     if client?.deadline.map({ $0 <= now.instant }) ?? false {
@@ -179,18 +179,24 @@ public struct AgentMachine {
     if http.deadline.map({ $0 <= now.instant }) ?? false { http.handleTimeout(at: now.instant, effects: &effects) }
   }
 
-  /// When `handleTimeout` must be called next.
+  /// When `handleTimeout` must be called next. The getter changes nothing: it is `mutating` so that it works in place,
+  /// also on the property of a class.
   public var deadline: Instant? {
-    guard requests.isEmpty else { return now.instant }
-    return earliest(of: [
-      server?.deadline, client?.deadline, dashboard.deadline, enrollment.deadline, http.deadline, monitorKeepaliveAt,
-      scrapes.deadline, settings.audit.isEnabled ? audit.deadline : nil,
-    ])
+    mutating get {
+      guard requests.isEmpty else { return now.instant }
+      let ofServer = serverDeadline()
+      return earliest(of: [
+        ofServer, client?.deadline, dashboard.deadline, enrollment.deadline, http.deadline, monitorKeepaliveAt,
+        scrapes.deadline, settings.audit.isEnabled ? audit.deadline : nil,
+      ])
+    }
   }
+
+  private mutating func serverDeadline() -> Instant? { server?.inPlace { $0.deadline } }
 
   /// Lets a simulation change the server directly.
   package mutating func changeServer(_ body: (inout ServerMachine, Moment, inout Effects) -> Void) {
-    server?.change { machine in body(&machine, now, &effects) }
+    server?.inPlace { machine in body(&machine, now, &effects) }
   }
 
   // MARK: The turn
@@ -226,6 +232,6 @@ public struct AgentMachine {
 }
 
 extension ServerMachine {
-  /// Lets optional chaining pass the server as `inout`.
-  fileprivate mutating func change(_ body: (inout ServerMachine) -> Void) { body(&self) }
+  /// Lends an optional server. Reading `server?.property` may copy all of it, which costs a tenth of a small request.
+  mutating func inPlace<Result>(_ body: (inout ServerMachine) -> Result) -> Result { body(&self) }
 }
