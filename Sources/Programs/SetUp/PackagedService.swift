@@ -62,6 +62,12 @@ struct PackagedService {
     if !runsTasks {
       let own = ["server", "backups", "audit", "setting-up"].map { ServiceUnit.dataDirectory + "/" + $0 }
       for path in own + ["/etc/nomadd.d/tls"] { try writer.chownToService(path) }
+      // `init` and `join` write these for root alone on a host that runs tasks.
+      for path in ["/etc/nomadd.d/options.hcl", "/etc/nomadd.d/secure.hcl"]
+      where !writer.hasOwnerAndMode(path, to: .both) {
+        try require(unsafe chown(path, 0, writer.service?.group ?? 0), "hand over", path)
+        try require(unsafe chmod(path, 0o640), "hand over", path)
+      }
     }
     guard runsTasks != Self.mayRunTasks else { return }
     if runsTasks {

@@ -67,6 +67,11 @@ struct SetUp {
     }
     let hasLostOptions = !options.contains("data_dir")
     try options.set(role.rawValue + ".enabled", "true")
+    if options.contains("client.enabled"), flags.ifGiven("client", flags.bool) == false {
+      throw StartFailure(
+        sentence: "--client=false would leave this host's tasks unsupervised; drain its node, remove the client block "
+          + "from \(directory.options), and restart the agent")
+    }
     try options.add(flags)
     if let data = flags.ifGiven("data-dir", flags.string) { try options.set("data_dir", data.absolute) }
     if hasLostOptions, isComplete {

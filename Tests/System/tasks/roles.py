@@ -42,6 +42,8 @@ def run(site):
         running = wait("the task", sleepers)
         restart(BOTH)
         expect(sleepers(), running)
+        # As `join --client` leaves it.
+        shell("install -m 600 /dev/null /etc/nomadd.d/options.hcl")
         restart(SERVER)
         expect(rights(), ("nomadd", False, True))
         # The server can read what it wrote as root.
@@ -53,9 +55,19 @@ def run(site):
             restart(settings)
             expect([os.stat(path)[4:6] for path in (VOLUME, VOLUME / "rows")], [(472, 473)] * 2)
 
+    def a_command_line_of_ones_own_keeps_the_data_directory(_):
+        restart(SERVER)
+        jobs = wait("the jobs", lambda: agent.ask("jobs"))
+        override = site.home / "units/nomadd.service.d/override.conf"
+        override.write_text("[Service]\nExecStart=\nExecStart=/usr/bin/nomadd --server --bootstrap-expect 1 "
+                            f"--name agent --bind {agent.address}\n")
+        system.control("daemon-reload")
+        restart(SERVER)
+        expect([job["ID"] for job in agent.ask("jobs")], [job["ID"] for job in jobs])
+
     with control_group() as group:
         system = System(group)
         wait("the leader", lambda: agent.ask("status/leader"))
         site.play([a_server_gets_the_rights_for_tasks_only_while_it_is_a_client,
-                   no_start_changes_the_owner_of_a_volume])
+                   no_start_changes_the_owner_of_a_volume, a_command_line_of_ones_own_keeps_the_data_directory])
         system.control("stop", "nomadd")
