@@ -11,9 +11,9 @@ import Wire
 
 /// Recovery of a server that lost its quorum: `raft/peers.json`, in Nomad's form.
 ///
-/// Deviations (docs/reference/compatibility.md): Nomad honours the file only when `peers.info` exists and deletes it
-/// otherwise; nomadd always applies it, and `peers.info` is not a help text but a ready `peers.json` of the last
-/// committed configuration.
+/// Deviations (docs/internals/details/compatibility.md): Nomad honours the file only when `peers.info` exists and
+/// deletes it otherwise; nomadd always applies it, and `peers.info` is not a help text but a ready `peers.json` of the
+/// last committed configuration.
 extension ServerStorage {
   /// `peers.json`, which the server reads at startup and then removes.
   static func recoveryFile(in directory: String) -> SmallFile { SmallFile(directory + "/raft/peers.json") }
