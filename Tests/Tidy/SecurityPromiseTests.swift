@@ -1,23 +1,20 @@
 import Foundation
 import Testing
 
-/// Holds `docs/internals/security-tests.md` to SECURITY.md on one side, and to the tests on the other.
+/// Holds `docs/internals/security-tests.md` to the promises on one side, and to the tests on the other.
 @Suite struct SecurityPromiseTests {
-  /// These paragraphs say against whom the promises are made.
-  private static let premises = ["Defended against", "Trusted"]
-
   private func lines(of path: String) throws -> [String] {
     try String(contentsOf: SourceTree.root.appending(path: path), encoding: .utf8).components(separatedBy: "\n")
   }
 
-  /// The first cell of each row of a table, and the bold words with which a paragraph or an item of a list begins.
+  /// Each heading of the third level, and the first cell of each row of a table.
   private func promises(in lines: [String]) -> [String] {
     var found: [String] = []
     for (line, next) in zip(lines, lines.dropFirst() + [""]) {
-      if let bold = line.firstMatch(of: /^(?:- )?\*\*(.+?)[.:]?\*\*/) { found.append(String(bold.1)) }
+      if line.hasPrefix("### ") { found.append(String(line.dropFirst(4))) }
       if let cell = line.firstMatch(of: /^\| (.+?) \|/), !next.hasPrefix("|---") { found.append(String(cell.1)) }
     }
-    return found.filter { !Self.premises.contains($0) }
+    return found
   }
 
   /// Each heading of the third level with the tests that are listed below it as "- `FILE`: NAME".
@@ -33,16 +30,17 @@ import Testing
     return result
   }
 
-  @Test func `each row and each promise of SECURITY.md has a test`() throws {
-    let (promised, mapped) = (promises(in: try lines(of: "SECURITY.md")), try mapping())
+  @Test(arguments: ["docs/security/model.md", "docs/internals/details/security.md"])
+  func `the model and its details make the same promises, and each has a test`(page: String) throws {
+    let (promised, mapped) = (promises(in: try lines(of: page)), try mapping())
     #expect(promised.count > 30)
     for promise in promised {
       #expect(mapped.contains { $0.promise == promise && !$0.tests.isEmpty }, "no test is listed for: \(promise)")
     }
-    for (promise, _) in mapped { #expect(promised.contains(promise), "SECURITY.md no longer says: \(promise)") }
+    for (promise, _) in mapped { #expect(promised.contains(promise), "\(page) no longer says: \(promise)") }
   }
 
-  @Test func `each row and each promise of SECURITY.md has a test that is named after it`() throws {
+  @Test func `each promise has a test that is named after it`() throws {
     for (promise, tests) in try mapping() {
       #expect(tests.contains { words(of: $0.name).contains(words(of: promise)) }, "no test is named after: \(promise)")
     }

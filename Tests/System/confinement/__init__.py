@@ -1,4 +1,4 @@
-"""What the author of a job and the holder of a node can reach. Each check is named after a promise of SECURITY.md.
+"""What the author of a job and the holder of a node can reach. Each check is named after a security promise.
 
 Needs root, runc, and Debian's packages docker.io and busybox-static.
 """

@@ -98,7 +98,7 @@ def a_task_on_the_bridge_does_not_reach_the_hosts_loopback(cluster):
 
 
 def one_rule_keeps_a_neighbour_on_the_public_link_from_private_ports(cluster):
-    """Runs the remedy of SECURITY.md on `jobs.Hardened`, which maps each port on its own address only."""
+    """Runs the remedy of docs/security/hardening.md on `jobs.Hardened`, which maps each port on its own address."""
     neighbour = ["nsenter", "--net=/run/netns/neighbour"]
     shell("""ip netns add neighbour
         ip -n hardened link add uplink up master public type veth peer name eth0 netns neighbour

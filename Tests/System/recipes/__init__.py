@@ -1,4 +1,4 @@
-"""The recipes of recover.md, secure.md and upgrade.md, taken from the pages and run beside running tasks.
+"""The recipes of recover.md, secure.md, incidents.md and upgrade.md, taken from the pages and run beside running tasks.
 
 The machines have other addresses than those of the pages. The suite fails if a page has a block that no part runs and
 that is not listed as mere output.

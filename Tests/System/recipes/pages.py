@@ -10,7 +10,7 @@ import textwrap
 from harness import Failure, eventually, sandbox
 from harness.host import printed_tokens
 
-PAGES = ("recover.md", "secure.md", "upgrade.md")
+PAGES = ("recover.md", "secure.md", "upgrade.md", "../security/incidents.md")
 PROMPT = re.compile(r"(?:(\w+)#|\$) (.*)")
 # Lines of a transcript that the real output must have too. The others are examples.
 CHECKED = ("==> ", "nomadd: ", "Error ", "Within ", "There is ")

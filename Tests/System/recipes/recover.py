@@ -8,7 +8,6 @@ from . import pages
 from .pages import recipe
 
 block = functools.partial(pages.block, "recover.md")
-pages.mere_output("recover.md", '[{"id": ')
 pages.mere_output("recover.md", "server {\n  backup {")
 
 
@@ -28,7 +27,7 @@ def diagnosis_and_snapshots(report, snapshots):
 
 
 @recipe(looking=block("systemctl stop nomadd"), recovering=block("nomadd operator raft recover … -yes"),
-        joining=block("server1# nomadd join-token server"))
+        joining=block("server1# nomadd join-token server --uses"))
 def a_lost_majority(looking, recovering, joining):
     """One server of three goes on, and is joined by a new machine and by a lost one with its old data"""
     cluster = form()

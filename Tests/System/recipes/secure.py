@@ -1,4 +1,4 @@
-"""docs/guide/secure.md"""
+"""docs/guide/secure.md, docs/security/incidents.md, and the lost servers of docs/guide/recover.md"""
 import functools
 import json
 import re
@@ -11,6 +11,8 @@ from . import pages
 from .pages import recipe
 
 block = functools.partial(pages.block, "secure.md")
+incident = functools.partial(pages.block, "../security/incidents.md")
+recovery = functools.partial(pages.block, "recover.md")
 
 
 def by_name(*hosts):
@@ -26,7 +28,7 @@ def is_refused(server, token):
 
 
 @recipe(forming=block("server1# nomadd init --bootstrap-expect 3"), variables=block("export NOMAD_ADDR"),
-        tokens=block("nomadd join-token client --uses"), ban=block("nomad var put -namespace default nomadd/banned"))
+        tokens=block("nomadd join-token client --uses"), ban=incident("nomad var put -namespace default nomadd/ban"))
 def five_machines(forming, variables, tokens, ban):
     """A cluster is formed and used from a laptop, and a stolen client is banned and brought back"""
     cluster = InstalledCluster([Host(f"server{number}") for number in (1, 2, 3)], [Host("client1"), Host("client2")])
@@ -55,7 +57,7 @@ def five_machines(forming, variables, tokens, ban):
     stolen.kill()
 
 
-@recipe(firewall=block("TRUSTED="), replacing=block("server1# OLD="))
+@recipe(firewall=incident("TRUSTED="), replacing=block("server1# OLD="))
 def the_remedies_for_a_stolen_management_token_need_the_thief_shut_out(firewall, replacing):
     """The firewall keeps a thief out, and neither his lock nor the former CA's token lasts"""
     cluster = form(1, 1)
@@ -91,7 +93,7 @@ def the_remedies_for_a_stolen_management_token_need_the_thief_shut_out(firewall,
     is_refused(server, stolen)
 
 
-@recipe(replacing=block("server1# OLD="), joining=block("server1# nomadd join-token server…server3# nomadd join"))
+@recipe(replacing=block("server1# OLD="), joining=recovery("server1# nomadd join-token server | cat"))
 def a_server_was_lost(replacing, joining):
     """A wiped and a replaced server come back, and the deleted first management token does not"""
     cluster = form()
@@ -123,7 +125,7 @@ def a_server_was_lost(replacing, joining):
     cluster.check()
 
 
-@recipe(restoring=block("new1# nomadd init --from-backup /root/cluster.backup"))
+@recipe(restoring=recovery("new1# nomadd init --from-backup /root/cluster.backup"))
 def all_servers_were_lost(restoring):
     """One command brings the cluster back elsewhere, and the lost servers do not mix with it"""
     cluster = form()
@@ -164,7 +166,7 @@ def make_backup(server):
     return server.root / "cluster.backup"
 
 
-@recipe(restoring=block("new1# install -D"))
+@recipe(restoring=recovery("new1# install -D"))
 def only_a_snapshot_is_left(restoring):
     """A snapshot brings another region than `global` back, with the CA's key and without it"""
     cluster = form(1, options="--region eu")
