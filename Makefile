@@ -34,7 +34,7 @@ SHELL := bash
 .SHELLFLAGS := -o pipefail -c
 
 .PHONY: help deps build release tools test test-slow test-all up down bench bench-gossip fuzz simulator sim \
-  sim-soak sim-flaws torture conformance install packages clean
+  sim-soak sim-flaws torture conformance install packages docs clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -134,6 +134,10 @@ packages: release ## Build the .deb, the .rpm and the archive, which need only g
 	@scripts/portable.sh $(OPTIMISED) $(SCRATCH)/portable
 	@scripts/pack.sh $(SCRATCH)/portable $(SCRATCH)/packages
 	@ls $(SCRATCH)/packages/*
+
+docs: ## Build the documentation as a site with search, in .build/docs/site; downloads the generator from PyPI
+	@scripts/deps.sh docs
+	@SCRATCH="$(SCRATCH)" scripts/docs.sh
 
 clean: down ## Stop the cluster of make up and remove everything that was built, including its data
 	rm -rf $(SCRATCH) run

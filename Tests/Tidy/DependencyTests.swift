@@ -13,14 +13,14 @@ import Testing
     #expect(!FileManager.default.fileExists(atPath: SourceTree.root.appending(path: "Package.resolved").path))
   }
 
-  /// The manifest and the README must agree with the list in scripts/packages.txt.
+  /// The manifest and the page of requirements must agree with the list in scripts/packages.txt.
   @Test func `one list names the Debian packages`() throws {
     let rows = try Self.text("scripts/packages.txt").split(separator: "\n").map { $0.split(separator: " ") }
     let needed = rows.filter { $0.first == "build" }.map { String($0[1]) }
     let manifest = try Self.text("Package.swift")
     let wrapped = manifest.matches(of: /"([^"]+-dev)"/).map { String($0.1) }
     #expect(!wrapped.isEmpty && wrapped.sorted() == needed.filter { $0.hasSuffix("-dev") }.sorted())
-    let readme = try Self.text("README.md")
-    for package in needed { #expect(readme.contains("`\(package)`"), "README.md does not name \(package)") }
+    let page = try Self.text("docs/guide/requirements.md")
+    for package in needed { #expect(page.contains("`\(package)`"), "requirements.md does not name \(package)") }
   }
 }
