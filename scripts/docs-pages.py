@@ -45,6 +45,25 @@ def source_page(file):
     return page
 
 
+def widen_lists(text):
+    """GitHub continues a list item at the width of its marker. Python-Markdown needs four spaces, and a blank line
+    after an item of several blocks."""
+    lines, width, has_blocks, is_fenced = [], 0, False, False
+    for line in text.split("\n"):
+        is_fenced ^= line.startswith("```")
+        if not is_fenced and (marker := re.match(r"- |\d+\. ", line)):
+            if has_blocks:
+                lines.append("")
+            width, has_blocks = marker.end(), False
+        elif width and line.startswith(" " * width):
+            has_blocks |= not lines[-1]
+            line = "    " + line[width:]
+        elif line:
+            width, has_blocks = 0, False
+        lines.append(line)
+    return "\n".join(lines)
+
+
 def link(page, match):
     if not match[1]:
         return match[0]
@@ -62,7 +81,7 @@ def link(page, match):
 
 pages = {file.relative_to(root) for file in [*root.glob("*.md"), *(root / "docs").rglob("*.md")]}
 for page in sorted(pages):
-    write(page, CODE_OR_LINK.sub(lambda match: link(page, match), (root / page).read_text()))
+    write(page, CODE_OR_LINK.sub(lambda match: link(page, match), widen_lists((root / page).read_text())))
 
 listed = set(map(Path, re.findall(r"^ +- (?:.*: )?(\S+\.md)$", (root / "mkdocs.yml").read_text(), re.M)))
 indexed = {page.parent for page in listed if page.name == "README.md" and page.is_relative_to("docs")}
