@@ -4,11 +4,11 @@ import Testing
 @Suite struct DocumentationTests {
   /// The pages in docs and at the top of the repository.
   private static func pages() throws -> [SourceTree.File] {
-    try SourceTree.files(in: "docs", extensions: ["md"])
-      + ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map { name in
-        let text = try String(contentsOf: SourceTree.root.appending(path: name), encoding: .utf8)
-        return SourceTree.File(path: name, lines: text.components(separatedBy: "\n"))
-      }
+    let top = try ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map { name in
+      let text = try String(contentsOf: SourceTree.root.appending(path: name), encoding: .utf8)
+      return SourceTree.File(path: name, lines: text.components(separatedBy: "\n"))
+    }
+    return top + SourceTree.files(in: "docs", extensions: ["md"])
   }
 
   /// Whether a person writes the page for users. Internals and generated pages may have any length.
