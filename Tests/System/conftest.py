@@ -29,7 +29,7 @@ OPTIONS = {
     "corpus": dict(type=os.path.abspath, default=CORPUS, help="the directory with recordings of Nomad"),
     "output": dict(type=os.path.abspath, help="a directory for the pictures of page and the records of compare"),
     "details": dict(action="store_true", help="let authorisation list every cell that is not equal"),
-    "write-docs": dict(action="store_true", help="let transcript and conformance/metrics.py write their pages"),
+    "write-docs": dict(action="store_true", help="let reference, transcript and conformance/metrics write their pages"),
 }
 
 

@@ -17,6 +17,7 @@ DOCUMENT = ROOT / "docs/guide/jobs.md"
 BLOCK = re.compile(r"(?<=```console\n)\$ nomad (.*)\n((?s:.*?))(?=```)")
 # A report of a deployment: the time, its fields, and the row of the job's only group.
 REPORT = re.compile(r"^[\dT:-]+Z\nID += (\w+)\n(?s:.*?)^app .*\n", re.M)
+PROGRESS = re.compile(r"^.*Z: (?:Monitoring evaluation|Evaluation|Allocation) .*\n", re.M)
 
 
 def run(program, words, interrupts):
@@ -33,7 +34,8 @@ def run(program, words, interrupts):
 
 
 def shortened(text):
-    """Keeps the last report of each deployment."""
+    """Keeps the last report of each deployment, and drops the progress of evaluations."""
+    text = PROGRESS.sub("", text)
     last = {report[1]: report[0] for report in REPORT.finditer(text)}
     return "\n[...]\n\n".join([REPORT.sub("", text).rstrip() + "\n", *last.values()])
 
