@@ -1,6 +1,6 @@
 """The blocks of recipes.md and the examples of the pages that `reference.py` writes, run in Docker.
 
-One agent plays all nodes. It becomes a new host by losing its containers and its state as a client.
+One agent plays all nodes. It becomes a new host by losing the database and its state as a client.
 """
 import os
 import pathlib
@@ -117,7 +117,8 @@ def dump_and_restore(site):
 
     lost = site.volume("pgdata")
     server.kill()
-    sandbox.shell(f"docker ps -aq | xargs docker rm -f; rm -r {lost['HostPath']} {server.data}/client/client-state")
+    sandbox.shell(f"""docker rm -f $(docker ps -qf name=postgres-)
+        rm -r {lost["HostPath"]} {server.data}/client/client-state""")
     server.start()
     wait("a lost and a new node",
          lambda: sorted(each["Status"] for each in server.ask("nodes")) == ["down", "ready"], 180, 1)
