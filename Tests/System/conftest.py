@@ -106,12 +106,12 @@ def run_in_sandbox(item, running):
     except subprocess.TimeoutExpired:
         process.kill()
         output = f"{process.communicate()[0] or ''}\nIt has not ended within {limit} s.\n"
+    pathlib.Path(home, "test.log").write_text(f"{item.nodeid}\n{output}")
     if process.returncode:
         return "failed", f"{output}The logs are in {home}"
     skip = pathlib.Path(home, "skipped")
     result = ("skipped", skip.read_text()) if skip.exists() else ("passed", None)
     if option.keep:
-        pathlib.Path(home, "test.log").write_text(f"{item.nodeid}\n{output}")
         item.config.get_terminal_writer().line(f"\nThe logs of {item.nodeid} are in {home}")
     else:
         shutil.rmtree(home)
