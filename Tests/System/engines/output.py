@@ -107,6 +107,8 @@ def options_of_a_log_that_would_lose_output_are_overruled(site):
     job = site.start(f"seq 1 60000; {HOLD}", "indirect", logging=[{"type": "json-file", "config": [options]}]).reach()
     if not site.engine.is_podman:
         expect(job.inspect()["HostConfig"]["LogConfig"]["Config"], options | {"compress": "false"})
+    # A busy Docker 20.10 drops what it has not logged some seconds after the container's end.
+    eventually(lambda: expect_numbers(job.bytes(), 60_000), 180)
     expect_numbers(job.finish().bytes(), 60_000)
     expect_in(job.events(), "logging.max-size (" if site.engine.is_podman else "logging.compress (")
 
