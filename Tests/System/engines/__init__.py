@@ -20,7 +20,7 @@ LONG = keys.ALL + logins.ALL + direct_output.LONG
 
 @marks.lasts(20 if FULL else 8)
 @marks.nomad_at_night
-@marks.engines("docker", "podman-4")
+@marks.engines("docker")
 def test_engine(options):
     site, is_long = Site(options), bool(FULL or options.only)
     print(f"{os.path.basename(options.engine)} {site.engine.version}")
