@@ -255,7 +255,7 @@ extension AgentMachine {
 
   /// Starts an RPC on the local server or, if there is none, forwards it through the client to a known server.
   mutating func start(_ method: RPCMethod, _ body: [UInt8], _ call: LocalCallID) {
-    if server != nil {
+    if hasServer {
       server?.call(call, method.name, body, at: now, effects: &effects)
     } else if let id = client?.forward(
       method.name, body: body, from: call.host, deadline: now.instant + Self.apiCallTimeout + method.extraTimeout,
@@ -388,7 +388,7 @@ extension AgentMachine {
       }
     }
     guard query.server else { return respond(id, context, .health(answer)) }
-    guard server != nil else {
+    guard hasServer else {
       answer.server = .init(isHealthy: false, message: "server not enabled")
       return respond(id, context, .health(answer))
     }

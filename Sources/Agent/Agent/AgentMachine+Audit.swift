@@ -142,14 +142,14 @@ extension AgentMachine {
   }
 
   private func mayLookUpToken(of entry: AuditEntry) -> Bool {
-    guard server == nil, client != nil, !hasEnded, audit.awaitingActor.count < AuditTrail.awaitingActorMax else {
+    guard !hasServer, client != nil, !hasEnded, audit.awaitingActor.count < AuditTrail.awaitingActorMax else {
       return false
     }
     return entry.outcome == .done || audit.awaitingActor.count { $0.outcome != .done } < AuditTrail.refusedLookupsMax
   }
 
   private mutating func resolveActor(of entry: inout AuditEntry) {
-    if server != nil {
+    if hasServer {
       server?.complete(&entry, at: now)
     } else if !settings.api.hasACLs {
       entry.actor = AuditActor(.unchecked)

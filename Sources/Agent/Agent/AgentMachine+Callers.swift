@@ -64,7 +64,7 @@ extension AgentMachine {
   /// need a valid token even without ACLs.
   mutating func identify(_ sender: Sender, of request: HTTPRequest, _ id: HTTPRequestID) {
     var sender = sender
-    if server != nil, !sender.isTask {
+    if hasServer, !sender.isTask {
       sender.caller = server?.caller(presenting: sender.token, from: request.remote.host, at: now)
       guard sender.caller != nil else {
         let denial = server?.denial(ofToken: sender.token) ?? .invalidToken

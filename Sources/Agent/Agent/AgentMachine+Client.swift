@@ -17,10 +17,10 @@ extension AgentMachine {
 
   private mutating func carryOut(_ event: ClientEvent) {
     switch event {
-    case .registered: if server == nil, !isReady { reportStatus(clientStatus) }
+    case .registered: if !hasServer, !isReady { reportStatus(clientStatus) }
     case .serversChanged:
       storeClient()
-      if server == nil, isReady { reportStatus(clientStatus) }
+      if !hasServer, isReady { reportStatus(clientStatus) }
     case .resolve(let names): events += names.map { .resolve(.clientServer($0)) }
     case .newIdentityNeeded: events.append(.newIdentityNeeded)
     case .persistedStateChanged: storeClient()

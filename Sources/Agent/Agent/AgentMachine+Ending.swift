@@ -50,7 +50,7 @@ extension AgentMachine {
     }
     // A drain may have left tasks, such as those of system jobs.
     if stopTasks() { return }
-    if let failure, server == nil { return end(status: 1, words: failure) }
+    if let failure, !hasServer { return end(status: 1, words: failure) }
     shutDown(leavesCluster: hostShutdown != .stoppingTasks || settings.leavesOnTerminate, isSecondSignal: false)
   }
 
@@ -65,7 +65,7 @@ extension AgentMachine {
   }
 
   private mutating func shutDown(leavesCluster: Bool, isSecondSignal: Bool) {
-    if isSecondSignal || !leavesCluster || server == nil {
+    if isSecondSignal || !leavesCluster || !hasServer {
       events.append(.stopping("stopping without leaving"))
       client?.stop(at: now.instant, effects: &effects)
       // Exit with 0 under a service manager, which would otherwise report the stop that it requested as a failure.
@@ -89,7 +89,7 @@ extension AgentMachine {
     effects.log.log(.info, "agent", "requesting shutdown")
     events.append(.stopping("leaving the cluster"))
     client?.stop(at: now.instant, effects: &effects)
-    if server == nil { return end(status: 0) }
+    if !hasServer { return end(status: 0) }
     server?.withRegion(at: now, effects: &effects) { region, effects in region.leave(effects: &effects) }
   }
 

@@ -53,7 +53,7 @@ extension AgentMachine {
 
     // The node's attributes also say whether it renews its certificate automatically, and which key it has.
     var attributes = enrollment.renewal == nil ? [] : [NodeAttribute(CertificateRenewal.attribute, "1")]
-    if server == nil, !found.isEmpty { attributes.append(NodeAttribute(Expiry.attribute, text)) }
+    if !hasServer, !found.isEmpty { attributes.append(NodeAttribute(Expiry.attribute, text)) }
     if let key = enrollment.expiries.certificate?.publicKey {
       attributes.append(NodeKey.attribute(for: key.fingerprint))
     }

@@ -31,7 +31,7 @@ extension AgentMachine {
 
   /// Returns an error if `host` has reached its stream limit on this agent's client. A server enforces its own limit.
   func refusal(of method: RPCMethod, _ request: [UInt8], for host: IPAddress) -> String? {
-    guard server == nil || client?.serves(method, request: request) == true else { return nil }
+    guard !hasServer || client?.serves(method, request: request) == true else { return nil }
     let count = exchanges.streamCount(of: host) + dashboardLinks.streamCounts[host, default: 0]
     // With `open: 0`, only the limit per address is checked here, not the total.
     return settings.streams.refusal(open: 0, ofAddress: count)
@@ -42,7 +42,7 @@ extension AgentMachine {
   mutating func openSource(_ method: RPCMethod, _ request: [UInt8], input: [UInt8], for host: IPAddress) -> HTTPStream
     .Source?
   {
-    guard server != nil, client?.serves(method, request: request) != true else {
+    guard hasServer, client?.serves(method, request: request) != true else {
       let forward = client?.openStream(method, request: request, input: input, at: now.instant, effects: &effects)
       return forward.map(HTTPStream.Source.client)
     }

@@ -79,6 +79,8 @@ public struct AgentMachine {
   public internal(set) var client: ClientMachine?
   /// Nil on an agent that is only a client.
   public internal(set) var server: ServerMachine?
+  /// Comparing `server` with nil would copy it.
+  let hasServer: Bool
 
   /// Combines the server and client state machines; pass nil for a disabled role. Uptime counts from `now`.
   public init(
@@ -87,6 +89,7 @@ public struct AgentMachine {
   ) {
     self.settings = settings
     self.server = server
+    hasServer = server != nil
     self.client = client
     self.effects = effects
     self.now = now
