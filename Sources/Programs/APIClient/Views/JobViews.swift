@@ -21,6 +21,8 @@ package final class JobView: ObjectView, IndexedView {
   package var submittedBy: String { json.text("SubmittedBy") }
   package var nomadTokenID: String { json.text("NomadTokenID") }
   package var versionTag: VersionTagView? { json["VersionTag"].map(VersionTagView.init) }
+  /// Only a stub has it.
+  package var jobSummary: JobSummaryView { json.view("JobSummary") }
   /// In a stub, this field and `parameterizedJob` are booleans instead of blocks.
   package var periodic: JSONValue { json.view("Periodic") }
   package var parameterizedJob: ParameterizedJobView { json.view("ParameterizedJob") }

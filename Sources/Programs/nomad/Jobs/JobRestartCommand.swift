@@ -48,7 +48,20 @@ enum JobRestartCommand {
         call.console.print("No allocations to restart")
         return 0
       }
+      warnOfOnlyInstances(among: ordered, all: all, call.console)
       return JobRestart(match: match, call: call).run(ordered, &monitor)
+    }
+  }
+
+  /// Does not ask for confirmation, because Nomad's command does not, and scripts rely on that.
+  private static func warnOfOnlyInstances(among selected: [AllocationView], all: [AllocationView], _ console: Console) {
+    let running = all.filter { $0.isLiveAllocation && $0.clientStatus == "running" }
+    let byGroup = Dictionary(grouping: running) { $0.taskGroup }
+    for allocation in selected where !allocation.jobType.hasSuffix("batch") {
+      guard let group = byGroup[allocation.taskGroup], group.count == 1, group[0].id == allocation.id else { continue }
+      console.printHint(
+        "Group \(allocation.taskGroup.goQuoted) has only one running instance, so nothing serves in its place "
+          + "until it is ready again.")
     }
   }
 

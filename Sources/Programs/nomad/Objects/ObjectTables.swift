@@ -46,7 +46,16 @@ private func jobType(_ job: JobView) -> String {
   return job.type + (has(job.periodic) ? "/periodic" : "") + (has(job.parameterizedJob.json) ? "/parameterized" : "")
 }
 
-func jobStatus(_ job: JobView) -> String { job.status + (job.stop ? " (stopped)" : "") }
+func jobStatus(_ job: JobView) -> String {
+  job.status + (job.stop ? " (stopped)" : isFailedRun(job) ? " (failed)" : "")
+}
+
+/// Whether the stub is of a periodic or dispatched run that has ended with a group in which nothing succeeded. A count
+/// of failures alone proves nothing, because it includes attempts that were repeated with success.
+private func isFailedRun(_ job: JobView) -> Bool {
+  !job.parentID.isEmpty && job.status == "dead"
+    && job.jobSummary.summary.contains { $0.value.complete == 0 && ($0.value.failed > 0 || $0.value.lost > 0) }
+}
 
 func evaluationTable(_ evaluations: [EvaluationView], id: IDShortener) -> String {
   table(
