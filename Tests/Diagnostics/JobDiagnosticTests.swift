@@ -115,6 +115,14 @@ import Workload
     #expect(scene.said == [] && scene.overview().jobs.map(\.state) == [.running])
   }
 
+  @Test(arguments: [(Int64(3), true), (8, false)])
+  mutating func `a later restart does not bring a failed deployment back`(age: Int64, isLater: Bool) {
+    scene.deployment(.failed, "Failed due to progress deadline")
+    scene.allocation(.running)
+    scene.allocation(.pending, restarts: 1, [.started(900), .at(age, "Restart Signaled"), .exited(2, 0)])
+    #expect(scene.overview().diagnostics.map(\.kind) == (isLater ? [] : [.deploymentFailed]))
+  }
+
   @Test mutating func `a canary whose check fails is not offered for promotion`() {
     scene.deployment(.running) {
       $0.desiredCanaries = 1

@@ -25,7 +25,8 @@ final class JobObservations {
     var unknown: (example: Allocation, count: Int)?
     /// An allocation that runs although a template refers to missing or forbidden data.
     var withIncompleteTemplate: Allocation?
-    /// How many of `running` have the job's current version, not counting those whose health is unknown.
+    /// How many of `running` have the job's current version, not counting those whose health is unknown. It includes
+    /// those of `starting` that were restarted or moved after the deployment failed, which is no news about that.
     var healthyAtCurrentVersion = 0
     /// The most recent OOM kill of a task that is running again.
     var memoryKill: TaskProblem?
@@ -287,6 +288,11 @@ final class JobObservations {
       if !isHealthUnknown, isCurrent(allocation) { group.healthyAtCurrentVersion += 1 }
     } else {
       group.starting += 1
+      if hasWatchedFailed, !isHealthUnknown, isCurrent(allocation), taskProblems.isEmpty,
+        let failedAt = watchedDeployment?.modifyTime, allocation.isRestartingOnRequest(after: failedAt)
+      {
+        group.healthyAtCurrentVersion += 1
+      }
       guard isRunning, taskProblems.isEmpty, let check = allocation.failingChecks.first else { return }
       if group.awaitingChecks == nil, allocation.followsEarlierRun { group.awaitingChecks = allocation }
       if group.withOverdueChecks == nil, check.kind == .starting, now - check.since > Self.startGracePeriod {
@@ -475,6 +481,15 @@ extension Allocation {
   /// The names of the tasks without a `lifecycle` that wait for a start. `states` are the allocation's task states.
   func unstartedMainTasks(_ states: NameMap<TaskState>) -> [String] {
     (group?.tasks ?? []).filter { !$0.has(\.lifecycle) && states[$0.name]?.state == .pending }.map(\.name)
+  }
+
+  /// Whether the allocation was restarted or moved after `time` for no fault of its own, and has not failed since.
+  fileprivate func isRestartingOnRequest(after time: WallTime) -> Bool {
+    let restarts = taskStates().values.flatMap { $0.decodedEvents() }
+      .filter { $0.type == TaskEventType.restartSignaled && !$0.isRestartByCheck }
+    let wasMoved = previousAllocation != nil && rescheduleTracker?.events.isEmpty != false
+    guard let start = restarts.map(\.time).max() ?? (wasMoved ? createTime : nil), start > time else { return false }
+    return TaskProblem.last(in: self).map { $0.lastAt < start } ?? true
   }
 
   /// Whether the allocation replaces another, or one of its tasks was restarted.
