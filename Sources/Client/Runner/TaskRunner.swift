@@ -107,6 +107,7 @@ public final class TaskRunner {
   }
   private let report: (TaskID, TaskReport) -> Void
   private let hooks: HookRunner
+  private let diskWatch: FullDiskWatch
   private let interpreters: InterpreterQueue
   /// The tasks whose `config` is being evaluated. `stop` is a directive that waits until the task is recovered.
   private var awaitingConfig: [TaskID: (task: TaskSpecification, isRecovered: Bool, stop: TaskDirective?)] = [:]
@@ -160,6 +161,7 @@ public final class TaskRunner {
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
     hooks = HookRunner(on: loop, settings: settings, removal: removal) { id, outcome in report(id, .hook(outcome)) }
+    diskWatch = FullDiskWatch(settings.allocations, on: loop, report: report)
     interpreters = InterpreterQueue(settings, on: loop, report: report)
     // Task users can traverse the directory of allocations but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
@@ -183,6 +185,9 @@ public final class TaskRunner {
     interpreters.configEvaluated = { [unowned self] in resume($0, with: $1) }
     cores.processes = { [weak self] in self?.processes(of: $0) }
   }
+
+  /// Reports `.diskFilled` later if the allocations' file system is all but full. Call it every few seconds.
+  public func checkDisk() { diskWatch.check() }
 
   /// Finds a directory in Docker's data root, if that is known. It reads a file, so it is meant for another thread.
   public var findEngineDirectory: @Sendable () -> String? {

@@ -152,6 +152,7 @@ final class AgentShell: LoopDelegate {
     let before = host.pressure.text
     host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
     updatePressureAttribute(after: before, at: now)
+    runner?.checkDisk()
   }
 
   /// Records the disk usage of the allocations' file system, and starts measuring the host volumes and Docker's

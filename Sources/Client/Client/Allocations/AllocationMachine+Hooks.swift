@@ -208,7 +208,7 @@ extension AllocationMachine {
     case .readFromConsul(let query, let result): handle(result, to: query, of: tasks[index].task.name)
     case .rendered(let outcome): finishRendering(outcome, of: index, at: now)
     case .scriptEnded(let script, let result): finishScript(script, result, of: index, at: now)
-    case .calledVault, .diskMeasured, .synchronised: break
+    case .calledVault, .diskMeasured, .diskFilled, .synchronised: break
     }
   }
 

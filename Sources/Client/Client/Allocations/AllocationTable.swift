@@ -189,6 +189,9 @@ struct AllocationTable: Sendable {
     if case .hook(.diskMeasured(let bytes, let inodes)) = report {
       isDiskFull = bytes > host.rules.gcDiskPercent || inodes > host.rules.gcInodePercent
     }
+    if case .hook(.diskFilled(let capacity, let used)) = report {
+      return relieveDisk(capacityMB: capacity, usedMB: used, at: now)
+    }
     let id = task.allocation
     // The allocation continues once no sync of its record is needed or in flight.
     if report == .hook(.synchronised) {

@@ -70,6 +70,22 @@ enum FileTree {
     return (bytes, files)
   }
 
+  /// The space that a tree takes on its disk. Holes do not count, and hard links share their file's size. A task that
+  /// swaps in a link meanwhile only falsifies its own figure.
+  static func occupiedBytes(_ root: BytePath, without skipped: [BytePath]) -> Int {
+    var bytes = 0
+    var directories = [root]
+    while let directory = directories.popLast() {
+      for name in entries(in: directory, maximum: 10 * listedMax) {
+        let path = directory.appending(name)
+        guard !skipped.contains(path), let status = status(path) else { continue }
+        if status.st_mode & S_IFMT == S_IFDIR { directories.append(path) }
+        bytes &+= Int(status.st_blocks) &* 512 / max(1, Int(clamping: status.st_nlink))
+      }
+    }
+    return max(0, bytes)
+  }
+
   /// Rejects anything that could let a task escape its directory, and sets the owner of the rest.
   static func inspect(_ root: String, owner: (user: uid_t, group: gid_t)?) throws(TaskFailure) {
     try walk(BytePath(root)) { path, status, depth throws(TaskFailure) in
