@@ -1,16 +1,22 @@
 import Base
+import Crypto
 import JSON
 import JobRules
 import Metrics
 import Raft
 import Region
-import Server
 import State
+import Synchronization
 import Testing
 import Wire
 
+@testable import Server
+
 /// A single-server cluster whose disk and planner respond immediately; the test controls its clock.
 final class LoneServer {
+  /// Generating a key takes longer than most tests, so all servers begin with this one.
+  private static let firstSigningKey = RSAKey.generate()
+
   private(set) var machine: ServerMachine
   private(set) var now = Moment(
     instant: .start + .seconds(1), wall: WallTime(unixNanoseconds: 1_800_000_000_000_000_000))
@@ -41,6 +47,8 @@ final class LoneServer {
       rpcAdvertise: SocketAddress(.loopback, port: 4647))
     region.bootstrapExpect = 1
     var configuration = ServerConfiguration(region: region)
+    let unusedKey = Mutex(Self.firstSigningKey)
+    configuration.makeSigningKey = { unusedKey.withLock { $0.take() } ?? RSAKey.generate() }
     adjust(&configuration)
     machine = try ServerMachine(
       configuration: configuration, restoring: ServerRestoredState(), reader: disk, at: now,

@@ -1,5 +1,6 @@
 import ACL
 import Base
+import Crypto
 import JobRules
 import RPC
 import Region
@@ -16,6 +17,8 @@ public struct ServerConfiguration: Sendable {
   public var hostReport: HostReport?
   /// The limit on the diffs in one reply about a job's versions. Only tests lower it.
   var diffBytesMax = 64 << 20
+  /// Makes the signing key of a new root key, on a worker thread. Only tests replace it.
+  var makeSigningKey: @Sendable () -> RSAKey? = RSAKey.generate
   /// Callers in these networks pass the same address checks as servers.
   public var trustedNetworks: [IPNetwork] = []
   /// With `isEnabled`, tokens decide who may do what, and addresses no longer do.

@@ -1,4 +1,5 @@
 import Base
+import Crypto
 import State
 import Wire
 import Workload
@@ -34,6 +35,7 @@ public struct KeyWork: Sendable {
   let signer: IdentitySigner
   let region: String
   let seed: UInt64
+  let makeSigningKey: @Sendable () -> RSAKey?
 
   /// Does the tasks in order on the calling thread. Failures are part of the outcome.
   public func carryOut() -> Outcome {
@@ -47,7 +49,7 @@ public struct KeyWork: Sendable {
   private func carryOut(_ task: Task, _ random: inout RandomSource) -> Outcome.Item {
     switch task {
     case .generate(let rotation, let caller):
-      do { return .key(try RootKey().message(rotation, at: signer.now), caller) } catch {
+      do { return .key(try RootKey(makeSigningKey: makeSigningKey).message(rotation, at: signer.now), caller) } catch {
         return .failure(error.text, caller)
       }
     case .identities(let request, let index, let caller):

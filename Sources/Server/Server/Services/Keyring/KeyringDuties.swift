@@ -155,7 +155,7 @@ struct KeyringDuties: Service {
       vaultClaims: core.configuration.admission.vaultIdentity.extraClaims)
     let work = KeyWork(
       tasks: tasks, deliveries: deliveries, signer: signer, region: core.configuration.region.name,
-      seed: effects.random.next())
+      seed: effects.random.next(), makeSigningKey: core.configuration.makeSigningKey)
     core.offLoop("keys", { work.carryOut() }) { server, outcome, effects in
       server.keyring.finished(outcome, &server.core, &effects)
     }

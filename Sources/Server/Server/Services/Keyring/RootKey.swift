@@ -18,8 +18,8 @@ struct RootKey {
   var signingKey: RSAKey? { loadSigningKey() }
 
   /// Generates a new key. This is too slow for the event loop.
-  init() throws(RequestError) {
-    guard let id = SecureRandom.uuid(), let signingKey = RSAKey.generate() else { throw .noEntropy }
+  init(makeSigningKey: () -> RSAKey? = RSAKey.generate) throws(RequestError) {
+    guard let id = SecureRandom.uuid(), let signingKey = makeSigningKey() else { throw .noEntropy }
     loadSigningKey = { signingKey }
     self.id = id
     cipher = try AESGCM.generate()
