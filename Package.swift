@@ -126,7 +126,8 @@ let package = Package(
 
     module("Client/Client", ["ACLRecords", "Audit", "Policies", "JobFile", "Metrics", "RPC", "Templates", "Workload"]),
     module("Client/Discovery", ["HTTP", "Workload"]),
-    module("Client/Runner", ["Client", "Descriptors", "Discovery", "HTTP", "Reactor"]),
+    module("Client/Mesh", ["Workload"]),
+    module("Client/Runner", ["Client", "Descriptors", "Discovery", "HTTP", "Mesh", "Reactor"]),
 
     module("Agent/API", ["ACLRecords", "Audit", "Crypto", "HTTP", "JobRules", "Workload"]),
     // The files of the web page, as constants.
@@ -186,6 +187,7 @@ let package = Package(
     tests("Server", ["JobRules", "Server"], excluding: ["Corpus"]),
     tests("Client", ["Client"]),
     tests("Discovery", ["Discovery"]),
+    tests("Mesh", ["Mesh"]),
     tests("Configuration", ["Configuration"], excluding: ["CommandLines.txt"]),
     tests("API", ["API", "Archive", "nomad"], excluding: ["Corpus"]),
     tests("Command", ["HTTP", "Policies", "nomad"], excluding: ["Corpus"]),
@@ -208,7 +210,7 @@ let package = Package(
 // No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
 let coldModules = [
   "APIClient", "Client", "Configuration", "Dashboard", "Flags", "Ingress", "Joining", "Runner", "SetUp", "Templates",
-  "nomad",
+  "Mesh", "nomad",
 ]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]

@@ -101,6 +101,7 @@ nav:
       - docs/internals/flows.md
       - docs/internals/access.md
       - docs/internals/client.md
+      - docs/internals/private-network.md
       - docs/internals/page.md
       - docs/internals/tls.md
       - docs/internals/vault.md

@@ -137,8 +137,10 @@ private func check(_ role: PeerIdentity.Role, _ rows: [Row], _ steps: (Member) t
   }
 
   @Test func `a host that is present keeps its data and its addresses`() throws {
-    #expect(outcome { try Member(.server).joinSteps(isPresent: true) } == "useRegion replicateACLs installServer")
-    #expect(outcome { try Member(.client).joinSteps(isPresent: true) } == "useRegion installClient")
+    #expect(
+      outcome { try Member(.server).joinSteps(isPresent: true) }
+        == "useRegion usePrivateNetwork replicateACLs installServer")
+    #expect(outcome { try Member(.client).joinSteps(isPresent: true) } == "useRegion usePrivateNetwork installClient")
   }
 
   @Test(arguments: [true, false]) func `a node that needs the token gets a new secret`(isMember: Bool) throws {

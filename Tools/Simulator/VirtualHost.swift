@@ -101,7 +101,8 @@ struct VirtualHost: JoiningHost {
         agent.credentials = VirtualCredentials(key: key, certificate: certificate, trusted: trusted)
         agent.plan.certificate = VirtualCertificate(.client)
       case .setNodeAside, .removeKey: throw SetUpCommands.Failure(description: "\(agent.plan.name) counts as a copy")
-      case .useRegion, .useDatacenter, .replicateACLs, .useGossipKey, .checkSettings, .removeHighWaterMark,
+      case .useRegion, .useDatacenter, .usePrivateNetwork, .replicateACLs, .useGossipKey, .checkSettings,
+        .removeHighWaterMark,
         .updateKeyring, .releaseKey:
         // A virtual machine has no such setting or file.
         break

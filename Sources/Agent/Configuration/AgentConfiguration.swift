@@ -86,6 +86,10 @@ public struct AgentConfiguration: Sendable {
   public var groupNetworks = NetworkSettings()
   /// The listen addresses for service discovery over DNS; `nil` unless configured.
   public var dnsAddresses: [SocketAddress]?
+  /// `private_network` as it was written; `server.privateNetwork` has the range, also on a client.
+  public var privateRange: String? {
+    didSet { server.privateNetwork = privateRange.flatMap(PrivateNetwork.init) }
+  }
   /// `task_dns` as it was written; `discovery` has the value in effect.
   var taskDNS: Bool?
   /// DNS for tasks, and the Consul-compatible catalog.

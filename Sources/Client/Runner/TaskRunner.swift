@@ -97,7 +97,7 @@ protocol DriverTask: AnyObject {
 /// The I/O layer for tasks: carries out the client's decisions with processes, containers and files. Decides nothing.
 public final class TaskRunner {
   private let loop: Loop
-  private let settings: RunnerSettings
+  private var settings: RunnerSettings
   private let checkContexts = CheckContexts()
   private let checkLookups: CheckLookups
   /// The TLS credentials for future fetches of ephemeral disks.
@@ -137,6 +137,11 @@ public final class TaskRunner {
   /// Configures tasks to use the client as their name server.
   public let dns: TaskDNS
   private let networkWatch: EngineNetworkWatch
+  /// Nil unless the client takes part in a private network.
+  public let privateNetwork: PrivateNetworkShell?
+  private let engineNetwork = EngineNetwork()
+  /// The runs that wait for the private network to close their ports.
+  private var awaitingNetwork: [TaskID: UInt64] = [:]
   /// Called when a task without a container ends. Its `alloc exec` sessions must be killed explicitly, whereas those in
   /// a container end with it.
   var unconfinedTaskEnded: (TaskID) -> Void = { _ in }
@@ -179,6 +184,8 @@ public final class TaskRunner {
       report(TaskID(allocation: allocation, task: ""), .network(outcome))
     }
     images = ImageStore(settings, on: loop)
+    privateNetwork = try PrivateNetworkShell(settings, on: loop)
+    privateNetwork?.tasks = { [unowned self] in tasks.mapValues(\.processes) }
     images.garbageCollector.expected = { [unowned self] in
       Set((Array(tasks.keys) + awaitingConfig.keys).map(ContainerRequest.name))
     }
@@ -188,6 +195,13 @@ public final class TaskRunner {
 
   /// Reports `.diskFilled` later if the allocations' file system is all but full. Call it every few seconds.
   public func checkDisk() { diskWatch.check() }
+
+  /// Puts the tasks that start from now on into this subnet of the private network.
+  public func use(_ subnet: PrivateNetwork.Subnet) {
+    settings.network.privateSubnet = subnet
+    networks.settings = settings
+    dns.networks = settings.network
+  }
 
   /// Finds a directory in Docker's data root, if that is known. It reads a file, so it is meant for another thread.
   public var findEngineDirectory: @Sendable () -> String? {
@@ -231,14 +245,16 @@ public final class TaskRunner {
       } catch {
         return report(specification.id, .failed(error))
       }
-      begin(specification, isRecovered: false)
+      admit(specification)
     case .recover(var specification):
       // The servers may not know about the task's last restarts.
       if unclaimed.contains(specification.id.allocation), let run = TaskRecords(settings, specification.id).newestRun {
         specification.run = max(specification.run, run)
       }
+      privateNetwork?.recover(specification)
       begin(specification, isRecovered: true)
     case .stop(let id, let signal, let limit):
+      awaitingNetwork[id] = nil
       guard let task = tasks[id] else { return report(id, .lost) }
       task.stop(signal: signal, within: limit)
     case .signal(let id, let name): tasks[id]?.signal(name)
@@ -378,6 +394,7 @@ public final class TaskRunner {
     vault?.close()
     images.close()
     networkWatch.close()
+    privateNetwork?.close()
     standby.close(isNeeded: !killingTasks)
     networks.close(removingAll: killingTasks)
   }
@@ -392,9 +409,26 @@ public final class TaskRunner {
     }
   }
 
+  /// Begins a task when the private network, if there is one, is ready for it.
+  private func admit(_ task: TaskSpecification) {
+    guard let privateNetwork else { return begin(task, isRecovered: false) }
+    awaitingNetwork[task.id] = task.run
+    privateNetwork.admit(task) { [unowned self] result in
+      guard awaitingNetwork[task.id] == task.run else { return }
+      awaitingNetwork[task.id] = nil
+      var task = task
+      do throws(TaskFailure) { task.privateAddress = try result.get() } catch { return report(task.id, .failed(error)) }
+      // The networks of a rootless engine are in a namespace of their own, so only its published ports are reached.
+      if OpenedFile(onHost: settings.docker.socket)?.status?.st_uid ?? 0 != 0 { task.privateAddress = nil }
+      begin(task, isRecovered: false)
+    }
+  }
+
   private func begin(_ given: TaskSpecification, isRecovered: Bool) {
     var specification = given
     let id = specification.id
+    // An update in place can add a service of the group, which then needs the address.
+    if privateNetwork != nil { specification.wantsAddress = true }
     // The name becomes a part of the paths of records and control groups.
     do throws(TaskFailure) { _ = try TaskDirectory(settings.allocations, id).path("") } catch {
       return report(id, .failed(error))
@@ -407,6 +441,8 @@ public final class TaskRunner {
         tasks[id] = nil
         cores.remove(id)
         dns.remove(id)
+        let hasFailed = if case .failed = outcome { true } else { false }
+        privateNetwork?.release(id, hasFailed: hasFailed)
         if DriverCapabilities(of: given.driver).fileSystem == .host { unconfinedTaskEnded(id) }
       case .started, .recovered: cores.update()
       case .network, .message, .hook, .checked, .consulStatuses, .notWritten, .paused: break
@@ -440,6 +476,9 @@ public final class TaskRunner {
         specification, settings, images: images, standby: standby, networks: networkWatch, dns: dns, on: loop,
         report: finish)
       container.onEngineUnreachable = { [weak self] in self?.probe?.recheckSoon() }
+      if given.privateAddress != nil {
+        container.privateNetwork = settings.network.privateSubnet.map { (engineNetwork, $0) }
+      }
       task = container
     default:
       return finish(.failed(TaskFailure(.driver, "driver \"\(specification.driver)\" not found")))

@@ -26,7 +26,7 @@ extension RPCMethod {
     case .statusMembers, .nodeList, .nodeGetAllocations, .nodeMetaRead, .nodeIdentityGet, .clientStatsStats:
       .level(.read, on: .node)
     // A client monitors its own drain, and looks up the address of the node from which a disk migrates.
-    case .nodeGetNode: .anyOf([.level(.read, on: .node), .node])
+    case .nodeGetNode, .nomaddNetworkMembers: .anyOf([.level(.read, on: .node), .node])
     case .nodeUpdateEligibility, .nodeEvaluate, .nodeDeregister, .nodeBatchDeregister, .nodeMetaApply,
       .nodeIdentityRenew, .clientAllocationsCollectAll, .allocationsCollectAll, .aclCreateClientIntroductionToken:
       .level(.write, on: .node)

@@ -227,6 +227,8 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   /// A nomadd extension: the dry run of a job's rolling restart, and the restart itself.
   case nomaddPlanRestart = "Nomadd.PlanRestart"
   case nomaddRestartJob = "Nomadd.RestartJob"
+  /// A nomadd extension: the nodes of the private network.
+  case nomaddNetworkMembers = "Nomadd.NetworkMembers"
 
   /// The `Service.Method` text.
   public var name: String { rawValue }

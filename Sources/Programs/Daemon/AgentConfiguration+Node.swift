@@ -67,6 +67,7 @@ extension AgentConfiguration {
     throws(StartFailure)
   {
     let all = host.interfaces
+    defer { applyPrivateNetwork(to: &description, on: host) }
     for (name, byteCount) in [(PublicAddress.attribute, 4), (PublicAddress.ipv6Attribute, 16)] {
       let publicInterface = all.first { $0.address.isPublic && $0.address.networkBytes.count == byteCount }
       description.attributes.removeAll { $0.name == name }

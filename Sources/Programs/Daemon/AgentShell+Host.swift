@@ -42,6 +42,7 @@ extension AgentShell {
     node.setAttribute("unique.advertise.address", node.httpAddress)
     if let address = node.network?.addresses.first { node.setAttribute("unique.network.ip-address", "\(address)") }
     agent.setHost(node, at: loop.moment)
+    networkLink?.describeNode()
   }
 }
 

@@ -28,7 +28,7 @@ extension AgentShell {
     case .printAndExit(let text, _):
       agent.effects.log.log(.error, "agent", "the configuration was not reloaded", ["error": text])
       return "the configuration was not reloaded: \(text)"
-    case .run(let fresh, let warnings):
+    case .run(var fresh, let warnings):
       for warning in warnings { agent.effects.log.log(.warn, "agent", warning) }
       let former = configuration.log.levelText
       configuration.log.levelText = fresh.log.levelText
@@ -47,6 +47,8 @@ extension AgentShell {
           .error, "agent", "keeping the previous Consul token and certificates", ["error": error.text])
         return error.text
       }
+      let networks = configuration.groupNetworks
+      if let network = networks.privateNetwork { fresh.use(network, subnet: networks.privateSubnet) }
       let changed = fresh.differences(from: configuration)
       if !changed.isEmpty {
         agent.effects.log.log(

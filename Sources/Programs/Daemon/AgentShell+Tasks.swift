@@ -63,6 +63,7 @@ extension AgentShell {
     } catch {
       throw StartFailure(sentence: error.text)
     }
+    networkLink = PrivateNetworkLink(self)
     inspection = try HostInspection(configuration)
     reportHostFlaws()
   }

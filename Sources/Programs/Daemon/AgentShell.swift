@@ -35,6 +35,7 @@ final class AgentShell: LoopDelegate {
   var files: AllocationFiles?
   var volumes: VolumePlugins?
   var discovery: DiscoveryShell?
+  var networkLink: PrivateNetworkLink?
   var discoveryProgress = DiscoveryProgress()
   /// The host facts from which the client's node description was last computed.
   var lastHostFacts: HostFacts?
@@ -217,6 +218,7 @@ final class AgentShell: LoopDelegate {
   func turnEnded() {
     while true {
       endDiscoveryTurn()
+      networkLink?.endTurn()
       agent.endTurn(at: loop.moment)
       let events = agent.takeEvents()
       if events.isEmpty { break }
@@ -233,6 +235,7 @@ final class AgentShell: LoopDelegate {
     var deadline = earliest(earliest(agent.deadline, notifier?.deadline), nextSample)
     deadline = earliest(deadline, earliest(nextDirectoryCheck, reloadDue))
     deadline = earliest(deadline, earliest(discoveryDeadline, jobParser.deadline))
+    deadline = earliest(deadline, networkLink?.deadline)
     loop.setDeadline(earliest(deadline, earliest(commitMarkSync.deadline, trimmer.deadline)))
     agent.beginTurn()
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)
@@ -308,7 +311,9 @@ final class AgentShell: LoopDelegate {
       host.pack(directory: clientStorage.map(configuration.allocationsDirectory), at: loop.moment, into: &reply)
       agent.answerStatistics(query, reply, at: loop.moment)
     case .newIdentityNeeded: generateNodeIdentity()
-    case .answered(let call, let result): finishDiscoveryCall(call, result)
+    case .answered(let call, let result):
+      finishDiscoveryCall(call, result)
+      networkLink?.finish(call, result)
     case .reload(let call):
       reloadCallers.append(call)
       reloadDue = max(loop.now, earliestReload)

@@ -347,7 +347,7 @@ struct AgentStart {
     return String(decoding: bytes ?? [], as: UTF8.self).filter { !$0.isWhitespace }
   }
 
-  private func makeClient(
+  private mutating func makeClient(
     _ storage: ClientStorage, _ resolved: ResolvedAddresses, _ certificate: Certificate?, at now: Moment,
     _ effects: inout Effects
   ) throws(StartFailure) -> ClientMachine {
@@ -367,6 +367,9 @@ struct AgentStart {
     node.secretID = persisted.secretID
     node.httpAddress = "\(resolved.advertiseHTTP)"
     node.attributes = nodeAttributes
+    if let place = configuration.enterPrivateNetwork(records: storage.taskRecords, nodeID: node.id, &effects) {
+      node.attributes.append(place)
+    }
     let host = HostFacts.forClient(in: configuration.clientDirectory, &effects)
     HostDescription.complete(
       &node, on: host, directory: configuration.allocationsDirectory(storage),

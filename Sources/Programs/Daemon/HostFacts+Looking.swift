@@ -2,13 +2,15 @@ import Base
 import Configuration
 import Durable
 import Glibc
+import Mesh
 import Reactor
 
 extension HostFacts {
   static var current: HostFacts {
     HostFacts(
       hostName: HostSystem.name,
-      interfaces: HostSystem.interfaces().map {
+      // A template such as `GetPrivateIP` must not choose an address of the private network.
+      interfaces: HostSystem.interfaces().filter { !PrivateDevice.all.contains($0.name) }.map {
         InterfaceAddress(
           name: $0.name, address: $0.address, prefixLength: $0.prefixLength, hasDefaultRoute: $0.hasDefaultRoute)
       })

@@ -53,6 +53,7 @@ struct InitCommand {
     // There is no cluster to replace a damaged CA, so it must not count as missing.
     if plan.usesStoredAuthority { _ = try secrets.authority() }
     setUp.backup = seed
+    try setUp.choosePrivateNetwork()
     self.setUp = setUp
   }
 

@@ -237,6 +237,9 @@ private struct RotateCommand {
     printProgress(
       "    To bring one back, run `nomadd join TOKEN` on it, with a token from `nomadd join-token server` or\n"
         + "    `nomadd join-token client` here. Its tasks are not restarted by that.")
+    if configuration.server.privateNetwork != nil {
+      printProgress("    Their nodes stay in the private network until you ban them, as for a stolen client.")
+    }
     if list.leftOut.contains(where: { $0.region != configuration.region }) {
       printProgress(
         "    A host of another region takes its token from a server of that region. If all of those are excluded,\n"

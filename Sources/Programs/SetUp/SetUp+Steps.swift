@@ -17,6 +17,7 @@ extension SetUp {
     case .note(let sentence): printNote(sentence)
     case .useRegion(let name): try options.set("region", name)
     case .useDatacenter(let name): try options.set("datacenter", name)
+    case .usePrivateNetwork(let range): try usePrivateNetwork(range)
     case .replicateACLs(let region, let token): try replicateACLs(authoritativeRegion: region, replicationToken: token)
     case .useGossipKey(let key): try useGossipKey(key)
     case .useGossipAddresses(let addresses): try replaceAddresses(in: "server.server_join.retry_join", by: addresses)

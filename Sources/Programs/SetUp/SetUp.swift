@@ -187,6 +187,7 @@ struct SetUp {
   func printHostFlaws() throws(StartFailure) {
     var inspection = try HostInspection(configuration())
     for flaw in inspection.flaws() { printNote("Note: " + flaw.sentence) }
+    printFirewallCommand()
   }
 
   // MARK: Settings that come from the cluster

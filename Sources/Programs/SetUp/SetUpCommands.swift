@@ -8,6 +8,7 @@ import Flags
 import Glibc
 import Joining
 import Reactor
+import Workload
 
 extension Command {
   static let directory = Option(
@@ -46,6 +47,9 @@ extension Command {
       Option(
         "federate-with", .string, "<token>",
         "Create a new region in the cluster that issued this server join token. Use - for standard input."),
+      Option(
+        "private-network", .string, "<range>",
+        "The addresses of the tasks' private network, or off. Default: \(PrivateNetwork.standardRange)"),
       Option("new-ca", help: "If the CA is not valid now, or its key is an old one, make a new CA and keep the state."),
       Option("abandon-tasks", help: "With --from-backup: give up the tasks that another cluster has on this host."),
     ] + sharedOptions)

@@ -10,6 +10,8 @@ public struct RegionDetails: Record, Hashable, Sendable {
   public var stateCluster = ""
   /// The cluster ID that Raft compares; empty before the first quorum.
   public var raftCluster = ""
+  /// The range of the private network; empty if there is none.
+  public var privateNetwork = ""
   /// The ID of the server that answers. This field and those marked "for a server" are sent only to joining servers.
   public var serverID = ""
   /// For a server: the name of the server that answers, without the region.
@@ -42,6 +44,7 @@ public struct RegionDetails: Record, Hashable, Sendable {
     field("HasLeader", &hasLeader)
     field("ManagementTokens", &managementTokens, .omitEmpty)
     field("Members", &members, .omitEmpty)
+    field("PrivateNetwork", &privateNetwork, .omitEmpty)
     field("RaftCluster", &raftCluster, .omitEmpty)
     field("ReplicationToken", &replicationToken, .omitEmpty)
     field("ServerID", &serverID, .omitEmpty)
@@ -55,6 +58,7 @@ public struct RegionDetails: Record, Hashable, Sendable {
     details.hasLeader = hasLeader
     details.stateCluster = stateCluster
     details.raftCluster = raftCluster
+    details.privateNetwork = privateNetwork
     return details
   }
 }

@@ -25,6 +25,8 @@ public struct ServerConfiguration: Sendable {
   public var acl = ACLSettings()
   /// Whether the writes that arrive at the RPC port are recorded, for `takeAuditEntries`.
   public var isAudited = false
+  /// The range from which nodes get their subnets; nil if the region has no private network.
+  public var privateNetwork: PrivateNetwork?
   /// Which new nodes may register.
   public var introduction = IntroductionSettings()
   /// Minimum time between two snapshots of this server, unless the log grows to four times the threshold.

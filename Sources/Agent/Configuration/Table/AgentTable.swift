@@ -6,6 +6,7 @@ import RPC
 import Region
 import Server
 import Wire
+import Workload
 
 extension SettingBlock {
   /// The table of settings: all keys of Nomad's agents up to release 2.0, and those that nomadd adds.
@@ -51,6 +52,9 @@ extension SettingBlock {
     Setting(
       "trusted_networks", .list(of: .network), \.agent.api.trustedNetworks,
       "Callers in these networks may make changes, like callers on this host."),
+    Setting(
+      "private_network", .privateRange, optional: \.privateRange,
+      "The range of the tasks' private network, or `off`. The same on all agents; `nomadd init` and `join` set it."),
   ]
 
   private static let logging: [Setting] = [
@@ -252,4 +256,13 @@ extension HostAndPort {
 extension BindAddresses {
   fileprivate var firstHTTP: HostAndPort { http.first ?? rpc }
   fileprivate var httpHosts: String { http.map(\.host.description).joined(separator: " ") }
+}
+
+extension SettingType where Value == String {
+  fileprivate static var privateRange: Self {
+    text.checked {
+      $0 == "off" || PrivateNetwork($0) != nil
+        ? nil : "{key} is \($0.quoted); write a private IPv4 network from /12 to /21, like \"10.76.0.0/14\", or \"off\""
+    }
+  }
 }

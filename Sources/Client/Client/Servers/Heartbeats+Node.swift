@@ -3,9 +3,9 @@ import Crypto
 import Wire
 import Workload
 
-/// A source of node attributes that change: Consul, Vault, the agent's certificates, resource pressure or host flaws.
+/// A source of node attributes that change.
 public enum AttributeSource: CaseIterable, Sendable {
-  case consul, vault, certificates, pressure, flaws
+  case consul, vault, certificates, pressure, flaws, network
 }
 
 /// Changes to the node's description or identity, which require a new registration.

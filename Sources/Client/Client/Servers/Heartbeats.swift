@@ -126,6 +126,7 @@ struct Heartbeats: Sendable {
 
   /// Brings the next heartbeat forward if it has a new status to report.
   mutating func announce(status: String, _ core: ClientCore) {
+    let status = core.configuration.node.awaitsSubnet ? Node.initializing : status
     guard status != nodeStatus else { return }
     nodeStatus = status
     if status != announcedStatus, nextRound != nil, core.servers.first != nil { nextRound = core.now }

@@ -195,7 +195,9 @@ extension AllocationMachine {
   mutating func offerServices(at now: Instant, into out: inout [TaskDirective]) {
     if services.awaitsPassingChecks { services.awaitsPassingChecks = needsProbation(at: now) }
     if let probation = services.restartProbation, now >= probation.endsAt { services.restartProbation = nil }
-    let offered = services.defined.filter { isOffering($0.owner.task) }
+    let offered = services.defined.filter { service in
+      isOffering(service.owner.task) && !tasks.contains { $0.task.name == service.awaitedTask && $0.isBeforeFirstStart }
+    }
     services.offer(offered, at: now)
     // The longest overdue check starts first, in case the job's limit does not allow all of them.
     let due = services.checks.indices.filter { services.checks[$0].isRunByClient }.compactMap { index in

@@ -15,6 +15,9 @@ struct ResolvedService: Hashable, Sendable {
   let address: String
   let port: UInt16
   private(set) var checks: [ServiceCheck] = []
+  /// The task whose container will give the service its address. Until that starts, the service is not offered: the
+  /// node's address could lead a caller to another job's static port.
+  private(set) var awaitedTask: String?
   /// Nil for the provider "nomad".
   private(set) var consul: ConsulService?
 
@@ -68,18 +71,25 @@ struct ResolvedService: Hashable, Sendable {
       throw TaskFailure(.validation, "service \(name.quoted): this client does not support Consul Connect")
     }
     var mode = block.addressMode
-    if mode.isEmpty || mode == "auto" {
+    let isAutomatic = mode.isEmpty || mode == "auto"
+    let privateTarget = { (label: String) in
+      isAutomatic && custom.isEmpty
+        ? preparation.privateTarget(of: label, named: task.isEmpty ? block.task : task) : nil
+    }
+    if case .container(let server)? = privateTarget(label) { awaitedTask = server }
+    if isAutomatic {
       mode = custom.isEmpty && preparation.network.containers[task]?.isAdvertised == true ? "driver" : "host"
     }
-    let found = try Self.find(label, mode: mode, preparation, for: name)
+    let found = try Self.find(label, mode: mode, privateTarget(label), preparation, for: name)
     // Consul would fill in the address of the node.
     let fallback = block.provider == "nomad" ? nil : preparation.host.attributes["unique.network.ip-address"]
     address = [custom, found.host].first { !$0.isEmpty } ?? fallback ?? ""
     port = found.port
     for check in block.checks {
-      let checkLabel = text(check.port)
+      let checkLabel = [text(check.port), label].first { !$0.isEmpty } ?? ""
       let mode = check.addressMode
-      var target = try Self.find(checkLabel.isEmpty ? label : checkLabel, mode: mode, preparation, for: name)
+      var target = try Self.find(
+        checkLabel, mode: mode, mode.isEmpty ? privateTarget(checkLabel) : nil, preparation, for: name)
       if !custom.isEmpty, mode.isEmpty { target.host = custom }
       // An empty address would send the check to the host's loopback.
       if check.type != "script", ["alloc", "driver"].contains(mode), target.host.isEmpty,
@@ -136,7 +146,8 @@ struct ResolvedService: Hashable, Sendable {
 
   /// Resolves a port label, or a port number, to the address and port for this `address_mode`.
   private static func find(
-    _ label: String, mode: String, _ preparation: TaskPreparation, for service: String
+    _ label: String, mode: String, _ target: TaskPreparation.PrivateTarget?, _ preparation: TaskPreparation,
+    for service: String
   ) throws(TaskFailure) -> (host: String, port: UInt16) {
     let ports = preparation.ports
     // Charges the estimated cost of the lookup, and throws if the work limit is exceeded.
@@ -147,7 +158,7 @@ struct ResolvedService: Hashable, Sendable {
     }
     let innerAddress: String?
     switch mode {
-    case "", "auto", "host": innerAddress = nil
+    case "", "auto", "host": innerAddress = target.flatMap(preparation.address)
     case "alloc": innerAddress = preparation.network.group?.address
     case "driver":
       innerAddress = preparation.network.containers[preparation.task.name]?.host ?? preparation.network.group?.address

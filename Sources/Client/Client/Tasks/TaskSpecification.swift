@@ -69,6 +69,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var network: GroupNetwork?
   /// Whether the task's services may need the address of its container.
   public var wantsAddress = false
+  /// The container's address in the private network, which the I/O layer fills in.
+  public var privateAddress: IPAddress?
   /// The task is not started again once it has succeeded, like the main task of a batch job or a prestart task.
   public var runsOnce = false
   /// The job and node values that the driver's configuration may select as container labels.

@@ -88,7 +88,8 @@ extension ContainerAddress {
       guard let host = network.value[prefersIPv6 ? "GlobalIPv6Address" : "IPAddress"]?.string, !host.isEmpty else {
         continue
       }
-      self.init(host: host, isAdvertised: prefersIPv6 || !["bridge", "podman"].contains(network.name))
+      self.init(
+        host: host, isAdvertised: prefersIPv6 || !["bridge", "podman", EngineNetwork.name].contains(network.name))
       return
     }
     return nil

@@ -140,6 +140,7 @@ struct ContainerRequest {
 
   private var networkMode: String {
     if let groupNetwork { return "container:\(groupNetwork.container)" }
+    if specification.privateAddress != nil { return EngineNetwork.name }
     let mode = config.texts["network_mode"] ?? ""
     return mode.isEmpty ? "default" : mode
   }
@@ -162,7 +163,7 @@ struct ContainerRequest {
     if groupNetwork == nil {
       endpoint.add("Aliases", config.networkAliases)
       var addresses = SparseJSONObject()
-      addresses.add("IPv4Address", config.texts["ipv4_address"])
+      addresses.add("IPv4Address", specification.privateAddress?.description ?? config.texts["ipv4_address"])
       addresses.add("IPv6Address", config.texts["ipv6_address"])
       endpoint.add("IPAMConfig", addresses.object)
     }

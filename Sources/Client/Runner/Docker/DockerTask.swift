@@ -29,6 +29,8 @@ final class DockerTask: DriverTask {
   private let report: (TaskReport) -> Void
   /// Called whenever the engine does not answer.
   var onEngineUnreachable: () -> Void = {}
+  /// Set if the container has an address in the private network.
+  var privateNetwork: (network: EngineNetwork, subnet: PrivateNetwork.Subnet)?
 
   private var machine: ContainerMachine
   private var outages: DockerOutages
@@ -396,7 +398,10 @@ final class DockerTask: DriverTask {
           canAccessDockerStore: store.directory != nil, imageUser: image.user,
           needsPingSysctl: !image.engine.allowsPing && PingSysctl.isSupportedByPodman(at: settings.socket))
         if machine.isPreparing { images.garbageCollector.heldImages[specification.id] = image.id }
-        finishPreparing(request, image)
+        guard let (network, subnet) = privateNetwork else { return finishPreparing(request, image) }
+        network.provide(subnet, on: engine, isPodman: request.isPodman) { [self] failure in
+          if let failure { step { $0.handleFailure(failure) } } else { finishPreparing(request, image) }
+        }
       case .failure(let failure): step { $0.handleFailure(failure) }
       }
     }

@@ -9,7 +9,7 @@ import Workload
 /// chains, and a port must be unmapped before the next allocation maps it.
 final class GroupNetworks {
   private let loop: Loop
-  private let settings: RunnerSettings
+  var settings: RunnerSettings
   private let engine: DockerEngine
   private let steps = SerialSteps()
   private let report: (AllocationID, NetworkReport) -> Void

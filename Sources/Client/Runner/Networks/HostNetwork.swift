@@ -84,6 +84,18 @@ enum HostNetwork {
     return found
   }
 
+  /// The IPv4 routes of the main table. The device of an `unreachable` route is `*`.
+  static var routes: [(device: String, network: IPNetwork, metric: Int)] {
+    // The columns are the device, the destination, the gateway, flags, two counters, the metric and the mask.
+    (FileBytes.read("/proc/net/route", maximum: 4 << 20) ?? "").split(separator: "\n").compactMap { line in
+      let row = line.split(separator: "\t")
+      guard row.count > 7, let base = UInt32(row[1], radix: 16), let mask = UInt32(row[7], radix: 16),
+        let network = IPNetwork("\(IPAddress.v4(UInt32(bigEndian: base)))/\(mask.nonzeroBitCount)")
+      else { return nil }
+      return (String(row[0]), network, Int(row[6]) ?? 0)
+    }
+  }
+
   /// Whether the main table has an IPv4 route through the device. True if that cannot be found out.
   static func hasRoute(through device: String) -> Bool {
     FileBytes.read("/proc/net/route", maximum: 4 << 20)?.contains("\n\(device)\t") ?? true
@@ -91,10 +103,8 @@ enum HostNetwork {
 
   /// The MTU of the device that has the host's preferred default route for IPv4; nil if there is none.
   static var defaultRouteMTU: Int? {
-    // The columns are the device, the destination, the gateway, flags, two counters, the metric and the mask.
-    let rows = (FileBytes.read("/proc/net/route", maximum: 4 << 20) ?? "").split(separator: "\n")
-    let defaults = rows.map { $0.split(separator: "\t") }.filter { $0.count > 7 && $0[7] == "00000000" }
-    guard let device = defaults.min(by: { Int($0[6]) ?? 0 < Int($1[6]) ?? 0 })?.first else { return nil }
+    let defaults = routes.filter { $0.network.prefixLength == 0 }
+    guard let device = defaults.min(by: { $0.metric < $1.metric })?.device else { return nil }
     let descriptor = socket(AF_INET, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard descriptor >= 0 else { return nil }
     defer { close(descriptor) }

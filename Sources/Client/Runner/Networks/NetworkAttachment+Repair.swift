@@ -96,7 +96,7 @@ extension NetworkAttachment {
     return nil
   }
 
-  private static func device(_ name: String) throws(TaskFailure) -> NetworkDevice? {
+  static func device(_ name: String) throws(TaskFailure) -> NetworkDevice? {
     do throws(LoopError) { return try NetworkDevice.named(name) } catch { throw TaskFailure(.setup, "\(error)") }
   }
 

@@ -1,6 +1,7 @@
 import Client
 import Glibc
 import HTTP
+import Mesh
 import Wire
 import Workload
 
@@ -55,6 +56,9 @@ extension NetworkSettings {
   func plugins(for request: NetworkRequest) throws(TaskFailure) -> [JSONValue] {
     if request.mode == "none" { return [] }
     if request.mode == "bridge", let unavailableReason { throw TaskFailure(.setup, unavailableReason) }
+    if request.mode == "bridge", privateNetwork != nil, privateSubnet == nil {
+      throw TaskFailure(.setup, "the node has no subnet of the private network yet", isFinal: false)
+    }
     guard let list = request.mode == "bridge" ? bridge : operatorLists[String(request.mode.dropFirst("cni/".count))]
     else {
       throw TaskFailure(.setup, "no file in \(configurationDirectory) defines the network \"\(request.mode)\"")
@@ -121,14 +125,16 @@ extension NetworkSettings {
 
   /// Packets that exceed the MTU of the host's default route are lost wherever ICMP is filtered. The value is capped at
   /// Ethernet's MTU, because the groups that are already on the bridge would drop larger frames.
-  private static var bridgeMTU: Int64 { Int64(min(HostNetwork.defaultRouteMTU ?? 1500, 1500)) }
+  private var bridgeMTU: Int64 {
+    Int64(privateNetwork == nil ? min(HostNetwork.defaultRouteMTU ?? 1500, 1500) : PrivateDevice.mtu)
+  }
 
   private var bridge: JSONValue {
     let plugins: [JSONValue] = [
       ["type": "loopback"],
       [
         "type": "bridge", "bridge": .string(bridgeName), "ipMasq": true, "isGateway": true, "forceAddress": true,
-        "hairpinMode": .bool(usesHairpin), "ipam": bridgeIPAM, "mtu": .integer(Self.bridgeMTU),
+        "hairpinMode": .bool(usesHairpin), "ipam": bridgeIPAM, "mtu": .integer(bridgeMTU),
       ],
       ["type": "firewall", "backend": "iptables", "iptablesAdminChainName": .string(Self.adminChain)],
       ["type": "portmap", "capabilities": ["portMappings": true], "snat": true],

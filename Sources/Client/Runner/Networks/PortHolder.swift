@@ -24,16 +24,16 @@ public struct PortHolder: Hashable, Sendable {
     let address: SocketAddress
     let user: String
     let inode: String
+
+    /// The socket as `openFiles` names it.
+    var file: String { "socket:[\(inode)]" }
   }
 
   /// Throws if mapping the ports would take one from a listening program. The ports of `trusted` count as taken even
   /// while their programs are down. With `everywhere`, ports are mapped on all addresses instead of `hostIP`. Blocks.
   static func requireFree(_ ports: [AllocatedPort], everywhere: Bool, trusted: [PortHolder]) throws(TaskFailure) {
     guard !ports.isEmpty else { return }
-    let tables = [("tcp", listening), ("tcp6", listening), ("udp", unconnected), ("udp6", unconnected)]
-    let all = tables.flatMap { name, state in
-      listeners(in: FileBytes.read("/proc/net/\(name)", maximum: 1 << 30) ?? "", state: state)
-    }
+    let all = listeners(includingUDP: true)
     for port in ports {
       let mapped = IPAddress(port.hostIP).flatMap { everywhere || $0.isUnspecified ? nil : $0 }
       let isTaken = { (address: SocketAddress) in
@@ -52,6 +52,20 @@ public struct PortHolder: Hashable, Sendable {
   /// The kernel's numbers for the states of sockets.
   private static let listening = "0A"
   private static let unconnected = "07"
+
+  /// The host's listening sockets. Blocks.
+  static func listeners(includingUDP: Bool) -> [Listener] {
+    let tables = [("tcp", listening), ("tcp6", listening), ("udp", unconnected), ("udp6", unconnected)]
+    return tables.prefix(includingUDP ? 4 : 2).flatMap { name, state in
+      listeners(in: FileBytes.read("/proc/net/\(name)", maximum: 1 << 30) ?? "", state: state)
+    }
+  }
+
+  static func openFiles(of process: Int32) -> [String] {
+    FileTree.names(in: "/proc/\(process)/fd").compactMap {
+      OpenedFile("/proc/\(process)/fd/\($0)", in: AT_FDCWD)?.target
+    }
+  }
 
   static func listeners(in table: String, state: String) -> [Listener] {
     table.utf8.split(separator: 0x0A).compactMap { line in
@@ -76,11 +90,8 @@ public struct PortHolder: Hashable, Sendable {
 
   /// Identifies the program that owns the socket, by searching the open files of all processes.
   private init(_ listener: Listener) {
-    let socket = "socket:[\(listener.inode)]"
-    let process = FileTree.names(in: "/proc").compactMap { Int32($0) }.first { id in
-      FileTree.names(in: "/proc/\(id)/fd").contains {
-        OpenedFile("/proc/\(id)/fd/\($0)", in: AT_FDCWD)?.target == socket
-      }
+    let process = FileTree.names(in: "/proc").compactMap { Int32($0) }.first {
+      Self.openFiles(of: $0).contains(listener.file)
     }
     address = listener.address
     if process == getpid() {

@@ -24,7 +24,8 @@ public final class TaskDNS {
 
   private let loop: Loop
   private let directory: String
-  private let bridge: TaskNetwork?
+  var networks: NetworkSettings
+  private var bridge: TaskNetwork? { TaskNetwork(subnet: networks.bridgeSubnet) }
   private let standby: StandbyProcess
   private var tasks: Set<TaskID> = []
   /// The networks whose firewall rules are being checked.
@@ -34,7 +35,7 @@ public final class TaskDNS {
     self.loop = loop
     directory = settings.records
     statePath = settings.records + "/discovery"
-    bridge = TaskNetwork(subnet: settings.network.bridgeSubnet)
+    networks = settings.network
     standby = StandbyProcess(Self.standbyCommand, [statePath], settings, on: loop)
   }
 
@@ -114,6 +115,9 @@ public final class TaskDNS {
       let onBridge = network.flatMap { network in file(for: task, in: network) { text in problem = text } }
       guard request.acceptsClientResolver else { return completion(nil) }
       if request.groupNetwork != nil { return completion(file(for: task, warn: warn)) }
+      if task.privateAddress != nil, let subnet = networks.privateSubnet {
+        return completion(file(for: task, in: TaskNetwork(subnet: subnet.containers), warn: warn))
+      }
       switch request.config.texts["network_mode"] ?? "" {
       case "host": completion(file(for: task, in: nil, warn: warn))
       case "", "default", "bridge":
@@ -144,7 +148,7 @@ public final class TaskDNS {
 
   /// Admits DNS queries from `network`, because a firewall such as ufw drops what a bridge sends to the host.
   private func openFirewall(to network: TaskNetwork) {
-    guard checking.insert(network).inserted else { return }
+    guard networks.privateSubnet?.contains(network.gateway) != true, checking.insert(network).inserted else { return }
     loop.submitWork { () -> String? in
       let rules = String(decoding: ProgramCall(["iptables", "-w", "-S", "INPUT"]).output, as: UTF8.self)
       let words = rules.split(whereSeparator: \.isWhitespace)

@@ -49,6 +49,8 @@ public struct NodeDescription: Hashable, Sendable {
   public var diskMB: Int64 = 0
   /// The interface that holds the advertised address; nil if unknown.
   public var network: NodeNetwork?
+  /// The node has no subnet of its private network yet, and so is not ready. Not sent.
+  public var awaitsSubnet = false
   /// The task drivers that the client reports, healthy or not.
   public var drivers: [NodeDriver] = []
   /// `initializing` or `ready`

@@ -11,6 +11,7 @@ public enum JoinPlan {
     let grant = answers.received.grant
     var steps = try check(host, answers) + [.useRegion(grant.region)]
     if !host.hasDatacenter { steps.append(.useDatacenter(grant.datacenter)) }
+    steps.append(.usePrivateNetwork(grant.details.privateNetwork))
     guard let server = host.server else { return try steps + clientSteps(host, answers) }
     return try steps + serverSteps(host, server, answers)
   }

@@ -11,6 +11,8 @@ public enum SetUpStep: Hashable, Sendable {
 
   case useRegion(String)
   case useDatacenter(String)
+  /// The range is empty if the cluster has none.
+  case usePrivateNetwork(String)
   /// An empty region makes the local one authoritative.
   case replicateACLs(from: String, token: String)
   case useGossipKey([UInt8])

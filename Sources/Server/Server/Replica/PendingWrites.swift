@@ -25,6 +25,8 @@ struct PendingWrites {
     case drain(NodeID)
     /// The removal of a node, which a registration would undo.
     case nodeRemoval(NodeID)
+    /// Which subnets of the private network are free.
+    case subnets
     case namespace(String)
     case nodePool(String)
     /// A use of a namespace, a node pool or a root key that would prevent its deletion.

@@ -2,6 +2,7 @@ import ACL
 import ACLRecords
 import State
 import Wire
+import Workload
 
 /// The method table. With `RPCMethod.permission` it is all that the router, `docs/reference/rpc.md` and the tests know
 /// about a method. A method without a row does not compile.
@@ -79,6 +80,7 @@ extension RPCMethod {
       }
     case .nodeList: .anyReplica(ReadRow(prepare: NodeReads.list))
     case .nodeGetNode: .anyReplica(ReadRow(prepare: NodeReads.node))
+    case .nomaddNetworkMembers: .anyReplica(ReadRow(prepare: PrivateNetwork.readMembers))
     case .nodeGetClientAllocations:
       .anyReplica(
         ReadRow(unsupportedTables: .allocations, traits: .affectsRunningTasks, prepare: NodeReads.allocationIndexes))

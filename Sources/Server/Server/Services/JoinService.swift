@@ -184,6 +184,7 @@ extension ServerMachine {
       details.addressesByName[Overview.Cluster.name(entry.gossipName, in: entry.region)] = "\(entry.address)"
     }
     details.expectedServers = core.region.expectedServers
+    details.privateNetwork = core.configuration.privateNetwork?.description ?? ""
     details.clientsAwaitedUntil = core.configuration.clientsAwaitedUntil?.unixSeconds ?? 0
     if !ACLAuthority.isLocalRegion(core) {
       details.authoritativeRegion = core.configuration.acl.authoritativeRegion

@@ -39,6 +39,9 @@ struct NodeService: Service {
     if let refusal = refusal(of: change, bytes: request.body.byteCount, core) { throw RequestError.refused(refusal) }
     if core.deferIfWritePending(request, until: [.nodePool(change.nodePool)], &effects) { return }
     if let id = change.nodeID, core.deferIfWritePending(request, until: [.nodeRemoval(id)], &effects) { return }
+    if Self.isNewLease(change, request.body, core), core.deferIfWritePending(request, until: [.subnets], &effects) {
+      return
+    }
     if change.previousRegistrant != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
       return checkForClone(change, request, &core, &effects)
     }
@@ -63,7 +66,12 @@ struct NodeService: Service {
         throw RequestError.refused("the secret of node \(id) is being replaced; try again")
       }
     }
-    guard let body = try core.registrationWithFormerKeys(request, of: id) else { return change }
+    var body = try core.registrationWithFormerKeys(request, of: id)
+    if let network = core.configuration.privateNetwork {
+      let given = body ?? request.body.copy()
+      body = try network.leasing(given.bytes, in: state) ?? body
+    }
+    guard let body else { return change }
     return try state.prepareRegister(body.bytes, at: core.now.wall)
   }
 
@@ -194,6 +202,15 @@ struct NodeService: Service {
       }
     }
     core.recordChange(to: [.nodePoolUse(change.nodePool)])
+    if Self.isNewLease(change, request.body, core) { core.recordChange(to: [.subnets]) }
+  }
+
+  /// Whether a registration takes a free subnet of the private network, which only one may do at a time.
+  private static func isNewLease(_ change: PreparedChange, _ body: RawSpan, _ core: ServerCore) -> Bool {
+    guard let network = core.configuration.privateNetwork, let id = change.nodeID,
+      network.subnet(core.replica.state.node(id)?.attribute(PrivateNetwork.Attribute.subnet)) == nil
+    else { return false }
+    return (try? NodeRegistration(decoding: body).node.decoded())?.attribute(PrivateNetwork.Attribute.range) != nil
   }
 
   /// Proposes a checked change, or answers at once if nothing has to be written.

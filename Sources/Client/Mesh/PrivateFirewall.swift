@@ -1,0 +1,121 @@
+import Base
+import Workload
+
+/// The devices of the private network. Firewall rules match them by their prefix.
+public enum PrivateDevice {
+  /// What all names begin with.
+  public static let prefix = "nomad-"
+  /// The bridge of the groups, which has the node's address.
+  public static let groups = "nomad-br"
+  /// The bridge that the container engine makes.
+  public static let containers = "nomad-ct"
+  /// WireGuard's device.
+  public static let tunnel = "nomad-wg"
+  /// The three of them.
+  public static let all = [groups, containers, tunnel]
+  /// The least that IPv6 allows. With WireGuard's usual 1420, large replies stall on paths that are tunnels themselves.
+  public static let mtu = 1280
+}
+
+/// The rules that keep the private network private, and let it pass the host's own firewall.
+///
+/// A packet must pass every table. So what is forbidden is in a table of its own, which neither ufw nor firewalld
+/// touches, and the rules in their tables can be few and wide.
+public struct PrivateFirewall: Sendable {
+  private let network: PrivateNetwork
+  private let subnet: PrivateNetwork.Subnet
+  /// The ports of the host that the network may reach.
+  public var admitted: Set<Int> = [53]
+  /// The ports of the host that only the network may reach.
+  public var hidden: Set<Int> = []
+
+  /// The input of `nft -f` that removes the table if it exists.
+  public static let removal = "table inet nomadd {}\ndelete table inet nomadd\n"
+
+  public init(_ network: PrivateNetwork, _ subnet: PrivateNetwork.Subnet) {
+    self.network = network
+    self.subnet = subnet
+  }
+
+  /// The input of `nft -f` that replaces the table in one step; nil if `ruleset` shows that it is current.
+  ///
+  /// Engines and CNI plugins masquerade whatever leaves their bridge. Only the first translation of a connection
+  /// counts, so translating its source to itself lets the receiver see the task's address.
+  public func script(replacing ruleset: String) -> String? {
+    let list = { (ports: Set<Int>) in "{ \(ports.sorted().map(String.init).joined(separator: ", ")) }" }
+    let own = "\"\(PrivateDevice.prefix)*\""
+    let port = "meta l4proto { tcp, udp } th dport"
+    let inputs = Array("\(network) \(subnet) \(list(admitted)) \(list(hidden))".utf8)
+    let mark = "comment \"nomadd \(CRC32.checksum(inputs.bytes))\""
+    guard !ruleset.contains(mark) else { return nil }
+    return Self.removal + """
+      table inet nomadd {
+        chain guard {
+          type filter hook prerouting priority raw
+          iifname "\(PrivateDevice.tunnel)" ip daddr != \(subnet) drop
+          iifname \(own) accept
+          iifname "lo" accept
+          ip saddr \(network) drop
+          ip daddr \(network) drop \(mark)
+        }
+        chain ports {
+          type filter hook input priority filter - 1
+          ct state established,related accept
+          iifname "lo" accept
+          ip daddr \(network) \(port) != \(list(admitted)) reject
+          \(hidden.isEmpty ? "" : "iifname != \(own) \(port) \(list(hidden)) drop")
+        }
+        chain sources {
+          type nat hook postrouting priority srcnat - 1
+          ct status dnat accept
+          ip saddr \(subnet) ip daddr \(network) snat ip to ip saddr
+        }
+      }
+
+      """
+  }
+
+  /// What ufw and other users of iptables must let through, as `iptables -S` prints it after `-A`.
+  public static func passes(for network: PrivateNetwork) -> [String] {
+    let own = PrivateDevice.prefix + "+"
+    return ["INPUT -d \(network) -i \(own)", "FORWARD -i \(own) -o \(own)", "OUTPUT -o \(own)"].map {
+      $0 + " -j ACCEPT"
+    }
+  }
+
+  /// The same for firewalld. A zone's target lets packets be forwarded, whereas its rules concern only the host.
+  public static func zone(for network: PrivateNetwork) -> String {
+    """
+    <?xml version="1.0" encoding="utf-8"?>
+    <zone target="ACCEPT">
+      <short>nomadd</short>
+      <description>The tasks of nomadd's private network.</description>
+      <source address="\(network)"/>
+      <service name="http"/>
+      <service name="https"/>
+      <rule family="ipv4"><destination address="\(network)"/><accept/></rule>
+      <rule priority="32767"><reject/></rule>
+    </zone>
+
+    """
+  }
+
+  /// The firewall in `nft list ruleset inet` that only the operator can open, and how; nil if there is none.
+  public static func obstacle(in ruleset: String) -> String? {
+    for table in ("\n" + ruleset).split(separator: "\ntable inet ") {
+      let name = table.prefix { $0 != " " }
+      if name == "firewalld" {
+        guard table.contains("chain filter_INPUT"), !table.contains("chain filter_IN_nomadd") else { continue }
+        return "firewalld blocks the private network; run: firewall-cmd --reload"
+      }
+      let drops = table.split(separator: "\n").contains {
+        $0.hasSuffix("policy drop;") && ($0.contains("hook input") || $0.contains("hook forward"))
+      }
+      guard drops, !table.contains("\"\(PrivateDevice.prefix)") else { continue }
+      return "the nftables table \"\(name)\" blocks the private network; add 'iifname \"\(PrivateDevice.prefix)*\" "
+        + "accept' to its input and forward chains, and 'ct state established,related accept' and 'ct status dnat "
+        + "accept' to the latter"
+    }
+    return nil
+  }
+}

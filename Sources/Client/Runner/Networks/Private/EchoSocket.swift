@@ -1,0 +1,62 @@
+import Base
+import Client
+import Glibc
+import Mesh
+
+/// Sends ICMP echo requests from the node's private address. The peer's kernel answers them, so a stopped agent does
+/// not look like a broken tunnel. Never blocks.
+final class EchoSocket: Sendable {
+  let address: IPAddress
+  private let descriptor: Int32
+
+  private static let ipHeaderBytes = 20
+  /// Type, code, checksum, identifier and sequence number. The zeros that follow do not change the checksum.
+  private static let request: [UInt8] = [8, 0, 0x89, 0x9B, 0x6E, 0x64, 0, 0]
+
+  init(from address: IPAddress) throws(TaskFailure) {
+    self.address = address
+    let kind = Int32(SOCK_RAW.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
+    let descriptor = socket(AF_INET, kind, Int32(IPPROTO_ICMP))
+    self.descriptor = descriptor
+    guard descriptor >= 0, unsafe Self.call(with: address, { unsafe bind(descriptor, $0, $1) }) == 0 else {
+      throw TaskDirectory.failure("open a socket for probes")
+    }
+    // The replies of a whole round wait in the buffer. If it cannot grow, it still holds those of dozens of nodes.
+    var bytes: Int32 = 4 << 20
+    for option in [SO_RCVBUFFORCE, SO_SNDBUFFORCE] { unsafe setsockopt(descriptor, SOL_SOCKET, option, &bytes, 4) }
+  }
+
+  deinit { close(descriptor) }
+
+  /// A request that cannot be sent counts as unanswered.
+  func send(_ echo: TunnelPeers.Echo) {
+    let padding = echo.isFull ? PrivateDevice.mtu - Self.ipHeaderBytes - Self.request.count : 0
+    let packet = Self.request + [UInt8](repeating: 0, count: padding)
+    _ = unsafe Self.call(with: echo.address) { unsafe sendto(descriptor, packet, packet.count, 0, $0, $1) }
+  }
+
+  /// The replies that have arrived since the last call.
+  func takeReplies() -> Set<TunnelPeers.Echo> {
+    var replies: Set<TunnelPeers.Echo> = []
+    var head = [UInt8](repeating: 0, count: Self.ipHeaderBytes + Self.request.count)
+    for _ in 0..<16_384 {
+      let count = unsafe recv(descriptor, &head, head.count, Int32(MSG_TRUNC))
+      guard count >= 0 else { break }
+      guard count >= head.count, head[Self.ipHeaderBytes] == 0, head.suffix(4) == Self.request.suffix(4),
+        let source = IPAddress(networkBytes: Array(head[12..<16]))
+      else { continue }
+      replies.insert(TunnelPeers.Echo(source, isFull: count == PrivateDevice.mtu))
+    }
+    return replies
+  }
+
+  private static func call<Result>(with address: IPAddress, _ body: (UnsafePointer<sockaddr>, socklen_t) -> Result)
+    -> Result
+  {
+    var name = sockaddr_in()
+    name.sin_family = sa_family_t(AF_INET)
+    if case .v4(let value) = address { name.sin_addr.s_addr = value.bigEndian }
+    var general = unsafe unsafeBitCast(name, to: sockaddr.self)
+    return unsafe body(&general, socklen_t(MemoryLayout<sockaddr_in>.size))
+  }
+}

@@ -1,0 +1,164 @@
+import Agent
+import Base
+import Client
+import Configuration
+import Mesh
+import Reactor
+import Region
+import Runner
+import Server
+import State
+import Wire
+import Workload
+
+/// Connects the runner's private network with the agent: follows the servers' list of members with a blocking query,
+/// and puts what the network reports into the node's registration.
+final class PrivateNetworkLink {
+  private unowned let shell: AgentShell
+  private let network: PrivateNetworkShell
+  private var call: LocalCallID?
+  private var index: UInt64 = 0
+  /// When the next query is due, or the running one is given up.
+  private(set) var deadline: Instant? = .start
+  private var failures = 0
+  private var refusal = ""
+  private var loggedFault: String?
+
+  private static let wait = Interval.seconds(30)
+  /// The first queries of a node can come before its registration has been applied.
+  private static let failuresToReport = 8
+
+  init?(_ shell: AgentShell) {
+    guard let network = shell.runner?.privateNetwork else { return nil }
+    self.shell = shell
+    self.network = network
+    network.report = { [unowned self] in publish($0, $1) }
+    describeNode()
+  }
+
+  /// Call it when the host's addresses have changed.
+  func describeNode() {
+    guard let client = shell.agent.client else { return }
+    let advertised = SocketAddress(client.configuration.node.httpAddress)?.host
+    let others = HostFacts.current.interfaces.map(\.address).filter { $0.isPublic && $0 != advertised }
+    let onePerFamily = [4, 16].map { size in others.first { $0.networkBytes.count == size } }
+    let owner = Array((client.persisted.secretID + client.configuration.machineID).utf8)
+    network.setNode(
+      PrivateNetworkShell.Node(
+        id: client.persisted.nodeID, keyOwner: "\(CRC32.checksum(owner.bytes))",
+        addresses: ([advertised] + onePerFamily).compactMap(\.self)))
+  }
+
+  func endTurn() {
+    guard let due = deadline, due <= shell.loop.now, let client = shell.agent.client else { return }
+    if let former = call.take() { shell.agent.cancelOwnCall(former, at: shell.loop.moment) }
+    guard client.status.isRegistered else {
+      deadline = shell.loop.now + .milliseconds(100)
+      return
+    }
+    // Only the leader answers, because a server that lags would let a banned node in again.
+    var options = QueryOptions(region: shell.configuration.region, allowStale: false)
+    options.authToken = client.ownToken
+    options.minQueryIndex = index
+    options.maxQueryTime = Self.wait
+    var body: [UInt8] = []
+    EncodedFields().pack(with: options, into: &body)
+    deadline = shell.loop.now + Self.wait + .seconds(10)
+    call = shell.agent.call(.nomaddNetworkMembers, body, at: shell.loop.moment)
+  }
+
+  func finish(_ answered: LocalCallID, _ result: Result<[UInt8], RPCErrorMessage>) {
+    guard answered == call else { return }
+    call = nil
+    describeNode()
+    do {
+      let reply = try result.get()
+      let members = try reply.bytes.field("Members", or: [PrivateNetwork.Member]())
+      let own = shell.agent.client?.persisted.nodeID
+      guard members.contains(where: { $0.nodeID == own }) else {
+        throw RPCErrorMessage("their range is full, or is not this node's")
+      }
+      index = max(1, try reply.bytes.field("Index", or: UInt64(0)))
+      network.setMembers(members)
+      failures = 0
+      // Each change wakes every node, so the nodes of a large network ask less often.
+      deadline = shell.loop.now + .milliseconds(Int64(10 * members.count))
+    } catch {
+      refusal = (error as? RPCErrorMessage)?.text ?? "\(error)"
+      index = 0
+      failures = min(failures + 1, Self.failuresToReport)
+      deadline = shell.loop.now + .milliseconds(10 << Int64(failures))
+    }
+  }
+
+  private func publish(_ subnet: PrivateNetwork.Subnet?, _ reported: [NodeAttribute]) {
+    var attributes = reported
+    if subnet == nil, failures == Self.failuresToReport {
+      let text = "the servers give it no subnet (\(refusal)); compare private_network on all hosts, or purge old nodes"
+      attributes.removeAll { $0.name == PrivateNetwork.Attribute.fault }
+      attributes.append(NodeAttribute(PrivateNetwork.Attribute.fault, text))
+    }
+    let fault = attributes.first { $0.name == PrivateNetwork.Attribute.fault }?.value
+    if let fault, fault != loggedFault { shell.agent.effects.log.log(.warn, "network", fault) }
+    loggedFault = fault
+    shell.agent.setAttributes(attributes, of: .network, at: shell.loop.moment)
+    guard let subnet, subnet != shell.configuration.groupNetworks.privateSubnet else { return }
+    shell.agent.effects.log.log(.info, "network", "joined the private network", ["subnet": "\(subnet)"])
+    shell.configuration.groupNetworks.privateSubnet = subnet
+    shell.runner?.use(subnet)
+    shell.lastHostFacts = nil
+    shell.checkHost()
+  }
+}
+
+extension AgentConfiguration {
+  /// Decides whether the client takes part in the region's private network, and returns the node attribute that says
+  /// so, or why not.
+  mutating func enterPrivateNetwork(records: String, nodeID: String, _ effects: inout Effects) -> NodeAttribute? {
+    guard let network = server.privateNetwork else { return nil }
+    let rival = "another agent on its host has the private network; run one client on each host"
+    if let reason = PrivateHost.unavailableReason ?? (PrivateHost.claim() ? nil : rival) {
+      effects.log.log(.warn, "network", "tasks use the host's addresses", ["reason": reason])
+      return NodeAttribute(PrivateNetwork.Attribute.fault, reason)
+    }
+    use(network, subnet: SavedNetwork(records: records).subnet(ofNode: nodeID, in: network))
+    return NodeAttribute(PrivateNetwork.Attribute.range, network.description)
+  }
+
+  /// Replaces the settings of the bridge.
+  mutating func use(_ network: PrivateNetwork, subnet: PrivateNetwork.Subnet?) {
+    client.rules.publishesPortsEverywhere = false
+    groupNetworks.privateNetwork = network
+    groupNetworks.privateSubnet = subnet
+    groupNetworks.bridgeName = PrivateDevice.groups
+    // DNS may give a task its own published port.
+    groupNetworks.usesHairpin = true
+    if discovery.servesCatalog { groupNetworks.agentPorts = [Int(discovery.catalogPort)] }
+  }
+
+  /// Moves the ports of tasks to the node's private address, unless `network_interface` names their place, and offers
+  /// the host's own address as the host network `public`.
+  func applyPrivateNetwork(to description: inout NodeDescription, on host: HostFacts) {
+    guard server.privateNetwork != nil else { return }
+    var network = description.network ?? NodeNetwork(device: "")
+    if !node.networks.contains(where: { $0.name == PrivateNetwork.publicHostNetwork }) {
+      // Behind a provider's NAT or a router, visitors arrive at a private address.
+      let facing = host.interfaces.first { $0.address.isPublic && $0.address.networkBytes.count == 4 }
+      var outside = NodeNetwork(device: facing?.name ?? network.device)
+      outside.addresses = facing.map { [$0.address] } ?? Array(network.addresses.prefix(1))
+      var named = NamedNetwork(
+        name: PrivateNetwork.publicHostNetwork, range: "", interface: outside.device, reservedPorts: "")
+      named.matches = [outside]
+      network.hostNetworks.append(named)
+    }
+    if groupNetworks.privateNetwork != nil {
+      description.awaitsSubnet = groupNetworks.privateSubnet == nil
+      if node.interface == nil {
+        network.device = PrivateDevice.groups
+        network.hardwareAddress = ""
+        network.addresses = groupNetworks.privateSubnet.map { [$0.node] } ?? []
+      }
+    }
+    description.network = network
+  }
+}

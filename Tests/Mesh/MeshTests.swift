@@ -1,0 +1,109 @@
+import Base
+import Mesh
+import Testing
+import Wire
+import Workload
+
+@Suite struct MeshTests {
+  private let network: PrivateNetwork
+  private let key = Base64.encode([UInt8](repeating: 7, count: 32).bytes)
+  private var own: PrivateNetwork.Subnet { network.subnets[0] }
+  private var other: PrivateNetwork.Subnet { network.subnets[1] }
+
+  init() throws { network = try #require(PrivateNetwork(PrivateNetwork.standardRange)) }
+
+  private func peers(_ change: (inout PrivateNetwork.Member) -> Void = { _ in }) -> TunnelPeers {
+    var member = PrivateNetwork.Member()
+    member.subnet = "\(other)"
+    member.key = key
+    member.endpoints = ["192.168.1.5:4647"]
+    member.observed = ["198.51.100.7:4647"]
+    change(&member)
+    var peers = TunnelPeers()
+    peers.follow([member], in: network, own: own, hasMoved: false)
+    return peers
+  }
+
+  private func device(received: Int = 0) -> TunnelPeers.Device {
+    TunnelPeers.Device(dump: "a\tb\t4647\toff\n\(key)\t(none)\t203.0.113.9:5000\t\(other)\t1\t\(received)\t0\t25\n")
+  }
+
+  @Test(arguments: ["8.8.0.0/16", "10.76.0.1/14", "10.0.0.0/8", "10.1.0.0/24", "192.168.0.0/14", "fd00::/16", "off"])
+  func `a range is private, aligned and of a useful size`(text: String) { #expect(PrivateNetwork(text) == nil) }
+
+  @Test func `a new peer is added, a learnt endpoint is kept, and a former peer is removed`() {
+    var peers = peers()
+    let added = peers.changes(to: TunnelPeers.Device(dump: "")).joined(separator: " ")
+    #expect(added == "peer \(key) endpoint 192.168.1.5:4647 allowed-ips 10.76.2.0/23 persistent-keepalive 25")
+    #expect(peers.changes(to: device()) == [])
+    peers.follow([], in: network, own: own, hasMoved: false)
+    #expect(peers.changes(to: device()) == ["peer", key, "remove"])
+  }
+
+  @Test func `a member gets nothing but a subnet of its own, and only with a proper key`() {
+    for subnet in ["0.0.0.0/0", "10.76.0.0/14", "10.76.3.0/23", "10.0.0.0/23", "\(own)"] {
+      #expect(peers { $0.subnet = subnet }.isEmpty)
+    }
+    #expect(peers { $0.key = "remove" }.isEmpty)
+  }
+
+  @Test func `a silent peer is tried at each endpoint, and is reported until it answers`() {
+    var peers = peers()
+    var tried: [String] = []
+    var requests: [TunnelPeers.Echo] = []
+    for _ in 0..<5 {
+      #expect(peers.attributes.isEmpty)
+      requests = peers.probe(replies: [], device())
+      tried += peers.changes(to: device()).suffix(1)
+    }
+    #expect(tried == ["198.51.100.7:4647", "192.168.1.5:4647"])
+    #expect(peers.attributes == [NodeAttribute(PrivateNetwork.Attribute.unreachable, "\(other)")])
+    _ = peers.probe(replies: Set(requests), device(received: 1))
+    #expect(peers.attributes == [NodeAttribute(PrivateNetwork.Attribute.observed, "\(other)=203.0.113.9:5000")])
+  }
+
+  @Test func `a path that drops full packets is reported`() {
+    var peers = peers()
+    for round in 1...5 { _ = peers.probe(replies: [.init(other.node, isFull: false)], device(received: round)) }
+    #expect(peers.attributes.last == NodeAttribute(PrivateNetwork.Attribute.dropsFullPackets, "\(other)"))
+  }
+
+  @Test func `a task keeps its address, and another gets it only when there is no other`() throws {
+    var leases = TaskLeases()
+    func start(_ task: String) -> UInt8? {
+      leases.begin(task, with: TaskLeases.Ports())
+      return leases.addressNumber(of: task)
+    }
+    #expect(start("db") == 2)
+    leases.end("db", hasFailed: false)
+    leases = try TaskLeases(decoding: leases.packed.bytes)
+    #expect([start("web"), start("db")] == [3, 2])
+    for _ in 0..<25 { leases.age(running: ["web"]) }
+    #expect((4...254).map { start("task\($0)") } == (4...254).map { UInt8($0) })
+    #expect([start("last"), start("none")] == [2, nil])
+    leases.end("web", hasFailed: false)
+    #expect(start("none") == 3)
+  }
+
+  @Test func `a job that names the port of another program changes nothing for it`() {
+    let wanted = [(22, "\(own.node)"), (80, "198.51.100.1"), (5432, "\(own.node)")]
+    let ports = TaskLeases.Ports(
+      wanted.map { AllocatedPort("", value: $0, hostIP: $1) }, usesHostNetwork: true, node: own.node,
+      listeners: [SocketAddress(.any4, port: 22)])
+    #expect(ports.admitted == [80, 5432] && ports.hidden == [5432])
+  }
+
+  @Test func `the table is replaced only when it differs`() throws {
+    var firewall = PrivateFirewall(network, own)
+    let script = try #require(firewall.script(replacing: ""))
+    #expect(firewall.script(replacing: script) == nil)
+    firewall.hidden = [5432]
+    #expect(firewall.script(replacing: script) != nil)
+  }
+
+  @Test func `a firewall that only the operator can open is named`() {
+    let table = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy drop;\n"
+    #expect(PrivateFirewall.obstacle(in: table)?.contains("\"filter\"") == true)
+    #expect(PrivateFirewall.obstacle(in: table + "\t\tiifname \"nomad-*\" accept\n") == nil)
+  }
+}

@@ -1,0 +1,41 @@
+import JSON
+import Server
+import Testing
+import Wire
+import Workload
+
+@Suite struct PrivateNetworkTests {
+  private typealias Attribute = PrivateNetwork.Attribute
+  private let server: LoneServer
+
+  init() throws { server = try LoneServer { $0.privateNetwork = PrivateNetwork("10.76.0.0/21") } }
+
+  private func registration(_ number: Int, wish: String = "", key: Character? = nil) -> (RPCMethod, JSONObject) {
+    var attributes = JSONObject()
+    attributes[Attribute.range] = "10.76.0.0/21"
+    attributes[Attribute.subnet] = .string(wish)
+    attributes[Attribute.key] = key.map { .string(String(repeating: $0, count: 44)) }
+    let id = JSONValue.string("0000000\(number)-2222-4333-8444-555555555555")
+    let node: JSONValue = [
+      "ID": id, "SecretID": id, "Name": id, "Datacenter": "dc1", "Attributes": .object(attributes),
+    ]
+    return (.nodeRegister, ["Node": node])
+  }
+
+  private func members(_ field: String, after calls: [(RPCMethod, JSONObject)]) throws -> [String] {
+    for result in server.together(calls) { _ = try result.get() }
+    return try server.call(.nomaddNetworkMembers, [:])["Members"]?.array?.compactMap { $0[field]?.string } ?? []
+  }
+
+  @Test func `nodes that register together get a subnet each, until none is left`() throws {
+    let subnets = try members("Subnet", after: (1...5).map { registration($0) })
+    #expect(subnets == [0, 2, 4, 6].map { "10.76.\($0).0/23" })
+  }
+
+  @Test func `a node keeps its subnet, and can take neither subnet nor key from another`() throws {
+    let claims = [2, 1].map { registration($0, wish: "10.76.4.0/23", key: "a") }
+    #expect(try members("Key", after: claims).map(\.count) == [0, 44])
+    let wishes = [1, 2].map { registration($0, wish: "10.76.0.0/23") }
+    #expect(try members("Subnet", after: wishes) == ["10.76.6.0/23", "10.76.4.0/23"])
+  }
+}
