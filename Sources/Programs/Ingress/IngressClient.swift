@@ -68,6 +68,12 @@ package struct IngressClient {
 
   func settings() throws -> IngressSettings { try IngressSettings(items: read(Path.settings).items) }
 
+  /// Returns the range of the cluster's private network, which every agent knows even before a client has registered.
+  package func privateRange() throws -> String? {
+    let range = try api.get("/v1/agent/self", as: AgentView.self).config.privateNetwork
+    return IPNetwork(range) == nil ? nil : range
+  }
+
   /// Returns the healthy instances of a job of the ingress.
   func instances(of job: IngressJob) throws -> [ServiceRegistrationView] {
     try api.list("/v1/service/" + job.rawValue, [("passing", "true")], of: ServiceRegistrationView.self)

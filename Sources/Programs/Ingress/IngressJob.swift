@@ -11,8 +11,9 @@ package enum IngressJob: String, CaseIterable {
     var rules: String
   }
 
-  /// Starts the tag with which a proxy registers its port for HTTPS.
-  static let httpsPortTag = "https_port="
+  /// These start the tags with which a proxy registers its port for HTTPS, the address at which visitors arrive, and
+  /// the name of its node.
+  static let httpsPortTag = "https_port=", publicAddressTag = "public_address=", nodeTag = "node="
 
   var group: String { self == .ingress ? "proxy" : "issuer" }
 
@@ -76,8 +77,8 @@ package enum IngressJob: String, CaseIterable {
         shutdown_delay = "1s"
 
         network {
-          port "web" { static = \#(options.settings.httpPort) }
-          port "websecure" { static = \#(options.settings.httpsPort) }
+          \#(indented(publicPort("web", options.settings.httpPort, options), by: 6))
+          \#(indented(publicPort("websecure", options.settings.httpsPort, options), by: 6))
         }
 
         restart {
@@ -91,7 +92,15 @@ package enum IngressJob: String, CaseIterable {
           name     = "ingress"
           provider = "nomad"
           port     = "web"
-          tags     = ["\#(httpsPortTag)${NOMAD_PORT_websecure}"]
+
+          # The issuer reaches a proxy here, even one behind NAT.
+          address = "${attr.unique.network.ip-address}"
+
+          tags = [
+            "\#(httpsPortTag)${NOMAD_PORT_websecure}",
+            "\#(publicAddressTag)${NOMAD_IP_web}",
+            "\#(nodeTag)${node.unique.name}",
+          ]
 
           check {
             name     = "routes are loaded"
@@ -173,6 +182,12 @@ package enum IngressJob: String, CaseIterable {
     }
 
     """#
+  }
+
+  /// Only the clients of a cluster with a private network offer the host network `public`.
+  private static func publicPort(_ label: String, _ number: Int, _ options: IngressOptions) -> String {
+    guard options.settings.privateRange != nil else { return "port \"\(label)\" { static = \(number) }" }
+    return "port \"\(label)\" {\n  static       = \(number)\n  host_network = \"public\"\n}"
   }
 
   private static func issuer(_ options: IngressOptions) -> String {

@@ -1,6 +1,6 @@
 /// The options of `nomad ingress init`. They go into job files unquoted, so the command checks them first.
 package struct IngressOptions {
-  package let settings: IngressSettings
+  package var settings: IngressSettings
   package var email = ""
   package var traefikImage = ""
   package var legoImage = ""

@@ -73,6 +73,8 @@ package struct IngressSettings: Equatable, Sendable {
   package var httpsPort: Int
   /// The secret with which the issuer lists the routers of a proxy.
   var proxyToken: String
+  /// The range of the cluster's private network; nil if it has none.
+  package var privateRange: String?
 
   package init(
     domains: [AllowedDomain], acmeServer: String, usesDNSChallenge: Bool = false, httpPort: Int = 80,
@@ -155,14 +157,15 @@ extension IngressSettings {
       domains: try domains.split(separator: " ").map { text throws(IngressProblem) in try AllowedDomain(String(text)) },
       acmeServer: server, usesDNSChallenge: items["challenge"] == "dns", httpPort: httpPort, httpsPort: httpsPort,
       proxyToken: token)
+    privateRange = items["private_range"]
   }
 
   var items: [String: String] {
     [
       "domains": domains.flatMap(\.grants).joined(separator: " "), "acme_server": acmeServer,
       "challenge": usesDNSChallenge ? "dns" : "http", "http_port": "\(httpPort)", "https_port": "\(httpsPort)",
-      "proxy_token": proxyToken,
-    ]
+      "proxy_token": proxyToken, "private_range": privateRange ?? "",
+    ].filter { !$0.value.isEmpty }
   }
 }
 

@@ -12,6 +12,11 @@ struct TraefikRouterView: APIView {
   var errors: [String] { json.texts("error") }
 }
 
+extension AgentConfigView {
+  /// A range, `off`, or empty.
+  var privateNetwork: String { json.text("PrivateNetwork") }
+}
+
 extension JobView {
   /// Whether this is a batch job that has ended. A service job that is scaled to zero is dead too, but may come back.
   var hasCompleted: Bool { json.text("Status") == "dead" && json.text("Type").hasSuffix("batch") }

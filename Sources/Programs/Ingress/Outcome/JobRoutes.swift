@@ -205,7 +205,9 @@ package struct JobRoutes {
     // Only a client knows the values of variables, so the tags that have any are judged after the deployment.
     let literal = tags.filter { !TraefikTags.isForTraefik($0) || !$0.contains("${") }
     let parsed = try ServiceTags(literal)
-    if isBridged, !parsed.onlyDefinesMiddlewares, !tags.contains(AddressPolicy.routableTag) { throw .bridgeAddress }
+    // Without the settings it is unknown whether a private network joins the bridges, so the proxies judge that.
+    let isRoutable = settings == nil || settings?.privateRange != nil || tags.contains(AddressPolicy.routableTag)
+    if isBridged, !isRoutable, !parsed.onlyDefinesMiddlewares { throw .bridgeAddress }
     guard literal == tags, !service.isEmpty, !service.contains("${"), !parsed.onlyDefinesMiddlewares else { return }
     let rewriter = TagRewriter(
       source: parsed, serviceName: service, suffix: "", sharedMiddlewares: SharedMiddlewares(),

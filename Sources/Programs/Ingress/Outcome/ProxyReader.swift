@@ -130,5 +130,8 @@ extension ServiceRegistrationView {
   var urlHost: String { address.contains(":") ? "[\(address)]" : address }
 
   /// The port on which a proxy listens for HTTPS.
-  var httpsPort: Int? { tags.compactMap { Int($0.trimmingPrefix(IngressJob.httpsPortTag)) }.first }
+  var httpsPort: Int? { tag(IngressJob.httpsPortTag).flatMap { Int($0) } }
+
+  /// Returns the rest of the first tag with this prefix.
+  func tag(_ prefix: String) -> String? { tags.first { $0.hasPrefix(prefix) }.map { "\($0.trimmingPrefix(prefix))" } }
 }

@@ -23,12 +23,16 @@ struct AddressPolicy {
 
   private var proxyPorts: [IPAddress: [Int]] = [:]
   private let bridges: [IPNetwork]
+  private let privateNetwork: IPNetwork?
 
   init(proxies: [ServiceRegistrationView], _ settings: IngressSettings) {
     for proxy in proxies {
-      guard let address = IPAddress(proxy.address) else { continue }
-      proxyPorts[address, default: []] += [Int(proxy.port), proxy.httpsPort ?? settings.httpsPort]
+      for text in [proxy.address, proxy.tag(IngressJob.publicAddressTag) ?? ""] {
+        guard let address = IPAddress(text) else { continue }
+        proxyPorts[address, default: []] += [Int(proxy.port), proxy.httpsPort ?? settings.httpsPort]
+      }
     }
+    privateNetwork = settings.privateRange.flatMap { IPNetwork($0) }
     // Cloud providers use the same ranges for hosts. A range that contains the address of a proxy is therefore taken to
     // be a network of hosts, not a bridge.
     let hosts = Array(proxyPorts.keys)
@@ -52,7 +56,8 @@ struct AddressPolicy {
         problem = .metadataAddress
         continue
       }
-      if bridges.contains(where: { $0.contains(address) }), !instance.tags.contains(Self.routableTag) {
+      let isRoutable = privateNetwork?.contains(address) == true || instance.tags.contains(Self.routableTag)
+      if !isRoutable, bridges.contains(where: { $0.contains(address) }) {
         problem = .bridgeAddress
         continue
       }

@@ -47,13 +47,14 @@ enum IngressCommands {
   private static func initialize(_ call: inout Invocation) -> Int32 {
     guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     return call.attempt("Error setting up the ingress") {
-      let options = try IngressOptions(call.flags, call.system)
-      if let job = IngressJob(rawValue: call.flags.string(.print)) {
-        call.console.print(job.file(options), terminator: "")
-        return 0
-      }
+      var options = try IngressOptions(call.flags, call.system)
       guard let client = call.client().map(IngressClient.init) else { return 1 }
       do {
+        options.settings.privateRange = try client.privateRange()
+        if let job = IngressJob(rawValue: call.flags.string(.print)) {
+          call.console.print(job.file(options), terminator: "")
+          return 0
+        }
         let installer = IngressInstaller(client, options, isForced: call.flags.bool(.force), call)
         try installer.install(within: call.flags.duration(.timeout))
       } catch let error as ClientError where error.isPermissionDenied {
