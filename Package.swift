@@ -141,7 +141,7 @@ let package = Package(
     module("Programs/SetUp", ["Daemon"]),
     executable("Programs/nomadd", ["SetUp"]),
     module("Programs/APIClient", ["Archive", "Descriptors", "HTTP"]),
-    module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile"]),
+    module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile", "Workload"]),
     executable("Programs/nomad", ["Flags", "Ingress", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
     .executableTarget(

@@ -1,4 +1,5 @@
 import APIClient
+import Base
 import HTTP
 import IngressRecords
 import Testing
@@ -442,6 +443,78 @@ extension IngressRouteTests {
     let owners = remembering(instance(rule, "http.routers.web.entrypoints=" + entryPoints))
     let catalog = ProxyCatalog.instances(of: [NamespaceRoutes([], settings, owners: owners)], issuers: [], settings)
     #expect(catalog.text().contains("!Host(`shop.example.com`)") == (entryPoints == "web"))
+  }
+
+  @Test func `a name has an outage while one of its rules has no healthy instance`() {
+    func names(_ routes: NamespaceRoutes) -> [String] { routes.outages.names(of: .https) }
+    #expect(names(NamespaceRoutes([instance(rule)], settings)).isEmpty)
+    #expect(names(NamespaceRoutes([instance(rule)], settings, passing: [])) == ["shop.example.com"])
+    #expect(names(NamespaceRoutes([], settings, owners: remembering(instance(rule)))) == ["shop.example.com"])
+  }
+
+  @Test func `copies of a job with their own host names lead to their own instances`() {
+    let port = "http.services.web.loadbalancer.server.port=3000"
+    let copy = instance(rule.replacing("shop", with: "blog"), port, job: "blog", address: "10.0.0.2", index: 2)
+    let table = NamespaceRoutes([instance(rule, port), copy], settings)
+    #expect(table.claims.map { $0.targets.map { "\($0.address)" } } == [["10.0.0.1:3000"], ["10.0.0.2:3000"]])
+    let keys = table.backends.flatMap { $0.tags(of: $0.instances[0]) }.map { TraefikTags.split($0).key }
+    #expect(Set(keys).count == keys.count)
+    #expect(
+      NamespaceRoutes([instance(rule, "http.routers.web.service=noop@internal")], settings).claims[0].targets == [])
+  }
+
+  @Test func `the private network is routable in any range, and a proxy's public port is not`() {
+    var settings = settings
+    #expect(!IngressJob.ingress.file(IngressOptions(settings)).contains("host_network"))
+    settings.privateRange = "172.28.0.0/14"
+    #expect(IngressJob.ingress.file(IngressOptions(settings)).contains("host_network"))
+    let proxy = ServiceRegistrationView(json: [
+      "Address": "172.28.0.1", "Port": 80, "Tags": ["public_address=10.0.0.1"],
+    ])
+    #expect(refusals(NamespaceRoutes([instance(rule, address: "172.29.1.2")], settings, proxies: [proxy])) == 0)
+    #expect(refusals(NamespaceRoutes([instance(rule)], settings, proxies: [proxy])) == 1)
+  }
+
+  @Test(
+    arguments: [
+      ("birch", nil, "from 10.0.0.9 to any port 80"), ("birch", "10.0.0.0/14", "ufw allow 4647/udp"),
+      ("ash", "10.0.0.0/14", "listens on port 80"),
+    ] as [(String, String?, String)])
+  func `an instance that a proxy cannot reach is named with its hosts and a rule`(
+    source: String, range: String?, remedy: String
+  ) throws {
+    var claim = try #require(NamespaceRoutes([instance(rule)], settings).claims.first)
+    claim.targets[0].nodeID = "ash"
+    let proxies = ["ash", "birch"].map { name in
+      ServiceRegistrationView(json: [
+        "Address": "10.0.0.9", "AllocID": .string(name), "NodeID": .string(name), "Tags": [.string("node=" + name)],
+      ])
+    }
+    let address = claim.targets[0].address
+    var probes = InstanceProbes()
+    var machine = OutcomeMachine()
+    func status(at now: Int64, isBlocked: Bool = true) -> NameStatus {
+      probes.update([address], at: now) { _ in isBlocked ? [address: 110] : [:] }
+      let paths = Reachability(proxies: proxies, failures: [source: probes.items], privateRange: range)
+      let states = ["a": ProxyState(routers: ["default": [claim.routers[0]: ""]])]
+      return machine.confirm([NameStatus(claim)], with: states, paths, at: now)[0]
+    }
+    #expect([0, 2, 4, 34].map { status(at: $0).state } == [.valid, .valid, .pending, .unreachable])
+    let problem = try #require(status(at: 36).problem)
+    #expect(problem.cause.hasPrefix("The proxy on \(source) cannot reach the instance at 10.0.0.1:80 on ash"))
+    #expect(problem.remedy.contains(remedy))
+    #expect(status(at: 38, isBlocked: false).state == .valid)
+  }
+
+  @Test func `an update gives the file that init would write, and keeps edits`() throws {
+    var options = IngressOptions(settings)
+    options.traefikImage = "traefik:1"
+    let file = IngressJob.ingress.file(options)
+    options.traefikImage = "traefik:2"
+    #expect(IngressJob.replacing("traefik:1", with: "traefik:2", in: file) == IngressJob.ingress.file(options))
+    let edited = try #require(IngressJob.replacing("traefik:1", with: "traefik:2", in: file + "# mine"))
+    #expect(edited.hasSuffix("# mine") && !IngressJob.isUnchanged(edited))
+    #expect(IngressJob.replacing("traefik:0", with: "traefik:2", in: file) == nil)
   }
 
   @Test func `the report says since when a name is pending`() {

@@ -17,6 +17,8 @@ package struct IngressClient {
     /// The checked copies of certificates, which the proxies load.
     static let live = "live/"
     static let owners = "owners/"
+    /// A proxy has a variable here, named after its allocation, while it cannot connect to some instances.
+    static let unreachable = "unreachable/"
     static let heartbeat = "heartbeat"
   }
 

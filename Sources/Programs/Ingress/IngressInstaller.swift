@@ -52,9 +52,9 @@ package struct IngressInstaller {
     // The proxies start first, because the CA may send the first challenge to any of them.
     for job in IngressJob.allCases {
       let isKept = customized.contains(job)
-      let evaluation = isKept ? nil : try register(job)
+      let evaluation = isKept ? nil : try job.register(job.file(options), client, call)
       call.printResult("==> Waiting for the job \(job.rawValue)" + (isKept ? ", which keeps your changes" : ""))
-      try wait(for: job, evaluation, until: deadline)
+      try job.wait(after: evaluation, until: deadline, client, call)
     }
   }
 
@@ -162,12 +162,13 @@ package struct IngressInstaller {
     ]
     try client.api.put("/v1/acl/policy/" + name, [], body)
   }
+}
 
+extension IngressJob {
   /// Registers the job and returns the ID of its evaluation. An unchanged job keeps its version and its allocations.
-  private func register(_ job: IngressJob) throws -> String {
-    let file = job.file(options)
+  func register(_ file: String, _ client: IngressClient, _ call: any IngressCall) throws -> String {
     let request = JobFileRequest(
-      name: job.rawValue + ".nomad.hcl", bytes: Array(file.utf8), random: RandomSource(seed: 0))
+      name: rawValue + ".nomad.hcl", bytes: Array(file.utf8), random: RandomSource(seed: 0))
     let parsed = try request.parseWithIgnoredKeys().get()
     let submission: RequestBody<SubmissionField> = [
       .source: .string(file), .format: "hcl2", .variableFlags: .object([:]), .variables: "",
@@ -178,8 +179,11 @@ package struct IngressInstaller {
     return reply.evalID
   }
 
-  private func wait(for job: IngressJob, _ evaluation: String?, until deadline: Interval) throws {
-    func health() throws -> IngressJobHealth { try IngressJobHealth(job, client, at: call.unixSeconds) }
+  /// Waits until the job works, fails or runs out of time.
+  func wait(after evaluation: String?, until deadline: Interval, _ client: IngressClient, _ call: any IngressCall)
+    throws
+  {
+    func health() throws -> IngressJobHealth { try IngressJobHealth(self, client, at: call.unixSeconds) }
     let before = try health()
     while call.wallTime.unixNanoseconds < deadline.nanoseconds {
       let scheduling = try evaluation.flatMap { try client.find("/v1/evaluation/" + $0, as: EvaluationView.self) }

@@ -16,6 +16,10 @@ package enum IngressJob: String, CaseIterable {
   static let httpsPortTag = "https_port=", publicAddressTag = "public_address=", nodeTag = "node="
 
   var group: String { self == .ingress ? "proxy" : "issuer" }
+  /// The task that runs an image.
+  var container: String { self == .ingress ? "traefik" : "lego" }
+  /// lego 5 has other arguments and files than `OrderSpool.script` expects.
+  package var defaultImage: String { self == .ingress ? "traefik:v3.8.3" : "goacme/lego:v4.35.2" }
 
   /// Every workload identity may read services, so no rule is needed for that.
   func policies(for settings: IngressSettings) -> [Policy] {
@@ -29,7 +33,8 @@ package enum IngressJob: String, CaseIterable {
     switch self {
     case .ingress:
       return [
-        Policy(task: "routes", rules: variables(read: [Path.settings, Path.owners + "*"])),
+        Policy(
+          task: "routes", rules: variables(read: [Path.settings, Path.owners + "*"], write: [Path.unreachable + "*"])),
         Policy(task: "traefik", rules: variables(read: [Path.live + "*"])),
       ]
     case .certificates:
@@ -37,7 +42,7 @@ package enum IngressJob: String, CaseIterable {
       let namespaces = "namespace \"*\" { capabilities = [\"list-jobs\"] }\n"
       // Only a job's definition tells a removed service from one that is scaled to zero or fails its checks.
       let jobs = settings.namespaces.map { "namespace \"\($0)\" { capabilities = [\"list-jobs\", \"read-job\"] }\n" }
-      let folders = [Path.certificates, Path.live, Path.owners].map { $0 + "*" }
+      let folders = [Path.certificates, Path.live, Path.owners, Path.unreachable].map { $0 + "*" }
       let own = variables(read: [Path.settings], write: folders + [Path.status, Path.heartbeat])
       return [
         Policy(task: "issuer", rules: namespaces + jobs.joined() + own),
@@ -53,6 +58,13 @@ package enum IngressJob: String, CaseIterable {
 
   static func isUnchanged(_ file: String) -> Bool {
     file == withChecksum(String(file.drop { $0 != "\n" }.dropFirst()))
+  }
+
+  /// Returns the file with another image; nil if it does not name the former. An edited file still counts as edited.
+  static func replacing(_ former: String, with image: String, in file: String) -> String? {
+    guard !former.isEmpty, file.contains(former.quoted) else { return nil }
+    let changed = file.replacing(former.quoted, with: image.quoted)
+    return isUnchanged(file) ? withChecksum(String(changed.drop { $0 != "\n" }.dropFirst())) : changed
   }
 
   private static func withChecksum(_ body: String) -> String {
@@ -130,8 +142,8 @@ package enum IngressJob: String, CaseIterable {
             network_mode = "host"
             entrypoint   = ["traefik"]
             args = [
-              "--entrypoints.web.address=:${NOMAD_PORT_web}",
-              "--entrypoints.websecure.address=:${NOMAD_PORT_websecure}",
+              \#(indented(entryPoint("web", options), by: 10))
+              \#(indented(entryPoint("websecure", options), by: 10))
               "--entrypoints.websecure.http.tls=true",
               "--providers.nomad.endpoint.address=unix:///alloc/tmp/routes.sock",
               "--providers.nomad.exposedByDefault=false",
@@ -145,6 +157,12 @@ package enum IngressJob: String, CaseIterable {
               "--global.checkNewVersion=false",
               "--log.noColor=true",
             ]
+          }
+
+          # A service without servers answers 503, and tags cannot define one.
+          template {
+            destination = "secrets/traefik/unavailable.yml"
+            data        = "http: { services: { \#(ProxyCatalog.unavailable): { loadBalancer: { servers: [] } } } }"
           }
 
           # Traefik reloads this file by itself.
@@ -182,6 +200,15 @@ package enum IngressJob: String, CaseIterable {
     }
 
     """#
+  }
+
+  private static func entryPoint(_ name: String, _ options: IngressOptions) -> String {
+    var values = [
+      "address=:${NOMAD_PORT_\(name)}", "transport.respondingTimeouts.readTimeout=\(options.uploadSeconds)s",
+    ]
+    let trusted = options.settings.trustedProxies.joined(separator: ",")
+    if !trusted.isEmpty { values += ["forwardedHeaders.trustedIPs=\(trusted)", "proxyProtocol.trustedIPs=\(trusted)"] }
+    return values.map { "\"--entrypoints.\(name).\($0)\"," }.joined(separator: "\n")
   }
 
   /// Only the clients of a cluster with a private network offer the host network `public`.

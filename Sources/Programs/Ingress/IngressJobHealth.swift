@@ -8,6 +8,7 @@ struct IngressJobHealth {
     var allocation: AllocationView
     /// `nil` if the instance works.
     var problem: IngressProblem?
+    var isOutdated: Bool
 
     var restarts: Int64 { allocation.taskStates.map(\.value.restarts).reduce(0, +) }
   }
@@ -37,7 +38,8 @@ struct IngressJobHealth {
     // A system job's failed allocation stays listed beside its successor.
     for (_, onNode) in Dictionary(grouping: allocations, by: { $0.nodeName + $0.nodeID }).sortedByKey {
       guard let newest = onNode.max(by: { left, right in left.createIndex < right.createIndex }) else { continue }
-      instances.append(Instance(allocation: newest, problem: try problem(of: newest, version: stored.version)))
+      let problem = try problem(of: newest, version: stored.version)
+      instances.append(Instance(allocation: newest, problem: problem, isOutdated: newest.jobVersion != stored.version))
     }
     let summary = try client.api.get(path + "/summary", as: JobSummaryView.self)
     if instances.isEmpty || summary.summary.contains(where: { $0.value.queued > 0 }) {
@@ -51,14 +53,18 @@ struct IngressJobHealth {
 
   var workingNodes: [String] { instances.filter { $0.problem == nil }.map(\.allocation.nodeName) }
 
-  /// Whether waiting longer is of no use, because each instance works or keeps failing.
+  /// Whether waiting longer is of no use, because each instance works, keeps failing, or waits for one that does.
   func hasSettled(since before: IngressJobHealth) -> Bool {
-    instances.allSatisfy { instance in
+    func keepsFailing(_ instance: Instance) -> Bool {
       let earlier = before.instances.first { $0.allocation.id == instance.allocation.id }
       let hasFailed = instance.allocation.clientStatus == "failed" && earlier?.allocation.clientStatus != "failed"
       let keepsExiting = instance.restarts >= (earlier?.restarts ?? 0) + 2 && Self.downTask(instance.allocation) != nil
-      return instance.problem == nil || hasFailed || keepsExiting
+      return !instance.isOutdated && (hasFailed || keepsExiting)
     }
+    let isStuck = instances.contains(where: keepsFailing)
+    // During an update, the only instance may be gone for a moment.
+    if instances.isEmpty { return before.instances.isEmpty }
+    return instances.allSatisfy { $0.problem == nil || keepsFailing($0) || $0.isOutdated && isStuck }
   }
 
   private func problem(of allocation: AllocationView, version: Int64) throws -> IngressProblem? {

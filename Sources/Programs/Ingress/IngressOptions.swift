@@ -4,6 +4,8 @@ package struct IngressOptions {
   package var email = ""
   package var traefikImage = ""
   package var legoImage = ""
+  /// How long a visitor may take to send a request; 0 for no limit.
+  package var uploadSeconds: Int64 = 0
   /// The arguments that choose lego's challenge.
   package var challengeArguments: [String] = []
   /// The certificates of `-acme-ca` in PEM.

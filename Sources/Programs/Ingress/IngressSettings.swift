@@ -75,6 +75,8 @@ package struct IngressSettings: Equatable, Sendable {
   var proxyToken: String
   /// The range of the cluster's private network; nil if it has none.
   package var privateRange: String?
+  /// The addresses and networks of the proxies in front, whose word on the visitor's address and scheme counts.
+  package var trustedProxies: [String] = []
 
   package init(
     domains: [AllowedDomain], acmeServer: String, usesDNSChallenge: Bool = false, httpPort: Int = 80,
@@ -158,6 +160,7 @@ extension IngressSettings {
       acmeServer: server, usesDNSChallenge: items["challenge"] == "dns", httpPort: httpPort, httpsPort: httpsPort,
       proxyToken: token)
     privateRange = items["private_range"]
+    trustedProxies = items["trusted_proxies", default: ""].split(separator: " ").map(String.init)
   }
 
   var items: [String: String] {
@@ -165,6 +168,7 @@ extension IngressSettings {
       "domains": domains.flatMap(\.grants).joined(separator: " "), "acme_server": acmeServer,
       "challenge": usesDNSChallenge ? "dns" : "http", "http_port": "\(httpPort)", "https_port": "\(httpsPort)",
       "proxy_token": proxyToken, "private_range": privateRange ?? "",
+      "trusted_proxies": trustedProxies.joined(separator: " "),
     ].filter { !$0.value.isEmpty }
   }
 }

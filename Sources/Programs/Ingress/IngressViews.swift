@@ -18,6 +18,11 @@ extension AgentConfigView {
 }
 
 extension JobView {
+  /// Empty if the job has no such task.
+  func image(ofTask name: String) -> String {
+    taskGroups.flatMap(\.tasks).first { $0.name == name }?.json["Config"]?["image"]?.string ?? ""
+  }
+
   /// Whether this is a batch job that has ended. A service job that is scaled to zero is dead too, but may come back.
   var hasCompleted: Bool { json.text("Status") == "dead" && json.text("Type").hasSuffix("batch") }
 

@@ -13,6 +13,8 @@ from . import sandbox
 from .agent import fetch
 from .expectations import eventually
 
+# The names that the ingress asks for. The tests fill them with the older versions that conda-forge and Debian have.
+TRAEFIK_IMAGE, LEGO_IMAGE = "traefik:v3.8.3", "goacme/lego:v4.35.2"
 DNS_PASSWORD = 'a "secret" $word'
 # Lets a test hold an order at its start, by creating the file `hold` in the allocation's directory.
 HOLDING_LEGO = '#!/bin/sh\nwhile [ -e /alloc/hold ]; do sleep 0.2; done\nexec /usr/bin/lego "$@"\n'
@@ -94,5 +96,5 @@ def start_docker(host, traefik):
             cp --parents /lib64/ld-linux-*.so.* {sandbox.HOME}/traefik""")
     host.run("setsid dockerd --storage-driver vfs </dev/null >dockerd.log 2>&1 &")
     eventually(lambda: host.run("docker version"), 180, 1)
-    host.run(f"""tar -cC {root} . | docker import - goacme/lego:v4.9.1
-        tar -cC {sandbox.HOME}/traefik . | docker import - traefik:v3.7.1""")
+    host.run(f"""tar -cC {root} . | docker import - {LEGO_IMAGE}
+        tar -cC {sandbox.HOME}/traefik . | docker import - {TRAEFIK_IMAGE}""")

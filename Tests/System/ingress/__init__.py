@@ -3,7 +3,7 @@ import time
 
 from harness import expect, marks
 
-from . import steps
+from . import field, steps
 from .site import Site
 
 pytestmark = [marks.docker, marks.peers("traefik"), marks.lasts(4)]
@@ -27,7 +27,14 @@ def test_faults(package, options):
 
 def test_tenants(package, options):
     """Bad names, tags and certificates are explained and disturb no other name; requests follow health."""
-    play(options, steps.setup, steps.first_names, steps.bad_input, steps.health, steps.refused_run, steps.copied_job)
+    play(options, steps.setup, steps.first_names, steps.bad_input, steps.health, steps.refused_run, steps.copied_job,
+         field.copies)
+
+
+@marks.nightly
+def test_field(package, options):
+    """Behind another proxy, with a slow visitor, with a firewall between the hosts, and through an update."""
+    play(options, field.behind_proxy, field.copies, field.firewall_and_upload, field.update)
 
 
 def test_changes(package, options):

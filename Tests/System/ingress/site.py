@@ -93,7 +93,7 @@ class Site:
             "name": name, "namespace": namespace, "count": count, "canaries": canaries, "text": text or name,
             "services": "\n".join(services)})
 
-    def get(self, machine, name, path="/", is_secure=True):
+    def get(self, machine, name, path="/", is_secure=True, headers=None):
         """Returns the status, the body or the redirect's target, and the serial number of the verified certificate."""
         try:
             with contextlib.closing(http.client.HTTPConnection(name)) as connection:
@@ -102,7 +102,7 @@ class Site:
                 if is_secure:
                     connection.sock = self.trust.wrap_socket(connection.sock, server_hostname=name)
                     serial = connection.sock.getpeercert()["serialNumber"]
-                connection.request("GET", path)
+                connection.request("GET", path, headers=headers or {})
                 response = connection.getresponse()
                 return response.status, response.headers["Location"] or response.read().decode(), serial
         except (OSError, http.client.HTTPException) as error:

@@ -46,7 +46,7 @@ def images(options):
         shutil.copy(f"{prefix}/lib/{module}.so", postgres.place(f"{prefix}/lib"))
     return [
         postgres, Image("oven/bun:1.3.11").add_program(options.bun),
-        Image("traefik:v3.7.1").add_program(options.traefik), Image("goacme/lego:v4.9.1").add_program("/usr/bin/lego"),
+        Image("traefik:v3.8.3").add_program(options.traefik), Image("goacme/lego:v4.35.2").add_program("/usr/bin/lego"),
     ]
 
 

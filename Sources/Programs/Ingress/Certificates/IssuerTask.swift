@@ -119,7 +119,21 @@ package struct IssuerTask {
     }
     let intended = machine.statuses(at: now)
     proxies.update(running, of: catalog.proxies, expecting: intended, machine.settings, at: now)
-    return outcome.confirm(intended, with: proxies.states, at: now)
+    return outcome.confirm(intended, with: proxies.states, try reachability(machine.settings), at: now)
+  }
+
+  /// Reads what the proxies cannot reach, and deletes what former proxies have left.
+  private func reachability(_ settings: IngressSettings) throws -> Reachability {
+    var found = Reachability(proxies: catalog.proxies, privateRange: settings.privateRange)
+    let folder = IngressClient.Path.unreachable
+    for stub in try client.api.list("/v1/vars", [("prefix", folder)], of: VariableView.self) {
+      if let proxy = catalog.proxies.first(where: { folder + $0.allocID == stub.path }) {
+        found.failures[proxy.allocID] = try client.read(stub.path).items
+      } else {
+        try client.update(stub.path, to: [:])
+      }
+    }
+    return found
   }
 
   /// Marks the last report as outdated. The next report replaces the mark.
@@ -198,6 +212,6 @@ package struct IssuerTask {
     guard Set(statuses) != [200] else { return nil }
     return IngressProblem(
       "The order waits until the proxies send challenges to the issuer.",
-      forOperator: "If this lasts, check the job ingress, and that the clients reach each other's HTTP port.")
+      forOperator: "If this lasts, check the job ingress, and that the clients reach each other.")
   }
 }

@@ -11,6 +11,7 @@ struct OrderFailure {
     case missingCredentials = "some credentials information are missing"
     case notPresented = "error presenting token"
     case notPropagated = "time limit exceeded"
+    case unknownFlag = "flag provided but not defined"
     case validated = "Validations succeeded"
   }
 
@@ -39,6 +40,11 @@ struct OrderFailure {
       return IngressProblem(
         "The ACME server cannot be reached (\(detail)).",
         forOperator: "Check -acme-server, -acme-ca and the firewall, \(thenRenew)")
+    }
+    if text(after: .unknownFlag) != nil {
+      return IngressProblem(
+        "The image does not have lego 4.",
+        forOperator: "Run 'nomad ingress update -lego-image \(IngressJob.certificates.defaultImage)', \(thenRenew)")
     }
     if text(after: .unknownProvider) != nil {
       return IngressProblem(

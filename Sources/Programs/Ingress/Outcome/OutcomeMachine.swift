@@ -22,6 +22,8 @@ struct ProxyState {
 struct OutcomeMachine {
   /// The time after which a proxy that does not serve a name is no longer taken to be loading or restarting.
   static let loadingSeconds: Int64 = 60
+  /// The time after which an instance that a proxy cannot reach is no longer taken to be starting or stopping.
+  static let connectingSeconds: Int64 = 30
   /// The time after which a name that waits for its order counts as failed.
   static let orderingSeconds: Int64 = 600
 
@@ -29,7 +31,9 @@ struct OutcomeMachine {
   private var waitingSince: [String: Int64] = [:]
 
   /// `proxies` are all registered ones, by address.
-  mutating func confirm(_ statuses: [NameStatus], with proxies: [String: ProxyState], at now: Int64) -> [NameStatus] {
+  mutating func confirm(
+    _ statuses: [NameStatus], with proxies: [String: ProxyState], _ paths: Reachability = Reachability(), at now: Int64
+  ) -> [NameStatus] {
     let earlier = waitingSince
     var waiting: [String: Int64] = [:]
     func start(of subject: String) -> Int64 {
@@ -37,7 +41,7 @@ struct OutcomeMachine {
       return earlier[subject] ?? now
     }
     let confirmed = statuses.map { intended in
-      var status = Self.confirm(intended, with: proxies) { subject in now - start(of: subject) }
+      var status = Self.confirm(intended, with: proxies, paths) { subject in now - start(of: subject) }
       if status.state == .pending { status.pendingSince = start(of: "pending " + status.claim.name) }
       return status
     }
@@ -46,7 +50,7 @@ struct OutcomeMachine {
   }
 
   private static func confirm(
-    _ intended: NameStatus, with proxies: [String: ProxyState], secondsWaited: (String) -> Int64
+    _ intended: NameStatus, with proxies: [String: ProxyState], _ paths: Reachability, secondsWaited: (String) -> Int64
   ) -> NameStatus {
     guard intended.state != .refused else { return intended }
     var status = intended
@@ -60,7 +64,7 @@ struct OutcomeMachine {
     status.isRouted = proxies.values.contains { $0.failure == nil }
     for (address, proxy) in proxies.sortedByKey {
       if let failure = proxy.failure {
-        gaps.append((.silentProxy(at: address, failure), secondsWaited(address)))
+        gaps.append((paths.problem(withProxyAt: address, failure), secondsWaited(address)))
         continue
       }
       for router in claim.routers {
@@ -84,6 +88,13 @@ struct OutcomeMachine {
         gaps.append((.notServed("stored certificate", at: address), secondsWaited(address + " " + probe.host)))
       }
     }
+    for target in claim.targets {
+      guard let problem = paths.problem(with: target) else { continue }
+      let seconds = secondsWaited("\(target.address)")
+      // The same firewall may be what keeps the challenges from the issuer, so this goes before a failed order.
+      if seconds >= connectingSeconds { return status.with(.unreachable, problem) }
+      gaps.append((problem, seconds))
+    }
     guard status.state == .valid, let longest = gaps.max(by: { left, right in left.seconds < right.seconds }) else {
       return status
     }
@@ -103,12 +114,6 @@ extension IngressProblem {
     "No proxy is running.", forOperator: "If this lasts, repeat 'nomad ingress init'.")
 
   fileprivate static let notProbed = Self("The issuer has not tried every proxy yet.", remedy: "Ask again soon.")
-
-  fileprivate static func silentProxy(at address: String, _ reason: String) -> Self {
-    Self(
-      "The proxy at \(address) does not answer (\(reason)).",
-      forOperator: "If this lasts, check the job ingress, and that the clients reach each other's HTTPS port.")
-  }
 
   fileprivate static func notServed(_ object: String, at address: String) -> Self {
     Self(

@@ -11,6 +11,12 @@ struct NameClaim: Equatable {
     case refused(IngressProblem)
   }
 
+  /// A port of an instance, to which the proxies send requests.
+  struct Target: Equatable {
+    var address: SocketAddress
+    var nodeID: String
+  }
+
   /// Empty if the tags of the service are refused as a whole.
   var name = ""
   var namespace: String
@@ -19,6 +25,8 @@ struct NameClaim: Equatable {
   var decision: Decision
   /// The routers that Traefik should have for the name; empty without a healthy instance.
   var routers: [String] = []
+  /// Where those routers lead.
+  var targets: [Target] = []
 }
 
 /// The routes of one namespace. The proxies and the issuer both use it, so routes and certificates follow one policy.
@@ -46,6 +54,18 @@ struct NamespaceRoutes {
           TagSection.services.tags(service + suffix, [ServiceTags.portOption: port])
         }
     }
+
+    fileprivate func targets(of router: TagRewriter.Router) -> [NameClaim.Target] {
+      guard router.service != "noop@internal" else { return [] }
+      return instances.compactMap { instance in
+        let ports = instance.tags.compactMap(ServiceTags.port)
+        let tagged = ports.last { router.service == nil || router.service == $0.service + suffix }
+        guard let host = IPAddress(instance.address), let port = UInt16(tagged?.port ?? "\(instance.port)") else {
+          return nil
+        }
+        return NameClaim.Target(address: SocketAddress(host, port: port), nodeID: instance.nodeID)
+      }
+    }
   }
 
   /// A backend with acceptable tags, before it is known which of its rules it gets.
@@ -70,6 +90,10 @@ struct NamespaceRoutes {
   var claims: [NameClaim] = []
   /// The owners to be stored.
   private(set) var owners = RuleOwners()
+  /// The owners of the rules that have no healthy instance.
+  private(set) var outages = RuleOwners()
+  /// The targets of each router that is in use, by its name.
+  private(set) var targets: [String: [NameClaim.Target]] = [:]
   /// The owners as they were read.
   let storedOwners: RuleOwners
   /// The jobs that have registered each service. Canaries are left out, because they need not have all its rules.
@@ -111,7 +135,8 @@ struct NamespaceRoutes {
       let conflicts = conflicts(of: candidate)
       for router in candidate.routers {
         let matches = router.matches.filter { active[$0] == nil && conflicts[$0.host] == nil }
-        let (name, tags) = router.limited(to: matches)
+        let (name, tags) = router.limited(to: matches, settings)
+        if !matches.isEmpty { targets[name] = backend.targets(of: router) }
         for match in matches { active[match] = name }
         backend.tags += tags
       }
@@ -119,6 +144,8 @@ struct NamespaceRoutes {
       if backend.tags.count > candidate.backend.tags.count { backends.append(backend) }
     }
     for candidate in candidates { recordNames(of: candidate, active: active) }
+    outages = owners
+    for match in active.keys { outages.byKey[match.key] = nil }
   }
 
   /// The owners whose services are not registered now, by key.
@@ -195,7 +222,7 @@ struct NamespaceRoutes {
     let routers = try rewriter.routers(using: definitions)
     let reachable = try addresses.routable(group, tags)
     let routes = routers.flatMap(\.hosts).count
-    let routerTags = routers.flatMap { router in router.limited(to: router.matches).tags }
+    let routerTags = routers.flatMap { router in router.limited(to: router.matches, settings).tags }
     let bytes = (definitions + routerTags).byteCount * reachable.count
     guard routes <= routesLeft, bytes <= bytesLeft else { throw .namespaceFull }
     routesLeft -= routes
@@ -282,7 +309,7 @@ struct NamespaceRoutes {
     claims.append(
       NameClaim(
         name: host, namespace: group[0].namespace, job: group[0].jobID, service: group[0].serviceName,
-        decision: decision, routers: routers))
+        decision: decision, routers: routers, targets: routers.flatMap { targets[$0, default: []] }))
   }
 
   /// Returns a digest that is equal for the instances of one backend. It leaves out port numbers, because those differ

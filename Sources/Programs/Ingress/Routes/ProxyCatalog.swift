@@ -13,7 +13,9 @@ enum ProxyCatalog {
   static let routersPath = "/api/http/routers"
   /// The middleware that tries another instance when one does not accept the connection.
   static let retry = "retry"
-  /// The priority of the redirect to HTTPS, which is below that of every other router.
+  /// The service without servers in the proxy's files.
+  static let unavailable = "unavailable"
+  /// The priority of the redirect to HTTPS and of the answer during an outage, which is below that of other routers.
   static let redirectPriority = 1
 
   /// A proxy answers this path once it sends challenges to the issuer in this allocation.
@@ -28,7 +30,7 @@ enum ProxyCatalog {
   static func instances(
     of routes: [NamespaceRoutes], issuers: [ServiceRegistrationView], _ settings: IngressSettings
   ) -> JSONValue {
-    var all = routes.flatMap(\.backends) + [builtIn(settings, redirecting: redirectRule(routes))]
+    var all = routes.flatMap(\.backends) + [builtIn(for: routes, settings)]
     // An issuer on a lost host may still be registered beside its successor.
     let issuer = issuers.max { left, right in left.createIndex < right.createIndex }
     if let issuer, !settings.usesDNSChallenge { all.append(challenges(to: issuer)) }
@@ -45,15 +47,44 @@ enum ProxyCatalog {
     }
   }
 
-  /// Returns the rule of the redirect to HTTPS. It excludes the names that are served only over plain HTTP. Otherwise
-  /// such a name would be redirected while its service is down, and browsers would cache that permanent redirect.
-  private static func redirectRule(_ routes: [NamespaceRoutes]) -> String {
-    let secure = routes.flatMap { $0.owners.names(of: .https) }
-    let plain = Set(routes.flatMap { $0.owners.names(of: .http) }).subtracting(secure)
-    return "PathPrefix(`/`)" + plain.filter(AllowedDomain.isHostName).sorted().map { " && !Host(`\($0)`)" }.joined()
+  /// Returns the tags of a router. Behind a proxy that ends TLS, a router for HTTPS gets a twin on the HTTP port, which
+  /// goes before all routers for plain HTTP.
+  static func router(_ name: String, _ options: ServiceTags.Options, _ settings: IngressSettings) -> [String] {
+    let tags = TagSection.routers.tags(name, options)
+    guard !settings.trustedProxies.isEmpty, options["entrypoints"] == "websecure", let rule = options["rule"],
+      let priority = Int(options["priority", default: ""])
+    else { return tags }
+    var twin = options
+    twin["entrypoints"] = "web"
+    twin["rule"] = "(\(rule)) && \(wasSecure)"
+    twin["priority"] = "\(priority + TagRewriter.priorityMax + redirectPriority)"
+    return tags + TagSection.routers.tags(name + "-forwarded", twin)
   }
 
-  private static func builtIn(_ settings: IngressSettings, redirecting rule: String) -> NamespaceRoutes.Backend {
+  /// Traefik overwrites this header before it routes a request, unless it trusts the sender.
+  private static let wasSecure = "HeaderRegexp(`X-Forwarded-Proto`, `^(https|wss)$`)"
+
+  private static func matchers(of names: Set<String>) -> [String] {
+    names.filter(AllowedDomain.isHostName).sorted().map { "Host(`\($0)`)" }
+  }
+
+  /// Answers 503 for these names where no other router matches, because crawlers take a 404 to mean "gone".
+  private static func outage(of names: Set<String>, at entryPoint: String, _ settings: IngressSettings) -> [String] {
+    let rule = matchers(of: names).joined(separator: " || ")
+    let options = [
+      "rule": rule, "entrypoints": entryPoint, "priority": "\(redirectPriority)", "service": unavailable + "@file",
+    ]
+    return rule.isEmpty ? [] : router("outage-" + entryPoint, options, settings)
+  }
+
+  private static func builtIn(for routes: [NamespaceRoutes], _ settings: IngressSettings) -> NamespaceRoutes.Backend {
+    // A name that has only plain HTTP is not redirected while its service is down, since browsers would cache that.
+    let secure = routes.flatMap { $0.owners.names(of: .https) }
+    let plain = Set(routes.flatMap { $0.owners.names(of: .http) }).subtracting(secure)
+    let rule = (["PathPrefix(`/`)", wasSecure] + matchers(of: plain)).joined(separator: " && !")
+    let outages =
+      outage(of: Set(routes.flatMap { $0.outages.names(of: .https) }), at: "websecure", settings)
+      + outage(of: plain.intersection(routes.flatMap { $0.outages.names(of: .http) }), at: "web", settings)
     let router = [
       "rule": rule, "entrypoints": "web", "priority": "\(redirectPriority)", "middlewares": "redirect",
       "service": "noop@internal",
@@ -67,7 +98,7 @@ enum ProxyCatalog {
       "entrypoints": "websecure", "priority": "\(challengePriority)", "service": "api@internal",
     ]
     let tags = [
-      TagSection.routers.tags("routers", api),
+      TagSection.routers.tags("routers", api), outages,
       TagSection.routers.tags("redirect", router), TagSection.middlewares.tags("redirect", redirect),
       TagSection.middlewares.tags(retry, ["retry.attempts": "3"]), ping("ready", at: readyPath),
     ]
@@ -77,13 +108,18 @@ enum ProxyCatalog {
   }
 
   private static func challenges(to issuer: ServiceRegistrationView) -> NamespaceRoutes.Backend {
-    let router = ["rule": "PathPrefix(`\(challengePrefix)`)", "entrypoints": "web", "priority": "\(challengePriority)"]
-    let tags =
-      TagSection.routers.tags("challenges", router) + ping("issuer", at: readyPath(forIssuer: issuer.allocID))
+    var tags = ping("issuer", at: readyPath(forIssuer: issuer.allocID))
+    // A proxy in front may redirect the CA to HTTPS.
+    for port in ["web", "websecure"] {
+      let router = [
+        "rule": "PathPrefix(`\(challengePrefix)`)", "entrypoints": port, "priority": "\(challengePriority)",
+      ]
+      tags += TagSection.routers.tags("challenges-" + port, router)
+    }
     return NamespaceRoutes.Backend(name: "challenges", tags: tags, instances: [issuer])
   }
 
-  private static let challengePriority = 2 * TagRewriter.priorityMax
+  private static let challengePriority = 2 * (TagRewriter.priorityMax + redirectPriority) + 1
 
   private static func ping(_ name: String, at path: String) -> [String] {
     let router = [

@@ -12,12 +12,19 @@ package struct RoutesTask {
   private var log: FailureLog
   /// The last catalog. It stays in use while the servers cannot be reached.
   private var catalog: JSONValue?
+  private var probes = InstanceProbes()
+  private var probeLog: FailureLog
+  /// Whether the routes have been read since the last probes.
+  private var areProbesDue = false
+  /// The failures that were last stored; nil if that is unknown.
+  private var reported: [String: String]?
 
   package init(_ client: IngressClient, _ call: any IngressCall) {
     self.client = client
     self.call = call
     reader = CatalogReader(client)
     log = FailureLog(call: call)
+    probeLog = FailureLog(call: call)
   }
 
   /// Answers one request at a time, which is how Traefik sends them.
@@ -27,13 +34,31 @@ package struct RoutesTask {
     while true {
       let connection = accept(listener, nil, nil)
       guard connection >= 0 else { throw SystemError(text: "accept \(path): \(systemMessage(errno))") }
-      defer { close(connection) }
       var limit = timeval(tv_sec: 10, tv_usec: 0)
       for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
         unsafe setsockopt(connection, SOL_SOCKET, option, &limit, socklen_t(MemoryLayout<timeval>.size))
       }
       answerRequest(on: connection)
+      close(connection)
+      // Traefik has its routes, and does not ask again for two seconds.
+      guard areProbesDue else { continue }
+      areProbesDue = false
+      var log = probeLog
+      log.attempt("Unreachable instances are not reported") { try probeInstances() }
+      probeLog = log
     }
+  }
+
+  private mutating func probeInstances() throws {
+    guard let allocation = call.environment("NOMAD_ALLOC_ID") else { return }
+    let targets = reader.entries.values.flatMap { $0.routes.targets.values.joined() }
+    try probes.update(Set(targets.map(\.address)), at: call.unixSeconds, connect: Self.connectOverTCP)
+    let items = probes.items
+    // Failures are compared with the variable each time, as the issuer deletes it while this proxy is unregistered.
+    guard !items.isEmpty || items != reported else { return }
+    reported = nil
+    try client.update(IngressClient.Path.unreachable + allocation, to: items)
+    reported = items
   }
 
   /// Answers the first request of a connection. The socket's timeouts stand in for those of `HTTPMachine`.
@@ -78,6 +103,7 @@ package struct RoutesTask {
     let entries = reader.entries.sortedByKey.map(\.value)
     let issuers = try client.instances(of: .certificates)
     catalog = ProxyCatalog.instances(of: entries.map(\.routes), issuers: issuers, settings)
+    areProbesDue = true
     if let failure = entries.compactMap(\.failure).first { throw failure }
   }
 
@@ -88,6 +114,43 @@ package struct RoutesTask {
       HTTPHeader("X-Nomad-Index", "1"), HTTPHeader("X-Nomad-LastContact", "0"),
     ]
     return HTTPResponse(status: content == nil ? 503 : 200, headers: headers, body: Array((content?.text() ?? "").utf8))
+  }
+
+  /// Connects to all addresses at once, and gives up after a second without progress.
+  private static func connectOverTCP(_ addresses: [SocketAddress]) throws(SystemError) -> [SocketAddress: Int32] {
+    var codes: [SocketAddress: Int32] = [:]
+    var pending: [Int32: SocketAddress] = [:]
+    defer { for descriptor in pending.keys { close(descriptor) } }
+    for address in addresses {
+      var hints = unsafe addrinfo()
+      unsafe hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV
+      var list: UnsafeMutablePointer<addrinfo>?
+      guard unsafe getaddrinfo("\(address.host)", "\(address.port)", &hints, &list) == 0,
+        let info = unsafe list?.pointee
+      else { throw SystemError(text: "dial tcp \(address): invalid address") }
+      defer { unsafe freeaddrinfo(list) }
+      let descriptor = unsafe socket(info.ai_family, Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue), 0)
+      if descriptor >= 0, unsafe connect(descriptor, info.ai_addr, info.ai_addrlen) == 0 || errno == EINPROGRESS {
+        pending[descriptor] = address
+        codes[address] = ETIMEDOUT
+      } else {
+        codes[address] = errno
+        if descriptor >= 0 { close(descriptor) }
+      }
+    }
+    while !pending.isEmpty {
+      var events = pending.keys.map { pollfd(fd: $0, events: Int16(POLLOUT), revents: 0) }
+      guard unsafe poll(&events, nfds_t(pending.count), 1000) > 0 else { break }
+      for event in events where event.revents != 0 {
+        var code: Int32 = 0
+        var size = socklen_t(MemoryLayout<Int32>.size)
+        unsafe getsockopt(event.fd, SOL_SOCKET, SO_ERROR, &code, &size)
+        // An idle connection would hold up a server that takes one request at a time.
+        close(event.fd)
+        if let address = pending.removeValue(forKey: event.fd) { codes[address] = code == 0 ? nil : code }
+      }
+    }
+    return codes
   }
 
   private static func listen(at path: String) throws(SystemError) -> Int32 {

@@ -33,14 +33,17 @@ struct TagRewriter {
     fileprivate let version: String
     fileprivate let options: ServiceTags.Options
 
+    /// Nil for the backend's only service.
+    var service: String? { options["service"] }
+
     /// Returns the router for Traefik, limited to the given matches. Its name includes a digest of its definitions and
     /// host names, so that a status in Traefik's API cannot refer to an earlier version of the router.
-    func limited(to matches: [Match]) -> (name: String, tags: [String]) {
+    func limited(to matches: [Match], _ settings: IngressSettings) -> (name: String, tags: [String]) {
       let allowed = matches.map { "Host(`\($0.host)`)" }.joined(separator: " || ")
       let name = "\(namePrefix)-\((version + sourceName + allowed).sha256.prefix(8))"
       var limited = options
       limited["rule"] = "(\(options["rule", default: ""])) && (\(allowed))"
-      return (name, matches.isEmpty ? [] : TagSection.routers.tags(name, limited))
+      return (name, matches.isEmpty ? [] : ProxyCatalog.router(name, limited, settings))
     }
   }
 

@@ -192,9 +192,11 @@ enum FlagName: String, CustomStringConvertible {
   case tokenLocality = "token-locality"
   case tokenNameFormat = "token-name-format"
   case traefikImage = "traefik-image"
+  case trustedProxy = "trusted-proxy"
   case ttl
   case tutorial
   case type
+  case uploadTimeout = "upload-timeout"
   case ui
   case undo
   case unset

@@ -16,13 +16,24 @@ enum IngressCommands {
           Exits with 2 if one of the two jobs does not come to work.
           Not in HashiCorp's nomad command.
           """,
-        options: IngressOptions.declarations + [
+        options: IngressOptions.declarations + IngressOptions.imageDeclarations + [
           Option(
             .print, .choice(IngressJob.allCases.map(\.rawValue)), "<job>",
             "Print the file of the job ingress or certificates, and change nothing."),
           Option(.timeout, .duration, "<duration>", default: "5m", "How long to wait for the jobs."),
           Option(.force, help: "Drop domains, replace changed jobs, and use an existing namespace."),
         ], run: initialize),
+      Subcommand(
+        words: ["ingress", "update"], synopsis: "Update Traefik and lego", usage: "[options]",
+        help: """
+          Replaces the two images, and keeps all other options and your changes to the jobs.
+          An image that you have chosen stays until you name another. If a job does not work
+          with its new image, it gets the former one back, and the command exits with 2.
+          Not in HashiCorp's nomad command.
+          """,
+        options: IngressOptions.imageDeclarations + [
+          Option(.timeout, .duration, "<duration>", default: "15m", "How long to wait for each job.")
+        ], run: update),
       Subcommand(
         words: ["ingress", "status"], synopsis: "Show the proxies, and each name's certificate", usage: "[options]",
         help: """
@@ -63,6 +74,19 @@ enum IngressCommands {
       let status = try IngressStatus(client, call)
       call.console.print(status.text)
       return status.jobProblems.isEmpty ? 0 : 2
+    }
+  }
+
+  private static func update(_ call: inout Invocation) -> Int32 {
+    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
+    guard let client = call.client().map(IngressClient.init) else { return 1 }
+    return call.attempt("Error updating the ingress") {
+      try IngressOptions.checkImages(call.flags)
+      let images = ImageUpdate(client, timeout: call.flags.duration(.timeout), call)
+      for (job, flag) in [(IngressJob.ingress, FlagName.traefikImage), (.certificates, .legoImage)] {
+        guard try images.update(job, to: call.flags.ifGiven(flag, call.flags.string)) else { return 2 }
+      }
+      return 0
     }
   }
 

@@ -18,18 +18,27 @@ extension IngressOptions {
     Option(.dnsSkipCheck, help: "Do not wait until the authoritative name servers have a challenge."),
     Option(.httpPort, .integer(1...65535), "<port>", default: "80", "Port for HTTP."),
     Option(.httpsPort, .integer(1...65535), "<port>", default: "443", "Port for HTTPS."),
-    Option(.traefikImage, .string, "<image>", default: "traefik:v3.7.1", "Image of Traefik."),
-    Option(.legoImage, .string, "<image>", default: "goacme/lego:v4.9.1", "Image of lego."),
+    Option(
+      .trustedProxy, .strings, "<network>,...",
+      "Addresses of a proxy or load balancer in front, whose X-Forwarded and PROXY headers are believed. Repeatable."),
+    Option(.uploadTimeout, .duration, "<duration>", default: "6h", "Time limit for sending a request; 0 for none."),
+  ]
+
+  static let imageDeclarations: [Option] = [
+    Option(.traefikImage, .string, "<image>", default: IngressJob.ingress.defaultImage, "Image of Traefik."),
+    Option(.legoImage, .string, "<image>", default: IngressJob.certificates.defaultImage, "Image of lego 4."),
   ]
 
   init(_ flags: CommandFlags, _ system: LocalSystem) throws(IngressProblem) {
     try Self.checkSyntax(flags)
-    let settings = IngressSettings(
+    var settings = IngressSettings(
       domains: try flags.strings(.domain).map(AllowedDomain.init), acmeServer: flags.string(.acmeServer),
       usesDNSChallenge: flags.isGiven(.dns), httpPort: flags.integer(.httpPort), httpsPort: flags.integer(.httpsPort))
+    settings.trustedProxies = flags.strings(.trustedProxy).flatMap(Self.networks)
     try Self.checkCombination(settings, flags)
     self.init(settings)
     email = flags.string(.email)
+    uploadSeconds = flags.duration(.uploadTimeout).nanoseconds / 1_000_000_000
     traefikImage = flags.string(.traefikImage)
     legoImage = flags.string(.legoImage)
     let resolvers = flags.strings(.dnsResolver).map { "--dns.resolvers=\($0)" }
@@ -40,6 +49,7 @@ extension IngressOptions {
     authorities = flags.isGiven(.acmeCA) ? try Self.certificates(at: flags.string(.acmeCA), system) : nil
     let optional: [FlagName] = [
       .acmeServer, .acmeCA, .dns, .dnsResolver, .dnsSkipCheck, .httpPort, .httpsPort, .traefikImage, .legoImage,
+      .trustedProxy, .uploadTimeout,
     ]
     givenNames = optional.filter(flags.isGiven).map { "-\($0)" }
   }
@@ -59,8 +69,32 @@ extension IngressOptions {
     }
     try check(.dns, like: "cloudflare") { $0.isAlphanumeric(or: "-") }
     try check(.dnsResolver, like: "192.0.2.1:53") { $0.isAlphanumeric(or: ".:-[]") }
-    try check(.traefikImage, like: "traefik:v3.7.1") { $0.isAlphanumeric(or: ":/.-_@") }
-    try check(.legoImage, like: "goacme/lego:v4.9.1") { $0.isAlphanumeric(or: ":/.-_@") }
+    try check(.trustedProxy, like: "192.0.2.0/24") { list in
+      !networks(list).isEmpty
+        && networks(list).allSatisfy { $0.isAlphanumeric(or: ".:/") && (IPNetwork($0) != nil || IPAddress($0) != nil) }
+    }
+    try check(.uploadTimeout, like: "30m") { GoDuration.parse($0).map { $0 == .zero || $0 >= .seconds(1) } == true }
+    try checkImages(flags)
+  }
+
+  /// Providers publish their networks one to a line.
+  private static func networks(_ list: String) -> [String] {
+    list.split { $0 == "," || $0.isWhitespace }.map(String.init)
+  }
+
+  static func checkImages(_ flags: CommandFlags) throws(IngressProblem) {
+    for (flag, job) in [(FlagName.traefikImage, IngressJob.ingress), (.legoImage, .certificates)]
+    where !flags.string(flag).isAlphanumeric(or: ":/.-_@") {
+      throw IngressProblem(
+        "-\(flag) \(flags.string(flag).quoted) is not valid.", remedy: "Give a value such as \(job.defaultImage).")
+    }
+    // Another version would start, and fail only at the next renewal.
+    let lego = flags.string(.legoImage)
+    if lego.contains("goacme/lego"), !lego.contains("lego:v4"), !lego.contains("lego@") {
+      throw IngressProblem(
+        "-lego-image \(lego.quoted) is not lego 4, and later versions have another command line.",
+        remedy: "Give a value such as \(IngressJob.certificates.defaultImage).")
+    }
   }
 
   private static func checkCombination(_ settings: IngressSettings, _ flags: CommandFlags) throws(IngressProblem) {
