@@ -172,7 +172,6 @@ import Wire
     let unused = "nomadd does not use this setting"
     #expect(
       outcome.warnings == [
-        "ignored: consul.server_auto_join (a.hcl:9:3): \(unused)",
         "ignored: server.num_schedulers (a.hcl:21:3): \(unused)",
         "ignored: telemetry.datadog_address (a.hcl:38:3): \(unused)",
       ])

@@ -44,7 +44,7 @@ import Wire
 
   @Test func `a client without servers gets a warning`() {
     #expect(
-      resolve(["--client", "--data-dir=/d"]).warnings
+      resolve(["--client", "--data-dir=/d", "--consul-client-auto-join=false"]).warnings
         == [
           "no servers are configured, so the client will wait; set servers = [\"address:4647\"] or pass --servers"
         ])
@@ -75,16 +75,16 @@ import Wire
   @Test func `options for other parts of Nomad are ignored with a warning`() {
     let outcome = resolve(
       server + [
-        "-consul-client-service-name=a", "--vault-token", "x", "-consul-auto-advertise", "-alloc-mounts-dir", "/m",
-        "-consul-client-auto-join=false",
+        "-eventlog-level=a", "--vault-token", "x", "-eventlog", "-alloc-mounts-dir", "/m",
+        "-log-include-location=false",
       ])
     let unused = "nomadd does not use this setting"
     #expect(outcome.configuration != nil)
     #expect(
       outcome.warnings == [
-        "ignored: -consul-client-service-name: \(unused)", "ignored: --vault-token: \(unused)",
-        "ignored: -consul-auto-advertise: \(unused)", "ignored: -alloc-mounts-dir: \(unused)",
-        "ignored: -consul-client-auto-join: \(unused)",
+        "ignored: -eventlog-level: \(unused)", "ignored: --vault-token: \(unused)",
+        "ignored: -eventlog: \(unused)", "ignored: -alloc-mounts-dir: \(unused)",
+        "ignored: -log-include-location: \(unused)",
       ])
   }
 

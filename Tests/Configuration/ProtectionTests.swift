@@ -191,13 +191,14 @@ import Testing
   }
 
   @Test(arguments: [
-    ("", true), ("acl { enabled = true }", false), ("acl { enabled = true }\nconsul { auto_advertise = false }", false),
-    ("tls {\nhttp = true\ncert_file = \"c\"\nkey_file = \"k\"\n}", false),
-    ("acl { enabled = true }\nconsul { address = \"127.0.0.1:8500\" }", true),
-    ("acl { enabled = true }\nconsul { token = \"t\" }", true),
+    ("", false), ("consul { auto_advertise = false }", false), ("consul { tags = [\"a\"] }", true),
+    ("consul { address = \"127.0.0.1:8500\" }", true), ("consul { token = \"t\" }", true),
   ])
-  func `a secured client calls only a Consul that the operator has named`(text: String, isEnabled: Bool) throws {
-    #expect(try accepted(text, both).client.rules.consul.isEnabled == isEnabled)
+  func `an agent that was set up calls only a Consul that the operator asks for`(text: String, isEnabled: Bool) {
+    for (file, expected) in [("/c/secure.hcl", isEnabled), ("/c/own.hcl", true)] {
+      let outcome = resolve(both + ["--config", file], hcl: text, files: [file: "acl { enabled = true }"])
+      #expect(outcome.configuration?.client.rules.consul.isEnabled == expected)
+    }
   }
 
   @Test(arguments: [

@@ -58,6 +58,7 @@ extension Simulation {
       }
       watchExpiry(agent, credentials)
     }
+    connectConsul(agent)
     checker.started(agent)
     endTurn(agent)
   }

@@ -110,6 +110,7 @@ extension Simulation {
       }
     // There is no reset file, and no web.
     case .lookUp(let lookup): process.machine.lookedUp(lookup, .success([]), at: moment(agent))
+    case .callConsul(let call): send(call, from: agent)
     case .metricsWanted(let query): process.machine.answerMetrics(query, at: moment(agent))
     case .statisticsWanted(let query):
       var reply: [UInt8] = []

@@ -12,6 +12,8 @@ import Wire
 public final class VirtualAgent {
   public let number: Int
   public internal(set) var plan: AgentPlan
+  /// The Consul that the agent uses from its next start on.
+  public var consul: VirtualConsul?
   /// ID of the server, generated at its first start.
   public internal(set) var serverID: String
   /// Nil while it is not running.

@@ -55,6 +55,8 @@ public indirect enum AgentEvent: Sendable {
   case resolve(NameQuery)
   /// Perform the lookup, then call `lookedUp` with the same lookup and its result.
   case lookUp(Lookup)
+  /// Send the request to the local Consul agent, then call `handleConsul`.
+  case callConsul(ConsulCall)
   /// Measure the host's resource usage, then call `answerStatistics`.
   case statisticsWanted(StatisticsQuery)
   /// Measure the process, the host and the tasks, then call `answerMetrics`.

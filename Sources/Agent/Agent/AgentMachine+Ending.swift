@@ -96,11 +96,14 @@ extension AgentMachine {
   /// A fatal error: prints the message and exits with status 1.
   public mutating func fail(_ sentence: String) {
     effects.log.log(.error, "agent", sentence)
+    // An agent that has failed must not go on serving while it deregisters.
+    consul = nil
     end(status: 1, words: sentence)
   }
 
   mutating func end(status: Int32, words: String? = nil) {
-    guard !hasEnded else { return }
+    guard !hasEnded, consul?.delayExit(status: status, words: words, at: now.instant) != true else { return }
+    consul = nil
     hasEnded = true
     effects.log.log(.info, "agent", "shutdown complete")
     events.append(.end(status: status, words: words))

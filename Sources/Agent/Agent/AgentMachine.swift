@@ -75,6 +75,8 @@ public struct AgentMachine {
   public var settings: AgentSettings
   /// The state of `nomadd join` and certificate renewal (not of gossip). The I/O layer sets it before the first turn.
   public var enrollment = ClusterMembership()
+  /// Nil if the agent does not use Consul. The I/O layer sets it before the first turn.
+  public var consul: AgentConsul?
   /// Nil on an agent that is only a server.
   public internal(set) var client: ClientMachine?
   /// Nil on an agent that is only a client.
@@ -190,7 +192,7 @@ public struct AgentMachine {
       let ofServer = serverDeadline()
       return earliest(of: [
         ofServer, client?.deadline, dashboard.deadline, enrollment.deadline, http.deadline, monitorKeepaliveAt,
-        scrapes.deadline, settings.audit.isEnabled ? audit.deadline : nil,
+        scrapes.deadline, settings.audit.isEnabled ? audit.deadline : nil, consul?.deadline,
       ])
     }
   }
@@ -210,6 +212,7 @@ public struct AgentMachine {
     while drainServer() || drainClient() || drainJoining() || drainHTTP() || drainDashboard() || serveNextRequest()
       || feedUploads() || drainAudit()
     {}
+    drainConsul()
     if !pausedWebSockets.isEmpty { resumeWebSockets() }
     if !gossipLines.isEmpty {
       events.append(.appendGossip(gossipLines))

@@ -30,6 +30,8 @@ public struct AgentSettings: Sendable {
   public var runtime: [String: String] = [:]
   /// The block `audit`.
   public var audit = AuditSettings()
+  /// The agent's own services in Consul, and its search for servers there.
+  public var consul = AgentConsulSettings()
   /// How metrics are collected and published.
   public var metrics = MetricsSettings()
   /// Reads the web UI's JavaScript libraries from the host's disk, off the event loop.

@@ -91,6 +91,20 @@ extension Command {
     "consul.key_file": Option("consul-key-file", .string, "<value>", ""),
     "consul.ssl": Option("consul-ssl", help: ""),
     "consul.verify_ssl": Option("consul-verify-ssl", help: ""),
+    "consul.auto_advertise": Option("consul-auto-advertise", help: ""),
+    "consul.checks_use_advertise": Option("consul-checks-use-advertise", help: ""),
+    "consul.server_auto_join": Option("consul-server-auto-join", help: ""),
+    "consul.server_service_name": Option("consul-server-service-name", .string, "<value>", ""),
+    "consul.server_http_check_name": Option("consul-server-http-check-name", .string, "<value>", ""),
+    "consul.server_failures_before_critical": Option("consul-server-failures-before-critical", .string, "<value>", ""),
+    "consul.server_failures_before_warning": Option("consul-server-failures-before-warning", .string, "<value>", ""),
+    "consul.server_rpc_check_name": Option("consul-server-rpc-check-name", .string, "<value>", ""),
+    "consul.server_serf_check_name": Option("consul-server-serf-check-name", .string, "<value>", ""),
+    "consul.client_auto_join": Option("consul-client-auto-join", help: ""),
+    "consul.client_service_name": Option("consul-client-service-name", .string, "<value>", ""),
+    "consul.client_http_check_name": Option("consul-client-http-check-name", .string, "<value>", ""),
+    "consul.client_failures_before_critical": Option("consul-client-failures-before-critical", .string, "<value>", ""),
+    "consul.client_failures_before_warning": Option("consul-client-failures-before-warning", .string, "<value>", ""),
     "vault.enabled": Option("vault-enabled", help: ""),
     "vault.tls_skip_verify": Option("vault-tls-skip-verify", help: ""),
     "vault.address": Option("vault-address", .string, "<value>", ""),
@@ -117,17 +131,8 @@ extension Command {
   /// Options of Nomad's agent that have no effect here, accepted so that existing command lines work.
   private static let ignored: [Option] = {
     let reason = Option.Use.ignored("nomadd does not use this setting")
-    let withValue = [
-      "alloc-mounts-dir", "eventlog-level",
-      "consul-client-failures-before-critical", "consul-client-failures-before-warning",
-      "consul-server-failures-before-critical", "consul-server-failures-before-warning",
-      "consul-client-service-name", "consul-client-http-check-name", "consul-server-service-name",
-      "consul-server-http-check-name", "consul-server-serf-check-name", "consul-server-rpc-check-name", "vault-token",
-    ]
-    let switches = [
-      "log-include-location", "consul-auto-advertise", "consul-checks-use-advertise", "consul-client-auto-join",
-      "consul-server-auto-join", "eventlog",
-    ]
+    let withValue = ["alloc-mounts-dir", "eventlog-level", "vault-token"]
+    let switches = ["log-include-location", "eventlog"]
     return withValue.map { Option($0, .string, "<value>", "", use: reason) }
       + switches.map { Option($0, .switch, "", "", use: reason) }
   }()

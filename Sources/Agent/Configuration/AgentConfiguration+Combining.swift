@@ -36,6 +36,7 @@ extension AgentConfiguration {
     completeAgent(host)
     try completeAudit(settings)
     server.admission.isVaultEnabled = client.rules.vault.isEnabled
+    try completeConsul(settings, host: host)
     if isServer { try completeServer(&settings) }
     if isClient { try completeClient(&settings, host: host) }
     unusedKeyFiles = settings.unusedKeyFiles
@@ -188,7 +189,8 @@ extension AgentConfiguration {
     client.rpc.streams = agent.streams
     clientJoin = try JoinSettings(client: settings)
     settings.warnAboutPorts(of: servers + clientJoin.endpoints, wanted: .rpc)
-    if !isServer, servers.isEmpty, clientJoin.retry.isEmpty {
+    let asksConsul = client.rules.consul.isEnabled && agent.consul.client.autoJoins
+    if !isServer, servers.isEmpty, clientJoin.retry.isEmpty, !asksConsul {
       settings.warn(
         "no servers are configured, so the client will wait; set servers = [\"address:4647\"] or pass --servers")
     }
@@ -201,7 +203,6 @@ extension AgentConfiguration {
         settings.warn("\(place): drain_on_shutdown has no effect without leave_on_terminate or leave_on_interrupt")
       }
     }
-    try completeConsul(settings, host: host)
     completeDiscovery(&settings)
     client.rules.vault.proxies = EndpointProxies(environment: host.environment, isForVault: true)
     guard node.dynamicPortMin <= node.dynamicPortMax else {
@@ -242,8 +243,12 @@ extension AgentConfiguration {
     }
     let secrets = [consul.token, consul.tokenFile, consul.credentials]
     consul.isConfigured = settings.text("consul.address") != nil || address.usesTLS || secrets.contains { !$0.isEmpty }
-    // An agent with ACLs or TLS uses Consul only if it is configured explicitly. Others also try the default address.
-    consul.isEnabled = consul.isConfigured || !(acl.isEnabled || tls.rpc || tls.http)
+    let isAskedFor =
+      settings.blocks["consul"] != nil && agent.consul.advertises
+      || ["auto_advertise", "server_auto_join", "client_auto_join"].contains {
+        settings.boolean("consul." + $0) == true
+      }
+    consul.isEnabled = consul.isConfigured || isAskedFor || !isSetUp
     consul.proxies = EndpointProxies(environment: host.environment, isForVault: false)
     client.rules.consul = consul
   }

@@ -71,10 +71,13 @@ extension Settings {
     // Comes before the per-service options, which override it.
     if flags.isGiven("advertise") { try mergeAdvertise(flags.string("advertise")) }
     for (path, option) in Command.agentSettings { try merge(option, path, flags) }
-    // For these two switches false is the stricter value, so false must override the files and the environment.
+    // For these switches false is the stricter value, so false must override the files and the environment.
     if flags.isSwitchedOff("vault-enabled") { remove("vault.enabled") }
-    if flags.isSwitchedOff("vault-tls-skip-verify") {
-      try merge("vault.tls_skip_verify", .boolean(false), from: .option("--vault-tls-skip-verify"))
+    let overriding = [
+      "vault.tls_skip_verify", "consul.auto_advertise", "consul.server_auto_join", "consul.client_auto_join",
+    ]
+    for (path, option) in Command.agentSettings where overriding.contains(path) && flags.isSwitchedOff(option.name) {
+      try merge(path, .boolean(false), from: .option("--\(option.name)"))
     }
     let servers = flags.strings("servers").flatMap { $0.split(separator: ",").map { String($0).trimmed() } }
     try merge(list: servers.filter { !$0.isEmpty }, "client.servers", from: .option("--servers"))

@@ -22,10 +22,10 @@ extension Settings {
     "DOCKER_TLS_VERIFY",
   ]
 
-  /// Merges the environment. Call this after merging files and options, which take precedence. Does nothing without a
-  /// client, because only clients call Consul, Vault and Docker.
+  /// Merges the environment. Call this after merging files and options, which take precedence. Without a client only
+  /// Consul's variables count, because servers call neither Vault nor Docker.
   mutating func merge(environment: [String: String]) throws(ConfigurationError) {
-    guard boolean("client.enabled") == true else { return }
+    let environment = environment.filter { boolean("client.enabled") == true || $0.key.hasPrefix("CONSUL_") }
     let usesVault = boolean("vault.enabled") == true
     let given = environment.filter { !$0.value.isEmpty && (usesVault || !$0.key.hasPrefix("VAULT_")) }
     // Skip the variable for `ca_file` if `ca_path` is configured, because `ca_file` would override it. The same holds

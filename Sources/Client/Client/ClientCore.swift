@@ -260,7 +260,7 @@ struct ClientCore: Sendable {
   }
 }
 
-/// The public, read-only view of `ClientCore`.
+/// The public, read-only view of the client.
 extension ClientMachine {
   /// As given to `init`, with the node as `setHost` last described it.
   public var configuration: ClientConfiguration { core.configuration }
@@ -274,6 +274,18 @@ extension ClientMachine {
   public var hasEvents: Bool { !core.events.isEmpty }
   /// The allocations that have left files or tasks here but no record, and that the servers have not decided about yet.
   public var unclaimedAllocations: Set<AllocationID> { core.allocations.restored.unclaimed }
+
+  /// Whether servers are configured, or remembered from an earlier run.
+  public var knowsServers: Bool { !core.configuredEntries.isEmpty || !core.persisted.servers.isEmpty }
+
+  /// Whether no server accepts the heartbeats, so that `handleServerHints` may help.
+  public var needsServers: Bool { core.servers.first == nil || heartbeats.failingSince != nil }
+
+  /// The longest time that `beginDrain`, or `stopTasks` once it is called, can take; nil if neither applies.
+  public var drainTimeMax: Interval? {
+    let draining = configuration.shutdownDrain.map { DrainProgress.requestTime + $0.timeMax(configuration.rules) }
+    return drain?.shutdownTimeMax ?? draining
+  }
 
   /// Whether a streaming RPC is about this node or one of its allocations, so that `openStream` needs no server.
   public func serves(_ method: RPCMethod, request: [UInt8]) -> Bool { core.servesStream(method, request: request) }

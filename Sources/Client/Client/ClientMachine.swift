@@ -14,7 +14,7 @@ import Workload
 /// They are private, so that no extension in another file can change them.
 public struct ClientMachine: Sendable {
   private(set) var core: ClientCore
-  private var heartbeats: Heartbeats
+  private(set) var heartbeats: Heartbeats
   /// `poll` watches the list of this node's allocations, and `pull` fetches those that have changed.
   private var poll = AllocationPoll()
   private var pull = AllocationPull()
@@ -24,7 +24,7 @@ public struct ClientMachine: Sendable {
   private(set) var watches = TemplateWatches()
   private var rootKeys = RootKeyWatch()
   private(set) var restarts = RestartRequests()
-  private var drain: DrainProgress?
+  private(set) var drain: DrainProgress?
   private var forwards = Forwards()
   private var streams = ForwardedStreams()
   private var servedStreams = ServedStreams()
@@ -121,6 +121,12 @@ public struct ClientMachine: Sendable {
     dispatchRPCEvents(at: now, effects: &effects)
   }
 
+  /// Replaces the RPC addresses from Consul, which are tried when all others have failed.
+  public mutating func handleServerHints(_ addresses: [SocketAddress], at now: Instant) {
+    core.advance(to: now)
+    if needsServers { heartbeats.recordHints(addresses, core) }
+  }
+
   /// Call it when `deadline` has passed, at most once per event loop turn: it renews the `WorkMeter` budget.
   public mutating func handleTimeout(at now: Instant, effects: inout Effects) {
     core.allocations.remainingBudget = WorkMeter.turnLimit
@@ -181,12 +187,6 @@ public struct ClientMachine: Sendable {
   public mutating func setServers(_ list: [SocketAddress], at now: Instant, effects: inout Effects) {
     core.advance(to: now)
     heartbeats.setServers(list, &core, &effects)
-  }
-
-  /// The longest time that `beginDrain`, or `stopTasks` once it is called, can take; nil if neither applies.
-  public var drainTimeMax: Interval? {
-    let draining = configuration.shutdownDrain.map { DrainProgress.requestTime + $0.timeMax(configuration.rules) }
-    return drain?.shutdownTimeMax ?? draining
   }
 
   /// True from `beginDrain` or `stopTasks` until `.drained`.

@@ -42,7 +42,7 @@ extension AgentShell {
         agent.effects.log.log(.error, "agent", "keeping the previous Vault certificates", ["error": error.text])
         return error.text
       }
-      do { try runner?.consul?.readFiles() } catch {
+      do { try reloadConsul() } catch {
         agent.effects.log.log(
           .error, "agent", "keeping the previous Consul token and certificates", ["error": error.text])
         return error.text

@@ -21,14 +21,13 @@ extension AgentShell {
     for sentence in settings.limitations { agent.effects.log.log(.info, "client", sentence) }
   }
 
-  func connectConsul() throws(TaskFailure) {
-    let settings = configuration.client.rules.consul
-    guard settings.isEnabled else {
+  func syncServicesWithConsul() {
+    guard let consul else {
       return agent.effects.log.log(
-        .info, "client", "not looking for Consul; with ACLs or TLS that needs consul.address")
+        .info, "client", "not looking for Consul; after `nomadd init` or `nomadd join` that needs consul.address")
     }
-    let address = settings.addressText
-    runner?.consul = try ConsulAgent(settings, on: loop) { [unowned self] event in
+    let address = configuration.client.rules.consul.addressText
+    runner?.consul = ConsulAgent(consul, on: loop) { [unowned self] event in
       switch event {
       case .attributes(let attributes): agent.setAttributes(attributes, of: .consul, at: loop.moment)
       case .statuses(let id, let statuses):

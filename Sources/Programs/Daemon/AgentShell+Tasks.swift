@@ -56,7 +56,7 @@ extension AgentShell {
         plugins: configuration.volumePluginDirectory ?? (configuration.dataDirectory ?? home) + "/host_volume_plugins",
         settings, on: loop)
       findVolumePlugins()
-      try connectConsul()
+      syncServicesWithConsul()
       try connectVault()
       runner.watchFailures { [unowned self] text in agent.effects.log.log(.warn, "client", text) }
       runner.watchDrivers { [unowned self] in agent.setDrivers($0, at: loop.moment) }

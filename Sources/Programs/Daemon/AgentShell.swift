@@ -31,6 +31,8 @@ final class AgentShell: LoopDelegate {
   let clientStorage: ClientStorage?
   /// Runs the client's tasks.
   var runner: TaskRunner?
+  /// Nil if the agent does not look for Consul.
+  var consul: ConsulConnection?
   var taskSocketCount: UInt64 = 0
   var files: AllocationFiles?
   var volumes: VolumePlugins?
@@ -305,6 +307,7 @@ final class AgentShell: LoopDelegate {
       }
     case .resolve(let query): resolve(query)
     case .lookUp(let lookup): lookUp(lookup)
+    case .callConsul(let call): send(call)
     case .metricsWanted(let query): measure(query)
     case .statisticsWanted(let query):
       var reply: [UInt8] = []

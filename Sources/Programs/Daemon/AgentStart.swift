@@ -179,6 +179,7 @@ struct AgentStart {
       let thread = try Self.orFailStart { () throws(LoopError) in try WorkThread(on: loop) }
       shell.auditLog = (AuditFile(configuration.agent.audit), thread)
     }
+    try shell.connectConsul(resolved)
     if let clientStorage { try shell.runTasks(clientStorage) }
     try shell.startDiscovery(at: resolved.bindHTTP.first?.host ?? .loopback)
     shell.agent.enrollment = membership.machines
@@ -212,6 +213,7 @@ struct AgentStart {
     shell.closeAuditLog()
     shell.closeDiscovery()
     shell.closeJobParser()
+    shell.consul?.close()
     shell.files?.close()
     shell.volumes?.close()
     shell.runner?.close(killingTasks: clientStorage?.keepsTasks == false)

@@ -168,7 +168,7 @@ public struct JoinLoop: Sendable {
     return waiting.isEmpty ? roundFinished(isRegionComplete: isRegionComplete, at: now, random: &random) : nil
   }
 
-  /// A successful manual join counts as a join entry.
+  /// A successful join that an operator or a hint has caused counts as that of a join entry.
   public mutating func recordManualJoin(_ outcome: JoinOutcome, at now: Instant) {
     addresses.recordOutcome(outcome, at: now)
     hasSucceeded = true

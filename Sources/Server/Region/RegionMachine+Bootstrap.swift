@@ -22,7 +22,8 @@ extension RegionMachine {
     var view = BootstrapView(
       peers: peers.sorted { $0.server < $1.server }, unreachedJoinAddresses: unreachedAddresses.count,
       isPristine: raft.isPristine,
-      hasSynced: joins.loop.hasSynced(known: Set(directory.all.map(\.gossipAddress)), at: now.instant))
+      hasSynced: joins.loop.hasSynced(known: Set(directory.all.map(\.gossipAddress)), at: now.instant)
+        && !joins.hints.isAwaited(at: now.instant))
     view.isForced = joins.isForced
     return view
   }
@@ -153,6 +154,7 @@ extension RegionMachine {
       return "this server has no log, but its cluster has formed before; waiting to be added by a leader"
     case .waitsForLeader: return "bootstrap_expect is not set; waiting to be added by a leader"
     case .tooFew(let have, let need): return "waiting for servers: \(have) of \(need) present"
+    case .notJoined where !configuration.join.hasEntries: return "waiting for an answer from the servers in Consul"
     case .notJoined: return "waiting for an answer from the servers in retry_join"
     case .joinsCluster(let name): return "\(name) belongs to a cluster already; waiting to be added by its leader"
     case .conflicting(let names):

@@ -5,6 +5,7 @@ import Raft
 /// The joins in progress.
 struct Joins: Sendable {
   var loop: JoinLoop
+  var hints = JoinHints()
   /// Why the last attempt at an address failed, for the quorum report.
   var failures: [SocketAddress: JoinOutcome] = [:]
   /// Why a join entry did not resolve.
@@ -80,6 +81,22 @@ extension RegionMachine {
     joins.commands[membership.join(addresses, at: now.instant, effects: &effects)] = id
   }
 
+  /// Whether this server has join entries or a cluster, or forms one by itself.
+  public var knowsPeers: Bool {
+    configuration.join.hasEntries || !raft.isPristine || configuration.bootstrapExpect == 1
+  }
+
+  /// Whether this server knows no leader, so that `join(hints:)` may help.
+  public var needsPeers: Bool { raft.leader == nil && raft.role != .leader && !isLeaving }
+
+  /// Dials, once, those of the gossip addresses from Consul that belong to no live member.
+  public mutating func join(hints: [SocketAddress], effects: inout Effects) {
+    guard !isLeaving else { return }
+    let present = presentAddresses.union([configuration.gossipAdvertise])
+    joins.hints.dial(hints.filter { !present.contains($0) }, with: &membership, at: now.instant, effects: &effects)
+    updateBootstrapView(&effects)
+  }
+
   private mutating func carryOut(_ directive: JoinLoop.Directive?, _ effects: inout Effects) {
     switch directive {
     case nil: break
@@ -101,6 +118,12 @@ extension RegionMachine {
       }
       events.append(.joinCommandFinished(command, joined: joined.count, failures: failures))
       for outcome in joined { joins.loop.recordManualJoin(outcome, at: now.instant) }
+    } else if joins.hints.finish(id) {
+      for outcome in outcomes where outcome.isSuccess { joins.loop.recordManualJoin(outcome, at: now.instant) }
+      for failure in outcomes.compactMap(\.failure) {
+        effects.log.logRateLimited(
+          .warn, "agent.joiner", "cannot join a server that Consul lists", ["error": failure], at: now.instant)
+      }
     } else {
       for outcome in outcomes { retryFinished(outcome, &effects) }
     }

@@ -81,7 +81,7 @@ def through_a_proxy(site):
     proxy = Proxy()
     block = 'address = "consul.invalid:8510"\ntoken = "root"'
     expect_use(site, start_client(site, 18, block, HTTP_PROXY=proxy.address))
-    expect_in(proxy.heads[0], "GET http://consul.invalid:8510/v1/agent/self ")
+    expect_in(proxy.heads[0], "GET http://consul.invalid:8510/v1/agent/")
 
 
 def through_the_tunnel_of_a_proxy_with_a_password(site):

@@ -102,7 +102,8 @@ def services_go_with_a_lost_data_directory(site):
     site.agent.kill()
     site.agent.data.rename(site.agent.data.with_name("lost"))
     site.agent.start(ENVIRONMENT)
-    eventually(lambda: expect({each["Service"] for each in site.consul.ask("agent/services").values()}, {"neighbour"}))
+    eventually(lambda: expect({each["Service"] for each in site.consul.ask("agent/services").values()},
+                              {"neighbour", "nomad", "nomad-client"}))
 
 
 @marks.peers("consul")

@@ -87,7 +87,7 @@ extension SettingBlock {
       "Initial values. In a running cluster, change them with `nomad operator autopilot set-config`."),
     Setting("ui", page, "The web UI at `/ui/`.").shown(as: "UI"),
     Setting("telemetry", telemetry, "What `/v1/metrics` shows."),
-    Setting("consul", consul, "The Consul agent with which a client registers the services of jobs.")
+    Setting("consul", consul, "The Consul agent through which agents find servers, and register services.")
       .shown(as: "Consuls"),
     Setting("vault", vault, "The Vault or OpenBao from which tasks get secrets.").shown(as: "Vaults"),
   ]

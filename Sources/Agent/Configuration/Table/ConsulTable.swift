@@ -1,7 +1,7 @@
+import AgentSettings
 import Client
 
 extension SettingBlock {
-  /// Only job services are registered in Consul. Agents neither register themselves nor find each other there.
   static let consul = SettingBlock(
     repeats: true,
     [
@@ -37,16 +37,44 @@ extension SettingBlock {
       Setting(
         "timeout", .duration.zeroMeansDefault, \.client.rules.consul.timeout,
         "How long Consul may take to answer a call about services and checks."),
+      Setting("auto_advertise", .overridableBoolean, \.agent.consul.advertises, "Register this agent in Consul."),
+      Setting("tags", .list(of: .text), \.agent.consul.tags, "Further tags of this agent's services."),
+      Setting(
+        "checks_use_advertise", .overridableBoolean, \.agent.consul.checksUseAdvertise,
+        "Consul checks the advertised addresses, not the bound ones."),
+      Setting(
+        "server_auto_join", .overridableBoolean, \.agent.consul.server.autoJoins,
+        "A server looks for servers in Consul."),
+      Setting("server_service_name", .text, \.agent.consul.server.serviceName, "The service of servers."),
+      Setting("server_http_check_name", .text, \.agent.consul.server.httpCheckName, "The name of its HTTP check.")
+        .shown(as: "ServerHTTPCheckName"),
+      Setting(
+        "server_failures_before_critical", .integer, \.agent.consul.server.failuresBeforeCritical,
+        "Failures until that check is `critical`."),
+      Setting(
+        "server_failures_before_warning", .integer, \.agent.consul.server.failuresBeforeWarning,
+        "Failures until that check is `warning`."),
+      Setting("server_rpc_check_name", .text, \.agent.consul.rpcCheckName, "The name of its RPC check.").shown(
+        as: "ServerRPCCheckName"),
+      Setting("server_serf_check_name", .text, \.agent.consul.serfCheckName, "The name of its gossip check."),
+      Setting(
+        "client_auto_join", .overridableBoolean, \.agent.consul.client.autoJoins,
+        "A client looks for servers in Consul."),
+      Setting("client_service_name", .text, \.agent.consul.client.serviceName, "The service of clients."),
+      Setting("client_http_check_name", .text, \.agent.consul.client.httpCheckName, "The name of its HTTP check.")
+        .shown(as: "ClientHTTPCheckName"),
+      Setting(
+        "client_failures_before_critical", .integer, \.agent.consul.client.failuresBeforeCritical,
+        "Failures until that check is `critical`."),
+      Setting(
+        "client_failures_before_warning", .integer, \.agent.consul.client.failuresBeforeWarning,
+        "Failures until that check is `warning`."),
       Setting("name", refused: .except(["", "default"]), "has one Consul, and would merge this block into its own"),
       Setting("allow_unauthenticated", refused: .equals(false), "asks no Consul token of those who submit jobs"),
       Setting("service_identity", refused: .always, "registers every service with the agent's token"),
       Setting("task_identity", refused: .always, "reads Consul with the agent's token"),
     ],
     ignoredWithWarning: [
-      "auto_advertise", "checks_use_advertise", "client_auto_join", "client_failures_before_critical",
-      "client_failures_before_warning", "client_http_check_name", "client_service_name", "grpc_address",
-      "grpc_ca_file", "namespace", "server_auto_join", "server_failures_before_critical",
-      "server_failures_before_warning", "server_http_check_name", "server_rpc_check_name", "server_serf_check_name",
-      "server_service_name", "service_auth_method", "share_ssl", "tags", "task_auth_method",
+      "grpc_address", "grpc_ca_file", "namespace", "service_auth_method", "share_ssl", "task_auth_method",
     ])
 }

@@ -17,10 +17,12 @@ extension SettingBlock {
 }
 
 extension AgentConfiguration {
+  /// Whether `nomadd init` or `nomadd join` has configured this agent.
+  var isSetUp: Bool { loadedFiles.contains { file in file.hasSuffix("/secure.hcl") } }
+
   mutating func completeDiscovery(_ settings: inout Settings) {
     // Task DNS is on by default only where `nomadd init` or `nomadd join` has written `secure.hcl`. A host that was
     // migrated from Nomad keeps its existing DNS setup.
-    let isSetUp = loadedFiles.contains { file in file.hasSuffix("/secure.hcl") }
     discovery.servesTasks = taskDNS ?? (isSetUp && dnsAddresses != [])
     guard let place = settings.blocks["client.consul_catalog"] else { return }
     discovery.servesCatalog = !client.rules.consul.isConfigured

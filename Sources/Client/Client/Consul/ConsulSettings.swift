@@ -19,8 +19,8 @@ public struct ConsulSettings: Hashable, Sendable {
   /// Whether the operator has configured where Consul is or how to reach it. If so, the client never falls back to the
   /// native service catalog.
   public var isConfigured = false
-  /// Whether the client calls Consul at all. Any task or local user can listen at the default address, so a client with
-  /// ACLs or TLS connects to it only if `isConfigured` is true.
+  /// Whether the agent calls Consul at all. Any task or local user can listen at the default address, so an agent that
+  /// `nomadd init` or `nomadd join` has set up does so only if the operator asks for it.
   public var isEnabled = false
 
   public init() {}

@@ -134,7 +134,7 @@ extension Heartbeats {
     guard var current = round, !current.hasFallenBack else { return }
     current.hasFallenBack = true
     let all = core.configuration.servers + resolved.flatMap(\.addresses) + core.servers.listed + core.persisted.servers
-    current.queue = ServerList.unique(all).filter { !current.asked.contains($0) }
+    current.queue = ServerList.unique(all + hints).filter { !current.asked.contains($0) }
     round = current
     requestResolution(&core)
   }
@@ -220,6 +220,7 @@ extension Heartbeats {
     core.isBanned = false
     hasAcceptedSessions = true
     acceptedAt = address
+    hints = []
     core.status.nodeCount = max(0, Int(response.numNodes))
     // The answer may be older than a push that overtook it.
     if lastPushAt.map({ $0 < core.now - latency }) ?? true {
@@ -360,7 +361,10 @@ extension Heartbeats {
       let names = core.configuration.serverNames.joined(separator: ", ")
       effects.log.log(
         .warn, ClientCore.serverLogModule, "no servers available",
-        ["why": names.isEmpty ? "none is configured; set servers, or pass --servers" : "no address yet for \(names)"])
+        [
+          "why": names.isEmpty
+            ? "none is configured or listed in Consul; set servers, or pass --servers" : "no address yet for \(names)"
+        ])
       effects.log.log(.debug, ClientCore.logModule, "registration waiting on servers")
     } else {
       logFailure(failed.kind, failed.failures, wait, &core, &effects)

@@ -115,6 +115,15 @@ extension Heartbeats {
     }
   }
 
+  /// A round that is under way is not extended, so that ever new hints cannot keep it from ending.
+  mutating func recordHints(_ addresses: [SocketAddress], _ core: ClientCore) {
+    let hasNews = addresses.contains { !hints.contains($0) && !core.isKnown($0) }
+    hints = addresses
+    guard hasNews, !core.isStopped else { return }
+    backoff.reset()
+    if round == nil { nextRound = core.now }
+  }
+
   /// Replaces the list with an operator's until a server sends its own. The next round starts immediately.
   mutating func setServers(_ list: [SocketAddress], _ core: inout ClientCore, _ effects: inout Effects) {
     guard !list.isEmpty, !core.isStopped else { return }

@@ -62,6 +62,8 @@ struct Heartbeats: Sendable {
 
   /// The I/O layer's answers to `.resolve`, one row per name.
   var resolved: [(name: String, addresses: [SocketAddress])] = []
+  /// The servers that Consul lists. They are asked last, and a server of another cluster gains nothing by being here.
+  var hints: [SocketAddress] = []
   var nextResolve: Instant
   var nextRebalance: Instant
   /// The operator has named other servers since the client last reached its cluster.
