@@ -1,7 +1,7 @@
 import HTTP
 
-/// Monitors a drain. The servers complete a drain once every allocation is marked to stop, but an operator about to
-/// reboot the node needs the allocations to have actually stopped.
+/// Monitors a drain. An operator about to reboot the node needs the allocations to have stopped. nomadd's servers wait
+/// for that, but at a deadline Nomad's complete a drain once every allocation is marked to stop.
 struct DrainMonitor {
   let id: String
   let client: APIClient
@@ -39,8 +39,16 @@ struct DrainMonitor {
     }
   }
 
+  /// Whether the end of the drain vouches for all allocations. False if that cannot be found out.
+  private var haveServersWaited: Bool {
+    guard let servers = try? client.get("/v1/agent/members", as: MembersView.self).members,
+      let node = try? client.get("/v1/node/" + id.percentEncoded(), as: NodeView.self)
+    else { return false }
+    return node.status == "ready" && servers.allSatisfy { $0.status == "left" || !$0.tags.nomadd.isEmpty }
+  }
+
   private func reportEnd() {
-    guard ImpactWarnings(client, call).hasLimitedToken() else {
+    guard ImpactWarnings(client, call).hasLimitedToken(), !haveServersWaited else {
       return log("All allocations on node \"\(id)\" have stopped")
     }
     log("The allocations on node \"\(id)\" that your token may read have stopped")

@@ -18,7 +18,10 @@ struct NodeDrainer {
   func isDraining(_ id: NodeID) -> Bool { draining.keys.contains(id) }
 
   /// Starts or stops tracking a node. `profile` is nil if the node was deleted.
-  mutating func track(_ id: NodeID, _ profile: NodeProfile?) { draining[id] = profile?.drain == nil ? nil : profile }
+  mutating func track(_ id: NodeID, _ profile: NodeProfile?) {
+    if let former = draining[id], former.status != profile?.status { isStepDue = true }
+    draining[id] = profile?.drain == nil ? nil : profile
+  }
 
   /// A node's drain has been started, changed or ended.
   mutating func drainChanged() { isStepDue = true }
@@ -101,11 +104,22 @@ public struct DrainStep: Sendable {
     self.nodes = nodes
     var round = DrainRound(at: now)
     for node in nodes {
-      let decision = round.decide(node, allocations: state.allocations(on: NodeID(node.id))) { key, group in
+      let allocations = state.allocations(on: NodeID(node.id))
+      let decision = round.decide(node, allocations: allocations) { key, group in
         state.allocations(of: key).filter { $0.groupName == group }
       }
       marks += decision.marks.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
-      if decision.isDone { done.append(NodeID(node.id)) }
+      if decision.isDone, !Self.awaitsTasks(of: allocations, on: node) { done.append(NodeID(node.id)) }
+    }
+  }
+
+  /// Whoever drains a node may reboot it next, and may not be allowed to read its allocations. So a drain lasts until
+  /// the tasks have ended, unless the node cannot report that.
+  private static func awaitsTasks(of allocations: [Allocation], on node: NodeProfile) -> Bool {
+    guard node.status == .ready else { return false }
+    return allocations.contains { allocation in
+      let stays = node.drain?.ignoresSystemJobs == true && allocation.job?.specification.type.runsEverywhere == true
+      return !stays && [.pending, .running].contains(allocation.clientStatus)
     }
   }
 }
