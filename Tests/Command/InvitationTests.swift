@@ -1,5 +1,6 @@
 import ACL
 import Base
+import HTTP
 import Policies
 import Testing
 
@@ -20,6 +21,27 @@ import Testing
     var forged = invitation
     forged.token = "a\r\nX-Other: b"
     #expect(throws: ClientError.self) { try Invitation(forged.text) }
+  }
+
+  @Test func `an invitation passes over servers that are down or cut off, and sends them no token`() throws {
+    var all = invitation
+    all.add(peers: ["10.0.0.9:4647"])
+    #expect(all == invitation)
+    all.serverPort = 4646
+    all.add(peers: ["10.0.0.1:4647", "10.0.0.2:4647", "[fd00::3]:4647"])
+    #expect(try Invitation(all.text) == all)
+    func located(_ leaders: [String: String]) throws -> String {
+      let transport: Transport = { request, _ throws(TransportError) in
+        #expect(request.headers.isEmpty)
+        guard let leader = leaders[request.address.host] else { throw TransportError(text: "down") }
+        return HTTPResponse(status: 200, text: leader.quoted)
+      }
+      return all.locatingServer(like: APIClient(address: try Address(all.address), token: "hush", transport: transport))
+        .address
+    }
+    #expect(try located(["10.0.0.2": "", "fd00::3": "a"]) == "https://[fd00::3]:4646")
+    #expect(try located(["10.0.0.2": ""]) == "https://10.0.0.2:4646")
+    #expect(try located([:]) == invitation.address)
   }
 
   @Test func `no hint suggests trusting a client in place of a server`() throws {

@@ -231,6 +231,7 @@ private struct RotateCommand {
     printProgress(
       "==> The CA is replaced on \(servers) of the servers and \(list.included.count - servers) of the clients. All "
         + "join tokens are revoked.\n    Browsers and other programs need the new \(configuration.tls.caFile).\n    "
+        + "Invitations that lack the new CA have ended; `nomad acl invite` makes new ones.\n    "
         + "Backups from before now hold the former CA, so each server that keeps backups takes a new one.")
     guard !list.leftOut.isEmpty else { return }
     printProgress("==> These hosts are excluded.\n" + table(of: list.leftOut))

@@ -15,6 +15,10 @@ struct Invitation: Equatable {
   var serverName = ""
   /// The namespace that commands use unless they name another; empty for `default`.
   var namespace = ""
+  /// The URLs to try if `address` does not answer.
+  var fallbacks: [String] = []
+  /// The servers' HTTP port, with which further URLs follow from their Raft addresses; nil if the URLs are fixed.
+  var serverPort: UInt16?
 
   /// The environment variable from which every command reads an invitation.
   static let variable = "NOMAD_INVITATION"
@@ -25,6 +29,7 @@ struct Invitation: Equatable {
     let object: JSONValue = [
       "address": .string(address), "token": .string(token), "server_name": .string(serverName),
       "namespace": .string(namespace), "ca": .array(authorities.map { .string(Base64.encodeForURL($0.der)) }),
+      "fallbacks": .array(fallbacks.map(JSONValue.string)), "server_port": .string(serverPort?.description ?? ""),
     ]
     var bytes = Array(object.text().utf8)
     let checksum = CRC32.checksum(bytes.bytes)
@@ -64,9 +69,11 @@ extension Invitation {
     else { throw damaged }
     self.init(
       address: object.text("address"), token: object.text("token"), serverName: object.text("server_name"),
-      namespace: object.text("namespace"))
+      namespace: object.text("namespace"), fallbacks: object.texts("fallbacks"),
+      serverPort: UInt16(object.text("server_port")))
     // Allow only printable ASCII, because these values go into request headers and into messages.
-    guard variables.values.allSatisfy({ $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }) else { throw damaged }
+    let texts = fallbacks + variables.values
+    guard texts.allSatisfy({ $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }) else { throw damaged }
     for encoded in object.texts("ca") {
       guard let der = try? Base64.decodeFromURL(encoded.utf8), let certificate = try? Certificate(der: der) else {
         throw damaged

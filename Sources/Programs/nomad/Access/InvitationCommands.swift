@@ -2,7 +2,7 @@ import Base
 import Flags
 import HTTP
 
-/// `nomad acl invite` and `nomad acl accept`. An invitation is one string that holds a server's address, the CA
+/// `nomad acl invite` and `nomad acl accept`. An invitation is one string that holds the servers' addresses, the CA
 /// certificates and an ACL token.
 enum InvitationCommands {
   static var all: [Subcommand] {
@@ -10,13 +10,13 @@ enum InvitationCommands {
       Subcommand(
         words: ["acl", "invite"], synopsis: "Give a person or a CI system access, as one string",
         usage: "[options] -policy <name> <token name>",
-        help: "Creates a token, and prints it as an invitation, together with the server's address and the CA. The "
+        help: "Creates a token, and prints it as an invitation, together with all servers' addresses and the CA. The "
           + "policies viewer, deployer and admin are created when they are first used; -namespace limits them.",
         options: [
           Option(.policy, .strings, "<name>", "viewer, deployer, admin or one of your own. May be repeated."),
           Option(.ttl, .string, "<duration>", "Let the token expire after this time."),
           Option(.global, help: "Create a token that is valid in all regions."),
-          Option(.url, .string, "<url>", "The server URL in the invitation. Default: the advertised address."),
+          Option(.url, .strings, "<url>", "A server's URL. May be repeated. Default: the advertised addresses."),
           TokenCommands.force,
         ]
       ) { call in
@@ -55,7 +55,9 @@ enum InvitationCommands {
     // Create the token last, so that a failure leaves no unused token behind.
     let namespace = try PolicyResolver.namespace(of: call)
     var invitation = try invitationWithoutToken(call, client)
-    if !call.flags.string(.url).isEmpty { try warnIfUnreachable(invitation, call, client) }
+    for url in call.flags.isGiven(.url) ? [invitation.address] + invitation.fallbacks : [] {
+      try warnIfUnreachable(url, of: invitation, call, client)
+    }
     var token = try TokenCommands.newToken(call)
     token[.name] = .string(call.arguments[0])
     let policies = try PolicyResolver(call: call, client: client).resolve()
@@ -96,22 +98,17 @@ enum InvitationCommands {
         text: "An invitation from this server leads to the region \(agent.region.quoted). Run the command against a "
           + "server of \(client.region.quoted), or leave out -region and NOMAD_REGION.")
     }
-    var url = call.flags.string(.url)
-    if url.isEmpty {
-      let advertised = agent.advertiseAddrs.http
-      url = isLocal(client.address) ? "\(client.address.scheme)://\(advertised)" : client.address.text
-    } else if !url.contains("://") {
-      url = client.address.scheme + "://" + (try address(url).authority)
+    let advertised = "\(client.address.scheme)://\(agent.advertiseAddrs.http)"
+    let given = call.flags.strings(.url).filter { !$0.isEmpty }
+    var urls: [String] = []
+    for url in given.isEmpty ? [isLocal(client.address) ? advertised : client.address.text] : given {
+      urls.append(try checked(url, call, client))
     }
-    let address = try address(url)
-    guard address.scheme == "https" || address.scheme == "http" && !isSecure else {
-      throw ClientError(text: "-url must begin with \(isSecure ? "https://" : "http:// or https://").")
+    var invitation = Invitation(address: urls[0], token: "", fallbacks: Array(urls.dropFirst()))
+    if given.isEmpty {
+      invitation.serverPort = try address(advertised).port
+      invitation.add(peers: try client.sendRequest("GET", "/v1/status/peers", failing: "Error listing the servers"))
     }
-    if isLocal(address) {
-      call.console.printHint("\(address.host) is reachable only from this host; set another address with -url.")
-    }
-    if address.scheme == "http" { call.console.printHint("Without TLS the token will travel in clear text.") }
-    var invitation = Invitation(address: address.text, token: "")
     guard isSecure else { return invitation }
     if client.tls.credentials != nil { call.console.printHint("The invitation holds no client certificate.") }
     invitation.authorities = client.tls.authorities ?? []
@@ -126,12 +123,29 @@ enum InvitationCommands {
     return invitation
   }
 
+  /// Completes a URL for an invitation, and warns of its drawbacks.
+  private static func checked(_ url: String, _ call: Invocation, _ client: APIClient) throws(ClientError) -> String {
+    let isSecure = client.address.scheme == "https"
+    let full = url.contains("://") ? url : client.address.scheme + "://" + (try address(url).authority)
+    let address = try address(full)
+    guard address.scheme == "https" || address.scheme == "http" && !isSecure else {
+      throw ClientError(text: "-url must begin with \(isSecure ? "https://" : "http:// or https://").")
+    }
+    if isLocal(address) {
+      call.console.printHint("\(address.host) is reachable only from this host; set another address with -url.")
+    }
+    if address.scheme == "http" { call.console.printHint("Without TLS the token will travel in clear text.") }
+    return address.text
+  }
+
   /// Connects as the recipient will, but sends no token. A failure is only a warning, because the address may be
   /// reachable from the recipient's network alone.
-  private static func warnIfUnreachable(_ invitation: Invitation, _ call: Invocation, _ client: APIClient)
+  private static func warnIfUnreachable(
+    _ url: String, of invitation: Invitation, _ call: Invocation, _ client: APIClient
+  )
     throws(ClientError)
   {
-    var probe = APIClient(address: try address(invitation.address), transport: client.transport).withShortTimeouts
+    var probe = APIClient(address: try address(url), transport: client.transport).withShortTimeouts
     probe.tls = client.tls
     probe.tls.serverName = invitation.serverName
     do throws(ClientError) { _ = try probe.get("/v1/status/leader", [("stale", "")]) } catch {
@@ -163,7 +177,7 @@ enum InvitationCommands {
       return call.failWithUsage(
         "Give the invitation as the argument, on standard input with -, or in \(Invitation.variable)")
     }
-    let invitation: Invitation
+    var invitation: Invitation
     do throws(ClientError) { invitation = try Invitation(text) } catch {
       return call.fail("Error reading the invitation: \(error.text)")
     }
@@ -175,6 +189,8 @@ enum InvitationCommands {
     }
     client.tls.authorities = invitation.authorities.isEmpty ? nil : invitation.authorities
     client.tls.serverName = invitation.serverName
+    if !invitation.fallbacks.isEmpty { invitation = invitation.locatingServer(like: client) }
+    client.address = try address(invitation.address)
     let token = try client.sendRequest(
       "GET", "/v1/acl/token/self", failing: "The invitation does not work, and was not kept"
     )

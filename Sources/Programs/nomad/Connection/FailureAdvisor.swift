@@ -1,4 +1,6 @@
 import Base
+import Flags
+import Glibc
 import HTTP
 
 /// Watches the requests of one command, so that its failure can be explained in one place for all commands.
@@ -11,6 +13,9 @@ final class FailureAdvisor {
   private var noLeaderRequest: OutgoingRequest?
   /// The request whose argument matched no name and was then rejected as an ID prefix.
   private var invalidIDRequest: OutgoingRequest?
+
+  /// Whether the address and the CA come from an invitation.
+  var usesInvitation = false
 
   init(_ transport: @escaping Transport) { self.transport = transport }
 
@@ -46,17 +51,33 @@ final class FailureAdvisor {
     if invalidIDRequest?.target.hasPrefix("/v1/deployment") == true {
       return "This is not a deployment ID. 'nomad job deployments JOB' lists those of a job."
     }
+    if httpsAddress?.text == Address.default, Self.isSetUpForRoot {
+      return
+        "This host's agent was set up by root. Use sudo, or an invitation from 'sudo nomad acl invite' on a server."
+    }
     if let httpsAddress {
       return "Set NOMAD_ADDR or -address to https://\(httpsAddress.authority), and NOMAD_CACERT or -ca-cert to its CA."
     }
     guard !wasAnswered, let (request, error) = firstFailure else { return nil }
     let address = request.address
+    if usesInvitation, case .untrusted = error.tls {
+      return "The invitation's CA is not that of \(address.authority), as after 'nomadd rotate-ca'. Ask for a new one."
+    }
     // A user who names a CA expects TLS. Advising plain HTTP would send the token to any program on that port.
     if error.tls == .notTLS, request.tls.authorities != nil {
       return "\(address.authority) answers without TLS, although a CA is set for it. Send it no token: check which "
         + "program has that port, and that the agent has tls.http."
     }
     return error.tls.flatMap { Self.advice(on: $0, at: address) } ?? Self.advice(on: address, error.code)
+  }
+
+  /// Whether root would have found the local agent's address and credentials, and this user is not root.
+  private static var isSetUpForRoot: Bool {
+    guard geteuid() != 0, let directory = SetUpFiles.directory(isRoot: true, configHome: nil, home: nil) else {
+      return false
+    }
+    // The package's directory is closed to other users.
+    return unsafe access(directory + "/" + SetUpFiles.commandEnvironment, F_OK) == 0 || errno == EACCES
   }
 
   /// Fetches the quorum report with the address, token and region of the failed request, and summarizes it.

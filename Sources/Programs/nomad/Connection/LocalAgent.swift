@@ -1,15 +1,17 @@
 import Flags
 import Glibc
 
+/// Whether the command line or the environment says where the agent is.
+func namesAddress(_ words: [String], _ environment: (String) -> String?) -> Bool {
+  words.contains { $0.hasPrefix("-address") || $0.hasPrefix("--address") } || environment("NOMAD_ADDR") ?? "" != ""
+}
+
 /// Default environment variables for the CLI: the invitation that the user has accepted, or else the variables that
 /// `nomadd env` would print for the default configuration directory, as far as its files are readable.
 ///
 /// The result is empty if an address is given, so that the token never goes to another agent.
 func variablesOfLocalAgent(for words: [String]) -> [String: String] {
-  let namesAddress = words.contains { $0.hasPrefix("-address") || $0.hasPrefix("--address") }
-  guard !namesAddress, environment("NOMAD_ADDR") ?? "" == "", environment(Invitation.variable) ?? "" == "" else {
-    return [:]
-  }
+  guard !namesAddress(words, environment), environment(Invitation.variable) ?? "" == "" else { return [:] }
   if let file = Invitation.file(in: environment), fileExists(file) {
     // A file that cannot be read is reported as a damaged invitation, so that no other cluster is used in its place.
     return [Invitation.variable: String(decoding: (try? readFile(file)) ?? [], as: UTF8.self) + "\n"]

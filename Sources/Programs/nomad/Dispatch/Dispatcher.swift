@@ -27,6 +27,9 @@ struct Dispatcher {
       return 0
     }
     let advisor = FailureAdvisor(transport)
+    advisor.usesInvitation =
+      arguments.starts(with: ["acl", "accept"])
+      || environment(Invitation.variable)?.isEmpty == false && !namesAddress(arguments, environment)
     var observed = self
     observed.transport = { request, sink throws(TransportError) in try advisor.exchange(request, sink) }
     let code = observed.dispatch(arguments)

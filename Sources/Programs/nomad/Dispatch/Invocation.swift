@@ -61,6 +61,7 @@ struct Invocation {
     do throws(Address.Failure) {
       var client = APIClient(address: try Address(url.isEmpty ? Address.default : url), transport: transport)
       client.tls = tls
+      if let invitation { client.address = try locateServer(of: invitation, like: client) }
       client.region = setting(.region, "NOMAD_REGION")
       client.namespace = setting(.namespace, "NOMAD_NAMESPACE")
       client.token = setting(.token, "NOMAD_TOKEN")
