@@ -67,6 +67,8 @@ extension Overview {
     public var fullDisks: [String] = []
     /// The names of the running servers that have no receiver for notifications, if another server has one.
     public var serversWithoutAlerts: [String] = []
+    /// The other regions of which gossip shows failed servers, and no live one.
+    public var lostRegions: [String] = []
     /// The agent's own explanation of why there is no leader or no response, and the remedy. Either may be empty.
     /// While `state` is `forming`, there is no cause if only servers are missing.
     public var cause = "", remedy = ""
@@ -93,6 +95,7 @@ extension Overview {
       field("Copies", &serversWithDuplicateID, .omitEmpty)
       field("DuplicateNames", &duplicateNames, .omitEmpty)
       field("FullDisks", &fullDisks, .omitEmpty)
+      field("LostRegions", &lostRegions, .omitEmpty)
       field("StuckNonvoters", &stuckNonvoters, .omitEmpty)
       field("WithoutAlerts", &serversWithoutAlerts, .omitEmpty)
     }
@@ -117,6 +120,7 @@ extension Overview {
       copy.serversWithoutAlerts = []
       copy.duplicateNames = []
       copy.stuckNonvoters = []
+      copy.lostRegions = []
       guard state == .leaderless else { return copy }
       copy.servers = servers.filter(\.isVoter).map { known in
         var server = known
@@ -144,7 +148,7 @@ extension Overview {
         return diagnostic
       case .ready:
         guard let worst = problemsUnderLeader.first else { return nil }
-        if worst.kind == .serverDiskFull || worst.kind == .alertsMissing { return worst }
+        if worst.kind == .serverDiskFull || worst.kind == .alertsMissing || !worst.actions.isEmpty { return worst }
         diagnostic = worst
         if !fullDisks.isEmpty { diagnostic.cause = sentences(worst.cause, nearlyFull.summary) }
       }
@@ -171,6 +175,7 @@ extension Overview {
       if !stuckNonvoters.isEmpty { found.append(stuckNonvoterDiagnostic) }
       if !duplicateNames.isEmpty { found.append(nameConflict) }
       if !fullDisks.isEmpty { found.append(nearlyFull) }
+      if !lostRegions.isEmpty { found.append(missingRegions) }
       if !serversWithoutAlerts.isEmpty { found.append(missingAlerts) }
       return found
     }
@@ -282,6 +287,16 @@ extension Overview {
         .serverDiskFull, .warning, Self.subject, "The disk is nearly full on \(listed(fullDisks)).")
       diagnostic.cause = "A server stops when it cannot write its log."
       diagnostic.remedy = "Free space on the file system of the data directory there."
+      return diagnostic
+    }
+
+    private var missingRegions: Diagnostic {
+      let summary = "No server of the region \(listed(lostRegions, with: "or")) can be reached."
+      var diagnostic = Diagnostic(.serverDown, .warning, Self.subject, summary)
+      diagnostic.cause = "Requests for such a region fail, and no ACLs are copied to or from it."
+      diagnostic.remedy =
+        "Start its servers, or repair the network. If it is gone for good, run 'nomad server force-leave' for each."
+      diagnostic.actions = [Diagnostic.Action(.servers, "Servers", "nomad server members")]
       return diagnostic
     }
 

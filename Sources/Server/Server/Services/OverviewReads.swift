@@ -128,6 +128,8 @@ extension RegionMachine {
     cluster.duplicateNames = duplicateNames.map { name, member, claimant in
       "\(Overview.Cluster.name(name, in: cluster.region)) (\(member) and \(claimant))"
     }
+    let withFailures = Set(directory.all.filter { $0.status == .failed }.map(\.region))
+    cluster.lostRegions = withFailures.subtracting(directory.regions).sorted()
     let nonvoters = raft.configuration.servers.filter { !$0.isVoter }.map(\.address)
     cluster.stuckNonvoters = cluster.servers.filter { server in
       nonvoters.contains(server.address) && server.status == "alive" && (server.isStalled || !server.isReachable)
