@@ -135,6 +135,19 @@ import Testing
     if case .respond(let response) = outcome { response.status } else { nil }
   }
 
+  @Test(arguments: [
+    ("198.51.100.7", true), ("2001:db8::7", true), ("203.0.113.7", false), ("10.2.0.1", false), ("::1", false),
+  ])
+  func `with ACLs the metrics need a token only from the internet`(host: String, needsToken: Bool) throws {
+    var settings = serverSettings
+    settings.hasACLs = true
+    settings.trustedNetworks = [try #require(IPNetwork("203.0.113.0/24"))]
+    var request = try request("GET /v1/metrics")
+    request.remote = SocketAddress(try #require(IPAddress(host)), port: 40_000)
+    let isAsked = if case .identify = APIMachine(settings: settings).handle(request) { true } else { false }
+    #expect(isAsked == needsToken)
+  }
+
   @Test func `DNS rebinding cannot read anything`() throws {
     let answer = try ask("GET /v1/nodes", [("Host", "evil.example:4646"), ("Accept-Language", "en")])
     #expect(answer?.status == 403)

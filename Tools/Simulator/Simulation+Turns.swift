@@ -132,6 +132,7 @@ extension Simulation {
     // No scenario reads the recovery file.
     case .configurationCommitted: agent.credentials?.hasFormed = true
     case .stopping: break
+    case .storeDeparture: process.machine.departureStored(failure: nil, at: moment(agent))
     case .end(let status, let words):
       agent.fatal = words
       if words == nil { agent.hasLeft = status == 0 }

@@ -26,8 +26,8 @@ public enum APICall: Hashable, Sendable {
   /// nomadd only: detach this region from another one, or allow it again; `.done` once the event is sent.
   case detach(region: String, undo: Bool)
   /// nomadd only: leave the cluster gracefully and stop; `.done`, sent before the agent exits. Unless forced, a server
-  /// refuses with 409 when the others would lose their quorum.
-  case leave(isForced: Bool)
+  /// refuses with 409 when the others would lose their quorum. A dry run only says whether it would refuse.
+  case leave(isForced: Bool, isDryRun: Bool)
   /// Re-read the configuration files, like SIGHUP; `.done`.
   case reload
   /// nomadd only: send a test alert to this server's alert receiver; `.json`, or the delivery error.

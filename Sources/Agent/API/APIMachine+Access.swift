@@ -127,6 +127,14 @@ extension APISettings {
       || trustedNetworks.contains { $0.contains(host) } || sender.isServer
   }
 
+  /// Whether the caller has a public address, and nothing speaks for it. The agent's own address does not tell, because
+  /// a cloud's NAT delivers requests from the internet to a private one.
+  func isFromInternet(_ request: HTTPRequest, _ sender: Sender) -> Bool {
+    let host = request.remote.host
+    return !host.isPrivate && !isLocalAddress(host) && !sender.isTask && !request.hasClientCertificate
+      && !trustedNetworks.contains { $0.contains(host) }
+  }
+
   func isLocalAddress(_ host: IPAddress) -> Bool { host.isLoopback || addresses.contains(host) }
 
   /// Anyone with a gossip key can join as a server, so without tokens keys are only shown to callers on this host.

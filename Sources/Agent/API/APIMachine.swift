@@ -78,7 +78,8 @@ public struct APIMachine: Sendable {
   /// The ACL check for all requests that this agent handles locally. Throws if the caller lacks the route's permission.
   /// Returns false if the token is not resolved yet.
   private func isAllowed(_ route: Route, _ request: HTTPRequest, _ sender: Sender) throws(APIFailure) -> Bool {
-    let permission = route.responder.permission
+    var permission = route.responder.permission
+    if let stricter = route.internetPermission, settings.isFromInternet(request, sender) { permission = stricter }
     guard settings.hasACLs, permission != .anyone else { return true }
     if route.isOpenLocallyWithoutLeader, sender.isLeaderless, settings.isLocalAddress(request.remote.host) {
       return true

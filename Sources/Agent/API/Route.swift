@@ -65,19 +65,23 @@ final class Route: Sendable {
   let isForOperators: Bool
   /// While a server has no leader, callers on its own host need no token for this route.
   let isOpenLocallyWithoutLeader: Bool
+  /// With ACLs, what callers from the internet need in place of the responder's permission.
+  let internetPermission: Permission?
   /// The error for an HTTP method that no route of this path accepts. Only the value on the path's first route is used.
   let wrongMethodFailure: APIFailure
 
   /// `audience` says who may use the route without ACLs. By default the RPC method or the permission decides.
   init(
     _ verbs: Verbs, _ path: String, _ responder: Responder, _ help: String, on role: Role? = nil,
-    audience: Audience? = nil, isOpenLocallyWithoutLeader: Bool = false, wrongMethodFailure: APIFailure = .invalidMethod
+    audience: Audience? = nil, isOpenLocallyWithoutLeader: Bool = false, fromInternet: Permission? = nil,
+    wrongMethodFailure: APIFailure = .invalidMethod
   ) {
     self.verbs = verbs
     self.path = PathPattern(path)
     self.responder = responder
     self.help = help
     self.role = role
+    internetPermission = fromInternet
     self.isOpenLocallyWithoutLeader = isOpenLocallyWithoutLeader
     isForOperators = audience ?? responder.method?.audience ?? responder.permission.audience != .anyone
     self.wrongMethodFailure = wrongMethodFailure

@@ -75,6 +75,8 @@ public indirect enum AgentEvent: Sendable {
   case status(String)
   /// Shutdown has begun.
   case stopping(String)
+  /// Record that the server has left for good, and then call `departureStored`.
+  case storeDeparture
   /// Exit with this status once output is flushed, printing the message if there is one.
   case end(status: Int32, words: String?)
 }

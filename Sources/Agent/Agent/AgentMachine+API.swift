@@ -151,12 +151,13 @@ extension AgentMachine {
         } ?? false
       let failure = APIFailure("region \(region) is this server's own, or its name is too long", status: 400)
       respond(id, context, isSent ? .done : .failure(failure))
-    case .leave(let isForced):
-      if !isForced, let blockingReason = server?.region.reasonNotToLeave {
-        return respond(id, context, .failure(APIFailure("this server does not leave: \(blockingReason)", status: 409)))
-      }
+    case .leave(let isForced, let isDryRun):
+      let refusal = Retirement.refusal(
+        by: server?.region, isUnderWay: isLeaving || retirement != nil, isForced: isForced)
+      if let refusal { return respond(id, context, .failure(refusal)) }
+      if hasServer, !isDryRun { return retire(answering: beginPendingCall(id, context)) }
       respond(id, context, .done)
-      leave(at: now)
+      if !isDryRun { leave(at: now) }
     case .reload: events.append(.reload(beginPendingCall(id, context)))
     case .testAlert:
       guard let send = server?.alertTest else {

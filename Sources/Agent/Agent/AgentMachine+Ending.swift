@@ -1,3 +1,4 @@
+import API
 import Base
 import Region
 import Server
@@ -44,10 +45,11 @@ extension AgentMachine {
   mutating func handleDrainEnded(failure: String?) {
     if let failure {
       effects.log.log(.error, "agent", failure)
-    } else if hostShutdown != .stoppingTasks {
+    } else if hostShutdown != .stoppingTasks, retirement == nil {
       effects.log.log(
         .info, "agent", "the node is drained, and stays ineligible until `nomad node eligibility -enable`")
     }
+    if retirement != nil { return leave(at: now) }
     // A drain may have left tasks, such as those of system jobs.
     if stopTasks() { return }
     if let failure, !hasServer { return end(status: 1, words: failure) }
@@ -91,6 +93,28 @@ extension AgentMachine {
     client?.stop(at: now.instant, effects: &effects)
     if !hasServer { return end(status: 0) }
     server?.withRegion(at: now, effects: &effects) { region, effects in region.leave(effects: &effects) }
+  }
+
+  /// Leaves for good. The host's tasks are stopped first, because no agent will come back to supervise them.
+  mutating func retire(answering call: LocalCallID) {
+    retirement = call
+    guard client?.stopTasks(at: now.instant) == true else { return leave(at: now) }
+    effects.log.log(.info, "agent", "stopping all tasks, because this server leaves")
+  }
+
+  /// A server that the others may still count as a voter must be able to start again, so nothing is recorded for it.
+  mutating func handleLeft(isRemoved: Bool) {
+    guard let retirement else { return end(status: isRemoved ? 0 : 1) }
+    if isRemoved { return events.append(.storeDeparture) }
+    answer(retirement, .failure(Retirement.unconfirmed))
+    end(status: 1)
+  }
+
+  /// Completes `.storeDeparture`, and ends the agent. `failure` is the error if nothing was recorded.
+  public mutating func departureStored(failure: String?, at now: Moment) {
+    self.now = now
+    if let retirement { answer(retirement, failure.map { .failure(Retirement.unrecorded($0)) } ?? .done) }
+    end(status: 0, words: failure)
   }
 
   /// A fatal error: prints the message and exits with status 1.

@@ -60,7 +60,7 @@ extension AgentMachine {
     case .status(let text):
       reportStatus(text)
       dashboard.handleServersChanged(at: now)
-    case .left(let clean): end(status: clean ? 0 : 1)
+    case .left(let clean): handleLeft(isRemoved: clean)
     case .fatal(let text): fail(text)
     // Handled inside the server.
     case .serversChanged, .bootstrapReply: break

@@ -64,6 +64,8 @@ public struct AgentMachine {
   var scrapes = ScrapeQueue()
   var isReady = false
   var isLeaving = false
+  /// The request that makes this server leave for good. It is answered with the outcome.
+  var retirement: LocalCallID?
   var hostShutdown = HostShutdown.none
   /// True once the agent has finished shutting down.
   public internal(set) var hasEnded = false

@@ -297,6 +297,8 @@ final class AgentShell: LoopDelegate {
       network.preferredHosts = Set(configuration.servers.compactMap { SocketAddress($0.address)?.host })
       updatePeersFile()
       recordClusterFormed()
+      storeReducedSize()
+    case .storeDeparture: storeDeparture()
     case .work(.parse(let request)): parseJob(request)
     case .work(let work):
       loop.submitWork {

@@ -43,6 +43,10 @@ public func runAgent(arguments: [String], announcing announcement: String? = nil
     do throws(StartFailure) {
       if configuration.isServer, configuration.serverDirectory != nil {
         try ServerSecrets(configuration).requireNoUnfinishedRestore()
+        if let reason = try ServerSecrets(configuration).reasonToStayOut {
+          printText("nomadd: \(reason)", to: STDERR_FILENO)
+          return ServiceUnit.finalExitStatus
+        }
       }
       try ServiceUnit.checkConfinement(of: configuration)
       try ServerSecrets.requireNotCloned(configuration)
@@ -326,6 +330,7 @@ struct AgentStart {
     if !resolved.bindSerf.host.isUnspecified { result.region.ownGossipAddresses = [resolved.bindSerf] }
     result.region.gossipBindPort = resolved.bindSerf.port
     result.region.stopwatch = .real
+    result.region.reducedSize = (try? ServerSecrets(configuration))?.reducedSize
     // Rejoin the members in the gossip snapshot. A server without any Raft state also tries the failed ones.
     result.region.join.remembered += RegionConfiguration.rememberedMembers(
       in: result.region.federated(restored.region.gossipSnapshot),

@@ -50,6 +50,7 @@ extension SetUp {
       }
     case .installServer(let authority, let key, let secret):
       try installServer(authority, key: key ?? newKey(), managementSecret: secret)
+      try removeIfPresent(secrets().departureFile.path)
     case .installClient(let key, let certificate, let issuer, let trusted):
       try installClient(certificate, key: key, root: issuer, trusting: trusted)
     case .releaseKey: try KeyOwnerFile(configuration())?.release()

@@ -88,10 +88,10 @@ extension RegionMachine {
   private var autopilotSettings: AutopilotConfiguration { replicatedSettings.autopilot ?? configuration.autopilot }
 
   /// How many servers the region is meant to have: this server's `bootstrap_expect` or, if that is 0 or 1, the largest
-  /// that another server announces. It is 0 or 1 if no server has a higher value.
+  /// that another server announces. It is 0 or 1 if no server has a higher value, and at most `reducedSize`.
   public var expectedServers: Int {
-    if configuration.bootstrapExpect > 1 { return configuration.bootstrapExpect }
-    return directory.local.filter { $0.status != .left }.map(\.expect).max() ?? configuration.bootstrapExpect
+    if configuration.bootstrapExpect > 1 { return reduced(configuration.bootstrapExpect) }
+    return reduced(directory.local.filter { $0.status != .left }.map(\.expect).max() ?? configuration.bootstrapExpect)
   }
 
   /// Health of every server of the Raft configuration, in its order. Meaningful on the leader.

@@ -30,7 +30,7 @@ public struct QuorumReport: Hashable, Sendable {
   public var leader: String
   /// Our current Raft term.
   public var term: UInt64
-  /// Our own `bootstrap_expect`.
+  /// Our own `bootstrap_expect`, or less after the region was made smaller.
   public var expected: Int
   /// Alive servers of the region, this one included.
   public var present: Int
@@ -68,7 +68,7 @@ extension RegionMachine {
     let alive = directory.localAlive
     let reachable = configuration.servers.filter { $0.isVoter && isReachable($0) }
     var report = QuorumReport(
-      leader: raft.leader?.address ?? "", term: raft.term.value, expected: self.configuration.bootstrapExpect,
+      leader: raft.leader?.address ?? "", term: raft.term.value, expected: reduced(self.configuration.bootstrapExpect),
       present: alive.count, voters: configuration.voterCount, needed: configuration.isEmpty ? 0 : configuration.quorum,
       servers: reportedServers, situation: "", remedy: "")
     let storing = reachable.count - report.servers.count { $0.isVoter && $0.isReachable && $0.isStalled }
@@ -138,7 +138,10 @@ extension RegionMachine {
     let contact = raft.contacts[server.id] ?? RaftContact()
     let answered = contact.answeredAt ?? .start
     let failed = contact.failedAt ?? .start
-    if failed > answered, now.instant - failed < Self.recentContactWindow { return false }
+    if failed > answered, now.instant - failed < Self.recentContactWindow {
+      guard let leader = raft.leader else { return false }
+      return leader.address == server.address || SocketAddress(server.address).map(hasReached) == true
+    }
     if answered > .start, now.instant - answered < Self.recentContactWindow { return true }
     return directory.localAlive.contains { "\($0.address)" == server.address }
   }

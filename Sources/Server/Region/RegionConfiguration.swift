@@ -49,6 +49,8 @@ public struct RegionConfiguration: Sendable {
   public var autopilot = AutopilotConfiguration()
   /// Port of the gossip listener, which replaces a missing one in messages of other members.
   public var gossipBindPort: UInt16?
+  /// `RegionMachine.reducedSize` as it was when the server last ran.
+  public var reducedSize: Int?
   /// The setting `rejoin_after_leave`: rejoin the previous members even after a graceful leave.
   public var rejoinAfterLeave = false
   /// Other regions whose servers may be in the pool; nil: all.

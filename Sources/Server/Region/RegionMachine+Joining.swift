@@ -19,9 +19,11 @@ struct Joins: Sendable {
 
 extension RegionMachine {
   /// A leader is known, and as many servers as expected are alive.
-  var isRegionComplete: Bool {
+  var isRegionComplete: Bool { isComplete(with: configuration.bootstrapExpect) }
+
+  private func isComplete(with expected: Int) -> Bool {
     guard raft.leader != nil || raft.role == .leader else { return false }
-    return directory.localAlive.count >= max(1, configuration.bootstrapExpect) && missingPeers.isEmpty
+    return directory.localAlive.count >= max(1, expected) && missingPeers.isEmpty
   }
 
   /// Raft peers that gossip does not show alive. They are looked for at their own address and our gossip port.
@@ -154,7 +156,8 @@ extension RegionMachine {
     if joins.failures[outcome.address] != failed { status.isStale = true }
     joins.failures[outcome.address] = failed
     // Join lists often name hosts that run no server, which is worth a warning only while servers are missing.
-    if let failure = failed?.failure, outcome.isMisconfiguration || !isRegionComplete {
+    let lacksServers = !isComplete(with: reduced(configuration.bootstrapExpect))
+    if let failure = failed?.failure, outcome.isMisconfiguration || lacksServers {
       warnAboutJoin("join failed", failure, at: outcome.address, &effects)
     }
     carryOut(directive, &effects)

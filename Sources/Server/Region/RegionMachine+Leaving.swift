@@ -25,6 +25,19 @@ extension RegionMachine {
       + "would lose its leader for good; start the others, or remove those that are lost, first"
   }
 
+  /// How many servers the region is meant to have, since servers have left it or were removed; nil if none has. It is
+  /// odd, so a region that is left with two servers still misses a third. Store it after `.configurationCommitted`.
+  public var reducedSize: Int? { changedSize ?? configuration.reducedSize }
+
+  func reduced(_ expected: Int) -> Int { raft.configuration.isEmpty ? expected : min(expected, reducedSize ?? .max) }
+
+  /// The autopilot never removes a server that is still expected, so a smaller configuration is the operator's wish. A
+  /// recovery or a restore is not, and shrinks the configuration while no server runs.
+  mutating func trackSize(from former: RaftConfiguration, to latest: RaftConfiguration) {
+    let size = latest.servers.count | 1
+    if latest.voterCount < former.voterCount || size > reducedSize ?? .max { changedSize = size }
+  }
+
   /// Whether an orderly leave is under way.
   public var isLeaving: Bool { leaving.isUnderWay }
 

@@ -36,6 +36,14 @@ struct ServerProbe: Sendable {
     return !isPending && now - askedAt >= (agrees(with: gossiped) ? Self.intervalMax : Self.intervalMin)
   }
 
+  /// Whether a request of Raft's to this address has failed since the last query.
+  func predatesFailure(of raft: borrowing RaftNode, at address: SocketAddress) -> Bool {
+    let members = raft.configuration
+    return raft.contacts.contains { id, contact in
+      contact.failedAt ?? .start > askedAt ?? .start && members.server(id: id)?.address == "\(address)"
+    }
+  }
+
   private func agrees(with gossiped: [ServerEntry]) -> Bool {
     guard isAnswering, let identity else { return gossiped.isEmpty }
     if let entry = identity.entry { return gossiped == [entry] }
@@ -89,6 +97,12 @@ extension RegionMachine {
     return probes[address]?.identity.map { $0.id.isEmpty ? .nomad : .nomadd }
   }
 
+  /// Whether this server has dialed the RPC address and got an answer, since Raft last failed there. Needs TLS.
+  public func hasReached(_ address: SocketAddress) -> Bool {
+    guard let probe = probes[address] else { return false }
+    return probe.isAnswering && !probe.isPending && !probe.predatesFailure(of: raft, at: address)
+  }
+
   /// The entry that a server has confirmed over TLS at its address, or nil if it has not. Without TLS, the entry from
   /// gossip.
   func verifiedEntry(of server: RaftServer) -> ServerEntry? {
@@ -105,14 +119,15 @@ extension RegionMachine {
   }
 
   /// Asks the servers of the Raft configuration, the addresses to which gossip says they have moved, and the members
-  /// that it shows as Nomad's. Needs no deadline of its own, because gossip's timers call it often enough.
+  /// that it shows as Nomad's, or all members while there is no leader to verify them. Needs no deadline of its own,
+  /// because gossip's timers call it often enough.
   mutating func probeServers() {
     probedAt = now.instant
     guard verifiesServers else { return probes.removeAll() }
     let configured = raft.configuration.servers.compactMap { SocketAddress($0.address) }
     let nonPeers = directory.local.filter {
       $0.status != .left && !configured.contains($0.address)
-        && ($0.isNomad || raft.configuration.server(id: $0.raftID) != nil)
+        && ($0.isNomad || raft.leader == nil || raft.configuration.server(id: $0.raftID) != nil)
     }
     let known = Set(configured + nonPeers.map(\.address))
     probes = probes.filter { known.contains($0.key) }
@@ -120,6 +135,8 @@ extension RegionMachine {
     let alive = nonPeers.filter { $0.status == .alive }.prefix(Self.probedNonPeersMax).map(\.address)
     for address in configured + alive where address != configuration.raftAddress {
       var probe = probes[address] ?? ServerProbe()
+      // Raft does not try again after an election, so only a query shows that a server which missed it is back.
+      if raft.leader != nil, !probe.isPending, probe.predatesFailure(of: raft, at: address) { probe.askedAt = nil }
       guard probe.isDue(gossiped: directory.localAlive.filter { $0.address == address }, at: now.instant) else {
         continue
       }

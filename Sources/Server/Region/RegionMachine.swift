@@ -37,6 +37,8 @@ public struct RegionMachine {
   var bootstrap: BootstrapMachine
   var joins: Joins
   var leaving = LeaveState.no
+  /// The value of `reducedSize` if it has changed since the start.
+  var changedSize: Int?
   /// Whether an operator's leadership transfer is pending, which postpones automatic transfers.
   public var hasPendingOperatorTransfer = false
   /// Servers that left or were reaped, to be removed from the Raft configuration.
@@ -268,6 +270,7 @@ public struct RegionMachine {
   mutating func reportConfiguration() {
     let latest = raft.configuration
     guard !latest.isEmpty, raft.configurationIndex <= raft.commitIndex, latest != reportedConfiguration else { return }
+    trackSize(from: reportedConfiguration, to: latest)
     reportedConfiguration = latest
     events.append(.configurationCommitted(latest))
   }

@@ -9,7 +9,10 @@ extension APIRequest {
   static let agentRoutes: [Route] = [
     Route(.get, "/v1/agent/self", .agent(.agentRead, agentSelf), "Shows the configuration and statistics."),
     Route(.get, "/v1/agent/health", .agent(.anyone, health), "Answers 500 if the server or the client is unhealthy."),
-    Route(.get, "/v1/metrics", .agent(.anyone, metrics), "Shows the metrics, as JSON or for Prometheus."),
+    Route(
+      .get, "/v1/metrics", .agent(.anyone, metrics),
+      "Shows the metrics, as JSON or for Prometheus. Callers with a public address need agent:read.",
+      fromInternet: .agentRead),
     Route(.get, "/v1/agent/host", .rpc(.agentHost, host), "Describes the host of an agent."),
     Route(.get, "/v1/agent/monitor", .stream(.agentMonitor, monitor), "Follows the log of an agent."),
     Route(.get, "/v1/agent/members", .rpc(.statusMembers, members), "Lists the servers of all regions."),
@@ -64,7 +67,7 @@ extension APIRequest {
   private func members() throws(APIFailure) -> RouteAction { try read(.whole(MemberList.shape, .none)) }
 
   private func leave() throws(APIFailure) -> RouteAction {
-    .call(.leave(isForced: try booleanOption("force", "force")))
+    .call(.leave(isForced: try booleanOption("force", "force"), isDryRun: try booleanOption("dry_run", "dry_run")))
   }
 
   private func join() throws(APIFailure) -> RouteAction {

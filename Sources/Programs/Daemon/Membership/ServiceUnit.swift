@@ -6,6 +6,8 @@ import Glibc
 /// What a starting agent checks of the package's systemd unit, `deploy/nomadd.service`.
 package enum ServiceUnit {
   package static let dataDirectory = "/var/lib/nomadd"
+  /// The unit's `RestartPreventExitStatus`, which is `EX_CONFIG` of sysexits.h.
+  static let finalExitStatus: Int32 = 78
 
   /// What to do about a `data_dir` that the unit does not use.
   package static let dataDirectoryRemedy =

@@ -23,12 +23,7 @@ enum ServerCommands {
         + "was done. Takes the server's name (<node>.<region> or <node>), ID or address. A live\n"
         + "server is not affected.",
       options: [Option(.prune, help: "Also remove the server from the member list immediately.")], run: forceLeave)
-    let leave = Subcommand(
-      words: ["server", "leave"], synopsis: "Permanently remove a running server from its cluster and stop it",
-      usage: "[options]",
-      help: "The server transfers leadership if it is the leader, leaves gossip and Raft, and exits.\n"
-        + "It refuses if the remaining servers would lose quorum.\nNot in HashiCorp's Nomad CLI.",
-      options: [Option(.force, help: "Leave even if the remaining servers would lose quorum.")], run: leave)
+    let leave = LeaveCommand.make()
     let old = [
       members.deprecatedAlias("server-members"), join.alias("server-join"),
       forceLeave.deprecatedAlias("server-force-leave"),
@@ -151,16 +146,6 @@ enum ServerCommands {
       return 0
     } catch {
       return call.fail("Error joining: failed joining: \(error.textForServerCommand)")
-    }
-  }
-
-  private static func leave(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
-    guard let client = call.client() else { return 1 }
-    return call.attempt("Error leaving") {
-      try client.put("/v1/agent/leave", call.flags.bool(.force) ? [("force", "true")] : [])
-      call.console.print("The server is leaving")
-      return 0
     }
   }
 
