@@ -10,6 +10,8 @@ struct AddressResolution {
   var isServer: Bool
   /// Set by `resolve` if it advertises loopback only because the host has no other address yet.
   var awaitsAddress = false
+  /// Set by `resolve` if neither a bind nor an advertise address decides where peers reach the agent.
+  var choosesAddress = false
 
   /// The arrays of ports and addresses below use this order: 0 is HTTP, 1 is RPC, and 2 is Serf.
   private static let services = ["http", "rpc", "serf"]
@@ -148,7 +150,13 @@ struct AddressResolution {
       }
       return bind
     }
-    guard let address = host.defaultAddress else {
+    if service == (isServer ? "serf" : "http") { choosesAddress = true }
+    let preference = settings.text("prefer_network")
+    let preferred = preference.flatMap(host.address)
+    if let preference, preferred == nil {
+      settings.warn("prefer_network = \(preference.quoted) matches no address; the agent uses another until it does")
+    }
+    guard let address = preferred ?? host.defaultAddress else {
       if developmentMode { return .address(.loopback) }
       awaitsAddress = true
       settings.warn(

@@ -33,6 +33,7 @@ extension AgentConfiguration {
     var addresses = AddressResolution(host: host, developmentMode: developmentMode, isServer: isServer)
     (bind, advertise) = try addresses.resolve(&settings)
     awaitsAddress = addresses.awaitsAddress
+    choosesAddress = addresses.choosesAddress
     completeAgent(host)
     try completeAudit(settings)
     server.admission.isVaultEnabled = client.rules.vault.isEnabled

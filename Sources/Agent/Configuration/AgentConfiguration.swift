@@ -54,6 +54,10 @@ public struct AgentConfiguration: Sendable {
   public var advertise: AdvertisedAddresses
   /// Loopback is advertised only because the host has no other address yet.
   public var awaitsAddress = false
+  /// Whether the agent picks its address by itself, because the operator has given none.
+  public var choosesAddress = false
+  /// The interface or network from which it then picks.
+  public var preferredNetwork: String?
 
   public var log = LogSettings()
   /// The `tls` block.

@@ -27,13 +27,6 @@ public struct HostFacts: Sendable {
     }
     return join(stateHome, "/nomadd") ?? join(home, "/.local/state/nomadd")
   }
-
-  /// The address to advertise when none is configured: a private one, else a public one. It is never the address of a
-  /// local bridge, which is the same on every host.
-  public var defaultAddress: IPAddress? {
-    let usable = interfaces.filter { $0.isForwardable && $0.isUp && !$0.isLocalBridge }.preferred
-    return (usable.first { $0.address.isPrivate } ?? usable.first)?.address
-  }
 }
 
 /// One address of a network interface.

@@ -18,12 +18,13 @@ final class AddressWatch {
     if configuration.awaitsAddress {
       findNewAddress = { HostFacts.current.defaultAddress }
     } else if configuration.isServer, !configuration.developmentMode,
-      case .address(let own) = configuration.advertise.serf, !own.host.isLoopback, Self.isAssigned(own.host)
+      case .address(let own) = configuration.advertise.serf, !own.host.isLoopback, HostFacts.current.has(own.host)
     {
       // A link that is down usually comes back with the same address, so only a different address triggers a restart.
       findNewAddress = {
-        guard !Self.isAssigned(own.host), case .run(let fresh, _) = reread(),
-          case .address(let new) = fresh.advertise.serf, !new.host.isLoopback, Self.isAssigned(new.host)
+        let host = HostFacts.current
+        guard configuration.isOutdated(own.host, on: host), case .run(let fresh, _) = reread(),
+          case .address(let new) = fresh.advertise.serf, new.host != own.host, !new.host.isLoopback, host.has(new.host)
         else { return nil }
         return new.host
       }
@@ -32,10 +33,6 @@ final class AddressWatch {
     }
     self.found = found
     scheduleCheck(on: loop)
-  }
-
-  private static func isAssigned(_ address: IPAddress) -> Bool {
-    HostFacts.current.interfaces.contains { $0.address == address }
   }
 
   private func scheduleCheck(on loop: Loop) {
@@ -47,4 +44,15 @@ final class AddressWatch {
   }
 
   func cancel() { timer?.cancel() }
+}
+
+extension AgentConfiguration {
+  /// Whether the host has lost the advertised address, or that only stood in for one of the preferred network.
+  func isOutdated(_ advertised: IPAddress, on host: HostFacts) -> Bool {
+    guard host.has(advertised) else { return true }
+    guard choosesAddress, let preferredNetwork, host.address(preferring: preferredNetwork) != nil else { return false }
+    var advertisedOnly = host
+    advertisedOnly.interfaces.removeAll { $0.address != advertised }
+    return advertisedOnly.address(preferring: preferredNetwork) == nil
+  }
 }

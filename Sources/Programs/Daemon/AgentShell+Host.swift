@@ -20,9 +20,7 @@ extension AgentShell {
     guard var advertised = SocketAddress(node.httpAddress) else { return }
     let isRenamed = formerName != host.hostName && node.name == formerName
     // Only rereading the configuration shows whether the name and the address are derived from the host, and how.
-    if isRenamed || !host.interfaces.contains(where: { $0.address == advertised.host }),
-      case .run(let fresh, _) = reread()
-    {
+    if isRenamed || configuration.isOutdated(advertised.host, on: host), case .run(let fresh, _) = reread() {
       if isRenamed, fresh.name == host.hostName { node.name = fresh.name }
       if case .address(let address) = fresh.advertise.http, !address.host.isLoopback, fresh.bind == configuration.bind {
         advertised = address

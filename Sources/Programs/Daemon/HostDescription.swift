@@ -107,7 +107,9 @@ enum HostDescription {
     }
     guard let main = all.first(where: { $0.address == advertised }) ?? all.first(where: \.hasDefaultRoute) ?? all.first
     else { return nil }
-    return network(device: main.name, among: all)
+    // Tasks get the first address, and a provider may have put a public one before the private one.
+    let ordered = all.filter { $0.address == advertised } + all.filter { $0.address != advertised }
+    return network(device: main.name, among: ordered)
   }
 
   static func network(device: String, among all: [InterfaceAddress]) -> NodeNetwork {

@@ -6,7 +6,7 @@ import Mesh
 import Reactor
 
 extension HostFacts {
-  static var current: HostFacts {
+  package static var current: HostFacts {
     HostFacts(
       hostName: HostSystem.name,
       // A template such as `GetPrivateIP` must not choose an address of the private network.
@@ -15,6 +15,9 @@ extension HostFacts {
           name: $0.name, address: $0.address, prefixLength: $0.prefixLength, hasDefaultRoute: $0.hasDefaultRoute)
       })
   }
+
+  /// Whether an interface has this address.
+  package func has(_ address: IPAddress) -> Bool { interfaces.contains { $0.address == address } }
 
   /// The user's default data directory. The user database is only a fallback, because a lookup may need the network.
   private static var defaultDataDirectory: String? {

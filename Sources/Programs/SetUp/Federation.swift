@@ -122,11 +122,20 @@ struct Federation {
     return valid.first { $0 == own } ?? valid.first ?? replicationToken
   }
 
-  /// Returns when the other region sees this server, and throws if it does not in time.
-  func confirm(_ setUp: SetUp) throws {
+  /// Returns when the other region sees this server, and throws if it does not in time. A region of one server can
+  /// copy the ACLs at once, so this also waits until it accepts the management token's `secret`.
+  func confirm(_ setUp: SetUp, accepts secret: String) throws {
     let credential = try receivedGrant.authority(for: receivedGrant.grant.region).ownCredential()
     try setUp.awaitMembership {
       try queries.absence(of: setUp.configuration().serverIdentity(), credential, key: receivedGrant.key)
+    }
+    let given = try setUp.configuration()
+    guard !isAuthoritative, given.server.region.bootstrapExpect == 1 else { return }
+    let isAccepted = try waitUntil(within: .seconds(30)) {
+      try given.ownServerDetails(authority)?.managementTokens.contains { $0.secret == secret } == true
+    }
+    if !isAccepted {
+      printNote("Note: commands get status 403 until this region has a leader and has copied the ACLs.")
     }
   }
 }

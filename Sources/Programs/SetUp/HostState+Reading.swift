@@ -109,6 +109,9 @@ extension SetUp: JoiningHost {
       // `rmdir` leaves a directory alone if another process has put files into it meanwhile.
       for path in created { unsafe rmdir(path) }
     }
+    if case .failure(let failure) = dialer.outcome, !dialer.hasMetServer, !dialer.hasMetUntrustedPeer {
+      throw failure.suspectingAddress(of: token)
+    }
     return try dialer.admission(for: key)
   }
 

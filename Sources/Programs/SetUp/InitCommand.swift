@@ -45,6 +45,7 @@ struct InitCommand {
     {
       try setUp.options.set("region", own)
     }
+    try setUp.guessAddress()
     try setUp.checkBeforeChanging()
     secrets = try ServerSecrets(setUp.configuration())
     if seed == nil { try secrets.requireNoUnfinishedRestore() }
@@ -95,7 +96,7 @@ struct InitCommand {
       if let unconfirmed { throw unconfirmed }
       if mayBeUntrusted { try Self.checkPeers(given, authority) }
       if awaitsLeader { try Self.confirmLeader(given, authority) }
-      try federation?.confirm(setUp)
+      try federation?.confirm(setUp, accepts: secret)
     }
   }
 
@@ -268,6 +269,7 @@ struct InitCommand {
       opening = isNew ? "This is the first server of a new cluster" : "This server was set up before"
     }
     var text = "==> \(opening); its configuration is in \(setUp.directory.path).\n"
+    text += try setUp.addressChoice()
     let joined = seed == nil ? uses?.count(where: { $0.role == "server" }) : 0
     var expected = joined.map { given.server.region.bootstrapExpect - 1 - $0 } ?? 0
     // Under a new CA, all other servers of the log have to join again.
@@ -296,6 +298,8 @@ struct InitCommand {
     } else {
       text += "    The web UI is at \(page), and `nomad ui -authenticate` signs in.\n"
     }
+    let local = try given.localHTTPAddress()
+    text += "    Behind a firewall, run `ssh -L \(local.port):\(local) THIS-HOST`, and put localhost into the link.\n"
     return text + "    A browser has to trust the CA; `nomadd browser-ca` prints it, limited to this server.\n"
   }
 }

@@ -58,6 +58,7 @@ struct JoinCommand {
     case .unconfirmed(let failure): return try startUnconfirmed(host, failure)
     case .answered(let answers):
       if let sentence = HostFlaw.sentence(onClockOffset: answers.clockOffset) { printNote("Note: " + sentence) }
+      try setUp.adoptAddress(answers, queries)
       for step in try JoinPlan.steps(host, answers) { try setUp.perform(step) }
       hasNewKey = answers.received.key != host.credentials?.key
       return try start(answers, queries)
@@ -67,12 +68,15 @@ struct JoinCommand {
   private mutating func start(_ answers: JoinAnswers, _ queries: JoinQueries) throws -> Int32 {
     let role = token.terms.role
     let details = answers.received.grant.details
+    let waitsForLeader = role == .client && !details.hasLeader
+    // A host has joined only when the cluster has reached its agent, which this command cannot always wait for.
+    let outcome = try setUp.confirmsStart() && !waitsForLeader ? "Joined" : "Admitted"
     var text =
       answers.isPresent
       ? "==> This host is in the cluster; the token was not needed.\n"
-      : "==> Joined as a \(role.rawValue) through \(answers.received.server); the configuration is in "
+      : "==> \(outcome) as a \(role.rawValue) through \(answers.received.server); the configuration is in "
         + "\(setUp.directory.path).\n"
-    let waitsForLeader = role == .client && !details.hasLeader
+    text += try setUp.addressChoice()
     if waitsForLeader { text += "    The servers have no leader yet; this client registers when they have one.\n" }
     if role == .server, !details.hasLeader, !details.members.isEmpty {
       text += "    The servers had no leader when it asked; if that lasts, `nomad operator quorum` says why.\n"

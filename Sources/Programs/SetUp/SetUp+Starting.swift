@@ -30,6 +30,11 @@ extension SetUp {
     }
   }
 
+  /// Whether `start` will call `confirm`. It cannot if it starts no agent, or becomes the agent itself.
+  func confirmsStart() throws -> Bool {
+    try hasPausedAgent || !flags.bool("no-start") && (usesService || isAgentRunning())
+  }
+
   /// Starts the agent, and prints the text. In the foreground this returns when the agent ends. Otherwise the text is
   /// printed only after `confirm` has seen the running agent succeed.
   ///
@@ -79,9 +84,11 @@ extension SetUp {
       return reason == nil
     }
     guard let reason else { return }
+    let given = try configuration()
     let needs =
-      try configuration().isServer
-      ? "Servers need ports 4647 and 4648 open between them, and unique names"
+      given.isServer
+      ? "Servers need ports 4647 and 4648 open between them, and unique names. The others dial this one at "
+        + "\(given.advertise.serf.host), which --advertise changes"
       : "A client needs access to port 4647 on the servers, and the node secret that it registered with"
     throw StartFailure(
       sentence: "the files are written, but after \(Int(Self.confirmationTimeout.seconds)) s the agent is not in the "

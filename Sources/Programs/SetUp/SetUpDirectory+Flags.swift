@@ -43,11 +43,17 @@ extension SetUpDirectory {
 }
 
 extension AgentConfiguration {
-  /// The environment variables that point the CLI on this host at the agent.
-  func commandEnvironment() throws(StartFailure) -> [(name: String, value: String)] {
+  /// Where programs on this host reach the agent's HTTP API.
+  func localHTTPAddress() throws(StartFailure) -> SocketAddress {
     let bound = try ResolvedAddresses(self).bindHTTP
     var address = bound.first { $0.host.isUnspecified || $0.host.isLoopback } ?? bound[0]
     if address.host.isUnspecified { address.host = .loopback }
+    return address
+  }
+
+  /// The environment variables that point the CLI on this host at the agent.
+  func commandEnvironment() throws(StartFailure) -> [(name: String, value: String)] {
+    let address = try localHTTPAddress()
     guard tls.http else { return [("NOMAD_ADDR", "http://\(address)")] }
     var variables = [("NOMAD_ADDR", "https://\(address)"), ("NOMAD_CACERT", tls.caFile)]
     guard let own = try SmallFile(tls.certFile).certificate() else { return variables }

@@ -348,6 +348,7 @@ public struct JoinAcceptor: Sendable {
     guard let details = cluster.details() else { throw CryptoError("this server lacks the cluster's state") }
     grant.details = role == .server ? details : details.forClients
     grant.issuedAt = now.unixSeconds
+    grant.source = "\(host)"
     if role == .server {
       grant.authorityKey = authority.pem
       grant.gossipKey = cluster.gossipKey

@@ -67,6 +67,8 @@ public struct JoinDialer: Sendable {
   private let retryDeadline: Instant
   /// Whether a request has been sent to a server of the cluster, which may therefore have counted a use of the token.
   public private(set) var hasSentRequest = false
+  /// Whether a peer has presented a certificate of the cluster.
+  public private(set) var hasMetServer = false
   /// Whether a server has rejected the request permanently, so that a retry with the same credential is pointless.
   public private(set) var isRefused = false
   /// Whether a peer has presented a certificate that is not trusted, or is not valid by this host's clock.
@@ -111,6 +113,7 @@ public struct JoinDialer: Sendable {
   /// Sends the request once the TLS handshake is complete, if the peer is a server of the right region.
   public mutating func handleSecured(_ id: ConnectionID, _ session: TLSPeer, at now: Instant, effects: inout Effects) {
     guard case .dialing(id, _) = state else { return }
+    hasMetServer = true
     let peer = session.identity
     guard let peerRegion = peer.region(as: .server) else {
       return tryNextServer("it is \(peer), not a server", isRetryable: false, at: now, &effects)

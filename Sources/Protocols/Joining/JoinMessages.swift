@@ -71,6 +71,8 @@ public struct JoinGrant: Record, Sendable {
   public var datacenter = ""
   /// `ip:port` of the servers: their gossip ports for a server, their RPC ports for a client.
   public var servers: [String] = []
+  /// The IP address from which the request came, as the server saw it.
+  public var source = ""
   /// The state of the region.
   public var details = RegionDetails()
   /// The server's clock, in seconds since 1970.
@@ -99,6 +101,7 @@ public struct JoinGrant: Record, Sendable {
     field("Region", &region)
     field("ServerKeys", &serverKeys, .omitEmpty)
     field("Servers", &servers)
+    field("Source", &source, .omitEmpty)
     field("Trusted", &trusted, .omitEmpty)
   }
 }

@@ -71,7 +71,8 @@ class Block:
 
 
 def pattern(line):
-    """Matches the line with any addresses."""
+    """Matches the line with any addresses. A client that comes before the first leader is only admitted."""
+    line = line.replace("==> Joined as a client", " as a client")
     return r"\S+".join(re.escape(part) for part in re.split(r"\b10\.0\.0\.\d+", line))
 
 

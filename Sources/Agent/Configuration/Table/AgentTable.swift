@@ -32,6 +32,9 @@ extension SettingBlock {
     Setting(
       "bind_addr", .text, effectiveValue: \.bind.serf.host.description,
       "The address to listen on, or a template such as `{{ GetInterfaceIP \"eth0\" }}`."),
+    Setting(
+      "prefer_network", .text, optional: \.preferredNetwork,
+      "The interface, or network like `10.0.0.0/24`, whose address is advertised by default. `nomadd join` sets it."),
     Setting("leave_on_interrupt", .boolean, \.agent.leavesOnInterrupt, "Leave the cluster on SIGINT.")
       .shown(as: "LeaveOnInt"),
     Setting("leave_on_terminate", .boolean, \.agent.leavesOnTerminate, "Leave the cluster on SIGTERM.")
@@ -51,7 +54,7 @@ extension SettingBlock {
     ).secret,
     Setting(
       "trusted_networks", .list(of: .network), \.agent.api.trustedNetworks,
-      "Callers in these networks may make changes, like callers on this host."),
+      "Callers in these networks may make changes without ACLs, and read metrics, like callers on this host."),
     Setting(
       "private_network", .privateRange, optional: \.privateRange,
       "The range of the tasks' private network, or `off`. The same on all agents; `nomadd init` and `join` set it."),

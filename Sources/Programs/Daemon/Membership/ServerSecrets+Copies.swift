@@ -42,6 +42,8 @@ extension ServerSecrets {
     guard let bytes, let former = SocketAddress(String(decoding: bytes, as: UTF8.self)),
       let identity = try given.serverIdentity(), identity.address != "\(former)"
     else { return nil }
+    // A server that has changed to another address of its host would meet itself at the former one.
+    if HostFacts.current.has(former.host), try ResolvedAddresses(given).bindRPC.host.isUnspecified { return nil }
     return DuplicateNodeWatch(at: former, serverID: identity.id, name: given.name, key: key, since: now)
   }
 

@@ -209,13 +209,14 @@ extension ServerMachine {
     let alive = core.region.directory.all.filter { $0.status == .alive }
     let local = Set(core.region.directory.localAlive.map(\.gossipName))
     let members = core.region.raft.configuration
+    let reached = Set(alive.map(\.address).filter(core.region.hasReached))
     return { [state = core.replica.state, clients = core.clients] agent in
       if let entry = alive.first(where: { $0.id == agent.id && "\($0.address)" == agent.address }) {
         if entry.region != own.name { return true }
         guard local.contains(entry.gossipName) else { return false }
-        // Without a leader no server can be added to Raft, so it is enough that another server sees the new one in
-        // gossip.
-        return isCurrent ? members.server(id: entry.raftID)?.address == agent.address : entry.id != own.id
+        // Without a leader no server can be added to Raft, so it is enough that this server has reached the new one.
+        // Gossip does not show that, because it also lists a server that can only dial out.
+        return isCurrent ? members.server(id: entry.raftID)?.address == agent.address : reached.contains(entry.address)
       }
       guard agent.address.isEmpty, let id = try? NodeID(agent.id), let node = state.node(id) else { return false }
       let isSameHost =
