@@ -8,6 +8,8 @@ import Workload
 /// `docker system prune` removes it while it is empty.
 final class EngineNetwork {
   static let name = "nomadd"
+  /// Docker 28 and later would drop what other hosts send to a container. `PrivateFirewall` protects it instead.
+  private static let openMode = "nat-unprotected"
 
   /// Docker 20.10.24 can make two networks of one name if it is asked twice at once.
   private let steps = SerialSteps()
@@ -26,7 +28,11 @@ final class EngineNetwork {
     }
     let create = {
       let path = isPodman ? "/v4.0.0/libpod/networks/create" : "/networks/create"
-      engine.sendRequest("POST", path, isPodman ? Self.podman(subnet) : Self.docker(subnet), completion: finish)
+      engine.sendRequest("POST", path, isPodman ? Self.podman(subnet) : Self.docker(subnet, mode: Self.openMode)) {
+        // Docker 27 knows the option but not this value, and does not need it. Earlier versions ignore the option.
+        guard $0.failure?.text.contains(Self.openMode) == true else { return finish($0) }
+        engine.sendRequest("POST", path, Self.docker(subnet, mode: "nat"), completion: finish)
+      }
       return
     }
     steps.enqueue {
@@ -39,13 +45,12 @@ final class EngineNetwork {
     }
   }
 
-  private static func docker(_ subnet: PrivateNetwork.Subnet) -> JSONValue {
+  private static func docker(_ subnet: PrivateNetwork.Subnet, mode: String) -> JSONValue {
     let range: JSONValue = ["Subnet": .string(subnet.containers), "Gateway": .string("\(subnet.container(1))")]
     let options: JSONValue = [
       "com.docker.network.bridge.name": .string(PrivateDevice.containers),
       "com.docker.network.driver.mtu": .string("\(PrivateDevice.mtu)"),
-      // Docker 28 and later would drop what other hosts send to a container. `PrivateFirewall` protects it instead.
-      "com.docker.network.bridge.gateway_mode_ipv4": "nat-unprotected",
+      "com.docker.network.bridge.gateway_mode_ipv4": .string(mode),
     ]
     return ["Name": .string(name), "CheckDuplicate": true, "IPAM": ["Config": [range]], "Options": options]
   }
