@@ -105,5 +105,8 @@ import Workload
     let table = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy drop;\n"
     #expect(PrivateFirewall.obstacle(in: table)?.contains("\"filter\"") == true)
     #expect(PrivateFirewall.obstacle(in: table + "\t\tiifname \"nomad-*\" accept\n") == nil)
+    let forward = "\tchain through {\n\t\ttype filter hook forward priority filter; policy drop;\n"
+    let advice = PrivateFirewall.obstacle(in: table + "\t\tiifname \"nomad-*\" accept\n\t}\n" + forward) ?? ""
+    #expect(advice.contains("insert rule inet filter through") && !advice.contains("filter input"))
   }
 }

@@ -45,10 +45,7 @@ public struct PrivateFirewall: Sendable {
     let list = { (ports: Set<Int>) in "{ \(ports.sorted().map(String.init).joined(separator: ", ")) }" }
     let own = "\"\(PrivateDevice.prefix)*\""
     let port = "meta l4proto { tcp, udp } th dport"
-    let inputs = Array("\(network) \(subnet) \(list(admitted)) \(list(hidden))".utf8)
-    let mark = "comment \"nomadd \(CRC32.checksum(inputs.bytes))\""
-    guard !ruleset.contains(mark) else { return nil }
-    return Self.removal + """
+    let table = """
       table inet nomadd {
         chain guard {
           type filter hook prerouting priority raw
@@ -56,7 +53,7 @@ public struct PrivateFirewall: Sendable {
           iifname \(own) accept
           iifname "lo" accept
           ip saddr \(network) drop
-          ip daddr \(network) drop \(mark)
+          ip daddr \(network) drop MARK
         }
         chain ports {
           type filter hook input priority filter - 1
@@ -73,6 +70,10 @@ public struct PrivateFirewall: Sendable {
       }
 
       """
+    // The mark covers the rules themselves, so that an upgrade replaces them.
+    let bytes = Array(table.utf8)
+    let mark = "comment \"nomadd \(CRC32.checksum(bytes.bytes))\""
+    return ruleset.contains(mark) ? nil : Self.removal + table.split(separator: "MARK").joined(separator: mark)
   }
 
   /// What ufw and other users of iptables must let through, as `iptables -S` prints it after `-A`.
@@ -102,19 +103,29 @@ public struct PrivateFirewall: Sendable {
 
   /// The firewall in `nft list ruleset inet` that only the operator can open, and how; nil if there is none.
   public static func obstacle(in ruleset: String) -> String? {
+    let own = "\"\(PrivateDevice.prefix)*\""
+    let needs = [
+      ("input", "iifname \(own)"), ("output", "oifname \(own)"), ("forward", "iifname \(own)"),
+      ("forward", "oifname \(own) ct state established,related"), ("forward", "oifname \(own) ct status dnat"),
+    ]
     for table in ("\n" + ruleset).split(separator: "\ntable inet ") {
       let name = table.prefix { $0 != " " }
       if name == "firewalld" {
         guard table.contains("chain filter_INPUT"), !table.contains("chain filter_IN_nomadd") else { continue }
         return "firewalld blocks the private network; run: firewall-cmd --reload"
       }
-      let drops = table.split(separator: "\n").contains {
-        $0.hasSuffix("policy drop;") && ($0.contains("hook input") || $0.contains("hook forward"))
+      var commands: [String] = []
+      for chain in table.split(separator: "\n\tchain ") where chain.contains("policy drop;") {
+        // The operator's rule may be in a chain that this one calls.
+        let rules = chain.contains("jump ") || chain.contains("goto ") ? table : chain
+        guard !rules.contains("\"\(PrivateDevice.prefix)") else { continue }
+        for (hook, match) in needs where chain.contains("hook \(hook) ") {
+          commands.append("insert rule inet \(name) \(chain.prefix { $0 != " " }) \(match) accept")
+        }
       }
-      guard drops, !table.contains("\"\(PrivateDevice.prefix)") else { continue }
-      return "the nftables table \"\(name)\" blocks the private network; add 'iifname \"\(PrivateDevice.prefix)*\" "
-        + "accept' to its input and forward chains, and 'ct state established,related accept' and 'ct status dnat "
-        + "accept' to the latter"
+      guard !commands.isEmpty else { continue }
+      return "the nftables table \"\(name)\" blocks the private network; add these rules to its file, and run: "
+        + "nft '\(commands.joined(separator: "; "))'"
     }
     return nil
   }

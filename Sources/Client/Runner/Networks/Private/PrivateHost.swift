@@ -46,11 +46,17 @@ public struct PrivateHost: Sendable {
   func apply(_ firewall: PrivateFirewall) throws(TaskFailure) -> String? {
     let ruleset = try HostNetwork.inetRuleset()
     if let script = firewall.script(replacing: ruleset) { try Self.run(["nft", "-f", "-"], script) }
-    for rule in PrivateFirewall.passes(for: network).map({ $0.fields(separatedBy: " ") }) {
-      // Only a missing rule gives 1. A host without iptables has nothing there to pass.
-      if ProgramCall(["iptables", "-w", "-C"] + rule).exitCode == 1 { try Self.run(["iptables", "-w", "-I"] + rule) }
+    do throws(TaskFailure) {
+      try writeZone()
+      for rule in PrivateFirewall.passes(for: network).map({ $0.fields(separatedBy: " ") }) {
+        // Only a missing rule gives 1. A host without iptables has nothing there to pass.
+        guard ProgramCall(["iptables", "-w", "-C"] + rule).exitCode == 1 else { continue }
+        try Self.run(["iptables", "-w", "-I"] + rule)
+      }
+    } catch {
+      // Tasks are private without these, and most hosts have nothing to pass.
+      return error.text
     }
-    try writeZone()
     return PrivateFirewall.obstacle(in: ruleset)
   }
 
