@@ -20,6 +20,8 @@ final class PrivateNetworkLink {
   private var index: UInt64 = 0
   /// When the next query is due, or the running one is given up.
   private(set) var deadline: Instant? = .start
+  /// The leader at the time of the last query.
+  private var leader = ""
   private var failures = 0
   private var refusal = ""
   private var loggedFault: String?
@@ -56,6 +58,7 @@ final class PrivateNetworkLink {
       deadline = shell.loop.now + .milliseconds(100)
       return
     }
+    leader = client.status.leaderAddress
     // Only the leader answers, because a server that lags would let a banned node in again.
     var options = QueryOptions(region: shell.configuration.region, allowStale: false)
     options.authToken = client.ownToken
@@ -92,6 +95,8 @@ final class PrivateNetworkLink {
   }
 
   private func publish(_ subnet: PrivateNetwork.Subnet?, _ reported: [NodeAttribute]) {
+    // A leader that has lost its power never ends the query.
+    if call != nil, shell.agent.client?.status.leaderAddress != leader { deadline = shell.loop.now }
     var attributes = reported
     if subnet == nil, failures == Self.failuresToReport {
       let text = "the servers give it no subnet (\(refusal)); compare private_network on all hosts, or purge old nodes"

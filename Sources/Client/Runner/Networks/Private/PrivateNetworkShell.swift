@@ -23,7 +23,7 @@ public final class PrivateNetworkShell {
     }
   }
 
-  /// Receives the node's subnet and attributes after each round.
+  /// Receives the node's subnet, if tasks can use it, and its attributes after each round.
   public var report: (PrivateNetwork.Subnet?, [NodeAttribute]) -> Void = { _, _ in }
   var tasks: () -> [TaskID: TaskProcesses?] = { [:] }
 
@@ -56,7 +56,11 @@ public final class PrivateNetworkShell {
   /// Nothing happens before the first call.
   public func setNode(_ node: Node) {
     guard node != self.node else { return }
+    let isRestart = self.node == nil && saved.key.owner == node.keyOwner
     self.node = node
+    // The first registration does not wait for a round. Without the key in it, the other nodes would drop this one, and
+    // without the subnet, servers that have forgotten the node would give it another.
+    if isRestart { report(subnet, attributes(of: node, in: subnet)) }
     beginRound()
   }
 
@@ -131,7 +135,8 @@ public final class PrivateNetworkShell {
       round = finished
       saved.key = round.key
       for (name, ports) in round.newPorts { saved.leases.begin(name, with: ports) }
-      report(subnet, attributes(of: node, in: subnet))
+      // A new node takes no work until it has its bridge and its rules.
+      report(round.failure == nil ? subnet : nil, attributes(of: node, in: subnet))
       for ((task, resume), address) in zip(admitted, addresses) {
         let isFull = task.needsPrivateAddress && address == nil
         let reason = round.failure ?? (isFull ? "all 253 addresses for containers are in use; add a node" : nil)
