@@ -4,6 +4,7 @@
 #   scripts/peer.sh consul 1.7.3
 #   scripts/peer.sh postgresql 18.6 postgres     if the program is not named like its package
 #   scripts/peer.sh prometheus debian promtool   Debian's package, unpacked, because installing it would start a service
+#   scripts/peer.sh firewalld bookworm           a directory with that release's package and all that it lacks here
 #
 # If it has no way to install the program, it says so and exits with 77, which skips the test.
 set -eu
@@ -17,6 +18,7 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/nomadd
 prefix=$cache/$1-$2
 program=$prefix/bin/${3:-$1}
 [ "$2" != debian ] || program=$prefix/usr/bin/${3:-$1}
+case $2 in bookworm | trixie) program=$prefix/root ;; esac
 mkdir -p "$cache"
 # Tests run side by side, and several need the same program.
 exec 9>"$prefix.lock"
@@ -27,6 +29,18 @@ elif [ "$2" = debian ]; then
   mkdir -p "$prefix" && cd "$prefix"
   apt-get download --quiet "$1" >&2 || lacks "Debian's package $1 cannot be downloaded."
   dpkg -x "$1"_*.deb . && rm "$1"_*.deb
+elif [ "$program" = "$prefix/root" ]; then
+  mkdir -p "$prefix/apt/partial" && cd "$prefix/apt"
+  echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian $2 main" >../list
+  get() {
+    apt-get -qq -o Dir::Etc::SourceList="$prefix/list" -o Dir::Etc::SourceParts=- -o Dir::State::Lists="$PWD" \
+      -o Dir::Cache="$PWD" -o Debug::NoLocking=1 -o APT::Sandbox::User=root -o Acquire::Languages=none "$@" >&2
+  }
+  { get update && get install --download-only --reinstall --no-install-recommends "$1"; } ||
+    lacks "Debian's package $1 cannot be downloaded."
+  for package in archives/*.deb; do dpkg -x "$package" root; done
+  if [ -d root/lib ]; then cp -al root/lib root/usr && rm -r root/lib; fi
+  mv root .. && rm -r "$PWD"
 else
   command -v micromamba >/dev/null || lacks "$1 $2 comes from conda-forge, and there is no micromamba to install it."
   micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2" >&2

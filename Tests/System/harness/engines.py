@@ -36,40 +36,7 @@ class Engine:
         return [self.program, "--data-root", f"{self.home}/data", "--storage-driver", "vfs", "--live-restore"]
 
     def podman_words(self):
-        # Podman uses these places whatever its settings say. Of conda-forge's build that is true for the last one too.
-        for place in ("/dev/shm", "/var/lib/cni", "/var/lib/containers", "/etc/containers"):
-            sandbox.shell(f"mkdir -p {place} && mount -t tmpfs podman {place}")
-        # To tell its version, Podman searches Debian's packages for its helpers, which is slow on a busy machine.
-        sandbox.shell("[ ! -e /usr/bin/dpkg-query ] || mount --bind /bin/false /usr/bin/dpkg-query")
-        beside = pathlib.Path(self.program).parent
-        helpers = [str(beside / "../lib/podman"), "/usr/lib/podman"]
-        files = {
-            "CONTAINERS_CONF": f"""
-                [containers]
-                default_ulimits = []
-                init_path = "/usr/bin/tini-static"
-                [network]
-                network_config_dir = "{self.home}/networks"
-                cni_plugin_dirs = ["/usr/lib/cni"]
-                firewall_driver = "{os.environ.get("PODMAN_FIREWALL", "iptables")}"
-                [engine]
-                cgroup_manager = "cgroupfs"
-                events_logger = "file"
-                runtime = "runc"
-                conmon_path = {json.dumps([str(beside / "conmon"), "/usr/bin/conmon"])}
-                helper_binaries_dir = {json.dumps(helpers)}""",
-            "CONTAINERS_STORAGE_CONF": f"""
-                [storage]
-                driver = "vfs"
-                graphroot = "{self.home}/data"
-                runroot = "/run/containers/storage" """,
-        }
-        pathlib.Path("/etc/containers/policy.json").write_text('{"default": [{"type": "insecureAcceptAnything"}]}')
-        pathlib.Path("/etc/containers/registries.conf").write_text(
-            "".join(f'[[registry]]\nlocation = "127.0.0.1:{port}"\ninsecure = true\n' for port in (5000, 5001)))
-        for variable, text in files.items():
-            self.environment[variable] = f"{self.home}/{variable.lower()}"
-            pathlib.Path(self.environment[variable]).write_text(text)
+        self.environment |= configure_podman(self.program, self.home)
         return [self.program, "system", "service", "--time", "0", f"unix://{SOCKET}"]
 
     def start(self):
@@ -125,3 +92,41 @@ class Engine:
 
     def volumes(self):
         return sorted(each["Name"] for each in self.ask("/volumes")["Volumes"] or [])
+
+
+def configure_podman(program, home):
+    """Writes the settings of a Podman that keeps its data in `home`, and returns its environment variables."""
+    # Podman uses these places whatever its settings say. Of conda-forge's build that is true for the last one too.
+    for place in ("/dev/shm", "/var/lib/cni", "/var/lib/containers", "/etc/containers"):
+        sandbox.shell(f"mkdir -p {place} && mount -t tmpfs podman {place}")
+    # To tell its version, Podman searches Debian's packages for its helpers, which is slow on a busy machine.
+    sandbox.shell("[ ! -e /usr/bin/dpkg-query ] || mount --bind /bin/false /usr/bin/dpkg-query")
+    beside = pathlib.Path(program).parent
+    helpers = [str(beside / "../lib/podman"), "/usr/lib/podman"]
+    files = {
+        "CONTAINERS_CONF": f"""
+            [containers]
+            default_ulimits = []
+            init_path = "/usr/bin/tini-static"
+            [network]
+            network_config_dir = "{home}/networks"
+            cni_plugin_dirs = ["/usr/lib/cni"]
+            firewall_driver = "{os.environ.get("PODMAN_FIREWALL", "iptables")}"
+            [engine]
+            cgroup_manager = "cgroupfs"
+            events_logger = "file"
+            runtime = "runc"
+            conmon_path = {json.dumps([str(beside / "conmon"), "/usr/bin/conmon"])}
+            helper_binaries_dir = {json.dumps(helpers)}""",
+        "CONTAINERS_STORAGE_CONF": f"""
+            [storage]
+            driver = "vfs"
+            graphroot = "{home}/data"
+            runroot = "/run/containers/storage" """,
+    }
+    pathlib.Path("/etc/containers/policy.json").write_text('{"default": [{"type": "insecureAcceptAnything"}]}')
+    pathlib.Path("/etc/containers/registries.conf").write_text(
+        "".join(f'[[registry]]\nlocation = "127.0.0.1:{port}"\ninsecure = true\n' for port in (5000, 5001)))
+    for variable, text in files.items():
+        pathlib.Path(home, variable.lower()).write_text(text)
+    return {variable: f"{home}/{variable.lower()}" for variable in files}

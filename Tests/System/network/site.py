@@ -58,6 +58,19 @@ def behind_nat(name):
     return host
 
 
+def routed(*names):
+    """Hosts with a default route."""
+    hosts = [Host(name) for name in names]
+    for host in hosts:
+        host.run(f"ip route add default via {sandbox.ADDRESS}")
+    return hosts
+
+
+def install(root):
+    """Adds the programs of unpacked packages to the sandbox, and to the hosts that are made after this."""
+    sandbox.shell(f"mount -t overlay -o lowerdir={root}/usr:/usr packages /usr")
+
+
 class Site:
     """The first of `hosts` is also the server."""
 
@@ -65,12 +78,15 @@ class Site:
         self.hosts, self.server = hosts, hosts[0]
         self.start_engines()
         self.printed = self.server.run("nomadd init --client")
-        for host in hosts[1:]:
-            host.join(self.server.token("client"))
+        self.join()
         self.run("all", GROUPS.values(), "system")
 
     def start_engines(self):
         start_docker(self.hosts, [Image("busybox:1")])
+
+    def join(self):
+        for host in self.hosts[1:]:
+            host.join(self.server.token("client"))
 
     def run(self, job, groups, kind="service"):
         (self.server.root / "job.hcl").write_text(f'job "{job}" {{\n  type = "{kind}"\n{"".join(groups)}}}\n')
