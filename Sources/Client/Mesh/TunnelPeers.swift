@@ -55,6 +55,7 @@ public struct TunnelPeers: Sendable {
 
   public init() {}
 
+  /// Whether no other node has a tunnel.
   public var isEmpty: Bool { peers.isEmpty }
 
   /// Takes the other nodes that have a tunnel from the servers' list. With `hasMoved`, this host has a new address.
