@@ -85,6 +85,9 @@ static const struct page_file files[] = {
   {"parts/editor.js", (const unsigned char[]){
 #embed "Files/parts/editor.js" suffix(,)
   0}},
+  {"parts/exposure.js", (const unsigned char[]){
+#embed "Files/parts/exposure.js" suffix(,)
+  0}},
   {"parts/icons.js", (const unsigned char[]){
 #embed "Files/parts/icons.js" suffix(,)
   0}},

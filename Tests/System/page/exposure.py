@@ -23,6 +23,9 @@ def public_ports(browser, cluster, folder):
     expect(browser.text().count("Public address"), 1)
     # Nothing says that either port speaks HTTP.
     expect(browser.count("main a[href^='http://']"), 0)
+    browser.go("public")
+    browser.sees("What is public", "198.51.100.1:")
+    expect(browser.text().count("Public address"), 1)
     browser.driver.get("about:blank")
     both.ask("job/shop", method="DELETE")
     wait("its end", lambda: both.ask(f"allocation/{allocation}")["ClientStatus"] == "complete")

@@ -64,6 +64,7 @@ const ROUTES = [
   ['topology', nodes],
   ['clients/:/*', page('node')],
   ['servers/*', page('servers')],
+  ['public', page('services', 'publicPage')],
   ['services', page('services')],
   ['services/:', page('services', 'service')],
   ['variables/var/:/*', page('variables', 'variable')],

@@ -7,6 +7,7 @@ import {allocationLink, jobLink, joined, link, nodeLink, parameter, path, withQu
 import {keep, state, toast} from '../core/store.js';
 import * as actions from '../parts/actions.js';
 import {actionButton} from '../parts/dialog.js';
+import {exposure} from '../parts/exposure.js';
 import {icon} from '../parts/icons.js';
 import {allocationState, hasEnded, taskState} from '../parts/instances.js';
 import {logView} from '../parts/logs.js';
@@ -41,32 +42,12 @@ function taskView(allocation, name, task, usage) {
     ], {key: event => `${event.Time} ${event.Type}`, none: 'No events'}));
 }
 
-/** Whether an address is unicast and neither private nor local. The warning in `job plan` uses the same rule. */
-function isPublic(address) {
-  if (address.includes(':')) return /^[23][\da-f]{3}:/i.test(address);
-  const [first, second] = address.split('.').map(Number);
-  const isLocal = [0, 10, 127].includes(first) || first >= 224 || (first === 169 && second === 254);
-  return !isLocal && !(first === 172 && second >> 4 === 1) && !(first === 192 && second === 168) &&
-    !(first === 100 && second >> 6 === 1);
-}
-
-/** Warns if `address` is public, or if the bridge also maps the port on the node's public address. */
-function exposure(allocation, address) {
-  if (isPublic(address)) return [' ', status('warn', 'Public address')];
-  const mode = allocation.AllocatedResources.Shared.Networks?.[0]?.Mode || 'host';
-  if (['host', 'none'].includes(mode) || !state.overview.Nodes.some(node => node.ID === allocation.NodeID)) return null;
-  const attributes = load(path`node/${allocation.NodeID}`, every(60)).data?.Attributes ?? {};
-  const other = attributes['unique.network.public-address'], ipv6 = attributes['unique.network.public-ipv6-address'];
-  if (other) return [' ', status('warn', `Also on the public address ${other}`)];
-  return ipv6 && mode.startsWith('cni/') ? [' ', status('warn', `May also be on the public address ${ipv6}`)] : null;
-}
-
 function summary(allocation) {
   const {ID, Namespace, PreviousAllocation, NextAllocation, TaskStates} = allocation;
   const usage = ofClient(allocation, 'stats'), checks = Object.values(ofClient(allocation, 'checks') ?? {});
   const other = id => id && anchor(allocationLink(id), h('code', short(id)));
   const ports = (allocation.AllocatedResources?.Shared?.Ports ?? []).map(port =>
-    [`Port ${port.Label}`, [portView(allocation, port), exposure(allocation, port.HostIP)]]);
+    [`Port ${port.Label}`, [portView(allocation, port), exposure(allocation, port)]]);
   const more = [
     ...ports, ['Replaces', other(PreviousAllocation)], ['Replaced by', other(NextAllocation)],
     ['Why it stops', allocation.DesiredStatus !== 'run' && allocation.DesiredDescription],

@@ -53,6 +53,7 @@ export function overview() {
         `${Cluster.Present} of ${plural(Math.max(Cluster.Present, Cluster.Voters || Cluster.Expected), 'server')}`,
       readsNodes && readiness(state.overview),
       plural(Totals.Allocations, 'instance'),
+      Jobs.length > 0 && anchor(link('public'), 'What is public'),
       backedUpAt > 0 && ['Backed up ', when(backedUpAt)],
     ]}),
     Limits && notice('warn', Limits),
@@ -122,7 +123,7 @@ function capacity(nodes) {
 }
 
 export function nodes() {
-  const {Nodes, Totals, Verdicts} = state.overview;
+  const {Nodes, Notes, Totals, Verdicts} = state.overview;
   if (!has({node: 'read'})) return [heading({title: 'Nodes'}), hidden('node:read')];
   const facets = [
     facet(Nodes, 'state', 'All states', node => node.Status), facet(Nodes, 'pool', 'All pools', node => node.Pool),
@@ -138,5 +139,6 @@ export function nodes() {
     ready.length > 0 && capacity(ready),
     h('.toolbar', filterField('Filter nodes'), facets.map(({menu}) => menu), h('.actions', legend())),
     nodeTable(rows, {}),
+    (Notes ?? []).map(note => notice('info', note)),
   ];
 }

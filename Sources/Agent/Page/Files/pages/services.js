@@ -7,9 +7,11 @@ import {allocationLink, jobLink, link, nodeLink, path, qualified, serviceLink} f
 import {capability, has, visible} from '../core/session.js';
 import {state} from '../core/store.js';
 import {nomad, operand} from '../parts/actions.js';
-import {addressView, hostAndPort} from '../parts/rows.js';
+import {allPorts, exposure} from '../parts/exposure.js';
+import {addressView, hostAndPort, publicLinks} from '../parts/rows.js';
 import {inNamespace, namespaceMenu} from '../parts/scope.js';
-import {anchor, command, filterField, filtered, heading, hidden, loaded, table, tag} from '../parts/widgets.js';
+import {anchor, command, filterField, filtered, heading, hidden, loaded, section, table,
+  tag} from '../parts/widgets.js';
 
 const address = ({Address, Port, Tags}) => addressView(hostAndPort(Address, Port), Tags ?? []);
 const tags = each => (each.Tags ?? []).map(text => tag(text));
@@ -42,7 +44,9 @@ export function services() {
     .sort((a, b) => byName(a.ServiceName, b.ServiceName));
   const none = `${visible('No services')}. Those that are registered in Consul are not listed here.`;
   return [
-    heading({title: 'Services', details: [result.data && visible(plural(all.length, 'service'))]}),
+    heading({title: 'Services', details: [
+      result.data && visible(plural(all.length, 'service')), anchor(link('public'), 'What is public'),
+    ]}),
     h('.toolbar', filterField('Filter services'), namespaceMenu(all)),
     loaded(result, () => table('Services', filtered(inNamespace(all), each => `${each.ServiceName} ${each.Tags}`), [
       {title: 'Service', order: each => each.ServiceName, cell: each => [
@@ -70,5 +74,31 @@ export function service(name) {
       {title: 'Tags', class: 'text', cell: tags},
     ], {none: 'No instance is registered'})),
     command(nomad(named, 'service info', operand(named.ID))),
+  ];
+}
+
+/** Everything that jobs offer outside the cluster: the names of the ingress, and ports. */
+export function publicPage() {
+  const head = heading({title: 'What is public', trail: [['Services', link('services')]]});
+  if (!has(capability({Namespace: '*'}, 'read-job'))) return [head, hidden('read-job')];
+  const filter = 'ClientStatus == "running" or ClientStatus == "pending"';
+  const result = load(within({Namespace: '*'}, 'allocations', {resources: true, task_states: false, filter}), every(10));
+  const ports = (result.data ?? []).flatMap(each => allPorts(each).filter(port => exposure(each, port))
+    .map(port => ({...each, port})));
+  ports.sort((a, b) => a.port.Value - b.port.Value || byName(a.NodeName, b.NodeName));
+  return [
+    head,
+    section('Through the ingress', null, table('Names', state.overview.Jobs.filter(job => job.URLs.length > 0), [
+      {title: 'Job', cell: job => anchor(jobLink(job), job.ID)},
+      {title: 'Addresses', class: 'text', cell: publicLinks},
+    ], {key: job => job.Key, none: visible('No names')})),
+    section('Ports', null, loaded(result, () => table('Ports', ports, [
+      {title: 'Job', cell: each => anchor(jobLink({ID: each.JobID, Namespace: each.Namespace}), each.JobID)},
+      {title: 'Port', cell: each => anchor(allocationLink(each.ID), each.port.Label)},
+      {title: 'Node', cell: each => anchor(nodeLink(each.NodeID), each.NodeName)},
+      {title: 'Address', class: 'text', cell: each => [
+        h('code', hostAndPort(each.port.HostIP, each.port.Value)), exposure(each, each.port),
+      ]},
+    ], {key: each => `${each.ID} ${each.port.Label}`, none: visible('No public ports')}))),
   ];
 }

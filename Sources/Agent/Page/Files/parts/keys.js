@@ -15,7 +15,7 @@ export const PLACES = [
   {name: 'Jobs', key: 'j', paths: ['jobs', 'allocations', 'exec', 'evaluations', 'deployments']},
   {name: 'Nodes', key: 'c', paths: ['clients', 'topology']},
   {name: 'Servers', key: 's', paths: ['servers'], isFurther: true},
-  {name: 'Services', key: 'e', paths: ['services']},
+  {name: 'Services', key: 'e', paths: ['services', 'public']},
   {name: 'Variables', key: 'v', paths: ['variables'], isFurther: true},
   {name: 'Volumes', key: 'r', paths: ['storage', 'csi'], isFurther: true},
 ];
