@@ -72,6 +72,28 @@ import Workload
     #expect(starts == 2)
   }
 
+  @Test(arguments: [true, false])
+  func `a task waits for its predecessor only if that writes to its volume`(writes: Bool) {
+    var configuration = World.configuration([1])
+    configuration.node.volumes = [NodeVolume(name: "data", path: "/data", isReadOnly: false)]
+    let world = World(configuration)
+    let server = world.addServer(1, list: [1])
+    var starts: Int { world.events.count { if case .task(.start) = $0 { true } else { false } } }
+    let volumes: Tree = ["v": ["Name": "v", "Type": "host", "Source": "data", "ReadOnly": writes ? false : true]]
+    server.allocations = [TestAllocation(group: [("Volumes", volumes)])]
+    server.allocationIndex = 10
+    world.run(.seconds(2))
+    world.client.handleTask(main, .started, at: world.now, effects: &world.clientEffects)
+    server.allocations?[0].id = "58f37e7b-474b-6b28-1f65-17cab3dfe365"
+    server.allocations?[0].index = 11
+    server.allocationIndex = 11
+    world.run(.minutes(6))
+    #expect(starts == (writes ? 1 : 2))
+    world.client.handleTask(main, .failed(TaskFailure(.driver, "no")), at: world.now, effects: &world.clientEffects)
+    world.run(.seconds(1))
+    #expect(starts == 2)
+  }
+
   @Test func `the record is stored before the task starts`() {
     world.run(.seconds(2))
     let kinds = world.events.compactMap { event -> String? in

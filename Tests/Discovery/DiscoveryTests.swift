@@ -10,13 +10,45 @@ import Workload
   @Test func `a job captures no name of another namespace, of the agents or of the outside`() {
     let rivals = [("db", "Default"), ("db", "shop"), ("org", "default"), ("nomad", "default"), ("consul", "default")]
     var driver = Driver([db] + rivals.map { name, namespace in Driver.instance(name, 2, in: namespace) })
-    let search = SearchDomain.name(for: "default")
+    let search = SearchDomain.name(for: JobKey(namespace: "default", id: "web"))
     for name in ["db.\(search)", "db.service.nomad", "DB.service.consul"] { #expect(driver.ask(name) == [1]) }
-    #expect(driver.ask("db." + SearchDomain.name(for: "Default")) == [2])
+    #expect(driver.ask("db." + SearchDomain.name(for: JobKey(namespace: "Default", id: "web"))) == [2])
     for name in ["example.org.\(search)", "nomad.\(search)", "nomad.service.consul", "consul.service.consul"] {
       driver.ask(name)
       #expect(driver.status == .noSuchName)
     }
+  }
+
+  @Test(arguments: ["shop", "Blog", "blog/periodic-1800000000"])
+  func `a plain name never leads from a job's own service to that of another`(id: String) {
+    let job = JobKey(namespace: "default", id: id)
+    let name = "db." + SearchDomain.name(for: job)
+    var (own, other) = (db, Driver.instance("db", 2))
+    (own.registration.jobID, other.registration.jobID) = (id, "blog")
+    var driver = Driver([own, other])
+    #expect(driver.ask(name) == [1])
+    #expect(driver.ask("db.service.nomad") == [1, 2])
+    own.isFailing = true
+    driver.reply([own, other], index: 11)
+    #expect(driver.ask(name) == [])
+    driver.reply([other], index: 12)
+    #expect(driver.ask(name) == [2])
+    driver.machine.declaredServices[SearchDomain.label(for: job)] = ["db"]
+    #expect(driver.ask(name) == [])
+  }
+
+  @Test func `a query of the host's resolver is not sent back to it`() {
+    var driver = Driver([db])
+    var host = driver.machine.host
+    host.upstreams = [SocketAddress(.v4(0x7F00_0035), port: 53)]
+    driver.machine.setHost(host, at: driver.now)
+    driver.machine.handleDatagram(
+      Driver.query("example.org"), from: SocketAddress(.loopback, port: 999), to: SocketAddress(.loopback, port: 4653),
+      on: .dns, at: driver.now, effects: &driver.effects)
+    driver.wait(.zero)
+    #expect(driver.status == .refused && driver.forwardedTo == nil)
+    driver.ask("example.org", from: .loopback)
+    #expect(driver.forwardedTo == host.upstreams[0])
   }
 
   @Test func `an instance on a silent node is the last resort, and a failing one is none`() {

@@ -28,7 +28,8 @@ import Workload
     #expect(driver.status == .failure && driver.forwardedTo == nil)
     var resolver = ResolverSettings()
     resolver.servers = ["192.0.2.1"]
-    #expect(!resolver.taskFile(nameServer: .loopback, namespace: "default").contains("192.0.2.1"))
+    #expect(
+      !resolver.taskFile(nameServer: .loopback, job: JobKey(namespace: "default", id: "web")).contains("192.0.2.1"))
   }
 
   @Test func `the catalog lists each key of a large meta once`() {

@@ -1,15 +1,20 @@
+import Diagnostics
 import JSON
 import State
 import Testing
 import Wire
+import Workload
 
-/// What `job plan` says about the addresses at which a job's ports will answer.
+/// What `job plan` and `job run` say about the addresses at which a job's ports will answer.
 @Suite struct PublicPortTests {
   /// The node offers `address` for ports, and maps those of the bridge on `alsoAt` too.
   private func addNode(
-    to server: LoneServer, id: JSONValue = LoneServer.nodeID, address: String, alsoAt: String?, diskMB: Int64 = 10000
+    to server: LoneServer, id: JSONValue = LoneServer.nodeID, address: String, alsoAt: String?, diskMB: Int64 = 10000,
+    more: [String: String] = [:]
   ) throws {
     var attributes: JSONObject = ["kernel.name": "linux", "driver.raw_exec": "1", "nomad.version": "2.0.5"]
+    attributes["unique.network.ip-address"] = .string(address)
+    for (name, value) in more { attributes[name] = .string(value) }
     attributes["plugins.cni.version.bridge"] = "1.5.0"
     for plugin in ["firewall", "host-local", "loopback", "portmap"] {
       attributes["plugins.cni.version." + plugin] = "1.5.0"
@@ -110,5 +115,34 @@ import Wire
     }
     guard let named else { return }
     #expect(said.first?.hasPrefix(#"Port "db" of group "g" will answer on the public address \#(named) "#) == true)
+  }
+
+  private func runWithStaticPort(on server: LoneServer) throws -> String {
+    let group: JSONValue = [
+      "Name": "g", "Count": 1, "Networks": [["ReservedPorts": [["Label": "db", "Value": 5432]]]],
+      "Tasks": [["Name": "t", "Driver": "raw_exec", "Config": ["command": "/bin/true"]]],
+    ]
+    return try server.call(.jobRegister, ["Job": ["ID": "web", "TaskGroups": [group]]])["Warnings"]?.string ?? ""
+  }
+
+  @Test(arguments: ["203.0.113.7", "10.76.0.1", "10.0.0.7"])
+  func `a run says where a static port answers`(address: String) throws {
+    let server = try LoneServer()
+    try addNode(to: server, address: address, alsoAt: nil, more: [PrivateNetwork.Attribute.range: "10.76.0.0/14"])
+    let said = try runWithStaticPort(on: server)
+    #expect(said.contains("on a public address") == (address == "203.0.113.7"))
+    #expect(said.contains(#"host_network = "public""#) == (address == "10.76.0.1"))
+  }
+
+  @Test(arguments: ["203.0.113.7", "203.0.113.8", "10.0.0.7"], [true, false])
+  func `an allocation is replaced when its address is lost and has a successor`(next: String, isLost: Bool) throws {
+    let server = try LoneServer()
+    try addNode(to: server, address: "203.0.113.7", alsoAt: nil)
+    _ = try runWithStaticPort(on: server)
+    server.pass(.seconds(1))
+    try addNode(to: server, address: next, alsoAt: nil, more: isLost ? [LostAddresses.attribute: "203.0.113.7"] : [:])
+    server.pass(.seconds(1))
+    let count = try server.call(.jobAllocations, ["JobID": "web"])["Allocations"]?.array?.count
+    #expect(count == (isLost && next == "203.0.113.8" ? 2 : 1))
   }
 }

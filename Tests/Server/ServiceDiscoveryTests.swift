@@ -116,4 +116,11 @@ import Workload
     #expect(try warnings(option, offers: catalog, namespace: "shop").contains("consul_catalog.namespaces"))
     #expect(try warnings("consul_sd_configs ${NOMAD_IP_p}:8500", offers: catalog).contains("listen_on_node_address"))
   }
+
+  @Test func `in a private network only a process needs a static port`() throws {
+    let offers = [DiscoveryAttribute.taskDNS, PrivateNetwork.Attribute.range]
+    #expect(try !warnings("db:80", offers: offers, port: nil, driver: "docker").contains("has a dynamic port"))
+    #expect(try warnings("db:80", offers: offers, port: nil).contains("has a dynamic port"))
+    #expect(try warnings("db:80", port: nil, driver: "docker").contains("has a dynamic port"))
+  }
 }

@@ -107,7 +107,7 @@ def dump_and_restore(site):
     server = site.server
     for start in ("nomad var put", "…nomad acl policy apply", "…nomad volume create", 'job "db"'):
         site.play(start, page="database.md")
-    await_database(site.options.postgres)
+    await_database(server, site.options.postgres)
     wait("the database's task", lambda: running(server, "db"))
     site.query("create table orders as select 42 as number")
     for start in ('printf…"dumps"', 'job "dump"', "nomad job periodic force"):
@@ -124,7 +124,7 @@ def dump_and_restore(site):
          lambda: sorted(each["Status"] for each in server.ask("nodes")) == ["down", "ready"], 180, 1)
     expect_in(site.play("nomad node status"), lost["NodeID"], lost["ID"][:8])
     site.play("nomad operator api", {"NODE_ID": lost["NodeID"], "VOLUME_ID": lost["ID"][:8]})
-    await_database(site.options.postgres)
+    await_database(server, site.options.postgres)
     wait("the database's task", lambda: running(server, "db"))
     expect(site.query("select count(*) from pg_stat_user_tables"), "0\n")
     site.play("nomad alloc exec")

@@ -14,7 +14,7 @@ from health import is_green, says
 from page.cluster import running
 from recipes.pages import block
 
-CLIENT = 'client {\n enabled = true\n network_interface = "switch"\n cpu_total_compute = 4000\n}\n'
+CLIENT = 'client {\n enabled = true\n cpu_total_compute = 4000\n}\n'
 FILES = {
     "etc/passwd": "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\n",
     "bin/database": """#!/bin/sh -e
@@ -57,10 +57,12 @@ def order(server):
     return int(answers[-1])
 
 
-def await_database(postgres):
-    """Its port is open, and so passes a TCP check, before PostgreSQL accepts queries."""
-    words = [pathlib.Path(postgres).with_name("pg_isready"), "--quiet", "--host", sandbox.ADDRESS]
-    wait("the database", lambda: subprocess.call(words) == 0, 180, 0.5)
+def await_database(server, postgres):
+    """Returns its address. Its port is open, and so passes a TCP check, before PostgreSQL accepts queries."""
+    words = [pathlib.Path(postgres).with_name("pg_isready"), "--quiet", "--host"]
+    return wait("the database", lambda: [
+        each["Address"] for each in server.ask("service/db") if subprocess.call([*words, each["Address"]]) == 0
+    ], 180, 0.5)[0]
 
 
 @marks.docker
@@ -83,7 +85,7 @@ def test_database(options):
         shell(block("database.md", start).text)
     for name in ("db", "web"):
         shell("nomad job run -", block("database.md", f'job "{name}"').text)
-    await_database(options.postgres)
+    await_database(server, options.postgres)
     expect(order(server), 2)
     print("ok  The application finds the database and knows its password")
 
@@ -92,10 +94,10 @@ def test_database(options):
     says(server, "web", "service db")
     shell("nomad job run -", block("database.md", 'job "db"').text)
     expect(running(server, "db")[0]["ID"] == first, False)
-    await_database(options.postgres)
+    address = await_database(server, options.postgres)
     # Asking the database itself adds no order, as failed attempts through the application might.
     password = server.ask("var/shop/db")["Items"]["password"]
-    psql = f"PGPASSWORD={password} {os.path.dirname(options.postgres)}/psql -h {sandbox.ADDRESS} -U postgres"
+    psql = f"PGPASSWORD={password} {os.path.dirname(options.postgres)}/psql -h {address} -U postgres"
     expect(sandbox.shell(f"{psql} -Atc 'select count(*) from orders'"), "2\n")
     eventually(lambda: order(server), 180, 2)
     is_green(server, "web")

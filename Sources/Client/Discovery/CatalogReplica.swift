@@ -12,6 +12,7 @@ struct CatalogReplica: Sendable {
     let tags: Set<String>
     let namespace: String
     let namespaceLabel: String
+    let jobLabel: String
     let node: CatalogShard.Host
 
     init(_ instance: CatalogShard.Instance) {
@@ -22,6 +23,7 @@ struct CatalogReplica: Sendable {
       tags = Set(registration.tags.map { tag in tag.lowercased() })
       namespace = registration.key.namespace
       namespaceLabel = SearchDomain.label(for: namespace)
+      jobLabel = instance.jobLabel
       node = instance.host
     }
   }
@@ -35,6 +37,8 @@ struct CatalogReplica: Sendable {
     /// namespace adds to the cost of another's queries.
     let targets: [String: [Target]]
     let consulTargets: [Target]
+    /// The DNS labels of the jobs that have an instance, even a failing one.
+    let jobLabels: Set<String>
     /// The replica's `index` when `consulInstances` last changed.
     let index: UInt64
     /// The estimated time for one pass over `consulInstances` with their tags.
@@ -135,7 +139,8 @@ struct CatalogReplica: Sendable {
     if shown.isEmpty { consulNames.remove(name) } else { consulNames.insert(name) }
     services[name] = Service(
       instances: instances, consulInstances: shown, targets: Dictionary(grouping: targets, by: \.namespaceLabel),
-      consulTargets: consulTargets, index: changedAt, readCost: Self.cost(shown))
+      consulTargets: consulTargets, jobLabels: Set(instances.map(\.jobLabel)), index: changedAt,
+      readCost: Self.cost(shown))
   }
 
   /// The estimated time for a pass over one service, or over the whole catalog for nil.
@@ -160,6 +165,10 @@ struct CatalogReplica: Sendable {
 }
 
 extension CatalogShard.Instance {
+  var jobLabel: String {
+    SearchDomain.label(for: JobKey(namespace: registration.key.namespace, id: registration.jobID))
+  }
+
   /// The registered address, which may be a host name, or else that of the node.
   var hostName: String { registration.address.isEmpty ? host.address : registration.address }
 

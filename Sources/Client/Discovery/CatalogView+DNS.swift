@@ -40,7 +40,7 @@ extension CatalogView {
         addresses.append(address)
       }
       exists = !all.isEmpty
-    case .service(let service, _), .plainService(let service):
+    case .service(let service, _), .plainService(let service, _):
       var found = targets(of: service, name, for: caller.address.host)
       let label = name.domain == .consul ? nil : name.qualifier ?? "default"
       if found.isEmpty, let namespace = replica.truncatedNamespace(of: service, label: label) {
@@ -75,6 +75,12 @@ extension CatalogView {
       found = agents(named: service, for: caller).map(Target.init)
     } else {
       found = replica.targets(of: service, coveredBy: name)
+    }
+    // While a job's own database is down, no answer is better than the database of another job.
+    if case .plainService(_, let job) = name.subject,
+      declaredServices[job]?.contains(service) == true || replica.services[service]?.jobLabels.contains(job) == true
+    {
+      found.removeAll { target in target.jobLabel != job }
     }
     if case .service(_, let tag?) = name.subject { found.removeAll { target in !target.tags.contains(tag) } }
     found.removeAll { target in

@@ -6,6 +6,7 @@ struct CatalogView: Sendable {
   let settings: DiscoverySettings
   var host = DiscoveryHost()
   var replica: CatalogReplica
+  var declaredServices: [String: Set<String>] = [:]
 
   /// The names that Consul and Nomad register for their agents. Callers send tokens there, so no job may have them.
   static let agentServices = ["consul", "nomad", "nomad-client"]

@@ -8,13 +8,14 @@ import Workload
 ///     _SERVICE._TAG[.service][.QUALIFIER].DOMAIN    RFC 2782; the tag `tcp` stands for any
 ///     NODE.node[.QUALIFIER].DOMAIN
 ///     HEX.addr[.QUALIFIER].DOMAIN                   the targets of SRV records
-///     SERVICE.NAMESPACE.task-search.nomad           what a task's resolver makes of a plain name
+///     SERVICE.JOB.NAMESPACE.task-search.nomad       what a task's resolver makes of a plain name
 struct DNSName: Equatable {
   enum Domain: String { case nomad, consul }
 
   enum Subject: Equatable {
     case service(String, tag: String?)
-    case plainService(String)
+    /// `job` is the label of the job whose task asks.
+    case plainService(String, job: String)
     case node(String)
     case address(IPAddress)
     /// A name that has no records, but has other names below it. It must not get NXDOMAIN, because resolvers that look
@@ -35,8 +36,8 @@ struct DNSName: Equatable {
     if domain == .nomad, labels.last == SearchDomain.label {
       // A resolver appends its search domain to external names such as `example.com` too. Only a single label is
       // accepted as a service name here, so that no service can intercept an external name.
-      if labels.count == 3 { subject = .plainService(labels[0]) }
-      if labels.count < 3 { subject = .parent }
+      if labels.count == 4 { subject = .plainService(labels[0], job: labels[1]) }
+      if labels.count < 4 { subject = .parent }
       qualifier = labels.dropLast().last
       return
     }
@@ -90,14 +91,47 @@ struct DNSName: Equatable {
   }
 }
 
-/// The domain in a task's `resolv.conf` by which a plain name finds a service of the task's own namespace.
+/// The domain in a task's `resolv.conf` by which a plain name finds a service of the task's own job or namespace.
 public enum SearchDomain {
   /// The label that marks a search domain. A namespace could have the same name, though that is unlikely. A special
   /// character would rule that out, but strict resolvers accept only letters, digits and hyphens.
   static let label = "task-search"
 
-  /// The search domain of a namespace's tasks.
-  public static func name(for namespace: String) -> String { "\(label(for: namespace)).\(label).nomad" }
+  /// The search domain of a job's tasks. It names the job, because tasks in the host's network share one address.
+  public static func name(for job: JobKey) -> String {
+    "\(label(for: job)).\(label(for: job.namespace)).\(label).nomad"
+  }
+
+  /// The DNS label of a job. It is a hash, because an ID may have any length and characters.
+  public static func label(for job: JobKey) -> String {
+    "j" + String(CatalogShard.hash(job.namespace + "/" + job.id), radix: 36)
+  }
+
+  /// The names of a job's services in lower case, with the variables replaced that the job itself determines.
+  public static func serviceNames(of job: JobDefinition) -> Set<String> {
+    var names: Set<String> = []
+    for group in job.groups {
+      func add(_ service: ServiceBlock, of task: JobTask?) {
+        let parts = service.name.split { character in character == "$" || character == "}" }.map { part -> String in
+          switch part {
+          case "{NOMAD_JOB_NAME": return job.name
+          case "{NOMAD_JOB_ID": return job.id
+          case "{NOMAD_NAMESPACE": return job.namespace
+          case "{NOMAD_GROUP_NAME": return group.name
+          case "{NOMAD_TASK_NAME": return task?.name ?? ""
+          default: return String(part)
+          }
+        }
+        let byteCount = parts.reduce(0) { sum, part in sum + part.utf8.count }
+        if byteCount <= ServiceRegistration.nameBytesMax { names.insert(parts.joined().lowercased()) }
+      }
+      for service in group.services { add(service, of: nil) }
+      for task in group.tasks {
+        for service in task.services { add(service, of: task) }
+      }
+    }
+    return names
+  }
 
   /// Returns the DNS label of a namespace. DNS ignores case and limits a label to 63 bytes, so a name that is longer or
   /// has capitals is replaced by its hash. Otherwise the namespace `Shop` could answer for `shop`.

@@ -11,6 +11,7 @@ public struct DNSCaller: Hashable, Sendable {
 
   public let address: SocketAddress
   public let route: Route
+  let listener: DiscoveryMachine.Listener
 
   var usesTCP: Bool { if case .stream = route { true } else { false } }
 }

@@ -34,6 +34,11 @@ public struct DiscoveryMachine {
 
   /// The value of the last `setHost`.
   public var host: DiscoveryHost { view.host }
+  /// For the `SearchDomain.label` of each job on this node, its `SearchDomain.serviceNames`.
+  public var declaredServices: [String: Set<String>] {
+    get { view.declaredServices }
+    set { view.declaredServices = newValue }
+  }
   /// Changes whenever `shards` does.
   public var revision: UInt64 { follower.hasCatalog && !follower.isIdle ? view.replica.index : 0 }
   /// The shards of the replica, to be saved for `restore`; nil unless the replica is being kept current. A shard holds
@@ -79,7 +84,7 @@ public struct DiscoveryMachine {
       let refusal = DNSResponse(to: query, overTCP: false).finished(.refused)
       return names.directives.append(.send(refusal, to: peer, from: local))
     }
-    let caller = DNSCaller(address: peer, route: .datagram(local))
+    let caller = DNSCaller(address: peer, route: .datagram(local), listener: listener)
     names.handleQuery(bytes, from: caller, view, &follower, at: now, &effects)
   }
 
@@ -89,7 +94,7 @@ public struct DiscoveryMachine {
   ) {
     if listener == .catalog { return catalog.handleAccepted(id, from: peer, view, at: now, &effects) }
     guard allowsDNS(to: peer.host, on: listener) else { return effects.outbox.abort(id) }
-    names.handleAccepted(id, from: peer, at: now, &effects)
+    names.handleAccepted(id, from: peer, on: listener, at: now, &effects)
   }
 
   /// Bytes have arrived on a connection, in any chunks.

@@ -76,6 +76,13 @@ struct NameServer: Sendable {
       if DNSName.isSearchExpansion(query.labels, of: view.host.searchDomains) {
         return respond(.noSuchName, to: request, &effects)
       }
+      // The caller may be the host's own resolver, to which the query would return. systemd-resolved asks a global
+      // server for every name, whatever its `Domains`.
+      if caller.listener == .dns, view.host.isOwn(caller.address.host),
+        view.host.upstreams.first?.host.isLoopback == true
+      {
+        return respond(.refused, to: request, &effects)
+      }
       return forward(request, to: view.host.upstreams, at: now, &effects)
     }
     if name.domain == .consul, let consul = view.host.consulDNS {
@@ -143,7 +150,7 @@ struct NameServer: Sendable {
     let count =
       switch name.subject {
       case .service("nomad-client", _): replica.hostCount * Self.instancesPerNode
-      case .service(let service, _), .plainService(let service): replica.targets(of: service, coveredBy: name).count
+      case .service(let service, _), .plainService(let service, _): replica.targets(of: service, coveredBy: name).count
       case .node(let node): replica.shards[CatalogShard.number(of: node)].hosts.count
       case .address, .parent, .unknown: 0
       }
@@ -214,9 +221,11 @@ struct NameServer: Sendable {
 
   func owns(_ id: ConnectionID) -> Bool { connections[id] != nil }
 
-  mutating func handleAccepted(_ id: ConnectionID, from peer: SocketAddress, at now: Instant, _ effects: inout Effects)
-  {
-    let caller = DNSCaller(address: peer, route: .stream(id))
+  mutating func handleAccepted(
+    _ id: ConnectionID, from peer: SocketAddress, on listener: DiscoveryMachine.Listener, at now: Instant,
+    _ effects: inout Effects
+  ) {
+    let caller = DNSCaller(address: peer, route: .stream(id), listener: listener)
     guard connectionCounts.hasRoom(for: caller.holder, within: Self.connectionsMax) else {
       return effects.outbox.abort(id)
     }

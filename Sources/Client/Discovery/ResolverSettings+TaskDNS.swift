@@ -6,10 +6,10 @@ extension ResolverSettings {
   ///
   /// The file names no other server. musl, nginx and others ask all that are listed, which would send the names of
   /// services out of the cluster, and they believe the first "no such name" (findings/musl-resolver-race.sh).
-  public func taskFile(nameServer address: IPAddress, namespace: String) -> String {
+  public func taskFile(nameServer address: IPAddress, job: JobKey) -> String {
     var lines = ["nameserver \(address)"]
     lines.append(
-      (["search", SearchDomain.name(for: namespace)] + searches.filter { $0 != "." }).joined(separator: " "))
+      (["search", SearchDomain.name(for: job)] + searches.filter { $0 != "." }).joined(separator: " "))
     // `ndots:0` is dropped, because musl ignores the search domains when it is set.
     let kept = options.filter { option in option != "ndots:0" }
     if !kept.isEmpty { lines.append((["options"] + kept).joined(separator: " ")) }

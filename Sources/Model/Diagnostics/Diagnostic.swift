@@ -33,6 +33,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case driverUnhealthy = "node-driver-unhealthy"
     case diskFull = "node-disk-full"
     case memoryFull = "node-memory-full"
+    case networkBroken = "node-network-broken"
     case backupFailing = "backup-failing"
     case backupOld = "backup-old"
     case serviceUnhealthy = "service-unhealthy"

@@ -90,6 +90,9 @@ public struct DiagnosticScan {
       allocation.health?.isHealthy == false && allocation.nodeID.map(nomaddNodes.contains) != true
     observed.add(allocation, isHealthUnknown: isHealthUnknown)
     if let position, nodes[position].row.isUnresponsive, !allocation.isTerminal { observed.isOnUnresponsiveNode = true }
+    if let position, nodes[position].hasTroubledPeers, !allocation.isTerminal || allocation.clientStatus == .failed {
+      observed.nodesWithTroubledPeers.insert(nodes[position].row.id)
+    }
     if !allocation.failingChecks.isEmpty, !allocation.isTerminal, isReadable() {
       observed.addFailingServices(of: allocation)
     }
@@ -153,7 +156,7 @@ public struct DiagnosticScan {
       row.urls = ingress?.urls(of: observed.job.key) ?? []
       return row
     }
-    overview.notes = HostFlaw.notes(on: nodes.map(\.node))
+    overview.notes = HostFlaw.notes(on: nodes.map(\.node)) + NetworkObservations.notes(on: nodes.map(\.node))
     overview.nodes = nodes.prefix(Overview.rowsMax).map(\.row)
     if max(topLevel.count, nodes.count) > Overview.rowsMax {
       overview.limits = "Only the first \(Overview.rowsMax) jobs and nodes are listed; the diagnostics cover all."
@@ -197,7 +200,24 @@ public struct DiagnosticScan {
     topLevel.filter {
       $0.job.parentID.isEmpty || $0.job.isParent || !$0.job.type.runsToCompletion || $0.isLive || $0.awaitsPlacement
     }
-    .flatMap { JobDiagnostics(observed: $0, nodes: directory).all }
+    .flatMap { observed in
+      JobDiagnostics(observed: observed, nodes: directory).all.map { blamingNetwork($0, of: observed, directory) }
+    }
+  }
+
+  /// While the job's nodes are cut off from others, its failures say nothing about the job.
+  private func blamingNetwork(_ original: Diagnostic, of job: JobObservations, _ directory: NodeDirectory) -> Diagnostic
+  {
+    let kinds: [Diagnostic.Kind] = [.checksFailing, .serviceUnhealthy, .deploymentFailed, .deploymentStuck]
+    let hasExited = [.crashing, .runsFailed].contains(original.kind) && !original.taskRunKey.isEmpty
+    let ids = ([job] + job.children).flatMap(\.nodesWithTroubledPeers)
+    guard hasExited || kinds.contains(original.kind), let cause = ids.compactMap({ directory.networkCauses[$0] }).min()
+    else { return original }
+    var diagnostic = original
+    diagnostic.cause = sentences(original.cause, cause)
+    diagnostic.remedy = "Repair the network between these nodes first; the job may need no change."
+    diagnostic.actions.removeAll { $0.kind == .edit || $0.kind == .revert }
+    return diagnostic
   }
 
   private var nodesByName: [NodeObservations] { nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) } }

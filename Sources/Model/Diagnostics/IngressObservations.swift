@@ -34,7 +34,7 @@ public struct IngressObservations {
   /// The tags last parsed for each job, which avoids parsing them again for each instance.
   private var lastTags: [JobKey: [String]] = [:]
 
-  private static let urlsMax = 4
+  private static let urlsMax = 64
   private static let requestedNamesMax = 100
   /// An order takes seconds, or a few minutes with a DNS challenge.
   private static let orderGracePeriod = Interval.minutes(10)

@@ -69,6 +69,8 @@ final class JobObservations {
   var claims: [VolumeClaim] = []
   /// One of the job's instances is on an unresponsive node. The diagnostic for that belongs to the node.
   var isOnUnresponsiveNode = false
+  /// The IDs of the job's nodes that report a problem with another node.
+  var nodesWithTroubledPeers: Set<String> = []
   private var services: [Overview.JobRow.Service] = []
   /// The IDs of the registrations that have a failing check.
   private var failingServices: Set<String> = []

@@ -18,6 +18,8 @@ final class NodeDirectory {
     (cpu, nodes.map(\.row.total.memoryMB).max() ?? 0)
   }
 
+  private(set) lazy var networkCauses = NetworkObservations(nodes.map(\.node)).causes
+
   /// `positions` maps node IDs to indexes into `nodes`.
   init(_ nodes: [NodeObservations], positions: [RecordID<NodeProfile>: Int]) {
     self.nodes = nodes

@@ -12,14 +12,21 @@ public struct NodeSymptoms: Sendable {
   public let unhealthyDrivers: [String]
   /// The expiries that the node has announced, in the text form of `Expiry`.
   public let expiries: String?
+  /// The node's subnet in the private network; empty for none.
+  public let subnet: String
+  /// The subnets of other nodes, without which a scan cannot judge this one's network.
+  public let troubledPeers: [String]
 
   /// Decodes the node's drivers and events. When `NodeObservations` gains a diagnostic, add its condition here.
   public init(_ node: Node) {
     name = node.name
+    subnet = node.attribute(PrivateNetwork.Attribute.subnet) ?? ""
+    troubledPeers = NetworkObservations.troubledPeers(of: node)
     hasProblem =
       node.status != Node.ready || node.eligibility == Node.ineligible || node.isDraining
       || node.unresponsiveSince != nil
       || node.attribute(Pressure.attribute) != nil
+      || node.attribute(PrivateNetwork.Attribute.fault) != nil || !troubledPeers.isEmpty
     unhealthyDrivers = Array(node.unhealthyDrivers.names)
     expiries = node.attribute(Expiry.attribute)
   }
@@ -33,6 +40,7 @@ struct NodeObservations {
   private var lostOrUnknownCount = 0
   /// Empty unless the node is ready, since its last report may be stale otherwise.
   let unhealthyDrivers: NameMap<DriverReport>
+  let hasTroubledPeers: Bool
   /// By unhealthy driver: the jobs that need it here, and whether one of them has not been replaced elsewhere.
   private var driverUsers: NameMap<(jobs: Set<String>, isUrgent: Bool)> = [:]
 
@@ -41,6 +49,7 @@ struct NodeObservations {
 
   init(_ outline: NodeOutline) {
     node = outline.node
+    hasTroubledPeers = !NetworkObservations.troubledPeers(of: node).isEmpty
     unhealthyDrivers = node.status == Node.ready ? node.unhealthyDrivers : [:]
     row.id = node.idAsRegistered
     row.name = node.name
@@ -101,13 +110,15 @@ struct NodeObservations {
     }
     // A reinstalled host leaves its old node record behind, which is not worth reporting.
     let ready = Set(nodes.filter { $0.row.status == Node.ready }.map { [$0.row.name, $0.row.address] })
-    let all = nodes.filter { $0.row.status != Node.down || !ready.contains([$0.row.name, $0.row.address]) }
+    var all = nodes.filter { $0.row.status != Node.down || !ready.contains([$0.row.name, $0.row.address]) }
       .flatMap { [$0.diagnostic].compactMap(\.self) + $0.hostDiagnostics }
+    all += NetworkObservations(nodes.map(\.node)).diagnostics
     let kinds: [(Diagnostic.Kind, String)] = [
       (.nodeDown, nodes.contains(where: \.row.isUnresponsive) ? "are down or do not answer" : "are down"),
       (.nodeDraining, "are draining"), (.nodeIneligible, "take no new work"),
       (.nodeAwaited, "have not found the restored cluster"), (.driverUnhealthy, "have an unhealthy driver"),
       (.diskFull, "have little or no disk left"), (.memoryFull, "have little memory left"),
+      (.networkBroken, "have a problem in the private network"),
     ]
     return kinds.flatMap { kind, predicate in
       let ofKind = all.filter { $0.kind == kind }
@@ -120,7 +131,7 @@ struct NodeObservations {
         diagnostic.remedy = "Run 'nomadd join' on each, with a token from 'nomadd join-token client'."
       } else if kind == .nodeDown {
         diagnostic.remedy = "Look for a common cause: the network, power, or a change to their agents."
-      } else if [.driverUnhealthy, .diskFull, .memoryFull].contains(kind) {
+      } else if [.driverUnhealthy, .diskFull, .memoryFull, .networkBroken].contains(kind) {
         diagnostic.remedy = ofKind[0].remedy
       }
       diagnostic.actions = [Diagnostic.Action(.node, "Nodes", "nomad node status")]

@@ -41,7 +41,7 @@ public struct Overview: Record, Hashable, Sendable {
   public var totals = Totals()
   /// The worst first.
   public var diagnostics: [Diagnostic] = []
-  /// One line for each `HostFlaw` that nodes have.
+  /// One line for each `HostFlaw` that nodes have, and for nodes outside the private network.
   public var notes: [String] = []
   /// By namespace and ID, without children.
   public var jobs: [JobRow] = []

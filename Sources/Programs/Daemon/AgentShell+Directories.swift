@@ -42,6 +42,8 @@ extension AgentShell {
       }
       recordFreeSpace(found.allocationsDisk)
       checkHost()
+      reportLostAddresses()
+      runner?.dns.checkFirewall(for: discovery?.machine.host.networks ?? [])
       reportHostFlaws()
     }
   }

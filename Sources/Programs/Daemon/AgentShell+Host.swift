@@ -1,6 +1,7 @@
 import Base
 import Client
 import Configuration
+import Diagnostics
 import Wire
 import Workload
 
@@ -41,6 +42,20 @@ extension AgentShell {
     if let address = node.network?.addresses.first { node.setAttribute("unique.network.ip-address", "\(address)") }
     agent.setHost(node, at: loop.moment)
     networkLink?.describeNode()
+  }
+
+  /// Tells the servers which addresses of allocations the host has lost, so that they replace those allocations.
+  func reportLostAddresses() {
+    guard let used = agent.client?.portAddresses, let host = lastHostFacts else { return }
+    // The host's facts leave out a bridge that has no port yet.
+    let present = host.interfaces.map(\.address) + (agent.client?.configuration.node.network?.addresses ?? [])
+    guard lostAddresses.update(missing: used.subtracting(present), at: loop.now) else { return }
+    let text = lostAddresses.text
+    if !text.isEmpty {
+      agent.effects.log.log(.warn, "client", "allocations have ports on addresses that are gone", ["addresses": text])
+    }
+    agent.setAttributes(
+      text.isEmpty ? [] : [NodeAttribute(LostAddresses.attribute, text)], of: .addresses, at: loop.moment)
   }
 }
 

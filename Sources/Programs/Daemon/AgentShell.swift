@@ -44,6 +44,7 @@ final class AgentShell: LoopDelegate {
   /// Nil unless the agent is a client.
   var inspection: HostInspection?
   var reportedFlaws: [HostFlaw] = []
+  var lostAddresses = LostAddresses()
   var printer: LogPrinter
   /// The audit log, and the thread that writes it; nil while it is off.
   var auditLog: (file: AuditFile, thread: WorkThread)?

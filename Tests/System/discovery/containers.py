@@ -46,6 +46,9 @@ def names(options):
                     "example.org": OUTSIDE, "absent.org": "-", "nas": OUTSIDE})
 
     eventually(check)
+    # A firewall that is switched on later lacks the client's rules.
+    shell("iptables -F INPUT && iptables -A INPUT -s 172.16.0.0/12 -d 172.16.0.0/12 -j DROP")
+    eventually(lambda: expect(shell("iptables -S INPUT").count("--dport 53"), 4), pause=1)
     expect([each for each in site.questions if b"\7service" in each or b"task-search" in each], [])
     # BusyBox parses resolv.conf by itself.
     nslookup = f"nsenter -t {tasks['plain']} -m -n -r /bin/busybox nslookup -type=a example.org 2>&1 || true"

@@ -73,6 +73,7 @@ def a_closed_port_is_reported(site):
     subnet = site.attributes(host)["unique.nomadd.network.subnet"]
     host.run("iptables -I INPUT -p udp --dport 4647 -j DROP")
     eventually(lambda: expect_in(site.attributes(site.server)[name], subnet), pause=2)
+    eventually(lambda: expect_in(site.server.run("nomad status"), "Tasks on second cannot", "ufw allow 4647/udp"))
     host.run("iptables -D INPUT -p udp --dport 4647 -j DROP")
     eventually(lambda: expect(site.attributes(site.server).get(name), None), pause=2)
 

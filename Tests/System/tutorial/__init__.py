@@ -7,7 +7,7 @@ import os
 import re
 import time
 
-from harness import eventually, expect, expect_in, marks, sandbox
+from harness import acme, eventually, expect, expect_in, marks, sandbox
 from harness.host import printed_tokens
 from page.browser import Browser
 from recipes import pages
@@ -105,6 +105,24 @@ def backup(reader):
     reader.passed("The backup has the password and the certificate, and the dump can be restored")
 
 
+def second_copy(reader):
+    host, name = reader.hosts[0], "blog.example.com"
+    acme.set_record("add-a", host=name, addresses=[each.address for each in reader.hosts])
+    output = host.run(f"""set -e
+        nomad var put nomad/jobs/blog password=$(nomad var get -item password nomad/jobs/shop)
+        sed s/shop-data/blog-data/ shop-data.volume.hcl | nomad volume create -
+        sed 's/job "shop"/job "blog"/; s|jobs/shop|jobs/blog|; s/shop-data/blog-data/' shop.nomad.hcl >blog.nomad.hcl
+        nomad job run -var host={name} blog.nomad.hcl""")
+    expect(re.findall(r".*Warning.*", output), [])
+    curl = f"curl -fsS --resolve {name}:443:{host.address} https://"
+    eventually(lambda: host.run(f"{curl}{name}/health"), 180, 1)
+    for number in range(1, 9):
+        expect_in(host.run(curl + name), f"visitor {number}!")
+        expect_in(host.run(curl + NAME), f"visitor {number + 7}!")
+    host.run("nomad job stop -detach -purge blog")
+    reader.passed("A copy with another name, host name, variable and volume counts its own visitors")
+
+
 def ask_for_name(host, job, name):
     host.run("nomad job run -detach -", answer=f"""job "{job}" {{
       group "main" {{
@@ -167,6 +185,9 @@ def links(reader, sign_in_link):
     browser.has("a.public", 1)
     browser.go("jobs/shop@default")
     browser.has(f".facts a[href='https://{NAME}/']", 1)
+    browser.go("public")
+    browser.sees(f"https://{NAME}", *(f"{host.address}:443" for host in reader.hosts))
+    expect("10.76." in browser.text(), False)
     reader.passed("The web UI links to the name that is served, and to no other")
 
 
@@ -185,5 +206,6 @@ def test_tutorial(options):
     notification(reader)
     backup(reader)
     expect(pebble.orders, 1)
+    second_copy(reader)
     missing_certificates(reader)
     links(reader, sign_in_link)

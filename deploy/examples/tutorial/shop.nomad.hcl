@@ -26,17 +26,9 @@ job "shop" {
       sticky = true
     }
 
-    # A DNS name carries no port, so this one is fixed.
-    network {
-      port "postgres" {
-        static = 5432
-      }
-    }
-
-    # Other tasks reach this service under the name "db".
+    # This job's tasks reach the database under the name "db". Nothing outside the cluster does.
     service {
       name = "db"
-      port = "postgres"
 
       check {
         type     = "script"
@@ -57,7 +49,6 @@ job "shop" {
 
       config {
         image = "postgres:18.6"
-        ports = ["postgres"]
       }
 
       volume_mount {

@@ -341,7 +341,7 @@ struct AllocationTable: Sendable {
     return AllocationMachine.Context(
       host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
       isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine)
-        && !awaitsReturnedDisk(machine),
+        && !awaitsVolume(machine) && !awaitsReturnedDisk(machine),
       isPreviousLocal: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalog: inCatalog.contains(machine.id), nextContact: nextContact,
       isIdentityUnconfirmed: isIdentityUnconfirmed, isNodeIDTaken: isNodeIDTaken,
@@ -359,6 +359,18 @@ struct AllocationTable: Sendable {
           (other.mustStop || other.ending != nil) && !other.hasEnded
             && other.allocation.claim.ports.contains { $0.number == port.number }
         }
+    }
+  }
+
+  /// Whether a stopping allocation of the same name still writes to this one's volume, as after `job stop` and
+  /// `job run`. A database's lock file does not keep out a second container.
+  private func awaitsVolume(_ machine: AllocationMachine) -> Bool {
+    guard machine.tasks.allSatisfy({ $0.phase == .waiting }), !machine.mustStop,
+      machine.group.volumes.values.contains(where: { !$0.isReadOnly })
+    else { return false }
+    return machines.values.contains { other in
+      other.mustStop && !other.hasEnded && other.allocation.name == machine.allocation.name
+        && other.allocation.jobKey == machine.allocation.jobKey
     }
   }
 

@@ -30,6 +30,7 @@ public final class TaskDNS {
   private var tasks: Set<TaskID> = []
   /// The networks whose firewall rules are being checked.
   private var checking: Set<TaskNetwork> = []
+  private var nextFirewallCheck = Instant.start
 
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.loop = loop
@@ -136,7 +137,8 @@ public final class TaskDNS {
       guard let listen, let address = try listen(network) else { return nil }
       if let network { openFirewall(to: network) }
       let host = HostResolver.read(HostResolver.path)
-      let text = (host ?? ResolverSettings()).taskFile(nameServer: address, namespace: task.labels["namespace"] ?? "")
+      let job = JobKey(namespace: task.labels["namespace"] ?? "", id: task.labels["job_id"] ?? "")
+      let text = (host ?? ResolverSettings()).taskFile(nameServer: address, job: job)
       return TaskSpecification.File(path: TaskSpecification.resolverPath, bytes: Array(text.utf8))
     } catch {
       warn(Self.warning(error.text))
@@ -145,6 +147,13 @@ public final class TaskDNS {
   }
 
   private static func warning(_ reason: String) -> String { "The task cannot look up services by name: \(reason)" }
+
+  /// Admits the queries of running tasks again, at most every ten seconds, since a firewall may be switched on later.
+  public func checkFirewall(for served: [TaskNetwork]) {
+    guard hasTasks, networks.privateSubnet == nil, nextFirewallCheck <= loop.now else { return }
+    nextFirewallCheck = loop.now + .seconds(10)
+    for network in served { openFirewall(to: network) }
+  }
 
   /// Admits DNS queries from `network`, because a firewall such as ufw drops what a bridge sends to the host.
   private func openFirewall(to network: TaskNetwork) {

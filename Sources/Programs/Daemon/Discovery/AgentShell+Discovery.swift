@@ -18,6 +18,8 @@ struct DiscoveryProgress {
   var savedRevision: UInt64?
   /// When the state may be saved again; nil while it is being written.
   var saveAllowedAt: Instant? = .start
+  /// The modify index of each job whose services the name server knows.
+  var declaredJobs: [JobKey: UInt64] = [:]
 }
 
 /// DNS and the Consul-compatible catalog.
@@ -33,7 +35,10 @@ extension AgentShell {
     let shell = DiscoveryShell(settings, network: network, seed: agent.effects.random.next())
     discovery = shell
     shell.call = { [unowned self] request in callForDiscovery(request) }
-    shell.describe = { [unowned self] host in describeAgent(&host) }
+    shell.describe = { [unowned self] host in
+      describeAgent(&host)
+      declareServices()
+    }
     shell.changeHost(describeAgent)
     if configuration.client.rules.consul.isConfigured { forwardConsulDomain() }
     let saved = readingSavedDiscovery { try SavedDiscovery(path: runner.dns.statePath) }
@@ -134,6 +139,7 @@ extension AgentShell {
     }
     listenForCatalog(discovery)
     guard configuration.discovery.servesTasks else { return nil }
+    declareServices()
     let address = SocketAddress(network?.gateway ?? TaskNetwork.hostNameServer, port: 53)
     if !discovery.taskAddresses.contains(address) { discoveryProgress.savedRevision = nil }
     do { try discovery.listenForDNS(at: address, forTasks: true) } catch {
@@ -186,6 +192,18 @@ extension AgentShell {
     host.node.port = Int64(api?.port ?? 0)
     host.nodeAddresses = [node.network?.addresses.first, api?.host].compactMap(\.self)
     host.servers = client.status.servers.sorted { first, second in first.description < second.description }
+  }
+
+  /// Tells the name server which services the jobs on this node have, whether or not they are registered.
+  private func declareServices() {
+    guard configuration.discovery.servesTasks, let jobs = agent.client?.jobs else { return }
+    let known = discoveryProgress.declaredJobs
+    for key in Set(known.keys).union(jobs.keys) where known[key] != jobs[key]?.modifyIndex {
+      let names = jobs[key].map { job in SearchDomain.serviceNames(of: job.definition) }
+      discovery?.declare(names, forJob: SearchDomain.label(for: key))
+      discoveryProgress.declaredJobs[key] = jobs[key]?.modifyIndex
+      if names?.isEmpty == false { discoveryProgress.savedRevision = nil }
+    }
   }
 
   // MARK: Saving

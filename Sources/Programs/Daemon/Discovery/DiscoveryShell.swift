@@ -1,6 +1,7 @@
 import Base
 import Client
 import Discovery
+import Glibc
 import Reactor
 import Workload
 
@@ -62,6 +63,8 @@ final class DiscoveryShell {
     change(&host)
     machine.setHost(host, at: loop.now)
   }
+
+  func declare(_ services: Set<String>?, forJob label: String) { machine.declaredServices[label] = services }
 
   func restore(_ shards: [CatalogShard]) { machine.restore(shards, at: loop.now) }
 
@@ -148,13 +151,21 @@ final class DiscoveryShell {
     machine.handleForwarded(id, response, from: server, at: loop.now, effects: &effects)
   }
 
+  /// A link-local name server comes with the name of its interface, as in `fe80::1%eth0`.
+  private static func address(ofServer text: String) -> IPAddress? {
+    let parts = text.fields(separatedBy: "%")
+    guard parts.count == 2, UInt32(parts[1]) == nil else { return IPAddress(text) }
+    let index = unsafe if_nametoindex(parts[1])
+    return IPAddress("\(parts[0])%\(index)")
+  }
+
   /// Reads the host's name servers again, at most once a second, and only when a query arrives.
   private func refreshHost() {
     guard hostExpiresAt <= loop.now else { return }
     hostExpiresAt = loop.now + .seconds(1)
     let resolver = ResolverSettings(file: HostStatistics.read("/etc/resolv.conf"))
     let servers = resolver.servers
-    let upstreams = servers.compactMap { text in IPAddress(text) }.map { host in SocketAddress(host, port: 53) }
+    let upstreams = servers.compactMap(Self.address).map { host in SocketAddress(host, port: 53) }
     changeHost { host in
       host.upstreams = Array(upstreams.filter { address in sockets[address] == nil }.prefix(3))
       host.searchDomains = resolver.searches

@@ -12,6 +12,7 @@ struct SavedDiscovery: Record, Sendable {
   var servers: [String] = []
   var catalogAddresses: [String] = []
   var nodeAddresses: [String] = []
+  var declaredServices: NameMap<[String]> = [:]
   var consulDNS = ""
   var node = CatalogShard.Host()
   var hasCatalog = false
@@ -36,12 +37,14 @@ struct SavedDiscovery: Record, Sendable {
     catalogAddresses = host.catalogAddresses.map { address in "\(address)" }
     consulDNS = host.consulDNS?.description ?? ""
     node = host.node
+    declaredServices = NameMap(shell.machine.declaredServices.map { (name: $0.key, value: $0.value.sorted()) })
     nodeAddresses = host.nodeAddresses.map { address in "\(address)" }
   }
 
   mutating func declare(_ field: inout Fields) {
     field("CatalogAddresses", &catalogAddresses)
     field("ConsulDNS", &consulDNS)
+    field("DeclaredServices", &declaredServices)
     field("HasCatalog", &hasCatalog)
     field("Namespaces", &namespaces)
     field("Networks", &networks)

@@ -60,6 +60,7 @@ private final class StandbyNameServer: LoopDelegate {
       return 1
     }
     shell.changeHost { host in host = saved.host }
+    for (job, names) in saved.declaredServices { shell.declare(Set(names), forJob: job) }
     shell.call = { [unowned shell] _ in shell.callFailed("the agent is down") }
     if saved.hasCatalog { shell.restore(try saved.shards.decoded() ?? []) }
     let expiry = DelayedCall(on: loop, after: Self.catalogLifetime) { [shell] in shell.expireCatalog() }

@@ -75,11 +75,12 @@ struct HealthCache: Sendable {
     var drivers: Set<String> = []
     for job in jobs { drivers.formUnion(job.drivers) }
     let withProblems = Set(nodes.lazy.filter { $0.symptoms.hasProblem }.map { $0.symptoms.name })
+    let peers = Set(nodes.lazy.flatMap { $0.symptoms.troubledPeers })
     for (position, entry) in nodes.enumerated() {
       // The first node is always added, or the scan would report that there are no nodes. Nodes with the name of a
       // problem node are added because a ready node suppresses the diagnostic of a down node with the same name.
       let matters =
-        position == 0 || withProblems.contains(entry.symptoms.name)
+        position == 0 || withProblems.contains(entry.symptoms.name) || peers.contains(entry.symptoms.subnet)
         || entry.symptoms.unhealthyDrivers.contains(where: drivers.contains)
       if matters, let node = state.node(entry.id) {
         scan.add(NodeOutline(node))

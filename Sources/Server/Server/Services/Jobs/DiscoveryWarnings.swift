@@ -13,6 +13,7 @@ struct DiscoveryWarnings {
   private var lookupBytesLeft = DiscoveryWarnings.lookupBytesMax
   private var hasConsul = false
   private var hasTaskDNS = false
+  private var hasPrivateNetwork = false
   private var hasCatalogOnNodeAddress = false
   /// The namespaces that the clients' Consul-compatible catalogs show; empty if no client serves one.
   private var catalogNamespaces: Set<String> = []
@@ -69,6 +70,7 @@ struct DiscoveryWarnings {
         hasClientWithoutConsul = true
       }
       if node.attribute(DiscoveryAttribute.taskDNS) != nil { hasTaskDNS = true }
+      if node.attribute(PrivateNetwork.Attribute.range) != nil { hasPrivateNetwork = true }
       if node.attribute(DiscoveryAttribute.catalogOnNodeAddress) != nil { hasCatalogOnNodeAddress = true }
       let shown = node.attribute(DiscoveryAttribute.consulCatalog) ?? ""
       catalogNamespaces.formUnion(shown.split(separator: ",").map(String.init))
@@ -123,9 +125,16 @@ struct DiscoveryWarnings {
       }
     }
     let found = name.needsFixedPort ? blocks(of: name.service, in: target) : []
-    guard let first = found.first, found.count <= Self.tasksMax, found.allSatisfy(Self.hasDynamicPort) else {
+    guard let first = found.first, found.count <= Self.tasksMax,
+      !(hasPrivateNetwork && found.contains(where: Self.hasOwnAddress))
+    else {
       return nil
     }
+    if found.allSatisfy({ Self.hasOwnAddress($0) && $0.service.port.isEmpty && $0.group.networks.isEmpty }) {
+      return "connects to \(name.text), but the service \(name.service.quoted) has no port, and the clients have no "
+        + "private network; give it a static port"
+    }
+    guard found.allSatisfy(Self.hasDynamicPort) else { return nil }
     return "connects to \(name.text), but the service \(name.service.quoted) has a dynamic port, and a name gives only "
       + "the address; make its port \(first.service.port.quoted) static, or read the port in a template"
   }
@@ -133,14 +142,7 @@ struct DiscoveryWarnings {
   /// The blocks that define a service: those of the submitted job, or else those of a running instance's group.
   private mutating func blocks(of name: String, in namespace: String) -> [(service: ServiceBlock, group: JobGroup)] {
     func matches(in group: JobGroup, ofJob jobName: String) -> [(service: ServiceBlock, group: JobGroup)] {
-      func isNamed(_ service: ServiceBlock, task: String) -> Bool {
-        let values = ["{NOMAD_JOB_NAME": jobName, "{NOMAD_GROUP_NAME": group.name, "{NOMAD_TASK_NAME": task]
-        let parts = service.name.split { character in character == "$" || character == "}" }.map(String.init)
-        return parts.lazy.flatMap { part in (values[part] ?? part).lowercased() }.elementsEqual(name)
-      }
-      var all = Array(group.services).filter { service in isNamed(service, task: "") }
-      for task in group.tasks { all += Array(task.services).filter { service in isNamed(service, task: task.name) } }
-      return all.map { service in (service, group) }
+      group.namedServices(inJob: jobName).filter { $0.name == name }.map { ($0.block, group) }
     }
     lookupBytesLeft -= jobBytes
     guard lookupBytesLeft >= 0 else { return [] }
@@ -154,6 +156,20 @@ struct DiscoveryWarnings {
     lookupBytesLeft -= group.byteCount
     guard lookupBytesLeft >= 0 else { return [] }
     return matches(in: group, ofJob: instance?.jobID ?? "")
+  }
+
+  /// Whether a private network gives the service the address of its container or group, at which all ports answer.
+  private static func hasOwnAddress(_ block: (service: ServiceBlock, group: JobGroup)) -> Bool {
+    let (service, group) = block
+    let port = group.networks.flatMap { network in network.ports }.first { port in port.label == service.port }
+    guard ["", "auto"].contains(service.addressMode), service.address.isEmpty,
+      ["", "default"].contains(port?.hostNetwork ?? "")
+    else { return false }
+    return group.networks.first?.mode == "bridge"
+      || group.tasks.contains { task in
+        task.lifecycle == nil && ["docker", "podman"].contains(task.driver)
+          && ["", "default", "bridge"].contains(task.config["network_mode"]?.string ?? "")
+      }
   }
 
   private static func hasDynamicPort(_ block: (service: ServiceBlock, group: JobGroup)) -> Bool {

@@ -89,6 +89,7 @@ struct JobAdmitter: Sendable {
     }
     var draft = try draft(job)
     draft.file = VersionService.submission(request.source, limit: sourceBytesMax, warnings: &warnings)
+    for line in PublicPorts.notes(on: job, in: state) { warnings += (warnings.isEmpty ? "" : "\n") + line }
     draft.warnings = warnings
     draft.priority = request.evaluationPriority
     return .draft(draft)
@@ -270,6 +271,7 @@ struct JobAdmitter: Sendable {
     validationResult.warnings += warnings + NamedVolumes.warnings(for: job)
     validationResult.warnings += SharedVolumes.warnings(for: job)
     validationResult.warnings += DiscoveryWarnings.warnings(for: job, in: state)
+    validationResult.warnings += AmbiguousNames.warnings(for: job, in: state)
     var errors = validationResult.errors + PublicPorts.refusals(of: job)
     // The default identity is accepted by the API whatever its audience, and is recognised by this suffix of its `sub`
     // claim.

@@ -1,4 +1,5 @@
 import Base
+import Diagnostics
 import Scheduler
 import State
 import Wire
@@ -7,6 +8,51 @@ import Workload
 /// Warns about a job's ports that may be reachable from the internet.
 enum PublicPorts {
   private static let linesMax = 8
+  private static let sampledNodesMax = 32
+
+  /// What `job run` says about the ports that name no `host_network`: that they may be public, or that a static one is
+  /// not. It judges by the first few nodes, because it runs on the event loop.
+  static func notes(on job: JobDefinition, in state: StateStore) -> [String] {
+    let groups = job.groups.filter { !$0.networks.isEmpty || $0.tasks.contains { !$0.resources.networks.isEmpty } }
+    guard !groups.isEmpty, job.namespace != IngressObservations.proxyJob.namespace else { return [] }
+    var range: PrivateNetwork?
+    var direct: String?
+    var mapped: String?
+    let isAnywhere = job.datacenters.isEmpty || job.datacenters.contains { $0.contains("*") }
+    _ = state.forEachNode(from: NodeID(high: 0, low: 0), limit: sampledNodesMax) { node in
+      let pools = [job.nodePool, node.nodePool].map { $0.isEmpty ? "default" : $0 }
+      guard node.status != Node.down, isAnywhere || job.datacenters.contains(node.datacenter),
+        pools[0] == "all" || pools[0] == pools[1],
+        let address = node.attribute("unique.network.ip-address").flatMap({ IPAddress($0) })
+      else { return }
+      if let network = node.attribute(PrivateNetwork.Attribute.range).flatMap(PrivateNetwork.init),
+        network.contains(address)
+      {
+        range = network
+      }
+      if address.isPublic { direct = "\(address) of node \(node.name.quoted)" }
+      if let other = node.attribute(PublicAddress.attribute) { mapped = "\(other) of node \(node.name.quoted)" }
+    }
+    var lines: [String] = []
+    for group in groups where !hasNoNetwork(group) {
+      let isMapped = !["", "host", "none"].contains(group.networks.first?.mode ?? "")
+      let networks = group.networks + group.tasks.flatMap { $0.resources.networks }
+      for port in networks.flatMap({ $0.ports })
+      where ["", "default"].contains(port.hostNetwork) && lines.count < linesMax {
+        let subject = "Port \(port.label.quoted) of group \(group.name.quoted)"
+        if let place = direct ?? (isMapped ? mapped : nil) {
+          lines.append(
+            "\(subject) may answer on a public address, such as \(place). If it is meant to be private, give it a "
+              + "private host_network.")
+        } else if let range, port.value > 0 {
+          lines.append(
+            "\(subject) answers only tasks and nodes, at port \(port.value) of its node's address in \(range). To make "
+              + "it public, add to its block: host_network = \(PrivateNetwork.publicHostNetwork.quoted)")
+        }
+      }
+    }
+    return lines
+  }
 
   /// One sentence for each port of a group that will or may answer on a public address. This can read every node of the
   /// job's pool, so it is too slow for the event loop.

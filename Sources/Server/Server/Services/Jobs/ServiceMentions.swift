@@ -18,6 +18,8 @@ struct ServiceMentions {
   }
 
   private(set) var names: [Name] = []
+  /// The services that templates list without looking at the job of each instance.
+  private(set) var listed: Set<String> = []
   /// The option or environment variable by which the task reads Consul's catalog.
   private(set) var catalogOption: String?
   /// Whether the task looks for Consul's port at an interpolated address, which is usually its node's.
@@ -34,7 +36,24 @@ struct ServiceMentions {
       scan(value, isHostName: key.hasSuffix("HOST"))
     }
     for argument in task.config["args"]?.array ?? [] { scan(argument.string ?? "") }
-    for template in task.templates { scan(template.data) }
+    for template in task.templates {
+      scan(template.data)
+      scanCalls(template.data)
+    }
+  }
+
+  /// Finds `nomadService "db"` and `service "tag.db"`.
+  private mutating func scanCalls(_ template: String) {
+    let parts = template.utf8.split(separator: UInt8(ascii: "\""))
+    var found: Set<String> = []
+    for (before, text) in zip(parts, parts.dropFirst()) where listed.count + found.count < Self.namesMax {
+      let isCall = ["nomadService ", " service "].contains { call in
+        before.reversed().starts(with: call.utf8.reversed())
+      }
+      guard isCall, let name = text.split(separator: UInt8(ascii: ".")).last else { continue }
+      found.insert(String(decoding: name, as: UTF8.self))
+    }
+    if !found.isEmpty, template.utf8.firstRange(of: ".JobID".utf8) == nil { listed.formUnion(found) }
   }
 
   private mutating func scan(_ text: String, isHostName: Bool = false) {

@@ -265,6 +265,7 @@ struct NodeService: Service {
     if let nodeID, index > 0 {
       clones.registered(nodeID, at: index)
       Self.markLost(core.replica.state.allocationsOfBannedFormerKeys(on: nodeID), &core, &effects)
+      Self.migrateFromLostAddresses(of: nodeID, &core, &effects)
     }
     if let nodeID, status != Node.down {
       guard core.region.raft.role == .leader else {
