@@ -39,6 +39,7 @@ nav:
       - docs/guide/recipes.md
       - docs/guide/database.md
       - docs/guide/volumes.md
+      - docs/guide/network.md
       - docs/guide/discovery.md
       - docs/guide/ingress.md
       - docs/guide/page.md
