@@ -106,6 +106,7 @@ let package = Package(
     module("Protocols/Raft", ["MessagePack", "Metrics"]),
     module("Protocols/RPC", ["Wire"]),
     module("Protocols/Joining", ["Crypto", "Records"]),
+    module("Protocols/Cloud", ["Crypto", "JSON"]),
     module("Protocols/HTTP", ["JSON", "CHTTPParser"]),
     module("Protocols/Archive", ["Crypto", "JSON", "Raft", "CZlib"]),
 
@@ -135,7 +136,7 @@ let package = Package(
     module("Agent/Dashboard", ["API", "CPage", "Diagnostics"]),
     module("Agent/AgentSettings", ["Dashboard", "Metrics", "RPC"]),
     module("Agent/Agent", ["Archive", "Client", "Logging", "Server", "AgentSettings"]),
-    module("Agent/Configuration", ["Client", "Discovery", "Flags", "HCL", "Server", "AgentSettings"]),
+    module("Agent/Configuration", ["Client", "Cloud", "Discovery", "Flags", "HCL", "Server", "AgentSettings"]),
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
     module("Programs/SetUp", ["Daemon"]),
@@ -172,6 +173,7 @@ let package = Package(
     tests("RPC", ["RPC"]),
     tests("Crypto", ["Crypto", "Region"]),
     tests("Joining", ["Joining"]),
+    tests("Cloud", ["Cloud"]),
     tests("HTTP", ["HTTP"]),
     tests("Patterns", ["Patterns"]),
     tests("JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),
@@ -199,7 +201,7 @@ let package = Package(
     tests("Metrics", ["Metrics"]),
     tests("Durable", ["Durable"]),
     tests("Smoke", ["Harness", "Simulator"]),
-    tests("Simulation", ["Simulator"]),
+    tests("Simulation", ["Cloud", "Simulator"]),
     tests("Bench", ["Base", "nomad-bench"]),
     tests("EndToEnd", ["Gossip", "Harness", "RPC", "Raft"]),
     tests("Interop", ["HTTP", "Harness", "Membership", "Raft", "Reactor", "Region"], excluding: ["go", "python"]),
@@ -209,8 +211,8 @@ let package = Package(
 
 // No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
 let coldModules = [
-  "APIClient", "Client", "Configuration", "Dashboard", "Flags", "Ingress", "Joining", "Runner", "SetUp", "Templates",
-  "Mesh", "nomad",
+  "APIClient", "Client", "Cloud", "Configuration", "Dashboard", "Flags", "Ingress", "Joining", "Runner", "SetUp",
+  "Templates", "Mesh", "nomad",
 ]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]

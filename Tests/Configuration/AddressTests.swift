@@ -267,7 +267,7 @@ import Testing
     "exec=/bin/list --token hush-hush", "exec=/bin/list --token=hush-hush", "exec=TOKEN=hush-hush /bin/list",
     "provider=aws secret_access_key=hush-hush", "region=a provider=aws secret_access_key=b/hush-hush",
     "provider=aws secret_access_key=\"hush-hush", "provider=azure secret_access_key=a hush-hush",
-    "provider=srv token=hush-hush", "token=hush-hush",
+    "provider=linode tag_name=a api_token=hush-hush", "provider=srv token=hush-hush", "token=hush-hush",
   ])
   func `the credentials in a join entry are never shown`(text: String) {
     do {
@@ -304,12 +304,15 @@ import Testing
       ("exec= ", "\"exec=\" has no program; write exec=/path/to/program and its arguments"),
       ("provider=", "discover: provider: missing value; write provider=srv, or plain addresses"),
       (
-        "provider=foo a=b", "discover: unknown provider foo; use provider=srv, exec=PROGRAM or plain addresses"
+        "provider=foo a=b",
+        "discover: unknown provider foo; use exec=PROGRAM, or one of aws, azure, digitalocean, gce, hcloud, linode, srv"
       ),
       (
-        "provider=aws tag_key=a tag_value=\"b c\"",
-        "the cloud provider aws is not supported; use provider=srv, exec=PROGRAM or plain addresses"
+        "provider=os tag_key=a tag_value=\"b c\"",
+        "the cloud provider os is not supported; "
+          + "use exec=PROGRAM, or one of aws, azure, digitalocean, gce, hcloud, linode, srv"
       ),
+      ("provider=aws tag_key=a", "provider=aws needs tag_key and tag_value"),
       (
         "provider=srv domain=example.com",
         "the entry has no usable service; write provider=srv service=nomad domain=example.com"

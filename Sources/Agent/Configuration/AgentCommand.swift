@@ -121,7 +121,7 @@ extension Command {
   static let joinSettings: KeyValuePairs<String, Option> = [
     "retry_join": Option(
       "retry-join", .strings, "<address>",
-      "Address to join, retried in the background: host, host:port, provider=srv ... or exec=... Repeatable."),
+      "Address to join, retried in the background: host, host:port, provider=aws ... or exec=... Repeatable."),
     "start_join": Option(
       "join", .strings, "<address>", "Address to join before the agent starts; fatal if none answers. Repeatable."),
     "retry_max": Option("retry-max", .string, "<number>", "Retries after the first join attempt; 0 retries forever."),

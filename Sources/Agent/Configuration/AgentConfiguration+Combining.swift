@@ -163,6 +163,7 @@ extension AgentConfiguration {
     }
     try server.alerts.check(settings)
     serverJoin = try JoinSettings(server: settings, serfPort: bind.serf.port)
+    for warning in serverJoin.warnings { settings.warn(warning) }
     settings.warnAboutPorts(of: serverJoin.endpoints.filter { $0.port != bind.serf.port }, wanted: .gossip)
     server.region.join.hasEntries = !serverJoin.retry.isEmpty || !serverJoin.start.isEmpty
     server.region.join.firstRoundIsFatal = !serverJoin.start.isEmpty
@@ -189,6 +190,7 @@ extension AgentConfiguration {
     client.node.datacenter = datacenter
     client.rpc.streams = agent.streams
     clientJoin = try JoinSettings(client: settings)
+    for warning in clientJoin.warnings { settings.warn(warning) }
     settings.warnAboutPorts(of: servers + clientJoin.endpoints, wanted: .rpc)
     let asksConsul = client.rules.consul.isEnabled && agent.consul.client.autoJoins
     if !isServer, servers.isEmpty, clientJoin.retry.isEmpty, !asksConsul {

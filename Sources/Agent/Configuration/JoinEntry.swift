@@ -1,4 +1,5 @@
 import Base
+import Cloud
 
 /// One entry of `retry_join` or `start_join`, parsed but not resolved.
 public enum JoinEntry: Hashable, Sendable {
@@ -6,6 +7,8 @@ public enum JoinEntry: Hashable, Sendable {
   /// `provider=srv service=nomad proto=tcp domain=example.com`: all targets and ports of the SRV records of `query`,
   /// `_nomad._tcp.example.com`.
   case service(query: String)
+  /// `provider=aws tag_key=role tag_value=server` and the like: the machines that a cloud lists, each at `port`.
+  case cloud(CloudQuery, port: UInt16)
   /// `exec=program argument ...`: its standard output is a list of addresses separated by spaces. Addresses without a
   /// port get `defaultPort`.
   case program([String], defaultPort: UInt16)
@@ -30,7 +33,7 @@ public enum JoinEntry: Hashable, Sendable {
       self = .file(path, defaultPort: defaultPort)
     } else if text.contains("=") {
       // No address contains `=`, so this is go-discover syntax. Errors omit its values, which may be credentials.
-      self = .service(query: try Self.serviceQuery(text))
+      self = try Self.provided(text, port: defaultPort)
     } else {
       var address = text[...]
       if let slash = text.firstIndex(of: "/"), !text.contains("://") {
@@ -40,20 +43,23 @@ public enum JoinEntry: Hashable, Sendable {
     }
   }
 
-  /// Parses an entry from an API request. `exec=` and `file=` are rejected, because they would give the caller the
-  /// agent's privileges on the host.
+  /// Parses an entry from an API request. Clouds, `exec=` and `file=` are rejected, because they would give the
+  /// caller the agent's privileges.
   public init(fromCaller text: String, defaultPort: UInt16) throws(EndpointError) {
     try self.init(text, defaultPort: defaultPort)
     switch self {
     case .endpoint, .service: break
-    case .program, .file:
+    case .cloud, .program, .file:
       throw EndpointError(
-        description: "exec= and file= are allowed only in the agent's retry_join; give an address or a name, which "
-          + "`nomad operator discover` finds for such an entry")
+        description: "clouds, exec= and file= are allowed only in the agent's retry_join; give an address or a name, "
+          + "which `nomad operator discover` finds for such an entry")
     }
   }
 
-  /// Whether a program, a file or DNS service records supply the addresses.
+  /// The question to a cloud, if the entry is one.
+  public var cloudQuery: CloudQuery? { if case .cloud(let query, _) = self { query } else { nil } }
+
+  /// Whether a cloud, a program, a file or DNS service records supply the addresses.
   public var isDiscovered: Bool {
     if case .endpoint = self { false } else { true }
   }
@@ -63,6 +69,7 @@ public enum JoinEntry: Hashable, Sendable {
     switch self {
     case .endpoint(let endpoint): endpoint.description
     case .service(let query): "provider=srv \(query)"
+    case .cloud(let query, _): query.description
     case .program(let words, _): "exec=" + redacting(words[0]) + (words.count > 1 ? " \(String.redaction)" : "")
     case .file(let path, _): "file=\(path)"
     }
@@ -74,7 +81,7 @@ public enum JoinEntry: Hashable, Sendable {
     return message.redacting(argumentsOf: words)
   }
 
-  private static func serviceQuery(_ text: String) throws(EndpointError) -> String {
+  private static func provided(_ text: String, port: UInt16) throws(EndpointError) -> JoinEntry {
     var fields: [String: String] = [:]
     for (key, value) in try pairs(text) { fields[key] = value }
     let provider = fields["provider"] ?? ""
@@ -82,12 +89,17 @@ public enum JoinEntry: Hashable, Sendable {
       throw EndpointError(
         description: "discover: provider: missing value; write provider=srv, or plain addresses")
     }
+    if let cloud = CloudProvider.all.first(where: { $0.name == provider }) {
+      do { return .cloud(try CloudQuery(cloud, options: fields), port: port) } catch {
+        throw EndpointError(description: error.description)
+      }
+    }
     guard provider == "srv" else {
-      let known = cloudProviders.contains(provider)
+      let known = unsupportedProviders.contains(provider)
       throw EndpointError(
         description: (known
           ? "the cloud provider \(provider) is not supported" : "discover: unknown provider \(provider)")
-          + "; use provider=srv, exec=PROGRAM or plain addresses")
+          + "; use exec=PROGRAM, or one of \(CloudProvider.all.map(\.name).joined(separator: ", ")), srv")
     }
     func label(_ key: String, default value: String?) throws(EndpointError) -> String {
       guard let found = fields[key] ?? value, !found.isEmpty,
@@ -100,12 +112,11 @@ public enum JoinEntry: Hashable, Sendable {
     }
     let service = try label("service", default: nil)
     let transport = try label("proto", default: "tcp")
-    return "_\(service)._\(transport)." + (try label("domain", default: nil))
+    return .service(query: "_\(service)._\(transport)." + (try label("domain", default: nil)))
   }
 
-  private static let cloudProviders = [
-    "aliyun", "aws", "azure", "digitalocean", "gce", "k8s", "linode", "mdns", "os", "packet", "scaleway", "softlayer",
-    "tencentcloud", "triton", "vsphere",
+  private static let unsupportedProviders = [
+    "aliyun", "k8s", "mdns", "os", "packet", "scaleway", "softlayer", "tencentcloud", "triton", "vsphere",
   ]
 
   /// Parses `key=value key="a \"quoted\" value"`, separated by spaces.

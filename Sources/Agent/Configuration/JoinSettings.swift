@@ -1,4 +1,5 @@
 import Base
+import Cloud
 import Region
 
 /// How an agent discovers the servers of its cluster.
@@ -36,6 +37,11 @@ extension Settings {
 }
 
 extension JoinSettings {
+  /// The entries that ask a cloud.
+  public var cloudQueries: [CloudQuery] { (start + retry).compactMap(\.cloudQuery) }
+
+  var warnings: [String] { cloudQueries.compactMap(\.warning) }
+
   var endpoints: [HostAndPort] {
     (start + retry).compactMap { if case .endpoint(let endpoint) = $0 { endpoint } else { nil } }
   }

@@ -1,5 +1,6 @@
 import Base
 import Client
+import Cloud
 import Configuration
 import Glibc
 import Runner
@@ -109,10 +110,13 @@ extension AgentConfiguration {
   /// `client.options`, merged with the options of the `plugin` blocks.
   var options: NameMap<String> { NameMap(driverOptions.map { (name: $0.key, value: $0.value) }) }
 
-  /// The agent's environment without the variables of `env.denylist`.
+  /// The agent's environment without the variables of `env.denylist`, and without the keys for `retry_join`.
   var environmentForTasks: NameMap<String> {
     var environment = ProcessEnvironment.all
     for name in ["env.denylist", "env.blacklist"].flatMap({ options[$0]?.optionList ?? [] }) { environment[name] = nil }
+    for name in (serverJoin.cloudQueries + clientJoin.cloudQueries).flatMap(\.secretVariables) {
+      environment[name] = nil
+    }
     return environment
   }
 

@@ -3,7 +3,7 @@ import Base
 import Configuration
 import Reactor
 
-/// Resolves addresses for the agent. Never cached, since DNS answers change.
+/// Resolves addresses for the agent. Names are never cached, since DNS answers change.
 extension AgentShell {
   func resolve(_ query: NameQuery) {
     var entries: [JoinEntry] = []
@@ -24,7 +24,7 @@ extension AgentShell {
       entries = configuration.clientJoin.retry.filter { $0.isDiscovered && $0.text == name }
       if entries.isEmpty { read([name], defaultPort: AgentConfiguration.defaultRPCPort) }
     }
-    let resolution = JoinResolution(loop: loop, entries: entries)
+    let resolution = JoinResolution(loop: loop, entries: entries, clouds: clouds)
     resolution.run { [unowned self] addresses, failures in
       agent.resolved(query, addresses, names: resolution.names, failures: errors + failures, at: loop.moment)
     }

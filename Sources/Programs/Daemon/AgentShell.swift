@@ -52,6 +52,7 @@ final class AgentShell: LoopDelegate {
   /// Whether readiness has been reported to the service manager.
   var isReady = false
 
+  let clouds = CloudLookups()
   var jobParser = JobParser()
   var transfers = SpoolTransfers()
   var isDiskBusy = false

@@ -142,6 +142,7 @@ struct AgentStart {
     }
     try SetUpDirectory.requireSecureSettings(of: configuration)
     try ServerSecrets.checkAuthority(of: configuration)
+    let platform = configuration.platformAttributes()
     let membership = try StoredMembership(configuration, resolved, at: loop.moment)
     configuration.server.initialManagementSecret = membership.managementSecret
     configuration.server.initialSignInSecret = membership.signInSecret
@@ -156,6 +157,7 @@ struct AgentStart {
     try listen(network, resolved)
     var effects = Effects(seed: seed, logLevelMin: configuration.log.level ?? .error)
     for warning in quarantineWarnings { effects.log.log(.warn, "agent", warning) }
+    if let warning = platform.warning { effects.log.log(.warn, "client", warning) }
     var opened = configuration.isServer ? try ServerRepair.open(configuration, resolved) : nil
     let storage = opened?.storage
     let clientStorage = try StartFailure.reporting { () throws(DurableError) in
@@ -166,7 +168,7 @@ struct AgentStart {
     // Use `take()`, because this function runs as long as the agent and must not keep the restored state alive.
     if let opened = opened.take() { server = try makeServer(opened, resolved, at: loop.moment, &effects) }
     let client = try clientStorage.map { storage throws(StartFailure) in
-      try makeClient(storage, resolved, certificates?.certificate, at: loop.moment, &effects)
+      try makeClient(storage, resolved, certificates?.certificate, platform.attributes, at: loop.moment, &effects)
     }
     let disk = try storage.map { _ throws(StartFailure) in
       try Self.orFailStart { () throws(LoopError) in try WorkThread(on: loop) }
@@ -211,6 +213,7 @@ struct AgentStart {
     loop.run(shell)
     backups?.close()
     alerts?.close()
+    shell.clouds.close()
     watch?.cancel()
     waiting.cancel()
     _ = loop.run(shell, within: Self.responseFlushTimeout) { network.closingCount == 0 && !shell.hasUnsentBytes }
@@ -355,8 +358,8 @@ struct AgentStart {
   }
 
   private mutating func makeClient(
-    _ storage: ClientStorage, _ resolved: ResolvedAddresses, _ certificate: Certificate?, at now: Moment,
-    _ effects: inout Effects
+    _ storage: ClientStorage, _ resolved: ResolvedAddresses, _ certificate: Certificate?, _ platform: [NodeAttribute],
+    at now: Moment, _ effects: inout Effects
   ) throws(StartFailure) -> ClientMachine {
     let machine = HostSystem.machineID ?? ""
     if let warning = storage.lostIdentityWarning { effects.log.log(.warn, "client", warning) }
@@ -373,7 +376,7 @@ struct AgentStart {
     node.id = persisted.nodeID
     node.secretID = persisted.secretID
     node.httpAddress = "\(resolved.advertiseHTTP)"
-    node.attributes = nodeAttributes
+    node.attributes = nodeAttributes + platform
     if let place = configuration.enterPrivateNetwork(records: storage.taskRecords, nodeID: node.id, &effects) {
       node.attributes.append(place)
     }
@@ -413,7 +416,7 @@ struct AgentStart {
       switch entry {
       case .endpoint(.address(let address)): result.servers.append(address)
       case .endpoint(let name): result.serverNames.append(name.description)
-      case .service, .program, .file:
+      case .service, .cloud, .program, .file:
         // These entries are resolved like DNS names, whenever the client has no server left.
         if !result.serverNames.contains(entry.text) { result.serverNames.append(entry.text) }
       }

@@ -1,4 +1,5 @@
 import Base
+import Cloud
 import Configuration
 import Flags
 import Glibc
@@ -13,8 +14,9 @@ extension Command {
       and the files of this host, dials every address found for at most 3 seconds,
       and reports the results. Nothing is joined. Exits 1 if no address answers.
 
-      An entry is an address, a name, "provider=srv domain=...", exec=<program> or
-      file=<path>.
+      An entry is an address, a name, "provider=<cloud or srv> ...", exec=<program> or
+      file=<path>. Other users can read a command line, so leave a cloud's keys to the
+      environment.
       """,
     arguments: .anywhere,
     options: [
@@ -41,6 +43,19 @@ public func runDiscover(arguments: some Sequence<String>) -> Int32 {
   } catch {
     return exitStatus(of: "nomadd", after: error)
   }
+}
+
+/// Looks up join entries, and blocks meanwhile. The addresses that accept a connection come first, because an entry may
+/// list hundreds of machines that are no servers. `adjust` changes each address before it is tried.
+package func discoverAddresses(of entries: [JoinEntry], adjust: @escaping (SocketAddress) -> SocketAddress)
+  throws(LoopError) -> (addresses: [SocketAddress], failures: [String])
+{
+  let discovery = try Discovery(entries)
+  defer { discovery.close() }
+  discovery.run(adjust: adjust)
+  let answers = Set(discovery.answers)
+  let all = discovery.addresses
+  return (all.filter(answers.contains) + all.filter { !answers.contains($0) }, discovery.failures)
 }
 
 /// Resolves entries concurrently and dials the resulting addresses.
@@ -79,9 +94,10 @@ private final class Discovery: LoopDelegate {
 
   func close() { loop.shutDown() }
 
-  func run() {
+  func run(adjust: @escaping (SocketAddress) -> SocketAddress = { $0 }) {
     for position in found.indices {
-      JoinResolution(loop: loop, entries: [found[position].entry]).run { [self] addresses, failures in
+      JoinResolution(loop: loop, entries: [found[position].entry]).run { [self] listed, failures in
+        let addresses = listed.map(adjust)
         found[position].addresses = addresses
         found[position].failures = failures
         unresolved -= 1
@@ -96,6 +112,9 @@ private final class Discovery: LoopDelegate {
 
   private var isDone: Bool { unresolved == 0 && dials.isEmpty }
 
+  var addresses: [SocketAddress] { found.flatMap(\.addresses) }
+  var failures: [String] { found.flatMap(\.failures) }
+
   var answers: [SocketAddress] {
     outcomes.compactMap { address, outcome in if case .answered = outcome { address } else { nil } }
   }
@@ -104,6 +123,7 @@ private final class Discovery: LoopDelegate {
     var lines: [String] = []
     for entry in found {
       lines.append(entry.entry.text)
+      if let warning = entry.entry.cloudQuery?.warning { lines.append("  " + warning) }
       lines += entry.addresses.map { "  \($0)  \(outcomeText($0))" }
       lines += entry.failures.map { "  \($0)" }
       if entry.addresses.isEmpty, entry.failures.isEmpty { lines.append("  no addresses found") }

@@ -1,14 +1,16 @@
 import Base
+import Cloud
 import Configuration
 import Durable
 import Glibc
 import Reactor
 
 /// Turns join entries into addresses: names by the system's resolver (every address), programs by their output, files
-/// by their content.
+/// by their content, clouds by their APIs.
 final class JoinResolution {
   private let loop: Loop
   private let entries: [JoinEntry]
+  private let clouds: CloudLookups
   private var addresses: [[SocketAddress]]
   /// The addresses of each name that was looked up.
   private(set) var names: [[SocketAddress]] = []
@@ -16,7 +18,8 @@ final class JoinResolution {
   private var pending: Int
   private var completion: (([SocketAddress], [String]) -> Void)?
 
-  init(loop: Loop, entries: [JoinEntry]) {
+  init(loop: Loop, entries: [JoinEntry], clouds: CloudLookups = CloudLookups()) {
+    self.clouds = clouds
     self.loop = loop
     self.entries = entries
     addresses = Array(repeating: [], count: entries.count)
@@ -48,6 +51,11 @@ final class JoinResolution {
         case .success(let targets): resolveTargets(targets, position)
         case .failure(let error): finishEntry(position, [], failure: "SRV \(query): \(error.text)")
         }
+      }
+    case .cloud(let query, let port):
+      clouds.lookUp(query, on: loop) { [self] answer in
+        let found = answer.addresses.map { SocketAddress($0, port: port) }
+        finishEntry(position, found, failure: answer.failure.map { "\(query): \($0)" })
       }
     case .program(let arguments, let port):
       loop.submitWork {

@@ -56,7 +56,7 @@ struct DriverOption: Sendable {
       "The drivers that `user.denylist` applies to; `docker` and `podman` count as one. Default: `exec`."),
     option(
       ["fingerprint.denylist", "fingerprint.blacklist"],
-      "Only the clouds' `env_*` can be named, and nomadd never asks their metadata services."),
+      "Only clouds can be named, such as `env_aws`. The node then has no `platform.*` attributes."),
     option(["fingerprint.allowlist", "fingerprint.whitelist"], nil),
     option(["fingerprint.network.disallow_link_local"], nil),
   ]

@@ -155,7 +155,7 @@ extension SettingBlock {
     return SettingBlock([
       row(
         "retry_join", .list(of: .text),
-        "Tried until one answers: addresses, names, `provider=srv ...`, `exec=PROGRAM` or `file=PATH`."
+        "Tried until one answers: addresses, names, `provider=NAME ...`, `exec=PROGRAM` or `file=PATH`."
       ) { $0.retry.map(\.text) },
       row("start_join", .list(of: .text), "Tried once; the agent ends if none answers. Servers only.") {
         $0.start.map(\.text)
