@@ -97,6 +97,14 @@ extension JoinDialer {
     #expect(!"\(token)".contains(token.text.dropFirst(6).prefix(10)))
   }
 
+  @Test func `an entry of retry_join at the end keeps its spaces, commas and at signs`() throws {
+    var token = try Bench().token(.client)
+    for addresses in [["exec=/bin/ssh a@b list"], ["a", "b:1", "provider=hcloud label_selector=a=b,c"]] {
+      token.addresses = addresses
+      #expect(try JoinToken(" " + token.text.prefix(30) + "\n" + token.text.dropFirst(30) + "\n") == token)
+    }
+  }
+
   /// Each character in turn is changed. Either the form is refused, or the pin is another, or the server refuses.
   @Test func `no changed token admits anybody`() throws {
     var bench = try Bench()

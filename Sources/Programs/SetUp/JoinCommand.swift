@@ -20,9 +20,10 @@ struct JoinCommand {
 
   init(_ flags: Flags) throws {
     guard flags.arguments.count == 1 else {
-      throw FlagError.misuse("name one token; `nomadd join-token client` on a server prints one")
+      throw FlagError.misuse(
+        "name one token, quoted if it has spaces; `nomadd join-token client` on a server prints one")
     }
-    token = try JoinToken(argument: flags.arguments[0])
+    token = try JoinToken(argument: flags.arguments[0], adding: flags.strings("retry-join"))
     setUp = try SetUp(flags, as: token.terms.role)
     if token.terms.role == .client {
       guard try !setUp.configuration().isServer else {
@@ -47,6 +48,7 @@ struct JoinCommand {
   }
 
   private mutating func attempt() throws -> Int32 {
+    try setUp.keepEntries(of: token)
     var host = try HostState(reading: setUp)
     if hasNewKey { host.client?.mayShareKey = false }
     // A region that an earlier run has saved does not count as chosen by the operator for this run.

@@ -60,6 +60,9 @@ extension Command {
       Joins as a server or a client, depending on the token. `nomadd init` and `nomadd join-token` print tokens. \
       With - in place of the token it is read from standard input, where other users cannot see it.
 
+      Any entry of retry_join can follow the token's @, or --retry-join. It is kept for later starts:
+        nomadd join 'nj1.c.<...>@provider=aws tag_key=role tag_value=server'
+
       On a host that was set up before, data that does not match the cluster is set aside, and the host joins as \
       new. A running agent restarts without stopping its tasks, and volumes stay as they are.
 
@@ -78,10 +81,13 @@ extension Command {
     options: [
       directory, data,
       Option("for", .duration, "<duration>", default: "1h", "How long the token is valid.", aliases: ["ttl"]),
-      Option("uses", .integer(1...255), "<number>", default: "1", "How many hosts may join, at most 255."),
+      Option("uses", .integer(1...255), "<number>", default: "1", "How many hosts may join, at most 255; see --group."),
+      Option("group", help: "Admit any number of clients, by default for a year."),
+      Option(
+        "revoke", .string, "<token>", "Revoke a group's token, given whole, by its ID, or as - on standard input."),
       Option(
         "address", .strings, "<address>",
-        "Where the new host reaches a server's RPC port. Repeatable. Default: what this server advertises"),
+        "A server's RPC address, or any entry of retry_join. Repeatable. Default: what this server advertises"),
     ])
 
   static let environment = Command(
@@ -119,13 +125,7 @@ public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
   }
 }
 
-private func printToken(_ flags: Flags) throws {
-  guard flags.arguments.count == 1, let role = PeerIdentity.Role(rawValue: flags.arguments[0]), role != .cli else {
-    throw FlagError.misuse("say whether the token is for a client or a server: nomadd join-token client")
-  }
-  guard (.seconds(1) ... .hours(8760)).contains(flags.duration("for")) else {
-    throw FlagError.misuse("--for must be between 1s and 8760h")
-  }
+private func readAuthority(_ flags: Flags) throws -> (AgentConfiguration, ServerSecrets, ClusterAuthority) {
   let given = try SetUpDirectory(flags).configuration(flags)
   let files = try ServerSecrets(given)
   guard let authority = try files.authority() else {
@@ -133,6 +133,25 @@ private func printToken(_ flags: Flags) throws {
       sentence: "\(files.directory) holds no CA; tokens are made on a server that `nomadd init` or `nomadd join` has "
         + "set up")
   }
+  return (given, files, authority)
+}
+
+private func printToken(_ flags: Flags) throws {
+  if let token = flags.ifGiven("revoke", flags.string) {
+    let (_, _, authority) = try readAuthority(flags)
+    return try revokeToken(token, of: authority, flags)
+  }
+  guard flags.arguments.count == 1, let role = PeerIdentity.Role(rawValue: flags.arguments[0]), role != .cli else {
+    throw FlagError.misuse("say whether the token is for a client or a server: nomadd join-token client")
+  }
+  guard (.seconds(1) ... .hours(8760)).contains(flags.duration("for")) else {
+    throw FlagError.misuse("--for must be between 1s and 8760h")
+  }
+  let isForGroup = flags.bool("group")
+  guard !isForGroup || (role == .client && !flags.isGiven("uses")) else {
+    throw FlagError.misuse("--group is only for clients, and excludes --uses")
+  }
+  let (given, files, authority) = try readAuthority(flags)
   try authority.requireValid(at: Loop.wallNow(), in: files.authorityFile.path)
   // The token may have to work without a leader, because the joining server may be the voter that the quorum lacks.
   var lacksLeader = false
@@ -140,16 +159,27 @@ private func printToken(_ flags: Flags) throws {
     lacksLeader = try given.ownServerDetails(authority)?.hasLeader == false
   }
   let token = try files.token(
-    of: authority, for: role, uses: flags.integer("uses"), life: flags.duration("for"),
-    addresses: flags.strings("address"), needsNoLeader: !files.hasFormed || lacksLeader)
+    of: authority, for: role, uses: isForGroup ? 0 : flags.integer("uses"),
+    life: isForGroup && !flags.isGiven("for") ? .hours(8760) : flags.duration("for"),
+    addresses: flags.strings("address"), needsNoLeader: !isForGroup && (!files.hasFormed || lacksLeader))
+  if isForGroup {
+    printText(
+      "This token admits any number of clients until \(CalendarTime(clamping: Int64(token.terms.expiry)).text)Z. "
+        + "To end that sooner:\n  nomadd join-token --revoke \(token.terms.name)", to: STDERR_FILENO)
+  }
   try printResult(isatty(STDOUT_FILENO) == 1 ? "nomadd join " + token.text.forShell : token.text)
 }
 
-private func printEnvironment(_ flags: Flags) throws {
+/// The variables that point the CLI at this host's agent, with the management token if the host has it.
+func commandEnvironment(_ flags: Flags) throws -> [(name: String, value: String)] {
   let directory = try SetUpDirectory(flags)
   var variables = try directory.configuration(flags).commandEnvironment()
   if let token = try SmallFile(directory.managementToken).text() {
     variables.append(("NOMAD_TOKEN", token.filter { !$0.isWhitespace }))
   }
-  try printResult(variables.map { "export \($0.name)=\($0.value.forShell)\n" }.joined())
+  return variables
+}
+
+private func printEnvironment(_ flags: Flags) throws {
+  try printResult(commandEnvironment(flags).map { "export \($0.name)=\($0.value.forShell)\n" }.joined())
 }

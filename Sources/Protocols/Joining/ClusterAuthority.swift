@@ -66,6 +66,11 @@ public struct ClusterAuthority: Hashable, Sendable {
       addresses: addresses)
   }
 
+  /// Whether the token is a genuine one of this CA and region, and bound to no server. It may have expired.
+  public func hasIssued(_ token: JoinToken) throws(CryptoError) -> Bool {
+    try secret(of: token.terms).isEqualInConstantTime(to: token.secret)
+  }
+
   /// Issues an agent's certificate for its role, the loopback names, `hosts` and `addresses`. Host names that are not
   /// valid DNS names, or could be mistaken for a role name, are left out.
   public func certificate(

@@ -25,7 +25,7 @@ public struct JoinAcceptor: Sendable {
   /// The result of recording a use of a token.
   public enum Outcome: Hashable, Sendable {
     case recorded
-    /// Other hosts have taken all uses.
+    /// Other hosts have taken all uses, or the token is for a group and was revoked.
     case usedUp
     /// The outcome is unknown, for this reason.
     case failed(String)
@@ -390,7 +390,8 @@ public struct JoinAcceptor: Sendable {
   }
 
   private static func usedUp(_ terms: JoinToken.Terms) -> String {
-    "the token has already been used\(terms.uses > 1 ? " \(terms.uses) times" : ""); \(remedy(terms.role))"
+    if terms.isForGroup { return "the token was revoked; \(remedy(terms.role))" }
+    return "the token has already been used\(terms.uses > 1 ? " \(terms.uses) times" : ""); \(remedy(terms.role))"
   }
 
   private static func remedy(_ role: PeerIdentity.Role) -> String {

@@ -14,7 +14,7 @@ public struct JoinToken: Hashable, Sendable {
     public var id: UInt64
     /// The Unix time in seconds from which the token is rejected.
     public var expiry: UInt32
-    /// The number of hosts that the token admits.
+    /// The number of hosts that the token admits; 0 if they are not counted.
     public var uses: UInt8
 
     static let founderBit: UInt64 = 1 << 63
@@ -27,6 +27,9 @@ public struct JoinToken: Hashable, Sendable {
     /// Whether a server has made the token for itself, to ask the others about the region. Only the holder of the CA's
     /// key can make one, and it grants nothing that the key does not, so its uses are not counted.
     var isUncounted: Bool { role == .server && uses == 0 }
+
+    /// Whether the token admits any number of clients, until it expires or the leader knows it as revoked.
+    public var isForGroup: Bool { role == .client && uses == 0 }
 
     /// The ID in hexadecimal, as it appears in logs and in Nomad Variables.
     public var name: String { bytes[1..<9].hexadecimal }
@@ -44,7 +47,8 @@ public struct JoinToken: Hashable, Sendable {
   /// The SHA-256 of the CA's public key.
   public var pin: [UInt8]
   var secret: [UInt8]
-  /// Servers to ask, each `host` or `host:port`. They are hints and prove nothing.
+  /// Servers to ask, each `host` or `host:port`; the last may be any entry of `retry_join`.
+  /// They are hints and prove nothing.
   public var addresses: [String]
 
   static let secretBytes = 16
@@ -62,7 +66,11 @@ extension JoinToken {
   /// Parses a token and checks its format; only a server can tell whether a token is genuine. Errors never repeat the
   /// text.
   public init(_ text: String) throws(JoinFailure) {
-    let halves = text.split(separator: "@", omittingEmptySubsequences: false)
+    // Only an entry such as `provider=aws ...` has an `=`. It runs to the end, and keeps its commas and spaces.
+    let entryStart = text.firstIndex(of: "=").flatMap { text[..<$0].lastIndex { $0 == "@" || $0 == "," } }
+    let entry = entryStart.map { [String(text[$0...].dropFirst()).trimmed()] } ?? []
+    let head = (entryStart.map { String(text[...$0]) } ?? text).filter { !$0.isWhitespace }
+    let halves = head.split(separator: "@", omittingEmptySubsequences: false)
     let parts = halves[0].split(separator: ".", omittingEmptySubsequences: false)
     guard parts.first == "nj1" else {
       throw JoinFailure("this is not a join token, which begins with nj1.; `nomadd join-token` on a server prints one")
@@ -76,7 +84,7 @@ extension JoinToken {
     else { throw damaged }
     self.init(
       terms: terms, pin: Array(bytes[13..<45]), secret: Array(bytes[45...]),
-      addresses: halves[1].split(separator: ",").map(String.init))
+      addresses: halves[1].split(separator: ",").map(String.init) + entry)
     guard (1...Self.addressesMax).contains(addresses.count) else { throw damaged }
   }
 }

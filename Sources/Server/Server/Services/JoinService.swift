@@ -20,11 +20,21 @@ public enum JoinService {
   /// call can be retried.
   public static func isRecorded(_ reply: [UInt8]) -> Bool { reply.bytes.text(at: "Result") == "ok" }
 
+  /// The variable of the default namespace that revokes the group's token with this `Terms.name`.
+  public static func revocationPath(ofToken name: String) -> String { variable("join/\(name)/revoked").name }
+
   /// Handles `Nomadd.UseJoinToken`. A token with N uses has N numbered variable paths. A host claims a free one by
   /// creating it with check-and-set; a host whose key already has one succeeds again.
   static func record(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
   {
     let use = try request.decoded(as: UseJoinTokenRequest.self).use
+    // The hosts of a group come and go for years, so nothing is stored for them.
+    if use.uses == 0, use.role == PeerIdentity.Role.client.rawValue {
+      guard core.replica.state.variable(ScopedName(revocationPath(ofToken: use.token), in: "default")) == nil else {
+        throw RequestError.refused(usedUp)
+      }
+      return core.respond(request.caller, &effects) { Fields.write(into: &$0) { $0.derived("Result", "ok") } }
+    }
     guard (1...255).contains(use.uses) else { throw RequestError.invalid("a join token has 1 to 255 uses") }
     // A replication token is written before the check-and-set, so no pending use may take the slot that looks free.
     if use.newRegion != nil {
