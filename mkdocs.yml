@@ -48,6 +48,7 @@ nav:
   - Operate:
       - docs/guide/troubleshooting.md
       - docs/guide/form.md
+      - docs/guide/cloud.md
       - docs/guide/clients.md
       - docs/guide/observe.md
       - docs/guide/recover.md

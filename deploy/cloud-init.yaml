@@ -3,7 +3,7 @@
 # token from `nomadd join-token client`.
 #
 # Whatever runs on the host can read user data from the provider's metadata service. Use a token that is spent once the
-# hosts have joined (--uses), and never one for servers on a host that runs tasks.
+# hosts have joined (--uses) or that you can revoke (--group), and never one for servers on a host that runs tasks.
 runcmd:
   - |
     set -e

@@ -5,6 +5,7 @@
 #   scripts/peer.sh postgresql 18.6 postgres     if the program is not named like its package
 #   scripts/peer.sh prometheus debian promtool   Debian's package, unpacked, because installing it would start a service
 #   scripts/peer.sh firewalld bookworm           a directory with that release's package and all that it lacks here
+#   scripts/peer.sh moto 5.2.7 moto_server pypi flask   from PyPI, with the further packages that follow
 #
 # If it has no way to install the program, it says so and exits with 77, which skips the test.
 set -eu
@@ -41,6 +42,11 @@ elif [ "$program" = "$prefix/root" ]; then
   for package in archives/*.deb; do dpkg -x "$package" root; done
   if [ -d root/lib ]; then cp -al root/lib root/usr && rm -r root/lib; fi
   mv root .. && rm -r "$PWD"
+elif [ "${4:-}" = pypi ]; then
+  wanted=$1==$2
+  shift 4
+  python3 -m venv "$prefix" >&2 || lacks "$wanted comes from PyPI, and needs python3-venv."
+  "$prefix/bin/pip" install --quiet --no-compile "$wanted" "$@" >&2
 else
   command -v micromamba >/dev/null || lacks "$1 $2 comes from conda-forge, and there is no micromamba to install it."
   micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "$1=$2" >&2

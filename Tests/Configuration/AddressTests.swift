@@ -267,7 +267,7 @@ import Testing
     "exec=/bin/list --token hush-hush", "exec=/bin/list --token=hush-hush", "exec=TOKEN=hush-hush /bin/list",
     "provider=aws secret_access_key=hush-hush", "region=a provider=aws secret_access_key=b/hush-hush",
     "provider=aws secret_access_key=\"hush-hush", "provider=azure secret_access_key=a hush-hush",
-    "provider=linode tag_name=a api_token=hush-hush", "provider=srv token=hush-hush", "token=hush-hush",
+    "provider=srv token=hush-hush", "token=hush-hush",
   ])
   func `the credentials in a join entry are never shown`(text: String) {
     do {

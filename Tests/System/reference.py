@@ -365,6 +365,8 @@ Write these as `${{attr.cpu.arch}}`. An attribute is absent if the host does not
 
 {described("attribute", attribute_names(), ATTRIBUTES)}
 
+In [a cloud](../guide/cloud.md), a node also has Nomad's `platform.*` and `unique.platform.*` attributes.
+
 With Podman, each `driver.docker` attribute also exists as `driver.podman`. A node has further attributes that the
 agents use among themselves, such as those with `nomadd` in their names.
 """

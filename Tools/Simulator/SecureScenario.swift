@@ -1,6 +1,7 @@
 import Base
 import Crypto
 import Joining
+import Server
 import Workload
 
 /// A cluster is made by `nomadd init` and `nomadd join`, with real certificates, and then meets what happens to one
@@ -19,6 +20,8 @@ public final class SecureScenario: Scenario {
   public enum Accident: CaseIterable, Sendable {
     case serverReplaced, serverDamaged, tokenRace, rotation, rotationWithoutMachine, allServersLost
     case weeksPass, wrongClock
+    /// Played only when it is asked for, because it takes hundreds of handshakes.
+    case groupToken
   }
 
   /// A command that was killed or that met an election must succeed when it is repeated this often.
@@ -33,7 +36,7 @@ public final class SecureScenario: Scenario {
     let simulation = Simulation(seed: seed)
     self.simulation = simulation
     commands = SetUpCommands(simulation)
-    accidents = given ?? (0..<3).map { _ in simulation.draw(from: Accident.allCases) }
+    accidents = given ?? (0..<3).map { _ in simulation.draw(from: Accident.allCases.filter { $0 != .groupToken }) }
     configuration = "secure: 3 servers, 2 clients, \(accidents)"
     simulation.checker.allowsSeveralClusters = true
     simulation.deathsBetweenFiles = simulation.random.chance(0.5) ? 0.1 : 0
@@ -75,6 +78,7 @@ public final class SecureScenario: Scenario {
     case .serverReplaced: try keepingTasks(replaceServer)
     case .serverDamaged: try keepingTasks(damageServer)
     case .tokenRace: try raceForToken()
+    case .groupToken: try admitGroup()
     case .rotation: try keepingTasks { try rotate(without: nil) }
     case .rotationWithoutMachine: try rotate(without: simulation.draw(from: servers + clients))
     case .allServersLost: try keepingTasks(loseAllServers)
@@ -129,6 +133,26 @@ public final class SecureScenario: Scenario {
       try demandMembers()
     }
     guard admitted.count == uses else { throw failure("a token of \(uses) uses admitted \(admitted.count) machines") }
+  }
+
+  /// More machines than any other token could admit use a group's, whose addresses begin with wrong ones.
+  private func admitGroup() throws {
+    var token = try commands.token(from: servers[0], for: .client, uses: 0)
+    let machines = (0..<10).map { _ in addClient() }
+    token.addresses = ([clients[0]] + servers).map { "\($0.plan.rpcAddress)" }
+    for _ in 0..<26 {
+      guard try commands.race(machines, for: token).count == machines.count else {
+        throw failure("a group's token has not admitted every machine")
+      }
+      for machine in machines { commands.joiningKeys[machine.number] = nil }
+    }
+    let path = JoinService.revocationPath(ofToken: token.terms.name)
+    simulation.demandSuccess("PUT", "/v1/var/" + path, Array(#"{"Items":{"revoked":"true"}}"#.utf8))
+    restartServer(within: .milliseconds(100))
+    for server in servers {
+      token.addresses = ["\(server.plan.rpcAddress)"]
+      guard try commands.race(machines, for: token).isEmpty else { throw failure("a revoked token admits machines") }
+    }
   }
 
   private func rotate(without absent: VirtualAgent?) throws {

@@ -104,9 +104,13 @@ extension Simulation {
         turn(agent, life: life) { $0.finished(work.carryOut(), at: $1) }
       }
     case .resolve(let query):
-      after(random.interval(.zero, .milliseconds(3))) { [self] in
-        let addresses = addresses(for: query, agent)
-        turn(agent, life: life) { $0.resolved(query, addresses, names: agent.plan.server?.names ?? [], at: $1) }
+      let answer = agent.joinSource?()
+      after(answer?.delay ?? random.interval(.zero, .milliseconds(3))) { [self] in
+        let addresses = answer?.addresses ?? addresses(for: query, agent)
+        let failures = answer?.failure.map { [$0] } ?? []
+        turn(agent, life: life) {
+          $0.resolved(query, addresses, names: agent.plan.server?.names ?? [], failures: failures, at: $1)
+        }
       }
     // There is no reset file, and no web.
     case .lookUp(let lookup): process.machine.lookedUp(lookup, .success([]), at: moment(agent))

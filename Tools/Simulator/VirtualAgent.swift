@@ -14,6 +14,8 @@ public final class VirtualAgent {
   public internal(set) var plan: AgentPlan
   /// The Consul that the agent uses from its next start on.
   public var consul: VirtualConsul?
+  /// Answers each lookup of servers in place of the plan, after `delay`.
+  public var joinSource: (() -> (addresses: [SocketAddress], failure: String?, delay: Interval))?
   /// ID of the server, generated at its first start.
   public internal(set) var serverID: String
   /// Nil while it is not running.
