@@ -54,7 +54,7 @@ extension AgentMachine {
       answer(id, .join(JoinAnswer(joined: joined, errors: failures)))
     case .keyringCommandFinished(let id, let result):
       auditPartialChange(result, of: id)
-      answer(id, Self.answer(result, showingKeys: exchanges.pendingCall(id)?.context.mayShowKeys ?? false))
+      answer(id, APIAnswer.of(result, showingKeys: exchanges.pendingCall(id)?.context.mayShowKeys ?? false))
     case .keyringChanged(let keys): events.append(.storeKeyring(keys))
     case .configurationCommitted(let configuration): events.append(.configurationCommitted(configuration))
     case .status(let text):
@@ -139,9 +139,11 @@ extension AgentMachine {
       answer(call, .done)
     }
   }
+}
 
+extension APIAnswer {
   /// Callers who may not see the keys get their digests, which are enough to tell the keys apart.
-  private static func answer(_ result: KeyringResult, showingKeys: Bool) -> APIAnswer {
+  fileprivate static func of(_ result: KeyringResult, showingKeys: Bool) -> APIAnswer {
     let failed = result.errors.count + max(0, result.members - result.responses)
     guard failed == 0 else {
       let reasons = result.errors.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }

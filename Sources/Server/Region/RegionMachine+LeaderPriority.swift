@@ -2,6 +2,14 @@ import Base
 import Raft
 import Wire
 
+enum LeaderPriority: Int, Comparable {
+  /// The server's replicated state has diverged from that of the other servers.
+  case diverged
+  /// In ascending priority; `original` is a HashiCorp Nomad server.
+  case witness, nomadd, original
+  static func < (a: LeaderPriority, b: LeaderPriority) -> Bool { a.rawValue < b.rawValue }
+}
+
 /// Decides which voter should lead. Every voter has the whole log and state, so any of them can. But lower-priority
 /// servers campaign last, and transfer leadership as soon as a higher-priority server can take it.
 ///
@@ -9,14 +17,6 @@ import Wire
 /// about it. And a nomadd server is a lower-priority leader than one of Nomad's own as long as the region holds data
 /// that nomadd does not model.
 extension RegionMachine {
-  enum LeaderPriority: Int, Comparable {
-    /// The server's replicated state has diverged from that of the other servers.
-    case diverged
-    /// In ascending priority; `original` is a HashiCorp Nomad server.
-    case witness, nomadd, original
-    static func < (a: LeaderPriority, b: LeaderPriority) -> Bool { a.rawValue < b.rawValue }
-  }
-
   private var ownLeaderPriority: LeaderPriority {
     if raft.hasDivergedState { return .diverged }
     if configuration.isWitness { return .witness }

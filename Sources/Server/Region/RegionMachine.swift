@@ -115,7 +115,7 @@ public struct RegionMachine {
       cluster: raft.cluster ?? facts.cluster, build: configuration.build,
       isFounder: configuration.isFounder(of: raft.configuration))
     membership = MembershipMachine(
-      configuration: Self.membershipConfiguration(configuration, announcement),
+      configuration: .of(configuration, announcement),
       cipher: configuration.keyring,
       restoring: configuration.federated(restored.gossipSnapshot), at: now.instant, effects: &effects)
     joins = Joins(
@@ -140,21 +140,6 @@ public struct RegionMachine {
         "gossip is not encrypted: anyone who can reach port \(configuration.gossipAdvertise.port) can remove servers "
           + "from the pool; set encrypt in the server block (nomad operator keygen makes a key)")
     }
-  }
-
-  private static func membershipConfiguration(
-    _ configuration: RegionConfiguration, _ announcement: Announcement
-  ) -> MembershipConfiguration {
-    var result = MembershipConfiguration(
-      gossip: .wan(name: configuration.gossipName, address: configuration.gossipAdvertise),
-      tags: ServerEntry.tags(of: configuration, announcement))
-    result.localAddresses = configuration.ownGossipAddresses
-    result.rejoinAfterLeave = configuration.rejoinAfterLeave
-    result.federation = configuration.federation
-    result.gossip.stopwatch = configuration.stopwatch
-    result.awaitsKeyringStorage = true
-    if let port = configuration.gossipBindPort { result.gossip.bindPort = port }
-    return result
   }
 
   // MARK: Connections
@@ -287,4 +272,21 @@ struct ThrottledWarnings: Sendable {
   var refusedMembers: Set<String> = []
 
   static let refusedMembersMax = 256
+}
+
+extension MembershipConfiguration {
+  fileprivate static func of(
+    _ configuration: RegionConfiguration, _ announcement: Announcement
+  ) -> MembershipConfiguration {
+    var result = MembershipConfiguration(
+      gossip: .wan(name: configuration.gossipName, address: configuration.gossipAdvertise),
+      tags: ServerEntry.tags(of: configuration, announcement))
+    result.localAddresses = configuration.ownGossipAddresses
+    result.rejoinAfterLeave = configuration.rejoinAfterLeave
+    result.federation = configuration.federation
+    result.gossip.stopwatch = configuration.stopwatch
+    result.awaitsKeyringStorage = true
+    if let port = configuration.gossipBindPort { result.gossip.bindPort = port }
+    return result
+  }
 }
