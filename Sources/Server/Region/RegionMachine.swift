@@ -276,7 +276,7 @@ struct ThrottledWarnings: Sendable {
 
 extension MembershipConfiguration {
   fileprivate static func of(
-    _ configuration: RegionConfiguration, _ announcement: Announcement
+    _ configuration: RegionConfiguration, _ announcement: RegionMachine.Announcement
   ) -> MembershipConfiguration {
     var result = MembershipConfiguration(
       gossip: .wan(name: configuration.gossipName, address: configuration.gossipAdvertise),
