@@ -17,14 +17,33 @@ def containers_of(site, job):
     return [name for name in site.engine.containers() if job.id in name]
 
 
-def anonymous_volumes_go_with_their_container(site):
-    site.engine.add_image("database:1", "VOLUME /data")
+def an_images_volume_lasts_as_long_as_its_allocation(site):
+    # The shell itself is in a volume, which the engine must fill from the image.
+    site.engine.add_image("database:1", "VOLUME /data/", "VOLUME /bin", "VOLUME /mounted")
     before = site.engine.volumes()
-    named = [{"type": "volume", "source": "kept", "target": "/kept"}]
-    site.start("touch /data/f; exit 1", "open", image="database:1", mount=named, group=RESTARTS).end("failed")
+    # The delay leaves the volumes without a container during a sweep.
+    restarts = {"RestartPolicy": RESTARTS["RestartPolicy"] | {"Delay": 3 * 10**9}}
+    script = "echo row >>/data/f; busybox wc -l </data/f; exit 1"
+    job = site.start(script, image="database:1", volumes=["local:/mounted"], group=restarts).end("failed")
+    expect(job.output().split(), ["1", "2"])
+    expect_in(job.events(), "VOLUME /bin, /data is not persistent", "volume_mount")
+    job.agent.kill()
+    job.agent.start()
+    site.await_driver(job.agent)
+    expect(len(site.engine.volumes()), len(before) + 2)
+    job.collect()
+    eventually(lambda: expect(site.engine.volumes(), before))
+
+
+def anonymous_volumes_go_with_their_container(site):
+    site.agents["sweeping"] = site.start_agent(
+        "sweeping", 'plugin "docker" {\n config {\n volumes { enabled = true }\n gc { image_delay = "2s" }\n}\n}')
+    before = site.engine.volumes()
+    mounts = [{"type": "volume", "source": "kept", "target": "/kept"}, {"type": "volume", "target": "/data"}]
+    site.start("touch /data/f; exit 1", "sweeping", mount=mounts).end("failed")
     eventually(lambda: expect(site.engine.volumes(), sorted([*before, "kept"])))
     # Somebody removes the container without its volume.
-    job = site.start(HOLD, image="database:1").reach()
+    job = site.start(HOLD, "sweeping", mount=mounts).reach()
     wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
     site.engine.ask(f"/containers/{job.container}?force=1", method="DELETE")
     job.end("failed")
@@ -126,7 +145,8 @@ def containers_of_a_lost_data_directory_are_removed_at_the_start(site):
     eventually(lambda: expect(containers_of(site, bystander), []))
 
 
-ALL = [anonymous_volumes_go_with_their_container, a_container_that_has_the_tasks_name_is_replaced,
+ALL = [an_images_volume_lasts_as_long_as_its_allocation,
+       anonymous_volumes_go_with_their_container, a_container_that_has_the_tasks_name_is_replaced,
        an_exited_container_stays_if_the_operator_wants_it, only_the_images_that_the_client_has_pulled_are_removed,
        an_image_whose_tag_has_moved_on_stays_only_if_somebody_else_has_named_it,
        a_container_that_somebody_has_paused_is_stopped, a_container_that_somebody_has_renamed_is_recovered,

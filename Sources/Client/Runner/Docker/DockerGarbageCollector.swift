@@ -8,8 +8,8 @@ import Workload
 /// Periodically compares the engine's containers with the client's tasks, at least once a minute.
 ///
 /// It removes this client's dangling containers, the anonymous volumes of containers that somebody else has removed,
-/// and the images that this client fetched once they have been unused for a while. The engine is asked what is in use,
-/// so an agent restart loses nothing.
+/// each `ImageVolume` whose allocation has been collected, and the images that this client fetched once they have been
+/// unused for a while. The engine is asked what is in use, so an agent restart loses nothing.
 final class DockerGarbageCollector {
   /// The container names of current tasks.
   var expected: () -> Set<String> = { [] }
@@ -58,7 +58,7 @@ final class DockerGarbageCollector {
 
   func recordUse(of image: String) { images[image]?.lastUse = loop.now }
 
-  /// Tracks these volumes, to remove them once no container uses them.
+  /// Tracks these volumes, to remove them once no container uses them and no allocation owns them.
   func adopt(volumes names: [String]) {
     guard !volumes.isSuperset(of: names) else { return }
     volumes.formUnion(names)
@@ -97,10 +97,14 @@ final class DockerGarbageCollector {
     guard settings.docker.removesDanglingContainers else { return }
     let expected = expected()
     let dangling = containers.filter { isDangling($0, expected: expected) }
+    // The list of volumes may have been lost with the data directory.
+    adopt(volumes: dangling.flatMap(Self.volumes(of:)).filter { ImageVolume.owner(of: $0) != nil })
     // Podman removes no container while another has joined its network, so the owners of networks come last.
     let isPause = { (container: JSONValue) in container["Labels"]?[PauseContainer.ownerLabel]?.string != nil }
-    remove(
-      containers: (dangling.filter { !isPause($0) } + dangling.filter(isPause)).compactMap { $0["Id"]?.string }[...])
+    let ids = (dangling.filter { !isPause($0) } + dangling.filter(isPause)).compactMap { $0["Id"]?.string }
+    remove(containers: ids[...]) { [weak self] in
+      if !ids.isEmpty { self?.sweepVolumes(containers.filter { !ids.contains($0["Id"]?.string ?? "") }) }
+    }
   }
 
   /// After `docker network disconnect`, Docker 20.10.24 lists no network for the container, and has closed its ports.
@@ -111,9 +115,9 @@ final class DockerGarbageCollector {
     }
   }
 
-  private func remove(containers: ArraySlice<String>) {
-    guard let first = containers.first else { return }
-    engine.remove(container: first) { [weak self] _ in self?.remove(containers: containers.dropFirst()) }
+  private func remove(containers: ArraySlice<String>, then next: @escaping () -> Void) {
+    guard let first = containers.first else { return next() }
+    engine.remove(container: first) { [weak self] _ in self?.remove(containers: containers.dropFirst(), then: next) }
   }
 
   /// Whether the container is this agent's and no task needs it. Other agents may share the engine, so ownership is
@@ -123,7 +127,7 @@ final class DockerGarbageCollector {
       !exemptAllocations.contains(allocation), let name = container["Names"]?.array?.first?.string?.dropFirst(),
       !expected.contains(String(name))
     else { return false }
-    let hasDirectory = FileTree.status("\(settings.allocations)/\(allocation)") != nil
+    let hasDirectory = hasDirectory(allocation)
     if name == PauseContainer.name(allocation) {
       // A network that has a state file is removed by `GroupNetworks`.
       return container["Labels"]?[PauseContainer.ownerLabel]?.string == settings.allocations && !hasDirectory
@@ -137,10 +141,18 @@ final class DockerGarbageCollector {
     return !hasDirectory || (loop.now >= recoveryEndsAt && !isKept)
   }
 
+  private func hasDirectory(_ allocation: AllocationID) -> Bool {
+    FileTree.status("\(settings.allocations)/\(allocation)") != nil
+  }
+
+  private static func volumes(of container: JSONValue) -> [String] {
+    (container["Mounts"]?.array ?? []).compactMap { $0["Name"]?.string }
+  }
+
   /// A stale list is harmless, because the engine refuses to remove a volume that is in use.
   private func sweepVolumes(_ containers: [JSONValue]) {
-    let used = containers.flatMap { $0["Mounts"]?.array ?? [] }.compactMap { $0["Name"]?.string }
-    for volume in volumes.subtracting(used).sorted() {
+    for volume in volumes.subtracting(containers.flatMap(Self.volumes(of:))).sorted() {
+      if let owner = ImageVolume.owner(of: volume), hasDirectory(owner) { continue }
       engine.sendRequest("DELETE", "/volumes/\(volume)") { [self] in
         // Success and 404 both mean that the volume is gone.
         guard ($0.failure?.status ?? 404) == 404 else { return }

@@ -37,6 +37,8 @@ final class DockerTask: DriverTask {
   private var isPerforming = false
   /// The request and the image that `prepare` has produced.
   private var prepared: (request: ContainerRequest, image: ImageStore.LocalImage)?
+  /// Reported only if the container starts, so that it is not mistaken for the cause of a failure.
+  private var volumeWarning: String?
   private var wait: EndpointRequest?
   private var timer: DelayedCall?
   private var processWatch: ContainerProcessWatch?
@@ -164,7 +166,9 @@ final class DockerTask: DriverTask {
     case .drainLogs where direct.isActive: direct.drain { [self] in step { $0.handleLogsDrained() } }
     case .drainLogs: standby.drain(specification.id) { [self] in step { $0.handleLogsDrained() } }
     case .store(let exit): machine.handleExitStored(record.store(exit))
-    case .report(let taskReport): report(taskReport)
+    case .report(let taskReport):
+      if taskReport == .started, let volumeWarning { report(.message(volumeWarning, details: [:])) }
+      report(taskReport)
     case .end(let outcome):
       detach()
       images.garbageCollector.heldImages[specification.id] = nil
@@ -441,7 +445,12 @@ final class DockerTask: DriverTask {
         in: body, allowsVolumes: settings.allowsVolumes, hostVolumes: specification.mounts.map(\.source),
         on: request.engine)
       try request.rejectSeparatorsInMounts(in: pinned)
-      return addDirectOutput(to: try pins.provide(request.tmpfsMounts, in: pinned), of: request, image: image)
+      let complete = addDirectOutput(to: try pins.provide(request.tmpfsMounts, in: pinned), of: request, image: image)
+      let volumes = ImageVolume.all(
+        image.volumes, missingIn: complete, of: specification.id, isPodman: request.isPodman)
+      images.garbageCollector.adopt(volumes: volumes.map(\.name))
+      volumeWarning = volumes.warning
+      return volumes.mounted(in: complete)
     } catch {
       guard error.step == .driver else { throw error }
       let subject = "image \"\(request.config.image)\" (\"\(image.id)\")"

@@ -16,6 +16,8 @@ final class ImageStore {
     let command: [JSONValue]
     /// The `Test` of the image's `HEALTHCHECK`; empty if it has none.
     var healthCheck: [JSONValue] = []
+    /// The paths of the image's `VOLUME` instructions.
+    var volumes: [String] = []
     /// The engine that has the image.
     let engine: EngineProfile
 
@@ -155,7 +157,7 @@ final class ImageStore {
         LocalImage(
           id: $0, user: config?["User"]?.string ?? "", entrypoint: config?["Entrypoint"]?.array ?? [],
           command: config?["Cmd"]?.array ?? [], healthCheck: config?["Healthcheck"]?["Test"]?.array ?? [],
-          engine: result.engine ?? .docker)
+          volumes: config?["Volumes"]?.object?.members.map(\.name) ?? [], engine: result.engine ?? .docker)
       }
       next(found, result.failure)
     }
