@@ -72,23 +72,35 @@ import Workload
     #expect(starts == 2)
   }
 
-  @Test(arguments: [true, false])
-  func `a task waits for its predecessor only if that writes to its volume`(writes: Bool) {
+  @Test(arguments: [
+    ("data", "writer", true), ("alias", "single-writer", true), ("other", "writer", false),
+    ("data", "reader-only", false), ("data", "multi-writer", false),
+  ])
+  func `a writer waits for a stopping writer of the same directory`(source: String, mode: String, waits: Bool) {
+    func group(_ source: String, _ mode: String) -> [(String, Tree)] {
+      let volume: Tree = [
+        "Name": "v", "Type": "host", "Source": .text(source), "AccessMode": .text("single-node-" + mode),
+        "ReadOnly": mode == "reader-only" ? true : false,
+      ]
+      return [("Volumes", ["v": volume])]
+    }
     var configuration = World.configuration([1])
-    configuration.node.volumes = [NodeVolume(name: "data", path: "/data", isReadOnly: false)]
+    configuration.node.volumes = [("alias", "/data/"), ("data", "/data"), ("other", "/other")].map {
+      NodeVolume(name: $0, path: $1, isReadOnly: false)
+    }
     let world = World(configuration)
     let server = world.addServer(1, list: [1])
     var starts: Int { world.events.count { if case .task(.start) = $0 { true } else { false } } }
-    let volumes: Tree = ["v": ["Name": "v", "Type": "host", "Source": "data", "ReadOnly": writes ? false : true]]
-    server.allocations = [TestAllocation(group: [("Volumes", volumes)])]
+    server.allocations = [TestAllocation(group: group("data", "writer"))]
     server.allocationIndex = 10
     world.run(.seconds(2))
     world.client.handleTask(main, .started, at: world.now, effects: &world.clientEffects)
     server.allocations?[0].id = "58f37e7b-474b-6b28-1f65-17cab3dfe365"
     server.allocations?[0].index = 11
     server.allocationIndex = 11
+    server.allocations?[0].group = group(source, mode)
     world.run(.minutes(6))
-    #expect(starts == (writes ? 1 : 2))
+    #expect(starts == (waits ? 1 : 2))
     world.client.handleTask(main, .failed(TaskFailure(.driver, "no")), at: world.now, effects: &world.clientEffects)
     world.run(.seconds(1))
     #expect(starts == 2)

@@ -43,7 +43,7 @@ import Workload
   @Test func `a job gets only the modes that the volume has`() throws {
     #expect(try plan(job(count: 3, [:])).nodes.count == 3)
     let answer = try plan(job(count: 1, ["ReadOnly": true])).answer
-    #expect(answer.hasSuffix("lacks the capability single-node-reader-only with file-system"))
+    #expect(answer.contains("lacks the capability single-node-reader-only with file-system"))
   }
 
   @Test func `a single writer is alone, in its own plan and among other jobs`() throws {

@@ -270,6 +270,7 @@ struct AllocationTable: Sendable {
     // The value is moved out of the dictionary to avoid copy-on-write.
     machines[id] = nil
     var directives: [TaskDirective] = []
+    let hadEnded = machine.hasEnded
     if machine.recovery == .adopting { machine.recover(context(of: machine), at: now, into: &directives) }
     if !restored.delaysStart(machine) { advance(&machine, at: now, &effects, into: &directives) }
     if machine.hasEnded, let fresh = revived.removeValue(forKey: id) {
@@ -284,7 +285,7 @@ struct AllocationTable: Sendable {
       }
     }
     // Other allocations may be waiting for this one to end.
-    if isAlone, machine.hasEnded { advancesAt = now.instant }
+    if isAlone || !hadEnded, machine.hasEnded { advancesAt = now.instant }
     if machine.isForgotten, machine.hasEnded, let returned = returnDisk(of: machine) {
       if !returned.isEmpty { advancesAt = now.instant }
       unreported.remove(id)
@@ -321,6 +322,7 @@ struct AllocationTable: Sendable {
     machine.remainingBudget = remainingBudget
     machine.services.freeCheckSlots = freeSlots
     machine.services.withdrawsNomadServices = host.rules.withdrawsFailingServices
+    reportFormerWriter(to: &machine, at: now)
     machine.advance(context(of: machine), at: now, &effects, into: &directives)
     remainingBudget = machine.remainingBudget - (machine.isChanged ? machine.storingCost : 0)
     checks.update(machine, limit: host.rules.runningChecksMax, at: now.instant)
@@ -336,12 +338,10 @@ struct AllocationTable: Sendable {
     let previous = [machine.allocation.previousAllocation].compactMap(\.self)
     let former = previous + holders + machine.allocation.preemptedAllocations
     // A change that is listed but not yet fetched may be a stop, so a lost task must wait for it before restarting.
-    let isCurrent =
-      listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex && !restored.unconfirmed.contains(machine.id)
     return AllocationMachine.Context(
-      host: host, hasServerAnswered: hasServerAnswered && isCurrent, lastContact: lastContact,
+      host: host, hasServerAnswered: hasServerAnswered && isCurrent(machine), lastContact: lastContact,
       isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine)
-        && !awaitsVolume(machine) && !awaitsReturnedDisk(machine),
+        && formerWriters(before: machine).isEmpty && !awaitsReturnedDisk(machine),
       isPreviousLocal: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalog: inCatalog.contains(machine.id), nextContact: nextContact,
       isIdentityUnconfirmed: isIdentityUnconfirmed, isNodeIDTaken: isNodeIDTaken,
@@ -362,16 +362,9 @@ struct AllocationTable: Sendable {
     }
   }
 
-  /// Whether a stopping allocation of the same name still writes to this one's volume, as after `job stop` and
-  /// `job run`. A database's lock file does not keep out a second container.
-  private func awaitsVolume(_ machine: AllocationMachine) -> Bool {
-    guard machine.tasks.allSatisfy({ $0.phase == .waiting }), !machine.mustStop,
-      machine.group.volumes.values.contains(where: { !$0.isReadOnly })
-    else { return false }
-    return machines.values.contains { other in
-      other.mustStop && !other.hasEnded && other.allocation.name == machine.allocation.name
-        && other.allocation.jobKey == machine.allocation.jobKey
-    }
+  /// Whether the allocation is known to be as the servers have it.
+  func isCurrent(_ machine: AllocationMachine) -> Bool {
+    listed[machine.id] ?? 0 <= machine.allocation.allocModifyIndex && !restored.unconfirmed.contains(machine.id)
   }
 
   /// When `advanceAllocations` is due. `advanceChecks` is due at the deadline of `checks`.

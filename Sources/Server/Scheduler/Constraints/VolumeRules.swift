@@ -1,3 +1,4 @@
+import Wire
 import Workload
 
 /// Why an allocation cannot have a node's dynamic host volume.
@@ -86,17 +87,18 @@ struct VolumeRules {
     return volumeRequirement
   }
 
-  /// The nodes among `slots` where the volume has a writer. A stopping allocation counts until it has ended, except for
-  /// `previous`: the client waits for that allocation before it starts the replacement.
+  /// The nodes among `slots` where the volume has a writer, apart from those for which the client waits. Every client
+  /// waits for `previous`, and one of nomadd's also for any other allocation that is stopping.
   private mutating func nodesWithWriter(
     _ name: String, at slots: [Int], replacing previous: Allocation?, _ plan: Plan, _ snapshot: some SchedulerSnapshot
   ) -> [Int] {
     func writes(_ allocation: Allocation) -> Bool { allocation.requests(forVolume: name).contains { !$0.isReadOnly } }
     let ids = snapshot.fleet.ids
-    let stored =
-      writers[name]
-      ?? Dictionary(
-        uniqueKeysWithValues: slots.map { ($0, snapshot.allocations(on: ids[$0]).filter(writes).map(\.id)) })
+    func storedWriters(at slot: Int) -> [AllocationID] {
+      let waits = snapshot.fleet.kind(at: slot)?.attributes[NodeAttribute.nomaddMarker.name] != nil
+      return snapshot.allocations(on: ids[slot]).filter { writes($0) && (!waits || $0.desiredStatus == .run) }.map(\.id)
+    }
+    let stored = writers[name] ?? Dictionary(uniqueKeysWithValues: slots.map { ($0, storedWriters(at: $0)) })
     writers[name] = stored
     let planned = Set(plan.placed.filter(writes).compactMap(\.nodeID))
     return slots.filter { planned.contains(ids[$0]) || stored[$0]?.contains { $0 != previous?.id } == true }

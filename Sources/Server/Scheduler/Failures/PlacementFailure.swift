@@ -136,7 +136,9 @@ extension PlacementFailure.Reason: CustomStringConvertible {
     switch problem {
     case .notReady: "is not ready, or is unknown to the servers after a restore; see 'nomad volume status'"
     case .otherNamespace: "belongs to another namespace"
-    case .lacks(let wanted): "lacks the capability \(wanted.accessMode) with \(wanted.attachmentMode)"
+    case .lacks(let wanted):
+      "lacks the capability \(wanted.accessMode) with \(wanted.attachmentMode); in the job's volume block, set an "
+        + "access_mode that the volume has"
     case .hasWriter: "already has a writer"
     case .notClaimed: "is not one that the sticky group has claimed or can claim; see 'nomad volume claim list'"
     }
