@@ -19,11 +19,12 @@ job "shop" {
   group "db" {
     shutdown_delay = "1s"
 
-    # The database runs on the host that has this volume.
+    # The database runs on the host that has this volume, and no second instance can write to it.
     volume "data" {
-      type   = "host"
-      source = "shop-data"
-      sticky = true
+      type        = "host"
+      source      = "shop-data"
+      sticky      = true
+      access_mode = "single-node-single-writer"
     }
 
     # This job's tasks reach the database under the name "db". Nothing outside the cluster does.

@@ -27,11 +27,12 @@ enum TutorialFiles {
       group "db" {
         shutdown_delay = "1s"
 
-        # The database runs on the host that has this volume.
+        # The database runs on the host that has this volume, and no second instance can write to it.
         volume "data" {
-          type   = "host"
-          source = "shop-data"
-          sticky = true
+          type        = "host"
+          source      = "shop-data"
+          sticky      = true
+          access_mode = "single-node-single-writer"
         }
 
         # This job's tasks reach the database under the name "db". Nothing outside the cluster does.
@@ -174,6 +175,18 @@ enum TutorialFiles {
     type      = "host"
     name      = "shop-data"
     plugin_id = "mkdir"
+
+    # One instance writes at a time. A job's volume block must name this access_mode.
+    capability {
+      access_mode     = "single-node-single-writer"
+      attachment_mode = "file-system"
+    }
+
+    # For jobs whose volume block has read_only = true.
+    capability {
+      access_mode     = "single-node-reader-only"
+      attachment_mode = "file-system"
+    }
 
     """
 }

@@ -240,8 +240,15 @@ struct ImpactWarnings {
       let group = job.taskGroups.first(where: { $0.name == name }), (group.count ?? 0) <= 1
     else { return [] }
     let written = group.volumes.map(\.value).filter { !$0.readOnly && !$0.perAlloc }
-    return written.filter { ["", "single-node-writer"].contains($0.accessMode) }.map { volume in
-      "Instances of group \(name) on one node all write to the volume \(volume.source), which corrupts a database."
+    return written.compactMap { volume in
+      switch volume.accessMode {
+      case "", "single-node-writer":
+        "Instances of group \(name) on one node all write to the volume \(volume.source), which corrupts a database."
+      case "single-node-single-writer":
+        "The volume \(volume.source) allows one writer, so each further instance of group \(name) waits for a volume "
+          + "of that name on another node."
+      default: nil
+      }
     }
   }
 

@@ -140,7 +140,13 @@ enum VolumeCommands {
     let isJSON = call.flags.bool(.json)
     let name = call.arguments.first ?? (isJSON ? "volume.json" : "volume.hcl")
     if call.system.exists(name) { return call.fail("Volume specification \(name.goQuoted) already exists") }
-    let json: JSONValue = ["type": "host", "name": "data", "plugin_id": "mkdir", "parameters": ["mode": "0755"]]
+    let capabilities = ["single-node-single-writer", "single-node-reader-only"].map { mode -> JSONValue in
+      ["access_mode": .string(mode), "attachment_mode": "file-system"]
+    }
+    let json: JSONValue = [
+      "type": "host", "name": "data", "plugin_id": "mkdir", "capability": .array(capabilities),
+      "parameters": ["mode": "0755"],
+    ]
     return ExampleCommands.save(
       isJSON ? json.text(pretty: true) : example, as: name, noun: "volume specification", call)
   }
@@ -152,8 +158,15 @@ enum VolumeCommands {
 
     # Without node_id, node_pool or constraint blocks, any node is chosen.
 
+    # One instance writes at a time. A job's volume block must name this access_mode.
     capability {
-      access_mode     = "single-node-writer"
+      access_mode     = "single-node-single-writer"
+      attachment_mode = "file-system"
+    }
+
+    # For jobs whose volume block has read_only = true.
+    capability {
+      access_mode     = "single-node-reader-only"
       attachment_mode = "file-system"
     }
 
