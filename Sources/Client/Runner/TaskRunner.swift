@@ -131,6 +131,9 @@ public final class TaskRunner {
   private var probe: DriverProbe?
   private var checks: [Int: CheckProbe] = [:]
   private var checkCount = 0
+  let pauses = TaskPauses()
+  /// The `raw_exec` tasks, which mount no volume.
+  private var unconfined: Set<TaskID> = []
   private let networks: GroupNetworks
   private let images: ImageStore
   private let standby: StandbyLogger
@@ -262,9 +265,12 @@ public final class TaskRunner {
     case .disconnect(let id): networks.disconnect(id)
     case .announce(let wanted): consul?.announce(wanted)
     case .check(let id, let number, let request):
+      if pauses.postpones(for: id, { [weak self] in self?.perform(directive) }) { return }
       checkCount += 1
-      let check = CheckProbe(request, on: loop, contexts: checkContexts) { [weak self, checkCount] in
+      let check = CheckProbe(request, on: loop, contexts: checkContexts) {
+        [weak self, checkCount, pauseCount = pauses.count] in
         self?.checks[checkCount] = nil
+        if let self, pauses.hasPaused(id, since: pauseCount) { return perform(directive) }
         self?.report(id, .checked(number: number, $0))
       }
       checks[checkCount] = check
@@ -362,6 +368,20 @@ public final class TaskRunner {
 
   func processes(of id: TaskID) -> TaskProcesses? { tasks[id]?.processes }
 
+  /// A part of the name of the cgroup of each task that could mount a volume. Nil while one of them is starting.
+  func cgroupNames(of allocations: Set<AllocationID>) -> [String]? {
+    if awaitingConfig.keys.contains(where: { allocations.contains($0.allocation) }) { return nil }
+    var names: [String] = []
+    for (id, task) in tasks where allocations.contains(id.allocation) && !unconfined.contains(id) {
+      switch task.processes {
+      case nil: return nil
+      case .inGroup(let name, _): names.append(name)
+      case .below: names.append("\(id.allocation).\(id.task)")
+      }
+    }
+    return names
+  }
+
   /// Fingerprints the drivers now and every 30 seconds; `report` receives all of them on any change.
   public func watchDrivers(_ report: @escaping ([NodeDriver]) -> Void) {
     probe = DriverProbe(settings, on: loop) { [networkWatch] drivers in
@@ -439,13 +459,15 @@ public final class TaskRunner {
       case .exited, .failed, .lost:
         closeSocket?()
         tasks[id] = nil
+        unconfined.remove(id)
         cores.remove(id)
         dns.remove(id)
         let hasFailed = if case .failed = outcome { true } else { false }
         privateNetwork?.release(id, hasFailed: hasFailed)
         if DriverCapabilities(of: given.driver).fileSystem == .host { unconfinedTaskEnded(id) }
       case .started, .recovered: cores.update()
-      case .network, .message, .hook, .checked, .consulStatuses, .notWritten, .paused: break
+      case .paused(let isFrozen): if pauses.explains(id, isFrozen: isFrozen) { return }
+      case .network, .message, .hook, .checked, .consulStatuses, .notWritten: break
       }
       report(id, outcome)
     }
@@ -484,6 +506,7 @@ public final class TaskRunner {
       return finish(.failed(TaskFailure(.driver, "driver \"\(specification.driver)\" not found")))
     }
     tasks[id] = task
+    if given.driver == "raw_exec" { unconfined.insert(id) } else { pauses.recordStart(of: id) }
     dns.add(specification)
     if isRecovered { return task.recover() }
     TaskRecords(settings, id).clear(for: specification.run)

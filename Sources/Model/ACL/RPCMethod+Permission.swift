@@ -13,7 +13,7 @@ extension RPCMethod {
     case .evalDequeue, .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit,
       .deploymentReap, .keyringGet, .nomaddBootstrap, .nomaddCheckState, .nomaddUseJoinToken, .clientServersChanged,
       .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete, .clientCheckCertificate,
-      .unrecognized:
+      .hostVolumeWork, .clientHostVolumeWork, .unrecognized:
       .server
 
     // From clients.
@@ -56,7 +56,7 @@ extension RPCMethod {
     case .namespaceListNamespaces, .searchPrefixSearch, .searchFuzzySearch, .eventStream, .hostVolumeList: .filtered
     case .nomaddOverview: .filtered
     // Taking a backup can delete the oldest one, so the right to save snapshots is not enough.
-    case .nomaddBackup: .management
+    case .nomaddBackup, .nomaddConfigureBackups: .management
     case .nomaddBackupStatus: .server
     case .namespaceGetNamespace: .namespace(.all, of: .namespace)
 
@@ -114,7 +114,9 @@ extension RPCMethod {
     case .serviceRegistrationDeleteByID:
       .anyOf([.namespace([.submitJob, .deleteServiceRegistration]), .ownNode(.service)])
     case .variablesList, .variablesRead, .variablesApply, .variablesRenewLock: .variables
-    case .hostVolumeGet, .volumeClaimList: .namespace([.hostVolumeRead])
+    case .hostVolumeGet, .volumeClaimList, .nomaddVolumeBackups: .namespace([.hostVolumeRead])
+    // Some actions need more, which the handler checks.
+    case .nomaddChangeVolume: .namespace([.hostVolumeCreate])
     case .hostVolumeCreate: .namespace([.hostVolumeCreate], of: .content)
     case .hostVolumeRegister: .namespace([.hostVolumeRegister], of: .content)
     case .hostVolumeDelete, .volumeClaimDelete: .namespace([.hostVolumeDelete])
@@ -138,7 +140,8 @@ extension RPCMethod {
   public var audience: Audience {
     switch self {
     // No token guards these calls between servers, which reveal keys, make tokens or change a client's disk.
-    case .keyringGet, .nomaddUseJoinToken, .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete:
+    case .keyringGet, .nomaddUseJoinToken, .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete,
+      .clientHostVolumeWork:
       .servers
     case .operatorRaftGetConfiguration: .anyone
     // The ACL management methods only respond that ACLs are disabled, so anyone may call them.

@@ -59,6 +59,8 @@ extension RPCMethod {
     case .hostVolumeCreate, .hostVolumeRegister:
       ["namespace": "Namespace", "namespace": "Volume.Namespace", "volume": "Volume.ID", "name": "Volume.Name"]
     case .hostVolumeDelete: ["namespace": "Namespace", "volume": "VolumeID"]
+    case .nomaddChangeVolume:
+      ["namespace": "Namespace", "volume": "VolumeID", "operation": "Action", "node": "NodeID", "name": "Name"]
     case .volumeClaimDelete: ["namespace": "Namespace", "claim": "ClaimID"]
     case .operatorRaftRemovePeerByAddress, .operatorRaftRemovePeerByID, .operatorTransferLeadershipToPeer:
       ["server": "ID", "server_address": "Address"]

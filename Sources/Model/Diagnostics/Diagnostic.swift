@@ -43,6 +43,9 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case instancesUnknown = "instances-unknown"
     case outOfMemory = "out-of-memory"
     case volumeChanged = "volume-changed"
+    case volumeLost = "volume-lost"
+    case volumeBackupFailing = "volume-backup-failing"
+    case volumeBackupOld = "volume-backup-old"
     case runsFailed = "runs-failed"
     case runsBlocked = "runs-blocked"
     case runOverdue = "run-overdue"
@@ -74,6 +77,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     /// The operation that the button performs on the diagnostic's job, allocation, deployment or node.
     public enum Kind: String, WireEnum, Sendable {
       case servers, node, enable, edit, logs, restart, reschedule, allocation, diff, promote, fail, revert, resume
+      case volume
       case stopDrain = "stop-drain"
       case runNow = "run-now"
       case stopRun = "stop-run"
@@ -122,6 +126,8 @@ public struct Diagnostic: Record, Hashable, Sendable {
   public var taskRunKey = ""
   /// The objects that the diagnostic is about; each is empty if it does not apply.
   public var namespace = "", jobID = "", group = "", allocationID = "", task = "", deploymentID = "", nodeID = ""
+  /// The volume whose backup the diagnostic is about; empty for none.
+  public var volumeID = ""
   /// The periodic child job that the diagnostic is about; empty for none.
   public var childID = ""
   /// The keys (`web@default`) of further jobs that have the same problem, and no diagnostic of their own for it.
@@ -135,8 +141,10 @@ public struct Diagnostic: Record, Hashable, Sendable {
   public var key: String {
     // The failing checks of a group are one problem, whichever task is shown for them.
     let task = kind == .checksFailing ? "" : self.task
-    return ([kind.rawValue] + (jobID.isEmpty ? [nodeID] : [namespace, jobID, group, task])).filter { !$0.isEmpty }
-      .joined(separator: "/")
+    return ([kind.rawValue] + (jobID.isEmpty ? [nodeID, volumeID] : [namespace, jobID, group, task])).filter {
+      !$0.isEmpty
+    }
+    .joined(separator: "/")
   }
 
   public init() {}
@@ -170,6 +178,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     field("Task", &task)
     field("DeploymentID", &deploymentID)
     field("NodeID", &nodeID)
+    field("VolumeID", &volumeID, .omitEmpty)
     field("ChildID", &childID)
     field("Alike", &otherAffectedJobs)
     field("Actions", &actions)

@@ -168,7 +168,9 @@ public struct DiagnosticScan {
   }
 
   /// An alternative to `finish`, for a scan with management rights.
-  public func healthReport(_ cluster: Overview.Cluster, backups: [Overview.Backup]) -> HealthReport {
+  public func healthReport(_ cluster: Overview.Cluster, backups: [Overview.Backup], volumes: [Diagnostic] = [])
+    -> HealthReport
+  {
     let topLevel = linkChildren().topLevel
     let directory = NodeDirectory(nodes, positions: nodePositions)
     var diagnostics = cluster.allDiagnostics + [Overview.diagnostic(on: backups)].compactMap { $0 }
@@ -176,7 +178,7 @@ public struct DiagnosticScan {
     diagnostics += NodeObservations.diagnostics(on: nodesByName, merging: false)
     diagnostics += jobDiagnostics(on: topLevel, directory)
     diagnostics += ingress?.diagnostics ?? []
-    return HealthReport(diagnostics, jobs: topLevel)
+    return HealthReport(diagnostics + volumes, jobs: topLevel)
   }
 
   /// An alternative to `finish` that returns one report per job. A child job's report is empty, because its parent's

@@ -33,7 +33,11 @@ extension Overview {
   public mutating func add(_ backups: [Backup]) {
     guard !grants.agent.isEmpty else { return }
     self.backups = backups
-    guard let diagnostic = Self.diagnostic(on: backups) else { return }
+    if let diagnostic = Self.diagnostic(on: backups) { insert(diagnostic) }
+  }
+
+  /// Puts an error or a warning behind the errors.
+  mutating func insert(_ diagnostic: Diagnostic) {
     let position = diagnostics.firstIndex { !$0.kind.isAboutServers && $0.severity != .error }
     diagnostics.insert(diagnostic, at: position ?? diagnostics.count)
     totals.diagnostics += 1

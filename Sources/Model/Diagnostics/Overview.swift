@@ -35,6 +35,7 @@ public struct Overview: Record, Hashable, Sendable {
   public var cluster = Cluster()
   /// By server; empty for a caller without `agent:read`.
   public var backups: [Backup] = []
+  public var volumeBackups = VolumeBackups()
   /// What the caller's token allows.
   public var grants = Grants()
   /// The full counts, for lists that were truncated.
@@ -69,6 +70,7 @@ public struct Overview: Record, Hashable, Sendable {
     field("Limits", &limits)
     field("Cluster", &cluster)
     field("Backups", &backups)
+    field("VolumeBackups", &volumeBackups)
     field("Rights", &grants)
     field("Totals", &totals)
     field("Verdicts", &diagnostics)

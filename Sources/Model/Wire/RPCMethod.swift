@@ -229,6 +229,12 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case nomaddRestartJob = "Nomadd.RestartJob"
   /// A nomadd extension: the nodes of the private network.
   case nomaddNetworkMembers = "Nomadd.NetworkMembers"
+  /// A nomadd extension: backups, moves and restores of volumes, and the leader's calls to clients for them.
+  case nomaddConfigureBackups = "Nomadd.ConfigureBackups"
+  case nomaddVolumeBackups = "Nomadd.VolumeBackups"
+  case nomaddChangeVolume = "Nomadd.ChangeVolume"
+  case hostVolumeWork = "HostVolume.Work"
+  case clientHostVolumeWork = "ClientHostVolume.Work"
 
   /// The `Service.Method` text.
   public var name: String { rawValue }

@@ -51,8 +51,12 @@ extension AgentShell {
       runner.unclaimed = agent.client?.unclaimedAllocations ?? []
       files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
       let home = (storage.keepsTasks ? configuration.dataDirectory : nil) ?? storage.taskDirectory
+      let directory = configuration.volumesDirectory ?? home + "/host_volumes"
+      volumeWorkers = VolumeWorkers(directory: directory, settings, runner: runner, on: loop) { [unowned self] in
+        agent.client?.writers(at: $0) ?? []
+      }
       volumes = VolumePlugins(
-        volumes: configuration.volumesDirectory ?? home + "/host_volumes",
+        volumes: directory,
         plugins: configuration.volumePluginDirectory ?? (configuration.dataDirectory ?? home) + "/host_volume_plugins",
         settings, on: loop)
       findVolumePlugins()

@@ -36,6 +36,7 @@ final class AgentShell: LoopDelegate {
   var taskSocketCount: UInt64 = 0
   var files: AllocationFiles?
   var volumes: VolumePlugins?
+  var volumeWorkers: VolumeWorkers?
   var discovery: DiscoveryShell?
   var networkLink: PrivateNetworkLink?
   var discoveryProgress = DiscoveryProgress()
@@ -292,7 +293,12 @@ final class AgentShell: LoopDelegate {
     case .storeCommitMark(let mark): store(mark)
     case .task(let directive): runner?.perform(directive)
     case .volume(let directive):
-      volumes?.perform(directive) { [unowned self] in agent.handleVolume(directive.volume.id, $0, at: loop.moment) }
+      let finish = { [unowned self, id = directive.id] in agent.handleVolume(id, $0, at: loop.moment) }
+      if let order = directive.order {
+        volumeWorkers?.perform(order, completion: finish)
+      } else {
+        volumes?.perform(directive, completion: finish)
+      }
     case .files(let directive): files?.perform(directive)
     case .configurationCommitted(let configuration):
       committedConfiguration = configuration

@@ -150,6 +150,8 @@ struct AgentStart {
     configuration.server.rpc.tls?.acceptsJoiners = membership.acceptsJoiners
     let backups = BackupDirectory(configuration, hasAuthority: membership.acceptsJoiners)
     configuration.server.backupStore = backups
+    let restic = ServerRestic()
+    configuration.server.repositoryTool = restic
     let alerts = AlertSender(configuration.server.alerts)
     configuration.server.alertReceiver = alerts
     let certificates = try AgentCertificates(configuration, at: loop.wall)
@@ -212,6 +214,7 @@ struct AgentStart {
     defer { withExtendedLifetime(shell) { _ = loop.shutDown() } }
     loop.run(shell)
     backups?.close()
+    restic.close()
     alerts?.close()
     shell.clouds.close()
     watch?.cancel()
@@ -223,6 +226,7 @@ struct AgentStart {
     shell.consul?.close()
     shell.files?.close()
     shell.volumes?.close()
+    shell.volumeWorkers?.close()
     shell.runner?.close(killingTasks: clientStorage?.keepsTasks == false)
     shell.printer.print(&shell.agent.effects.log, at: loop.wall, from: shell.agent.settings.logLevel)
     if let words = shell.exitMessage { printText("nomadd: \(words)", to: STDERR_FILENO) }

@@ -17,6 +17,7 @@ enum DiagnosticReport {
     if omitted > 0 { call.console.print("... and \(omitted) more\n") }
     for note in overview.notes { call.console.print("Note on \(note.withoutControls())\n") }
     printLastBackup(of: overview.backups, at: now, call.console)
+    printLastBackup(of: overview.volumeBackups, at: now, call.console)
     if overview.cluster.state == "ready" { return true }
     let jobs = overview.jobs.map { job in
       [job.key, job.type, job.state].map { $0.withoutControls() } + ["\(job.running)"]
@@ -33,7 +34,14 @@ enum DiagnosticReport {
     func time(_ backup: BackupView) -> Int64 { backup.at }
     guard let last = backups.max(by: { time($0) < time($1) }), time(last) > 0 else { return }
     let age = GoDuration.text(.seconds(max(0, max(0, now) - time(last)) / 1000))
-    console.print("Last backup: \(age) ago, on \(last.server.withoutControls())\n")
+    console.print("Last backup of the state: \(age) ago, on \(last.server.withoutControls())\n")
+  }
+
+  private static func printLastBackup(of volumes: VolumeBackupSummaryView, at now: Int64, _ console: Console) {
+    guard volumes.count > 0 else { return }
+    let age = GoDuration.text(.seconds(max(0, max(0, now) - max(0, volumes.at)) / 1000))
+    let missing = "none for \(volumes.missing) of \(volumes.count); see 'nomad volume backup status'"
+    console.print("Last backup of volumes: \(volumes.missing > 0 ? missing : "\(age) ago")\n")
   }
 
   private static func text(of diagnostic: DiagnosticView, at now: Int64, _ console: Console) -> String {

@@ -35,6 +35,8 @@ public struct ServerConfiguration: Sendable {
   public var backup = BackupSettings()
   /// Where backups are stored. Nil if this server takes none.
   public var backupStore: (any BackupStore)?
+  /// Runs restic. Nil if this server cannot.
+  public var repositoryTool: (any RepositoryTool)?
   /// Who is notified of problems, and when.
   public var alerts = AlertSettings()
   /// Delivers the notifications. Nil: this server sends none.

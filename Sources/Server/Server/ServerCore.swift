@@ -42,6 +42,7 @@ struct ServerCore {
   var audits = PendingAuditEntries<AuditKey>()
   var keyringRequests = KeyringRequests()
   var backupReports = BackupReports()
+  var volumeActivities: [VolumeActivity] = []
   var clients = ClientSessions()
   var connectionLookups = ConnectionLookups()
   var forwardedReads = ForwardedReads()

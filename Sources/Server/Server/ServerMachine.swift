@@ -31,6 +31,7 @@ public struct ServerMachine {
   var locks = VariableLocks()
   var acl = ACLService()
   var volumes = VolumeService()
+  var volumeData = VolumeDataService()
   var backups = BackupService()
   var pings = NodePingService()
   var alerts = AlertService()
@@ -214,6 +215,7 @@ public struct ServerMachine {
         || serveDeferred(&effects) || drainRPC(&effects) || jobs.admissions.resumeNext(&core)
         || keyring.startQueuedWork(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked || volumes.advance(&planning, &core, &effects) { continue }
+      if volumeData.advance(volumes, &planning, &core, &effects) { continue }
       // All entries of this turn have been proposed, so they are replicated as one batch.
       if core.region.raft.hasUnsentProposals {
         core.region.raft.sendProposals(at: core.now.instant, effects: &effects)

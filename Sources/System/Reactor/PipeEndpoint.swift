@@ -127,6 +127,12 @@ import Glibc
     }
   }
 
+  /// Stops or resumes reading, which holds the writer back.
+  public func setReading(_ isOn: Bool) {
+    guard !isClosed, isConnected, !isFinished else { return }
+    if isOn { startReading() } else { unsafe uv_read_stop(stream) }
+  }
+
   /// Closes the endpoint. No callbacks follow.
   public func close() {
     guard !isClosed else { return }

@@ -61,8 +61,14 @@ public struct Subprocess: Sendable {
     kill()
   }
 
+  /// Sends SIGINT to a detached child, so that it can clean up, and then kills what is left of its process group.
+  public func interrupt(within limit: Interval) {
+    Glibc.kill(id, SIGINT)
+    if wait(within: limit) == nil { killGroup() } else { Glibc.kill(-id, SIGKILL) }
+  }
+
   /// Reaps the child in the background when it exits, and discards its exit code.
-  func reap(on loop: Loop) {
+  public func reap(on loop: Loop) {
     var watch: ProcessWatch?
     let collect = { [weak loop] in
       waitpid(id, nil, WNOHANG)

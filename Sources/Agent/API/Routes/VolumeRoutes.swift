@@ -15,6 +15,9 @@ extension APIRequest {
     Route(
       .any, "/v1/volumes/claims", .rpc(.volumeClaimList, volumeClaims), "Lists task groups' claims on sticky volumes."),
     Route(.delete, "/v1/volumes/claim/:id", .rpc(.volumeClaimDelete, deleteClaim), "Deletes a claim."),
+    Route(.get, "/v1/volumes/backups", .rpc(.nomaddVolumeBackups, backups), "Lists backups of volumes, and changes."),
+    Route(.write, "/v1/volumes/backups", .rpc(.nomaddConfigureBackups, setBackups), "Sets repository and schedule."),
+    Route(.write, "/v1/volumes/changes", .rpc(.nomaddChangeVolume, changeVolume), "Begins a backup, move or restore."),
     Route(.get, "/v1/plugins?type=csi", .rpc(.csiPluginList, plugins), "Lists CSI plugins."),
     Route(.get, "/v1/plugins", .agent(.anyone, otherPlugins), "Lists nothing."),
     Route(.get, "/v1/volumes?type=csi", .rpc(.csiVolumeList, csiVolumes), "Lists CSI volumes."),
@@ -69,6 +72,16 @@ extension APIRequest {
     var request = VolumeDeletion()
     request.claimID = id
     return try write(.nothing(.index), request)
+  }
+
+  private func backups() throws(APIFailure) -> RouteAction { try read(.whole(VolumeBackupList.shape, .all)) }
+
+  private func setBackups() throws(APIFailure) -> RouteAction {
+    try write(.nothing(.index), postedStrictly(BackupRepository.self))
+  }
+
+  private func changeVolume() throws(APIFailure) -> RouteAction {
+    try write(.whole(.any, .none), postedStrictly(VolumeChange.self))
   }
 
   private func plugins() throws(APIFailure) -> RouteAction { try list(.plugins) }

@@ -10,6 +10,8 @@ public struct VolumeDirective: Hashable, Sendable {
     case create, delete
     /// Verify that the path exists.
     case check
+    /// Carry out the directive's `order`.
+    case work
   }
 
   public let action: Action
@@ -19,6 +21,9 @@ public struct VolumeDirective: Hashable, Sendable {
   public let pool: String
   /// Where this node has kept the volume's data so far; nil for a new volume.
   public let formerPath: String?
+  /// The ID to pass to `handleVolume`. Several orders for one volume can be open at once.
+  public let id: String
+  public var order: VolumeOrder?
 }
 
 /// The dynamic host volumes of this node. Serves the servers' requests, one at a time for each volume, and restores
@@ -31,16 +36,23 @@ struct HostVolumes: Sendable {
     let volume: HostVolumeConfig
     /// When the operation starts or is retried, or when a deletion stops waiting for tasks. Nil while it runs.
     var due: Instant?
+    /// An order to adopt or retire the volume's directory.
+    var order: VolumeOrder?
+
+    var waitsForTasks: Bool { action == .delete || action == .work }
   }
 
   /// By the volume's ID.
   private var operations: [String: Operation] = [:]
+  /// The open orders that leave the node's volumes as they are, by the ID of their directive.
+  private var orders: [String: RequestID] = [:]
+  private var orderCount = 0
   /// The IDs of the volumes that could not be restored. The node does not offer them.
   private var unrestored: Set<String> = []
   /// Whether the node must register again because its volumes have changed.
   var isChanged = false
 
-  static let methods: [RPCMethod] = [.hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete]
+  static let methods: [RPCMethod] = [.hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete, .hostVolumeWork]
   /// How long a deletion waits for tasks. A purged job's tasks may still be stopping after the servers forget them.
   private static let deletionTimeout = Interval.seconds(20)
   private static let retryInterval = Interval.seconds(15)
@@ -62,23 +74,29 @@ struct HostVolumes: Sendable {
   var deadline: Instant? { operations.isEmpty || isAtRunningLimit ? nil : operations.values.compactMap(\.due).min() }
   private var isAtRunningLimit: Bool { operations.values.count { $0.due == nil } >= Self.runningMax }
 
-  /// `HostVolume.Create`, `Register` or `Delete`. They carry no token: only servers can call a client.
+  /// `HostVolume.Create`, `Register`, `Delete` or `Work`. They carry no token: only servers can call a client.
   /// Returns an error message, or nil if the operation is queued and will be answered later.
   mutating func serve(_ method: RPCMethod, _ body: RawSpan, as request: RequestID, _ core: inout ClientCore) -> String?
   {
+    let order = method == .hostVolumeWork ? try? VolumeOrder(decoding: body) : nil
     // `AllocationID` is used here only to check that the ID is a UUID.
-    guard var volume = try? HostVolumeConfig(decoding: body), AllocationID(volume.id) != nil else {
+    guard var volume = method == .hostVolumeWork ? order?.volume : try? HostVolumeConfig(decoding: body),
+      AllocationID(volume.id) != nil
+    else {
       return "the request names no volume"
     }
+    if let order, order.verb != .adopt, order.verb != .retire { return pass(order, as: request, &core) }
     if let other = operations[volume.id], other.request != nil || other.due == nil {
       return "volume \(volume.id) is being changed or restored; try again"
     }
     if operations.values.count(where: { $0.request != nil }) >= Self.operationsMax {
       return "\(Self.operationsMax) volumes are being changed on this node; try again"
     }
-    if method == .hostVolumeDelete {
+    if order?.verb == .adopt, let text = volume.nameError ?? reasonToReject(to: volume, core) { return text }
+    if method == .hostVolumeDelete || order != nil {
       operations[volume.id] = Operation(
-        request: request, action: .delete, volume: volume, due: core.now + Self.deletionTimeout)
+        request: request, action: order == nil ? .delete : .work, volume: volume, due: core.now + Self.deletionTimeout,
+        order: order)
       return nil
     }
     if method == .hostVolumeRegister { volume.plugin = "" }
@@ -86,6 +104,27 @@ struct HostVolumes: Sendable {
     let action: VolumeDirective.Action = method == .hostVolumeRegister ? .check : .create
     operations[volume.id] = Operation(request: request, action: action, volume: volume, due: core.now)
     publish(&core)
+    return nil
+  }
+
+  /// Hands an order to the I/O layer, with the path that this node knows for the volume.
+  private mutating func pass(_ given: VolumeOrder, as request: RequestID, _ core: inout ClientCore) -> String? {
+    var order = given
+    if [.backup, .measure, .send].contains(order.verb) {
+      let host = core.allocations.host
+      // The servers know no path of a static volume, and this node no ID.
+      let id = given.volume.path.isEmpty ? "" : given.volume.id
+      guard let own = host.volumes.first(where: { $0.name == given.volume.name && $0.id == id }),
+        !host.busyVolumes.contains(own.name)
+      else { return "the volume is not available; see the agent's log" }
+      if order.pass != .live, user(of: own.id, core) != nil { return "a task still uses the volume; try again" }
+      order.volume.path = own.path
+    }
+    orderCount += 1
+    let id = "\(order.operation)/\(orderCount)"
+    orders[id] = request
+    core.emit(
+      .volume(VolumeDirective(action: .work, volume: order.volume, pool: "", formerPath: nil, id: id, order: order)))
     return nil
   }
 
@@ -103,19 +142,19 @@ struct HostVolumes: Sendable {
     guard deadline != nil else { return }
     for (id, operation) in operations.sorted(by: { $0.key < $1.key }) {
       guard let due = operation.due else { continue }
-      if operation.action != .delete {
+      if !operation.waitsForTasks {
         if core.now < due { continue }
       } else if let user = user(of: id, core) {
         if core.now >= due { finish(id, .failure("volume \(id) in use by allocations: [\(user)]"), &core, &effects) }
         continue
       }
       operations[id]?.due = nil
-      if operation.action == .delete { publish(&core) }
+      if operation.waitsForTasks { publish(&core) }
       var volume = operation.volume
       volume.nodeID = core.persisted.nodeID
       let directive = VolumeDirective(
         action: operation.action, volume: volume, pool: core.allocations.host.nodePool,
-        formerPath: core.persisted.volumes.first(where: { $0.id == id })?.path)
+        formerPath: core.persisted.volumes.first(where: { $0.id == id })?.path, id: id, order: operation.order)
       core.emit(.volume(directive))
       if isAtRunningLimit { return }
     }
@@ -128,29 +167,38 @@ struct HostVolumes: Sendable {
 
   /// The outcome of a directive.
   mutating func finish(_ id: String, _ outcome: VolumeOutcome, _ core: inout ClientCore, _ effects: inout Effects) {
+    if let request = orders.removeValue(forKey: id) { return core.answer(request, outcome.answer, &effects) }
     guard let operation = operations.removeValue(forKey: id) else { return }
     switch outcome {
     case .done(let volume):
-      unrestored.remove(id)
-      var volumes = core.persisted.volumes.filter { $0.id != id }
-      if operation.action != .delete { volumes = (volumes + [volume]).sorted { $0.id < $1.id } }
-      if volumes != core.persisted.volumes {
-        core.persisted.volumes = volumes
-        // This event makes the I/O layer write all of `persisted` to disk.
-        core.emit(.persistedStateChanged)
-      }
-      if let request = operation.request { core.answer(request, .reply(volume.packed), &effects) }
+      store(operation.action == .delete ? nil : volume, as: id, &core)
+    case .progress(let progress):
+      var volume = operation.volume
+      volume.path = progress.path
+      store(operation.order?.verb == .adopt ? volume : nil, as: id, &core)
     case .failure(let text):
       effects.log.logRateLimited(
         .error, "client.host_volume_manager", operation.request == nil ? "cannot restore a volume" : "a change failed",
         ["volume_id": id, "name": operation.volume.name, "error": text], at: core.now)
-      if let request = operation.request { core.answer(request, .error(text), &effects) } else { unrestored.insert(id) }
+      if operation.request == nil { unrestored.insert(id) }
       if unrestored.contains(id), let volume = core.persisted.volumes.first(where: { $0.id == id }) {
         let action: VolumeDirective.Action = volume.plugin.isEmpty ? .check : .create
         operations[id] = Operation(request: nil, action: action, volume: volume, due: core.now + Self.retryInterval)
       }
     }
+    if let request = operation.request { core.answer(request, outcome.answer, &effects) }
     publish(&core)
+  }
+
+  /// Nil removes the volume's record.
+  private mutating func store(_ volume: HostVolumeConfig?, as id: String, _ core: inout ClientCore) {
+    unrestored.remove(id)
+    var volumes = core.persisted.volumes.filter { $0.id != id }
+    if let volume { volumes = (volumes + [volume]).sorted { $0.id < $1.id } }
+    guard volumes != core.persisted.volumes else { return }
+    core.persisted.volumes = volumes
+    // This event makes the I/O layer write all of `persisted` to disk.
+    core.emit(.persistedStateChanged)
   }
 
   /// Updates the volumes that the node registers with the servers, and those that tasks may mount.
@@ -163,7 +211,7 @@ struct HostVolumes: Sendable {
     }
     core.allocations.host.volumes = core.configuration.node.volumes + all
     // A deletion that still waits for a task does not keep that task from restarting, or from running to its end.
-    let busy = all.filter { one in operations[one.id].map { $0.action != .delete || $0.due == nil } ?? false }
+    let busy = all.filter { one in operations[one.id].map { !$0.waitsForTasks || $0.due == nil } ?? false }
     core.allocations.host.busyVolumes = Set(busy.map(\.name))
   }
 }
@@ -174,6 +222,16 @@ public enum VolumeOutcome: Hashable, Sendable {
   case done(HostVolumeConfig)
   /// The error message for the caller.
   case failure(String)
+  /// The reply to the directive's order.
+  case progress(VolumeProgress)
+
+  fileprivate var answer: ForwardAnswer {
+    switch self {
+    case .done(let volume): .reply(volume.packed)
+    case .failure(let text): .error(text)
+    case .progress(let progress): .reply(progress.packed)
+    }
+  }
 }
 
 extension AllocationMachine {
@@ -190,6 +248,19 @@ extension ClientMachine {
   /// The host volumes that tasks can write to.
   public var writableVolumes: [(name: String, path: String)] {
     core.allocations.host.volumes.filter { !$0.isReadOnly }.map { ($0.name, $0.path) }
+  }
+
+  /// The allocations, running or not, that ask to write to a host volume at, above or below this path.
+  public func writers(at path: String) -> Set<AllocationID> {
+    let names = writableVolumes.filter {
+      $0.path == path || ($0.path.path(below: path) ?? path.path(below: $0.path)) != nil
+    }.map(\.name)
+    let machines = core.allocations.machines.filter { _, machine in
+      machine.group.volumes.values.contains {
+        !$0.isReadOnly && names.contains($0.sourceName(forIndex: machine.allocation.index ?? 0))
+      }
+    }
+    return Set(machines.keys)
   }
 
   /// Whether an allocation that is meant to run here asks to write to the host volume of this name.

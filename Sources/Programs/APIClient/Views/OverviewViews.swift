@@ -8,6 +8,7 @@ package final class OverviewView: ObjectView {
   package var diagnostics: [DiagnosticView]? { json["Verdicts"]?.array?.map(DiagnosticView.init) }
   package var notes: [String] { json.texts("Notes") }
   package var totals: OverviewTotalsView { json.view("Totals") }
+  package var volumeBackups: VolumeBackupSummaryView { json.view("VolumeBackups") }
   package var backups: [BackupView] { json.views("Backups") }
   package var cluster: OverviewClusterView { json.view("Cluster") }
   package var jobs: [OverviewJobView] { json.views("Jobs") }

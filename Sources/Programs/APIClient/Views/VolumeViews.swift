@@ -34,3 +34,50 @@ package final class VolumeClaimView: ObjectView {
   package var volumeID: String { json.text("VolumeID") }
   package var volumeName: String { json.text("VolumeName") }
 }
+
+/// `/v1/volumes/backups`.
+package final class VolumeBackupsView: ObjectView {
+  package var repository: RepositoryView { json.view("Repository") }
+  package var volumes: [VolumeHistoryView] { json.views("Volumes") }
+  package var activities: [VolumeActivityView] { json.views("Activities") }
+}
+
+package final class RepositoryView: ObjectView {
+  package var location: String { json.text("Location") }
+  package var isScheduled: Bool { json.flag("IsScheduled") }
+  package var intervalNanos: Int64 { json.integer("Interval") }
+  package var keepLast: Int64 { json.integer("KeepLast") }
+  package var keepDaily: Int64 { json.integer("KeepDaily") }
+  package var keepWeekly: Int64 { json.integer("KeepWeekly") }
+}
+
+package final class VolumeHistoryView: ObjectView {
+  package var kind: String { json.text("Kind") }
+  package var volume: VolumeView { json.view("Volume") }
+  package var isExcluded: Bool { json.flag("IsExcluded") }
+  package var snapshots: [VolumeSnapshotView] { json.views("Snapshots") }
+  package var failure: String { json.text("Failure") }
+}
+
+package final class VolumeSnapshotView: ObjectView {
+  package var id: String { json.text("ID") }
+  package var timeNanos: Int64 { json.integer("Time") }
+  package var bytes: UInt64 { UInt64(clamping: json.integer("Bytes")) }
+  package var pauseNanos: Int64 { json.integer("Pause") }
+  package var isVerified: Bool { json.flag("IsVerified") }
+}
+
+package final class VolumeActivityView: ObjectView {
+  package var id: String { json.text("ID") }
+  package var text: String { json.text("Text") }
+  package var sentBytes: UInt64 { UInt64(clamping: json.integer("SentBytes")) }
+  package var hasEnded: Bool { json.flag("HasEnded") }
+  package var failure: String { json.text("Failure") }
+}
+
+/// The overview's summary. `at` is in milliseconds since 1970.
+package final class VolumeBackupSummaryView: ObjectView {
+  package var count: Int64 { json.integer("Count") }
+  package var missing: Int64 { json.integer("Missing") }
+  package var at: Int64 { json.integer("At") }
+}

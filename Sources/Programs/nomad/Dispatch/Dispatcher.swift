@@ -202,6 +202,7 @@ struct Dispatcher {
     "operator root": "Provides access to root encryption keys", "operator root keyring": "Manages root encryption keys",
     "operator snapshot": "Saves, restores and inspects snapshots of the cluster state",
     "volume": "Interact with dynamic host volumes", "volume claim": "Interact with the claims of sticky groups",
+    "volume backup": "Back up volumes to a restic repository",
     "config": "Interact with configurations", "ingress": "Serve applications over HTTPS",
     "tls": "Create a CA and certificates", "tls ca": "Manage certificate authorities",
     "tls cert": "Manage certificates",

@@ -84,10 +84,14 @@ enum FlagName: String, CustomStringConvertible {
   case ignoreSystem = "ignore-system"
   case `in`
   case install
+  case interval
   case item
   case job
   case json
+  case keepDaily = "keep-daily"
   case keepIneligible = "keep-ineligible"
+  case keepLast = "keep-last"
+  case keepWeekly = "keep-weekly"
   case key
   case lastContactThreshold = "last-contact-threshold"
   case latest
@@ -99,6 +103,7 @@ enum FlagName: String, CustomStringConvertible {
   case loginToken = "login-token"
   case logLevel = "log-level"
   case m
+  case maxPause = "max-pause"
   case maxRetry = "max-retry"
   case maxTokenTTL = "max-token-ttl"
   case maxTrailingLogs = "max-trailing-logs"
@@ -109,6 +114,7 @@ enum FlagName: String, CustomStringConvertible {
   case minQuorum = "min-quorum"
   case minServers = "min-servers"
   case monitor
+  case moveVolumes = "move-volumes"
   case n
   case name
   case nameConstraint = "name-constraint"
@@ -131,6 +137,7 @@ enum FlagName: String, CustomStringConvertible {
   case output
   case p
   case pageToken = "page-token"
+  case passwordFile = "password-file"
   case pauseEvalBroker = "pause-eval-broker"
   case peerAddress = "peer-address"
   case peerID = "peer-id"
@@ -173,6 +180,7 @@ enum FlagName: String, CustomStringConvertible {
   case showURL = "show-url"
   case since
   case skipCanary = "skip-canary"
+  case snapshot
   case stale
   case stat
   case state

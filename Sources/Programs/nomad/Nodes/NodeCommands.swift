@@ -107,6 +107,7 @@ enum NodeCommands {
         Option(.deadline, .string, "<duration>", "Time until remaining allocations are stopped. Default: 1h"),
         Option(.force, help: "Stop all allocations immediately."), Option(.noDeadline, help: "Set no deadline."),
         Option(.ignoreSystem, help: "Keep system jobs running."),
+        Option(.moveVolumes, .string, "<node>", "First move the node's dynamic host volumes to this node."),
         Option(.keepIneligible, help: "Keep the node ineligible after -disable."),
         Option(.detach, help: "Return immediately instead of monitoring the drain."),
         Option(.monitor, help: "Monitor a drain without changing it."),
@@ -148,7 +149,9 @@ enum NodeCommands {
     if hasDeadline, isForced || flags.bool(.noDeadline) {
       return call.failWithUsage("-deadline can't be combined with -force or -no-deadline")
     }
-    if flags.bool(.disable), hasDeadline || isForced || flags.bool(.noDeadline) || flags.bool(.ignoreSystem) {
+    if flags.bool(.disable),
+      hasDeadline || isForced || flags.bool(.noDeadline) || flags.bool(.ignoreSystem) || flags.isGiven(.moveVolumes)
+    {
       return call.failWithUsage("-disable can't be combined with flags configuring drain strategy")
     }
     guard let deadline = deadline(call) else { return 1 }
@@ -180,6 +183,12 @@ enum NodeCommands {
     let needsConfirmation = (!isSelf && call.arguments[0] != id) || (hasWarned && call.system.terminalSize() != nil)
     let shown = call.arguments.first == node.name ? node.name : id
     if needsConfirmation, !flags.bool(.yes), let code = exitCodeIfDeclined(shown, verb, call) { return code }
+    if flags.isGiven(.moveVolumes) {
+      guard let other = NodeLookup.fullID(flags.string(.moveVolumes), client, call) else { return 1 }
+      do throws(ClientError) { try VolumeChanges(client: client, call: call).moveAll(from: id, to: other) } catch {
+        return call.fail("Error moving volumes, so the drain has not begun: \(error.text)")
+      }
+    }
     return updateDrain(node, enable: enable, deadline: deadline, client, call)
   }
 

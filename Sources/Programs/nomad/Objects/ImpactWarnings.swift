@@ -61,6 +61,8 @@ struct ImpactWarnings {
       $0.id != node.id && $0.status == "ready" && $0.schedulingEligibility == "eligible"
     }
     let name = node.name
+    let dynamic = node.hostVolumes.filter { !$0.value.json.as(VolumeView.self).id.isEmpty }
+    let dynamicNames = dynamic.map { String($0.name.prefix { $0 != "[" }) }
     let byJob = Dictionary(grouping: moving) { $0.namespace + "/" + $0.jobID }
     var sentences: Set<String> = []
     for (position, (_, allocations)) in byJob.sorted(by: { $0.key < $1.key }).enumerated() {
@@ -72,6 +74,15 @@ struct ImpactWarnings {
         let siblings = try instances(of: job)
         for allocation in allocations {
           let group = allocation.taskGroup
+          let volumes = job.taskGroups.first { $0.name == group }?.volumes.map(\.value.source) ?? []
+          let isMovable = !volumes.isEmpty && volumes.allSatisfy(dynamicNames.contains)
+          if isMovable, call.flags.isGiven(.moveVolumes) {
+            sentences.insert("\(Self.subject(of: allocation)) is down while the last changes to its volumes move.")
+            continue
+          }
+          if isMovable, !others.isEmpty {
+            sentences.insert("Volumes stay on \(name) unless you add -move-volumes NODE.")
+          }
           let here = allocations.count { $0.taskGroup == group }
           let warning = Self.migrationWarning(
             of: allocation, on: name, others, fitsElsewhere: !stuckGroups.contains(group), here: here)

@@ -10,7 +10,7 @@ enum VolumeCommands {
       Option(.id, .string, "<prefix>", "Update the volume that has this ID or name."), yes,
       Option(.policyOverride, .switch, "", "", use: .ignored("there are no Sentinel policies")),
     ]
-    return VolumeClaimCommands.all + [
+    return VolumeClaimCommands.all + VolumeDataCommands.all + [
       VolumeStatusCommand.make(),
       Subcommand(
         words: ["volume", "create"], synopsis: "Create a dynamic host volume", usage: "[options] <input>",

@@ -259,6 +259,16 @@ extension RPCMethod {
     case .clientHostVolumeCreate: .client(as: .hostVolumeCreate)
     case .clientHostVolumeRegister: .client(as: .hostVolumeRegister)
     case .clientHostVolumeDelete: .client(as: .hostVolumeDelete)
+    case .clientHostVolumeWork: .client(as: .hostVolumeWork)
+    case .nomaddVolumeBackups: .anyReplica(ReadRow(unsupportedTables: .secrets, prepare: BackupCatalog.list))
+    case .nomaddConfigureBackups:
+      .leader(needsRootKey: true) { server, request, effects in
+        try server.volumeData.configure(request, &server.core, &effects)
+      }
+    case .nomaddChangeVolume:
+      .leader(needsRootKey: true) { server, request, effects in
+        try server.volumeData.change(request, &server.core, &effects)
+      }
     case .volumeClaimList: .read(of: .allocations, VolumeReads.claims)
     case .volumeClaimDelete: .write(VolumeService.deleteClaim)
 
@@ -270,7 +280,7 @@ extension RPCMethod {
       .unrecognized:
       .nomad
     case .clientServersChanged, .allocationsChecks, .allocationsStats, .allocationsRestart, .allocationsSignal,
-      .allocationsCollect, .allocationsCollectAll, .clientCheckCertificate:
+      .allocationsCollect, .allocationsCollectAll, .clientCheckCertificate, .hostVolumeWork:
       .nobody
     }
   }

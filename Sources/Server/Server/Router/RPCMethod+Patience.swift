@@ -8,8 +8,9 @@ extension RPCMethod {
   public var extraTimeout: Interval {
     switch self {
     case .clientAllocationsRestart, .nomaddBackup: .hours(24)
-    case .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete: .seconds(80)
-    case .hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete: .seconds(100)
+    case .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete, .clientHostVolumeWork:
+      .seconds(80)
+    case .hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete, .nomaddConfigureBackups: .seconds(100)
     default: .zero
     }
   }

@@ -57,6 +57,7 @@ enum OverviewReads {
       scan.addRecords(of: state, zones: query.configuration.timeZones, at: query.now)
     }
     var overview = scan.finish(grants.showsServers ? cluster : cluster.redacted, allocation: state.allocation)
+    overview.add(VolumeBackupObservations(in: state, rights: rights, at: query.now))
     overview.index = state.lastIndex
     overview.grants = grants
     overview.needsNomadLists = needsNomadLists

@@ -73,6 +73,9 @@ extension ServerMachine {
       { $0.volumes.deadline($0.core) },
       { server, event, effects in server.volumes.handle(event, &server.core, &effects) })
     visit(
+      { $0.volumeData.deadline($0.core) },
+      { server, event, effects in server.volumeData.handle(event, &server.core, &effects) })
+    visit(
       { $0.operators.deadline($0.core) },
       { server, event, effects in server.operators.handle(event, &server.core, &effects) })
     visit(

@@ -31,7 +31,11 @@ struct HealthScan: Sendable {
   func report() -> HealthReport {
     var scan = scanOfServers(with: IngressObservations(in: state, at: now))
     scan.addRecords(of: state, zones: zones, at: now)
-    return scan.healthReport(cluster, backups: backups)
+    return scan.healthReport(cluster, backups: backups, volumes: volumeDiagnostics)
+  }
+
+  private var volumeDiagnostics: [Diagnostic] {
+    VolumeBackupObservations(in: state, rights: .management, at: now).diagnostics
   }
 
   /// Adds the health metrics. Anybody can read them without a token, so they hold only kinds, IDs and counts, and never
@@ -46,7 +50,8 @@ struct HealthScan: Sendable {
     }
     cache.addNodes(of: state, to: &scan)
     let problems =
-      scan.healthReport(cluster, backups: backups).diagnostics.map(\.labels) + cache.jobs.flatMap(\.problems)
+      scan.healthReport(cluster, backups: backups, volumes: volumeDiagnostics).diagnostics.map(\.labels)
+      + cache.jobs.flatMap(\.problems)
     for severity in [Diagnostic.Severity.error, .warning, .notice] {
       let label = (key: "severity", value: severity.rawValue)
       metrics.gauge("nomad.health.problems", problems.count { $0.contains { $0 == label } }, [label])

@@ -290,6 +290,25 @@ struct BackupService: Service {
       let text = "the state holds work that this server does not model; save snapshots from a Nomad server"
       return written(.failure(SpoolError(text)), began: began, &core, &effects)
     }
+    let add = Self.prepare(series, at: position, core, &effects)
+    let retained = core.configuration.backup.retained
+    stage = .busy
+    core.offLoop("backup") {
+      Result { () throws -> Written in
+        let member = try add()
+        return Written(member: member, pruning: Result { try series.prune(keeping: retained) })
+      }
+    } then: { server, result, effects in
+      server.backups.written(result, began: began, &server.core, &effects)
+    }
+  }
+
+  /// Adds a backup to a series, and blocks meanwhile.
+  typealias Writer = @Sendable () throws -> BackupSeries.Member
+
+  private static func prepare(
+    _ series: BackupSeries, at position: SnapshotMetadata, _ core: ServerCore, _ effects: inout Effects
+  ) -> Writer {
     let own = core.configuration.region
     let metadata = SnapshotArchiveMetadata(
       index: position.index, term: position.term, configuration: position.configuration,
@@ -298,16 +317,22 @@ struct BackupService: Service {
       region: own.name, cluster: series.cluster, server: own.serverName, index: position.index.value,
       unixSeconds: core.now.wall.unixSeconds)
     let keys = core.region.membership.gossip.cipher?.keys ?? []
-    let retained = core.configuration.backup.retained
-    stage = .busy
-    core.offLoop("backup") { [state = core.replica.state, scratch = effects.makeSpool()] in
-      Result { () throws -> Written in
-        let member = try series.add(state, metadata, manifest, gossipKeys: keys, scratch: scratch)
-        return Written(member: member, pruning: Result { try series.prune(keeping: retained) })
-      }
-    } then: { server, result, effects in
-      server.backups.written(result, began: began, &server.core, &effects)
+    return { [state = core.replica.state, scratch = effects.makeSpool()] in
+      try series.add(state, metadata, manifest, gossipKeys: keys, scratch: scratch)
     }
+  }
+
+  /// A backup for the repository. It has a hidden series of its own, so that it rotates no local backup away.
+  static func prepareUpload(_ core: ServerCore, _ effects: inout Effects) throws -> (BackupSeries, Writer) {
+    let name = core.configuration.region.serverName
+    guard let store = core.configuration.backupStore else {
+      throw RequestError.refused("\(name) keeps no backups; see the block server.backup of its configuration")
+    }
+    guard let cluster = cluster(core), core.replica.state.canSnapshot,
+      let position = core.region.raft.metadata(at: core.replica.appliedIndex)
+    else { throw RequestError.refused("\(name) cannot save its state; 'nomad operator backup' says why") }
+    let series = BackupSeries(region: ".upload", server: name, cluster: cluster, in: store)
+    return (series, prepare(series, at: position, core, &effects))
   }
 
   /// A new backup counts even if the old ones could not be removed.

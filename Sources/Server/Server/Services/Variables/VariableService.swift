@@ -36,7 +36,10 @@ struct VariableService {
   static func read(_ query: StateQuery) throws -> PreparedRead {
     let key = ScopedName(try query.field(.path), in: query.namespace)
     try query.caller.require(.read, onVariable: key)
-    if key == AlertService.variable { try query.caller.require(.management) }
+    if key == BackupCatalog.settings {
+      throw RequestError.invalid("the repository's credentials cannot be read; see 'nomad volume backup status'")
+    }
+    if key == AlertService.variable || BackupCatalog.owns(key) { try query.caller.require(.management) }
     return query.reading(query.state.variable(key)?.indexes, in: .variables) {
       EncodedFields(reply: .data, try query.state.decrypted(key).map(Self(query: query).withoutLock))
     }
@@ -68,6 +71,9 @@ struct VariableService {
     // Variables that control the enrollment of agents, such as key bans, need a management token.
     if JoinService.owns(key) { try query.caller.require(.management) }
     if !operation.deletes { try JoinService.checkBan(key) }
+    if BackupCatalog.owns(key), operation != .delete {
+      throw RequestError.invalid("only 'nomad volume backup' writes \(key.name.quoted); choose another path")
+    }
     if operation != .releaseLock {
       try Self.checkReserved(key, isLocking: operation == .acquireLock || posted.lock != nil)
     }
@@ -108,8 +114,11 @@ struct VariableService {
     core.recordChange(to: [.namespaceUse(key.namespace), .rootKeyUse(variable.keyID)])
   }
 
-  /// Writes a variable as the leader's own write, without a caller. Throws without an active root key.
-  static func setOwn(_ key: ScopedName, to items: NameMap<String>, _ core: inout ServerCore, _ effects: inout Effects)
+  /// Writes a variable as the leader's own write, and then answers `caller`. Throws without an active root key.
+  static func setOwn(
+    _ key: ScopedName, to items: NameMap<String>, for caller: CallerID? = nil, _ core: inout ServerCore,
+    _ effects: inout Effects
+  )
     throws
   {
     let root = try RootKey(core.replica.state.activeRootKey)
@@ -118,7 +127,8 @@ struct VariableService {
     variable.data = try root.encrypt(encode(items))
     variable.createTime = core.now.wall
     variable.modifyTime = core.now.wall
-    core.proposeInternal(try entry(.set, of: variable, core), &effects)
+    let data = try entry(.set, of: variable, core)
+    if let caller { core.propose(data, .writeMeta, caller, &effects) } else { core.proposeInternal(data, &effects) }
     core.recordChange(to: [.rootKeyUse(root.id)])
   }
 

@@ -44,7 +44,7 @@ struct VolumeAdmitter {
 
   /// Volume names are unique on a node, and the ready-made policies give the names `shop--*` to the namespace `shop`.
   /// So in any other namespace, only a caller who may mount such a name can take it.
-  private func requireName(of volume: HostVolume) throws(RequestError) {
+  func requireName(of volume: HostVolume) throws(RequestError) {
     let name = String(volume.config.name.prefix { $0 != "[" })
     guard name.contains("--"), !name.hasPrefix(volume.config.namespace + "--"),
       !query.caller.rights.allowsMounting(hostVolume: name, readOnly: false)

@@ -40,6 +40,8 @@ struct VolumeService: Service {
   private var deletedIDs: [String] = []
   private static let operationsMax = 1024
 
+  func isChanging(_ id: String) -> Bool { operations.values.contains { $0.volume.config.id == id } }
+
   // MARK: Requests
 
   /// `HostVolume.Create` and `HostVolume.Register`.
@@ -166,7 +168,10 @@ struct VolumeService: Service {
     guard operations.count < Self.operationsMax else {
       throw RequestError(JobRejection("too many volumes are being changed at once; try again", status: 429))
     }
-    if operations.values.contains(where: { $0.volume.config.id == id }) {
+    if core.volumeActivities.contains(where: { $0.change.volumeID == id && !$0.hasEnded }) {
+      throw .refused("volume \(id) is being backed up, moved or restored; try again when that has ended")
+    }
+    if isChanging(id) {
       throw .refused("volume \(id) is being changed by another request; try again when that has ended")
     }
     // Reject a volume that is already in use right away, so that it is never withheld from the planner.

@@ -1,0 +1,177 @@
+import Base
+import Glibc
+import JSON
+import Reactor
+import Workload
+
+/// Why work on a volume or a repository has failed, with the remedy.
+public struct VolumeFailure: Error, CustomStringConvertible {
+  public let description: String
+
+  init(_ description: String) { self.description = description }
+
+  /// The failure of a system call, from `errno`.
+  init(cannot action: String) { description = "cannot \(action): \(TaskDirectory.reason)" }
+}
+
+/// A run of rsync or restic to its end. Blocks.
+struct ToolRun {
+  let code: Int32
+  /// The end of its standard output and error.
+  let text: String
+
+  private static let textBytesMax = 16 << 10
+
+  /// Calls `check` ten times a second, and ends the tool if that throws. `output` replaces the standard output.
+  init(
+    _ command: [String], environment: [String] = [], input: Int32 = -1, output: Int32? = nil, check: () throws -> Void
+  ) throws {
+    guard let (reader, writer) = ProgramRun.makeSocketPair() else { throw VolumeFailure(cannot: "create a socket") }
+    defer { for end in [reader, writer] { close(end) } }
+    let child = try Subprocess(
+      command, environment: environment, input: input, output: output ?? writer, errors: writer, isDetached: true)
+    var printed: [UInt8] = []
+    var buffer = [UInt8](repeating: 0, count: Self.textBytesMax)
+    while true {
+      let code = child.wait(within: .milliseconds(100))
+      while case let count = unsafe read(reader, &buffer, Self.textBytesMax), count > 0 {
+        printed = Array((printed + buffer[..<count]).suffix(Self.textBytesMax))
+      }
+      if let code {
+        (self.code, text) = (code, String(decoding: printed, as: UTF8.self))
+        return
+      }
+      do { try check() } catch {
+        child.interrupt(within: .seconds(5))
+        throw error
+      }
+    }
+  }
+
+  /// The lines that most likely name the cause of a failure.
+  var reason: String {
+    let lines = text.split(whereSeparator: \.isNewline).filter { !$0.contains(#""message_type":"s"#) }
+    return lines.isEmpty ? "exit status \(code)" : lines.prefix(2).joined(separator: " ")
+  }
+
+  static func require(_ program: String) throws {
+    guard !ProgramCall(["sh", "-c", "command -v \(program)"]).isSuccess else { return }
+    throw VolumeFailure("\(program) is not installed; install the package \(program)")
+  }
+}
+
+/// The commands of restic 0.14 and later. All of them block.
+public struct Restic {
+  private let repository: BackupRepository
+  private let check: () throws -> Void
+
+  /// restic is interrupted as soon as `check` throws. Throws if restic is not installed.
+  public init(_ repository: BackupRepository, check: @escaping () throws -> Void) throws {
+    try ToolRun.require("restic")
+    self.repository = repository
+    self.check = check
+  }
+
+  /// The repository's ID. With `creating`, a missing repository is made; restic never replaces one.
+  public func open(creating: Bool) throws -> String {
+    let words = ["cat", "config", "--no-lock"]
+    // restic retries an unreachable storage for a quarter of an hour.
+    let limit = Loop.monotonicNow() + .seconds(60)
+    var found = try attempt(words, until: limit)
+    if creating, found.code != 0, !found.text.contains("wrong password") {
+      try requireSuccess(attempt(["init"], until: limit))
+      found = try attempt(words, until: limit)
+    }
+    try requireSuccess(found)
+    guard let id = try JSONValue(parsing: Array(found.text.drop { $0 != "{" }.utf8))["id"]?.string else {
+      throw VolumeFailure("restic has printed no ID of the repository")
+    }
+    return id
+  }
+
+  /// Saves a file as `cluster.tar`, and reads it back.
+  public func upload(_ path: String, host: String) throws -> VolumeSnapshot {
+    try requireSameRepository()
+    let file = unsafe Glibc.open(path, O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { throw VolumeFailure(cannot: "open \(path)") }
+    defer { close(file) }
+    var snapshot = try save(
+      ["--stdin", "--stdin-filename", "cluster.tar", "--host", host], input: file, verifies: true)
+    snapshot.bytes = Int64(lseek(file, 0, SEEK_END))
+    return snapshot
+  }
+
+  /// Removes snapshots with their data. Those that are gone already are skipped.
+  public func forget(_ snapshots: [String]) throws {
+    if !snapshots.isEmpty { try run(["forget", "--prune", "--quiet"] + snapshots) }
+  }
+
+  /// A folder's path can lead to another repository on each host.
+  func requireSameRepository() throws {
+    guard try !open(creating: false).hasPrefix(repository.id) else { return }
+    throw VolumeFailure("the repository is not the one that was set up; run 'nomad volume backup enable' again")
+  }
+
+  /// Every exit code but 0 is a failure, although restic leaves an incomplete snapshot with 3.
+  func save(_ arguments: [String], input: Int32 = -1, verifies: Bool) throws -> VolumeSnapshot {
+    let lines = try run(["backup", "--json", "--quiet", "--force"] + arguments, input: input).split(separator: "\n")
+    guard let summary = lines.last(where: { $0.contains(#""snapshot_id""#) }),
+      let id = try JSONValue(parsing: Array(summary.drop { $0 != "{" }.utf8))["snapshot_id"]?.string
+    else { throw VolumeFailure("restic has named no snapshot; install version 0.14 or later") }
+    if verifies { try requireSuccess(attempt(["dump", "--no-lock", id, "/"], output: -1)) }
+    var snapshot = VolumeSnapshot()
+    (snapshot.id, snapshot.isVerified) = (id, verifies)
+    return snapshot
+  }
+
+  /// It takes no lock, so that a repository which is locked or read-only still serves in an emergency.
+  func restore(_ id: String, into directory: String) throws {
+    let sparse = try run(["restore", "--help"]).contains("--sparse") ? ["--sparse"] : []
+    try run(["restore", "--no-lock", "--quiet", "--verify", "--target", directory] + sparse + ["--", id])
+  }
+
+  @discardableResult
+  private func run(_ arguments: [String], input: Int32 = -1) throws -> String {
+    var result = try attempt(arguments, input: input)
+    // `unlock` removes only the locks of processes that have ended.
+    if result.code != 0, result.text.contains("already locked"), try attempt(["unlock"]).code == 0 {
+      if input >= 0 { lseek(input, 0, SEEK_SET) }
+      result = try attempt(arguments, input: input)
+    }
+    try requireSuccess(result)
+    return result.text
+  }
+
+  private func attempt(_ arguments: [String], input: Int32 = -1, output: Int32? = nil, until limit: Instant? = nil)
+    throws -> ToolRun
+  {
+    let environment =
+      ["RESTIC_REPOSITORY=" + repository.location, "RESTIC_PASSWORD=" + repository.password]
+      + ["RESTIC_REPOSITORY_FILE=", "RESTIC_PASSWORD_FILE=", "RESTIC_PASSWORD_COMMAND="]
+      + repository.credentials.map { "\($0.name)=\($0.value)" }
+    return try ToolRun(["restic", "--no-cache"] + arguments, environment: environment, input: input, output: output) {
+      try check()
+      guard let limit, Loop.monotonicNow() > limit else { return }
+      throw VolumeFailure("the repository does not answer; check its address, its credentials and the network")
+    }
+  }
+
+  /// restic 0.14 has one exit code for all causes.
+  private func requireSuccess(_ run: ToolRun) throws {
+    guard run.code != 0 else { return }
+    let known = [
+      (
+        "wrong password",
+        "the password does not open the repository; give the right one to 'nomad volume backup enable'"
+      ),
+      ("already locked", "another restic has locked the repository; wait, or run 'restic unlock --remove-all'"),
+      ("no space left", "restic has run out of disk space; free some, or keep fewer snapshots"),
+    ]
+    if let cause = known.first(where: { run.text.contains($0.0) }) { throw VolumeFailure(cause.1) }
+    let remedy =
+      repository.location.hasPrefix("/")
+      ? "check that every host has the folder mounted, and may write to it"
+      : "check the repository's address and credentials"
+    throw VolumeFailure("restic has failed (\(repository.redacting(run.reason).prefix(300))); \(remedy)")
+  }
+}

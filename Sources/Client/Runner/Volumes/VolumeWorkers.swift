@@ -1,0 +1,207 @@
+import Base
+import Client
+import Glibc
+import Reactor
+import Wire
+import Workload
+
+/// The agent's end of a `VolumeWorker` process.
+private final class VolumeWorkerLink {
+  let order: VolumeOrder
+  private let loop: Loop
+  private let answer: (VolumeWorkerMessage.Kind) -> VolumeWorkerMessage
+  private var socket: Int32 = -1
+  private var data: PipeEndpoint?, messages: PipeEndpoint?
+  private var output: [UInt8] = [], line: [UInt8] = []
+  private var outcome: VolumeWorkerMessage?
+  private var poller: ((VolumeOutcome) -> Void)?, writer: ((VolumeOutcome) -> Void)?
+  private var pollTimer: DelayedCall?, lease: DelayedCall?
+
+  private static let chunkBytes = 512 << 10
+  /// A worker that is not polled for this long has lost its leader.
+  private static let leaseTime = Interval.minutes(2)
+
+  /// `answer` serves the worker's `pause` and `resume`.
+  init(
+    _ order: VolumeOrder, command: [String], on loop: Loop,
+    answer: @escaping (VolumeWorkerMessage.Kind) -> VolumeWorkerMessage
+  ) throws {
+    (self.order, self.loop, self.answer) = (order, loop, answer)
+    let pairs = [ProgramRun.makeSocketPair(), ProgramRun.makeSocketPair()].compactMap { $0 }
+    defer { for pair in pairs { close(pair.writer) } }
+    do {
+      guard pairs.count == 2 else { throw VolumeFailure(cannot: "create a socket") }
+      try Subprocess(command, input: pairs[0].writer, output: pairs[1].writer, isDetached: true).reap(on: loop)
+    } catch {
+      for pair in pairs { close(pair.reader) }
+      throw error
+    }
+    socket = pairs[0].reader
+    data = PipeEndpoint(on: loop, receive: { [weak self] in self?.receive(data: $0) }, ended: { _ in })
+    messages = PipeEndpoint(on: loop) { [weak self] in
+      self?.receive(messages: $0)
+    } ended: { [weak self] _ in
+      self?.cancel()
+    }
+    if [data?.adopt(socket), messages?.adopt(pairs[1].reader)].contains(false) { cancel() }
+    data?.write(order.workerLine)
+    renewLease()
+  }
+
+  func poll(_ completion: @escaping (VolumeOutcome) -> Void) {
+    report()
+    poller = completion
+    renewLease()
+    guard output.isEmpty, outcome == nil else { return report() }
+    pollTimer = DelayedCall(on: loop, after: .seconds(1)) { [weak self] in self?.report() }
+  }
+
+  /// Completes when the worker has taken the bytes, which holds the other node back.
+  func write(_ order: VolumeOrder, _ completion: @escaping (VolumeOutcome) -> Void) {
+    writer = completion
+    guard let data, !order.data.isEmpty else { return finishWrite(isLast: order.isLast) }
+    data.whenSent = { [weak self, isLast = order.isLast] in self?.finishWrite(isLast: isLast) }
+    data.write(order.data)
+  }
+
+  func cancel() { end(VolumeWorkerMessage(kind: .failed, texts: ["the work was interrupted; try again"])) }
+
+  private func finishWrite(isLast: Bool) {
+    if isLast, data != nil { shutdown(socket, Int32(SHUT_WR)) }
+    writer.take()?(.progress(VolumeProgress()))
+  }
+
+  private func renewLease() {
+    lease.take()?.cancel()
+    if outcome == nil { lease = DelayedCall(on: loop, after: Self.leaseTime) { [weak self] in self?.cancel() } }
+  }
+
+  private func receive(data bytes: [UInt8]) {
+    output += bytes
+    if output.count >= Self.chunkBytes { data?.setReading(false) }
+    report()
+  }
+
+  private func receive(messages bytes: [UInt8]) {
+    // The worker sends one line, and then waits or exits.
+    line += bytes
+    guard line.last == UInt8(ascii: "\n") else { return }
+    let text = String(decoding: line.dropLast(), as: UTF8.self)
+    line = []
+    guard let message = try? VolumeWorkerMessage(workerLine: text) else { return cancel() }
+    switch message.kind {
+    case .pause, .resume: data?.write(answer(message.kind).workerLine)
+    case .done, .failed:
+      data?.readRest()
+      end(message)
+    }
+  }
+
+  private func end(_ message: VolumeWorkerMessage) {
+    guard outcome == nil else { return }
+    outcome = message
+    for pipe in [data.take(), messages.take()] { pipe?.close() }
+    lease.take()?.cancel()
+    _ = answer(.resume)
+    finishWrite(isLast: false)
+    report()
+  }
+
+  private func report() {
+    guard let completion = poller.take() else { return }
+    pollTimer.take()?.cancel()
+    if let outcome, outcome.kind == .failed { return completion(.failure(outcome.texts.joined())) }
+    var progress = VolumeProgress()
+    (progress.data, progress.result, output) = (output, outcome?.result, [])
+    if progress.data.count >= Self.chunkBytes { data?.setReading(true) }
+    completion(.progress(progress))
+  }
+}
+
+/// Carries out the leader's `VolumeOrder`s. Each volume has at most one worker, which a later order replaces.
+public final class VolumeWorkers {
+  private let loop: Loop
+  private let directory: String
+  private let program: String
+  private let runner: TaskRunner
+  private let writers: (_ path: String) -> Set<AllocationID>
+  private var links: [String: VolumeWorkerLink] = [:]
+  private var sweep: DelayedCall?
+
+  /// Longer than the leader waits between two steps.
+  private static let idleTime = Interval.minutes(20)
+
+  /// `directory` holds the volumes. `writers` finds the allocations that may write to the volume at a path.
+  public init(
+    directory: String, _ settings: RunnerSettings, runner: TaskRunner, on loop: Loop,
+    writers: @escaping (_ path: String) -> Set<AllocationID>
+  ) {
+    (self.loop, self.directory, self.runner, self.writers) = (loop, directory, runner, writers)
+    program = settings.supervisor.first ?? ""
+    scheduleSweep()
+  }
+
+  /// Calls `completion` once, possibly at once.
+  public func perform(_ order: VolumeOrder, completion: @escaping (VolumeOutcome) -> Void) {
+    scheduleSweep()
+    let id = order.volume.id
+    switch order.verb {
+    case .poll, .write, .cancel:
+      guard let link = links[id], link.order.operation == order.operation, link.order.step == order.step else {
+        return completion(.failure("the agent was restarted meanwhile; try again"))
+      }
+      if order.verb == .cancel { link.cancel() }
+      if order.verb == .write { link.write(order, completion) } else { link.poll(completion) }
+    case .adopt, .retire:
+      let directories = VolumeDirectories(parent: directory, id: id)
+      loop.submitWork(
+        { () -> VolumeOutcome in
+          do {
+            return .progress(
+              try order.verb == .adopt ? directories.adopt(operation: order.operation) : directories.retire())
+          } catch {
+            return .failure("\(error)")
+          }
+        }, completion: completion)
+    case .backup, .restore, .measure, .send, .receive:
+      links[id]?.cancel()
+      do {
+        links[id] = try VolumeWorkerLink(order, command: [program, VolumeWorker.subcommand, directory], on: loop) {
+          [unowned self] in answer($0, about: order.volume)
+        }
+        completion(.progress(VolumeProgress()))
+      } catch {
+        completion(.failure("\(error)"))
+      }
+    }
+  }
+
+  /// Cancels all work.
+  public func close() {
+    sweep?.cancel()
+    for link in links.values { link.cancel() }
+    links = [:]
+  }
+
+  private func answer(_ kind: VolumeWorkerMessage.Kind, about volume: HostVolumeConfig) -> VolumeWorkerMessage {
+    let allocations = writers(volume.path)
+    guard kind == .pause else {
+      return VolumeWorkerMessage(kind: runner.pauses.end(volume.id).isDisjoint(with: allocations) ? .done : .failed)
+    }
+    guard let names = runner.cgroupNames(of: allocations) else { return VolumeWorkerMessage(kind: .failed) }
+    runner.pauses.begin(volume.id, of: allocations)
+    return VolumeWorkerMessage(texts: names)
+  }
+
+  /// Removes the unfinished copies that interrupted operations have left.
+  private func scheduleSweep() {
+    sweep?.cancel()
+    sweep = DelayedCall(on: loop, after: Self.idleTime) { [unowned self] in
+      close()
+      let trash = directory + "/.trash"
+      // After the rename, a new worker cannot meet the removal. It fails if there is nothing to remove.
+      unsafe rename(VolumeDirectories.work(in: directory), trash)
+      loop.submitWork({ HostSystem.removeTree(trash) }, completion: { _ in })
+    }
+  }
+}

@@ -1,0 +1,174 @@
+import Base
+import Wire
+
+/// A snapshot that restic has completed. The repository may hold others, which are never listed or restored.
+public struct VolumeSnapshot: Record, Hashable, Sendable {
+  /// restic's ID, which older versions shorten to 8 digits.
+  public var id = ""
+  /// The `id` of its repository.
+  public var repository = ""
+  /// When the backup began, by the leader's clock.
+  public var time = WallTime(unixNanoseconds: 0)
+  /// The space that the volume took on its disk.
+  public var bytes: Int64 = 0
+  /// How long tasks were frozen.
+  public var pause = Interval.zero
+  /// All its data was read back from the repository.
+  public var isVerified = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("ID", &id)
+    field("Repository", &repository, .hidden)
+    field("Time", &time)
+    field("Bytes", &bytes)
+    field("Pause", &pause)
+    field("IsVerified", &isVerified)
+  }
+}
+
+/// The backups of one volume, or of the servers' state. It outlasts the volume, so that a deleted one can be restored.
+public struct VolumeHistory: Record, Hashable, Sendable {
+  /// What is backed up.
+  public enum Kind: String, WireEnum, Sendable {
+    case dynamic, `static`, deleted, state
+  }
+
+  public var kind = Kind.dynamic
+  /// A static volume has a made-up ID, and the servers' state has `stateID`.
+  public var volume = HostVolume()
+  /// The schedule leaves the volume out.
+  public var isExcluded = false
+  /// The newest first.
+  public var snapshots: [VolumeSnapshot] = []
+  /// The IDs of snapshots that are no longer kept, and are still in the repository.
+  public var expired: [String] = []
+  /// Why the last backup has failed, and why expired snapshots could not be removed; empty if they have not.
+  public var failure = "", pruneFailure = ""
+
+  /// Stands for the servers' state where a volume's ID is expected.
+  public static let stateID = "state"
+  /// Bounds the record of a repository that allows no deletion.
+  private static let expiredMax = 200
+
+  public init() {}
+
+  public init(_ volume: HostVolume, kind: Kind = .dynamic) {
+    self.volume = volume
+    self.kind = kind
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Kind", &kind)
+    field("Volume", &volume)
+    field("IsExcluded", &isExcluded)
+    field("Snapshots", &snapshots, .neverNil)
+    field("Expired", &expired, .hidden)
+    field("Failure", &failure)
+    field("PruneFailure", &pruneFailure)
+  }
+
+  /// The volume's ID.
+  public var id: String { volume.config.id }
+
+  /// When the next backup is due; nil if none is. A new volume gets some minutes in which to receive its first data.
+  public func due(in repository: BackupRepository) -> WallTime? {
+    guard repository.isScheduled, !isExcluded, kind != .deleted else { return nil }
+    let first = volume.createTime + min(repository.interval, .minutes(10))
+    return max(repository.since, snapshots.first.map { $0.time + repository.interval } ?? first)
+  }
+
+  /// Adds the newest snapshot, and lets those expire that the retention does not keep. Days and weeks are in UTC, and
+  /// count only if they have a snapshot.
+  public mutating func add(_ snapshot: VolumeSnapshot, in repository: BackupRepository) {
+    snapshots.insert(snapshot, at: 0)
+    failure = ""
+    var kept = Set(snapshots.prefix(repository.keepLast).map(\.id))
+    for (days, count) in [(Int64(1), repository.keepDaily), (7, repository.keepWeekly)] {
+      var periods: Set<Int64> = []
+      let lastOfEach = snapshots.filter { periods.insert($0.time.unixSeconds / (days * 86400)).inserted }
+      kept.formUnion(lastOfEach.prefix(count).map(\.id))
+    }
+    if let verified = snapshots.first(where: \.isVerified) { kept.insert(verified.id) }
+    expired = Array((expired + snapshots.map(\.id).filter { !kept.contains($0) }).suffix(Self.expiredMax))
+    snapshots.removeAll { !kept.contains($0.id) }
+  }
+}
+
+/// The request of `Nomadd.ChangeVolume`. The reply has the `ID` of its `VolumeActivity`.
+public struct VolumeChange: Record, Hashable, Sendable {
+  /// `include` and `exclude` concern the schedule. `retire` and `prune` are the leader's own.
+  public enum Action: String, WireEnum, Sendable {
+    case backup, move, restore, include, exclude, retire, prune
+  }
+
+  public var action = Action.backup
+  /// Empty to include the static volume `name` of the node.
+  public var volumeID = ""
+  /// The destination. For a restore, empty means the volume's own node.
+  public var nodeID = ""
+  /// A prefix of the ID of the snapshot to restore; empty for the newest.
+  public var snapshot = ""
+  /// Restores into a new volume of this name.
+  public var name = ""
+  /// The names of the volumes that the caller is going to move to the same node.
+  public var companions: [String] = []
+
+  public init() {}
+
+  public init(_ action: Action, of volumeID: String) {
+    self.action = action
+    self.volumeID = volumeID
+  }
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Action", &action)
+    field("VolumeID", &volumeID)
+    field("NodeID", &nodeID)
+    field("Snapshot", &snapshot)
+    field("Name", &name)
+    field("Companions", &companions)
+  }
+}
+
+/// The progress of a `VolumeChange`. Only the leader knows it, and a new leader does not continue the change.
+public struct VolumeActivity: Record, Hashable, Sendable {
+  public var id = ""
+  public var change = VolumeChange()
+  /// The current step in words, or the outcome of a change that has succeeded.
+  public var text = ""
+  /// The compressed bytes that a move has transferred.
+  public var sentBytes: Int64 = 0
+  public var hasEnded = false
+  /// Empty unless the change has failed.
+  public var failure = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("ID", &id)
+    field.embed(&change)
+    field("Text", &text)
+    field("SentBytes", &sentBytes)
+    field("HasEnded", &hasEnded)
+    field("Failure", &failure)
+  }
+}
+
+/// The reply of `Nomadd.VolumeBackups`, with the volumes that the caller may read.
+public struct VolumeBackupList: Record, Sendable {
+  /// Nil if there is none. Only a management token sees its location.
+  public var repository: BackupRepository?
+  public var volumes: [VolumeHistory] = []
+  /// The oldest first.
+  public var activities: [VolumeActivity] = []
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Repository", &repository)
+    field("Volumes", &volumes, .neverNil)
+    field("Activities", &activities, .neverNil)
+  }
+}

@@ -1,0 +1,80 @@
+import Base
+import Wire
+
+/// The request of `HostVolume.Work`, with which the leader has a client work on a volume's files
+/// (docs/internals/volume-data.md).
+public struct VolumeOrder: Record, Hashable, Sendable {
+  /// What the call does.
+  public enum Verb: String, WireEnum, Sendable {
+    /// These start a worker process, and are answered at once.
+    case backup, restore, measure, send, receive
+    /// These address the worker of `step`. A poll is answered when there is news, or after a second.
+    case poll, write, cancel
+    /// Makes the copy that this operation has restored or received the volume's directory.
+    case adopt
+    /// Stops offering the volume, and renames its directory.
+    case retire
+  }
+
+  /// One of the three runs of rsync that make a copy.
+  public enum Pass: String, WireEnum, Sendable {
+    /// Everything, while tasks write.
+    case live
+    /// The files that have changed since, whatever their modification times say.
+    case changed
+    /// Directories, links, metadata and deletions.
+    case rest
+  }
+
+  public var verb = Verb.poll
+  public var nodeID = ""
+  /// The ID of the `VolumeActivity`.
+  public var operation = ""
+  /// Tells the workers of one operation apart.
+  public var step = 0
+  public var volume = HostVolumeConfig()
+  /// Only for `backup` and `restore`.
+  public var repository = BackupRepository()
+  /// The snapshot to restore, or the result of `measure`. For `backup`, `isVerified` asks to read it back.
+  public var snapshot = VolumeSnapshot()
+  public var pass = Pass.live
+  /// For `write`: output of the other node's rsync, and whether that has ended.
+  public var data: [UInt8] = []
+  public var isLast = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Verb", &verb)
+    field("NodeID", &nodeID)
+    field("Operation", &operation)
+    field("Step", &step)
+    field("Volume", &volume)
+    field("Repository", &repository)
+    field("Snapshot", &snapshot)
+    field("Pass", &pass)
+    field("Data", &data)
+    field("IsLast", &isLast)
+  }
+}
+
+/// The reply of `HostVolume.Work`. A failure is the call's error.
+public struct VolumeProgress: Record, Hashable, Sendable {
+  /// Set when the work has succeeded. After `measure` it has the size, and the time by the node's clock.
+  public var result: VolumeSnapshot?
+  /// Output of rsync, for the other node.
+  public var data: [UInt8] = []
+  /// After `adopt`, the volume's directory.
+  public var path = ""
+  /// Where `adopt` or `retire` has put the former directory; empty if there was none.
+  public var formerPath = ""
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Result", &result)
+    field("Data", &data)
+    field("Path", &path)
+    field("FormerPath", &formerPath)
+  }
+}

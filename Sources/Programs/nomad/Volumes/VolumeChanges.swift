@@ -1,0 +1,112 @@
+import Base
+import HTTP
+
+/// Asks the leader to back up, move or restore volumes, and follows its progress.
+struct VolumeChanges {
+  let client: APIClient
+  let call: Invocation
+
+  static let path = "/v1/volumes/backups"
+  private static let pollMilliseconds = 250
+  /// How many polls may fail in a row, as during an election.
+  private static let failuresMax = 20
+  private static let startTimeout = Interval.minutes(3)
+
+  func list(in namespace: String? = nil) throws(ClientError) -> VolumeBackupsView {
+    try client(in: namespace).get(Self.path, as: VolumeBackupsView.self)
+  }
+
+  private func client(in namespace: String?) -> APIClient {
+    var client = client
+    client.namespace = namespace ?? client.namespace
+    return client
+  }
+
+  /// By name or by a prefix of the ID. A deleted volume is found only if no other matches.
+  func find(_ word: String) throws(ClientError) -> VolumeHistoryView {
+    let all = word.isEmpty ? [] : try list().volumes
+    var found = all.filter { $0.volume.name == word }
+    if found.isEmpty { found = all.filter { $0.volume.id.hasPrefix(word) } }
+    if found.contains(where: { $0.kind != "deleted" }) { found.removeAll { $0.kind == "deleted" } }
+    guard found.count == 1 else {
+      let problem = found.isEmpty ? "no volume matches" : "several volumes match"
+      throw ClientError(text: "\(problem) \(word.goQuoted); 'nomad volume backup status' lists their IDs")
+    }
+    return found[0]
+  }
+
+  /// Returns when the change has succeeded. `history` is nil for a static volume that is new to the servers.
+  func perform(_ change: RequestBody<VolumeChangeField>, on history: VolumeHistoryView?) throws(ClientError) {
+    var change = change
+    change[.volumeID] = .string(history?.volume.id ?? "")
+    let namespace = history?.volume.namespace
+    let reply = try client(in: namespace).put("/v1/volumes/changes", [], change)
+    let id = try client.json(reply).as(VolumeActivityView.self).id
+    var (shown, polls, failures) = ("", 0, 0)
+    func show(_ text: String) { call.console.print("==> \(history?.label ?? "Volume"): \(text)".withoutControls()) }
+    while true {
+      call.system.pause(Self.pollMilliseconds)
+      let activities: [VolumeActivityView]
+      do throws(ClientError) { activities = try list(in: namespace).activities } catch {
+        failures += 1
+        if failures < Self.failuresMax { continue }
+        throw ClientError(text: "its outcome is unknown (\(error.text)); repeat the command")
+      }
+      guard let activity = activities.first(where: { $0.id == id }) else {
+        throw ClientError(text: "the leader has changed meanwhile; repeat the command")
+      }
+      guard activity.failure.isEmpty else { throw ClientError(text: activity.failure.withoutControls()) }
+      if activity.hasEnded { return show(activity.text.isEmpty ? "Done." : activity.text) }
+      (polls, failures) = (polls + 1, 0)
+      guard activity.text != shown || (activity.sentBytes > 0 && polls % 20 == 0) else { continue }
+      shown = activity.text
+      show(shown + (activity.sentBytes > 0 ? " (\(binarySize(activity.sentBytes)) sent)" : ""))
+    }
+  }
+
+  func move(_ volumes: [VolumeHistoryView], to node: String) throws(ClientError) {
+    let names = JSONValue.array(volumes.map { .string($0.volume.name) })
+    try restartingUsers(of: volumes) { () throws(ClientError) in
+      for volume in volumes { try perform([.action: "move", .nodeID: .string(node), .companions: names], on: volume) }
+    }
+  }
+
+  /// Moves the dynamic volumes of all namespaces. Nothing moves if one of them is of a kind that cannot.
+  func moveAll(from source: String, to node: String) throws(ClientError) {
+    guard source != node else { throw ClientError(text: "name another node than the one to drain") }
+    let volumes = try list(in: "*").volumes.filter { $0.kind == "dynamic" && $0.volume.nodeID == source }
+    if let fixed = volumes.first(where: { $0.volume.pluginID != "mkdir" }) {
+      throw ClientError(text: "\(fixed.label) is not of the plugin mkdir; move the others with 'nomad volume move'")
+    }
+    try move(volumes, to: node)
+  }
+
+  /// Runs `body`, and then waits until the jobs that were running on the volumes do so again.
+  func restartingUsers(of volumes: [VolumeHistoryView], _ body: () throws(ClientError) -> Void) throws(ClientError) {
+    let before = try runningJobs(on: volumes)
+    try body()
+    guard !before.isEmpty else { return }
+    let end = call.system.now() + Self.startTimeout.nanoseconds
+    call.console.print("==> Waiting for \(before.sorted().joined(separator: ", ")) to start".withoutControls())
+    while let job = before.subtracting(try runningJobs(on: volumes)).min() {
+      guard call.system.now() < end else {
+        throw ClientError(text: "the data is in place, but \(job.goQuoted) has not started; 'nomad status' says why")
+      }
+      call.system.pause(Self.pollMilliseconds)
+    }
+    call.console.print("==> Running")
+  }
+
+  private func runningJobs(on volumes: [VolumeHistoryView]) throws(ClientError) -> Set<String> {
+    var jobs: Set<String> = []
+    for volume in volumes.filter({ $0.kind == "dynamic" }).map(\.volume) {
+      let users = try client(in: volume.namespace).get(VolumeKind.host.path(volume.id), as: VolumeView.self).allocations
+      jobs.formUnion(users.filter { $0.isLiveAllocation && $0.clientStatus == "running" }.map(\.jobID))
+    }
+    return jobs
+  }
+}
+
+extension VolumeHistoryView {
+  var label: String { kind == "state" ? "(cluster state)" : volume.name }
+}

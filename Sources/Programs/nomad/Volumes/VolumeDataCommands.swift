@@ -1,0 +1,205 @@
+import Base
+import Flags
+import HTTP
+import Workload
+
+/// `nomad volume move`, `restore` and `backup`.
+enum VolumeDataCommands {
+  static var all: [Subcommand] {
+    [
+      command(
+        "move", "Move volumes to another node", "<volume>... <node>", 2...Int.max, "Error moving volume",
+        help: "Copies each volume while its tasks run, stops them, copies the rest, and starts them on the node.\n"
+          + "The former copy is kept. After an interruption, repeat the command.", run: move),
+      command(
+        "restore", "Restore a volume from a backup", "<volume>", 1...1, "Error restoring volume",
+        help: "Fetches a snapshot, stops the volume's tasks, and starts them on the restored data.\n"
+          + "The former copy is kept.",
+        options: [
+          Option(.snapshot, .string, "<id>", "The snapshot to restore. Default: the newest"),
+          Option(.node, .string, "<node>", "Restore to this node. Default: the volume's own"),
+          Option(.name, .string, "<name>", "Restore into a new volume, and leave the original alone."),
+          Option(.yes, help: "Do not ask for confirmation."),
+        ], run: restore),
+      command(
+        "backup enable", "Back up all volumes and the cluster's state on a schedule", "<repository>", 1...1,
+        "Error enabling backups",
+        help: "Opens or creates a restic repository (s3:, sftp:, rest: or a folder), and takes the first backups.\n"
+          + "Reads RESTIC_PASSWORD, \(BackupRepository.credentialNames.joined(separator: ", ")).",
+        options: settings, run: enable),
+      command(
+        "backup disable", "End the schedule of backups", "", 0...0, "Error disabling backups",
+        help: "Ends the schedule. Snapshots stay, and can be restored."
+      ) { changes in
+        _ = try changes.client.put(VolumeChanges.path, [], RequestBody<RepositoryField>([.isScheduled: false]))
+        changes.call.console.print("No more backups are scheduled.")
+        return 0
+      },
+      command(
+        "backup now", "Back up volumes now", "[<volume>...]", 0...Int.max, "Error backing up",
+        help: "Backs up the named volumes, or else all volumes and the cluster's state."
+      ) { try backUp($0.call.arguments.map($0.find), $0) },
+      command(
+        "backup status", "List backups of volumes", "[<volume>]", 0...1, "Error listing backups",
+        help: "Lists the last backup of each volume, or the snapshots of one.", options: [JobCommands.json], run: status
+      ),
+      command(
+        "backup exclude", "Leave a volume out of the schedule", "<volume>", 1...1, "Error excluding volume",
+        help: "Leaves a volume out of the schedule. Its snapshots stay."
+      ) { changes in
+        try changes.perform([.action: "exclude"], on: changes.find(changes.call.arguments[0]))
+        return 0
+      },
+      command(
+        "backup include", "Add a volume to the schedule", "<volume>", 1...1, "Error including volume",
+        help: "Adds a static volume to the schedule, or one that was excluded.",
+        options: [Option(.node, .string, "<node>", "The node whose configuration has the static volume.")], run: include
+      ),
+    ]
+  }
+
+  private static var settings: [Option] {
+    let usual = BackupRepository()
+    func count(_ flag: FlagName, _ value: Int, _ help: String) -> Option {
+      Option(flag, .integer(), "<count>", default: "\(value)", help)
+    }
+    return [
+      Option(.passwordFile, .string, "<path>", "Read the repository's password from this file."),
+      Option(.interval, .duration, "<duration>", default: GoDuration.text(usual.interval), "Time between backups."),
+      Option(.maxPause, .duration, "<duration>", default: GoDuration.text(usual.pauseMax), "Longest pause of a task."),
+      count(.keepLast, usual.keepLast, "Keep this many of the newest snapshots."),
+      count(.keepDaily, usual.keepDaily, "Keep the last snapshot of this many days."),
+      count(.keepWeekly, usual.keepWeekly, "Keep the last snapshot of this many weeks."),
+      Option(.detach, help: "Do not wait for the first backups."),
+    ]
+  }
+
+  private static func command(
+    _ name: String, _ synopsis: String, _ arguments: String, _ counts: ClosedRange<Int>, _ failure: String,
+    help: String, options: [Option] = [], run: @escaping @Sendable (VolumeChanges) throws -> Int32
+  ) -> Subcommand {
+    Subcommand(
+      words: ["volume"] + name.split(separator: " ").map(String.init), synopsis: synopsis,
+      usage: "[options] \(arguments)".trimmed(), help: help + "\nNot in HashiCorp's Nomad CLI.", options: options
+    ) { call in
+      guard counts.contains(call.arguments.count) else {
+        return call.failWithUsage("This command takes " + (arguments.isEmpty ? "no arguments" : arguments))
+      }
+      guard let client = call.client() else { return 1 }
+      let changes = VolumeChanges(client: client, call: call)
+      return call.attempt(failure) { try run(changes) }
+    }
+  }
+
+  private static func move(_ changes: VolumeChanges) throws -> Int32 {
+    let call = changes.call
+    guard let node = NodeLookup.fullID(call.arguments.last ?? "", changes.client, call) else { return 1 }
+    try changes.move(call.arguments.dropLast().map(changes.find), to: node)
+    return 0
+  }
+
+  private static func restore(_ changes: VolumeChanges) throws -> Int32 {
+    let call = changes.call
+    let history = try changes.find(call.arguments[0])
+    guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
+    var wanted = call.flags.string(.snapshot)
+    let name = call.flags.string(.name)
+    if name.isEmpty, history.kind == "dynamic", let found = history.snapshots.first(where: { $0.id.hasPrefix(wanted) })
+    {
+      // The schedule may add a newer snapshot while the question is open.
+      if wanted.isEmpty { wanted = found.id }
+      let time = Timestamp(nanoseconds: found.timeNanos)
+      let warning =
+        "\(history.label) goes back to \(time.text) (\(time.age(at: call.system.now()))). Its tasks restart."
+      guard ImpactWarnings(changes.client, call).confirm({ _ throws(ClientError) in [warning] }) else { return 1 }
+    }
+    try changes.restartingUsers(of: name.isEmpty ? [history] : []) { () throws(ClientError) in
+      try changes.perform(
+        [.action: "restore", .nodeID: .string(node), .snapshot: .string(wanted), .name: .string(name)], on: history)
+    }
+    return 0
+  }
+
+  private static func enable(_ changes: VolumeChanges) throws -> Int32 {
+    let (call, flags) = (changes.call, changes.call.flags)
+    var password = call.environment("RESTIC_PASSWORD") ?? ""
+    if flags.isGiven(.passwordFile) {
+      do throws(SystemError) {
+        password = String(decoding: try call.system.read(flags.string(.passwordFile)), as: UTF8.self).trimmed()
+      } catch {
+        return call.fail("Error reading the password: \(error.text)")
+      }
+    }
+    if password.isEmpty { return call.failWithUsage("Give a password with -password-file or RESTIC_PASSWORD") }
+    var credentials = JSONObject()
+    for name in BackupRepository.credentialNames where call.arguments[0].hasPrefix("s3:") {
+      if let value = call.environment(name) { credentials[name] = .string(value) }
+    }
+    let body: RequestBody<RepositoryField> = [
+      .location: .string(call.arguments[0]), .password: .string(password), .credentials: .object(credentials),
+      .isScheduled: true, .interval: .integer(flags.duration(.interval).nanoseconds),
+      .maxPause: .integer(flags.duration(.maxPause).nanoseconds), .keepLast: .integer(Int64(flags.integer(.keepLast))),
+      .keepDaily: .integer(Int64(flags.integer(.keepDaily))), .keepWeekly: .integer(Int64(flags.integer(.keepWeekly))),
+    ]
+    _ = try changes.client.put(VolumeChanges.path, [], body)
+    call.console.print("==> Backups are on. Keep the password outside the cluster: no backup can be read without it.")
+    return flags.bool(.detach) ? 0 : try backUp([], changes)
+  }
+
+  /// The state comes last, so that its backup knows the new snapshots.
+  private static func backUp(_ named: [VolumeHistoryView], _ changes: VolumeChanges) throws -> Int32 {
+    let list = try changes.list(in: changes.client.namespace.isEmpty ? "*" : nil)
+    if list.repository.isNull { throw ClientError(text: noRepository) }
+    var code: Int32 = 0
+    for history in named.isEmpty ? list.volumes.filter({ !$0.isExcluded && $0.kind != "deleted" }) : named {
+      do throws(ClientError) { try changes.perform([.action: "backup"], on: history) } catch {
+        code = changes.call.fail("Error backing up \(history.label): \(error.text)")
+      }
+    }
+    return code
+  }
+
+  private static let noRepository = "there is no repository; 'nomad volume backup enable' sets one up"
+
+  private static func include(_ changes: VolumeChanges) throws -> Int32 {
+    let (call, name) = (changes.call, changes.call.arguments[0])
+    guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
+    try changes.perform(
+      [.action: "include", .nodeID: .string(node), .name: .string(name)], on: node.isEmpty ? changes.find(name) : nil)
+    return 0
+  }
+
+  private static func status(_ changes: VolumeChanges) throws -> Int32 {
+    let call = changes.call
+    if let history = try call.arguments.first.map(changes.find) {
+      if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(history) }
+      if !history.failure.isEmpty { call.console.print("The last backup failed: \(history.failure.withoutControls())") }
+      let rows = history.snapshots.map { snapshot -> [String] in
+        [
+          String(snapshot.id.prefix(8)), Timestamp(nanoseconds: snapshot.timeNanos).text, binarySize(snapshot.bytes),
+          "\(snapshot.pauseNanos / 1_000_000) ms", "\(snapshot.isVerified)",
+        ]
+      }
+      call.console.print(rows.isEmpty ? "No snapshots" : table([["ID", "Time", "Size", "Pause", "Read Back"]] + rows))
+      return 0
+    }
+    let list = try changes.list()
+    if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(list) }
+    let repository = list.repository
+    if repository.isNull { throw ClientError(text: noRepository) }
+    let schedule = repository.isScheduled ? "every " + GoDuration.text(.nanoseconds(repository.intervalNanos)) : "off"
+    let kept = "the last \(repository.keepLast), \(repository.keepDaily) daily, \(repository.keepWeekly) weekly"
+    call.console.print(keyValues([("Repository", repository.location), ("Schedule", schedule), ("Keeps", kept)]))
+    let rows = list.volumes.map { history -> [String] in
+      let last = history.snapshots.first
+      let age = last.map { Timestamp(nanoseconds: $0.timeNanos).age(at: call.system.now()) } ?? "never"
+      let remark = history.isExcluded ? " (excluded)" : history.failure.isEmpty ? "" : " (failing)"
+      return [
+        String(history.volume.id.prefix(8)), history.label, history.kind, last.map { binarySize($0.bytes) } ?? "",
+        "\(history.snapshots.count)", age + remark,
+      ]
+    }
+    call.console.section("Volumes", table([["ID", "Name", "Kind", "Size", "Snapshots", "Last Backup"]] + rows))
+    return 0
+  }
+}

@@ -1,0 +1,264 @@
+import Base
+import RPC
+import Raft
+import Region
+import Scheduler
+import State
+import Wire
+import Workload
+
+/// Carries out a `VolumePlan`, one step at a time. It lives in the leader's memory, and may be abandoned at any point:
+/// until `commit` the volume's record names the old node, and only the copy on the node that it names is ever used.
+struct VolumeOperation {
+  /// What ends the current step.
+  private enum Wait {
+    /// The step has not begun.
+    case nothing
+    case nodes
+    case plans(batch: UInt64?)
+    case users(until: Instant)
+    /// The entry has no index while a transfer of leadership postpones it.
+    case entry(LogIndex?)
+    case tool(Result<VolumeSnapshot, RequestError>?)
+  }
+
+  private(set) var activity: VolumeActivity
+  private var plan: VolumePlan
+  private let began: WallTime
+  private var position = 0
+  private var wait = Wait.nothing
+  private var exchange = VolumeExchange()
+  private var callFailure: String?
+  private var isWithheld = false
+  private var remarks: [String] = []
+
+  private static let stopTimeout = Interval.minutes(15)
+
+  init(_ activity: VolumeActivity, _ plan: VolumePlan, at now: WallTime) {
+    (self.activity, self.plan, began) = (activity, plan, now)
+  }
+
+  /// Takes all steps that need no waiting. Afterwards `activity` may have ended.
+  mutating func advance(_ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects) {
+    do {
+      while position < plan.steps.count {
+        if case .nothing = wait { wait = try begin(plan.steps[position], &planning, &core, &effects) }
+        guard try isOver(planning, &core, &effects) else { return }
+        try finish(plan.steps[position], &core, &effects)
+        if plan.steps[position] == .commit { release(&planning, &core, &effects) }
+        (position, wait, exchange) = (position + 1, .nothing, VolumeExchange())
+      }
+    } catch {
+      cancel(&core, &effects)
+      // The volume is in use on its new node, and the leader retires the old copy when it can.
+      if plan.steps[position] != .retire || position == 0 { activity.failure = RequestError(error).sentence }
+    }
+    release(&planning, &core, &effects)
+    (activity.hasEnded, activity.text) = (true, remarks.joined(separator: " "))
+  }
+
+  /// Tells the nodes to stop. A worker that does not hear this ends when it is no longer polled.
+  func cancel(_ core: inout ServerCore, _ effects: inout Effects) {
+    for order in exchange.cancellations {
+      guard let node = try? NodeID(order.nodeID) else { continue }
+      _ = core.call(client: node, .hostVolumeWork, order.packed, &effects) { _, _, _ in }
+    }
+  }
+
+  private mutating func release(_ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard isWithheld else { return }
+    isWithheld = false
+    for volume in [plan.history.volume, plan.target] { planning.withhold(volume, false, &core, &effects) }
+  }
+
+  // MARK: The start of a step
+
+  private mutating func begin(
+    _ step: VolumePlan.Step, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws -> Wait {
+    switch step {
+    case .backup: return work([.backup], "Backing up")
+    case .measure: return work([.measure], "Measuring")
+    case .restore: return work([.restore], "Fetching snapshot \(plan.snapshot.id.prefix(8))")
+    case .copy(.live): return work([.send, .receive], "Copying \(plan.snapshot.bytes >> 20) MiB while its tasks run")
+    case .copy(let pass): return work([.send, .receive], "Copying the rest", pass: pass)
+    case .adopt: return work([.adopt], "Switching")
+    case .retire: return work([.retire], "Setting the former copy aside")
+    case .withhold:
+      let batch = planning.openBatch
+      isWithheld = true
+      planning.withhold(plan.history.volume, true, &core, &effects)
+      return .plans(batch: batch)
+    case .stop:
+      try stopUsers(&core, &effects)
+      return .users(until: core.now.instant + Self.stopTimeout)
+    case .commit:
+      plan.target.modifyTime = core.now.wall
+      core.proposeInternal(try core.entry(.hostVolumeUpsert, VolumeUpsert(plan.target)), &effects)
+      core.recordChange(to: [.namespaceUse(plan.target.config.namespace)])
+      return .entry(nil)
+    case .record:
+      try BackupCatalog.write(plan.history, to: BackupCatalog.variable(ofVolume: plan.history.id), &core, &effects)
+      return .entry(nil)
+    case .upload:
+      activity.text = "Backing up"
+      let (series, write) = try BackupService.prepareUpload(core, &effects)
+      let host = "state-" + core.configuration.region.name
+      return try runTool(&core) { [repository = plan.repository] tool in
+        let path = series.store.path(of: try write().name)
+        let result = Result { try tool.upload(path, host: host, to: repository) }
+        try series.prune(keeping: 0)
+        return try result.get()
+      }
+    case .prune:
+      activity.text = "Removing old snapshots"
+      let expired = try BackupCatalog(core.replica.state).histories().flatMap(\.expired)
+      return try runTool(&core) { [repository = plan.repository] tool in
+        try tool.forget(expired, in: repository)
+        return VolumeSnapshot()
+      }
+    }
+  }
+
+  private mutating func work(_ verbs: [VolumeOrder.Verb], _ text: String, pass: VolumeOrder.Pass = .live) -> Wait {
+    activity.text = text
+    let orders = verbs.map { verb in
+      var order = VolumeOrder()
+      let isOnTarget = [.restore, .receive, .adopt].contains(verb)
+      order.volume = isOnTarget ? plan.target.config : plan.history.volume.config
+      order.nodeID = (isOnTarget ? plan.target.node : plan.source)?.description ?? ""
+      (order.verb, order.operation, order.step) = (verb, activity.id, position)
+      (order.snapshot, order.pass) = (plan.snapshot, pass)
+      if verb == .backup || verb == .restore { order.repository = plan.repository }
+      return order
+    }
+    exchange = VolumeExchange(orders)
+    return .nodes
+  }
+
+  /// As `alloc stop` does it. The replacements cannot be placed until the volume is released.
+  private mutating func stopUsers(_ core: inout ServerCore, _ effects: inout Effects) throws {
+    activity.text = "Stopping its tasks"
+    let state = core.replica.state
+    try plan.requireStoppableUsers(state)
+    var transition = DesiredTransition()
+    transition.migrates = true
+    for user in state.users(of: plan.history.volume) {
+      guard let job = state.job(user.jobKey) ?? user.job else { continue }
+      let evaluation = EvaluationTriggers.evaluation(
+        of: job, Trigger.allocationStop, at: core.now.wall, using: &effects.random)
+      core.writeInternal(.allocationTransition, TransitionUpdate([(user.id, transition)], [evaluation]), &effects)
+      core.recordChange(to: [.job(job.key)])
+    }
+  }
+
+  private func runTool(
+    _ core: inout ServerCore, _ body: @escaping @Sendable (any RepositoryTool) throws -> VolumeSnapshot
+  ) throws -> Wait {
+    guard let tool = core.configuration.repositoryTool else { throw RequestError.unsupported("restic here") }
+    core.offLoop("repository") {
+      Result { try body(tool) }.mapError { RequestError($0) }
+    } then: { [id = activity.id] server, result, _ in
+      server.volumeData.update(id) { $0.wait = .tool(result) }
+    }
+    return .tool(nil)
+  }
+
+  // MARK: Waiting
+
+  private mutating func isOver(_ planning: PlanningService, _ core: inout ServerCore, _ effects: inout Effects) throws
+    -> Bool
+  {
+    switch wait {
+    case .nothing: return true
+    case .plans(let batch): return batch == nil || batch != planning.openBatch
+    case .entry(nil):
+      if !core.hasPostponed { wait = .entry(core.region.raft.lastLogIndex) }
+      return false
+    case .entry(let index?): return index <= core.replica.appliedIndex
+    case .tool(let result): return try result?.get() != nil
+    case .users(let until):
+      if core.isDue(until) { throw RequestError.refused("its tasks have not stopped; stop their job, and try again") }
+      // The tasks of a lost node cannot report their end.
+      let state = core.replica.state
+      return plan.source.flatMap(state.node)?.status != Node.ready || state.users(of: plan.history.volume).isEmpty
+    case .nodes:
+      if let callFailure { throw RequestError.refused(callFailure) }
+      if exchange.outcome != nil { return true }
+      for (side, order) in exchange.takeCalls() { try call(order, side: side, &core, &effects) }
+      return false
+    }
+  }
+
+  private func call(_ order: VolumeOrder, side: Int, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let node = try NodeID(order.nodeID)
+    let name = Self.name(of: node, core)
+    let isSent = core.call(client: node, .hostVolumeWork, order.packed, &effects) {
+      [id = activity.id, step = position, verb = order.verb] server, answer, _ in
+      server.volumeData.update(id) { if $0.position == step { $0.handle(answer, to: verb, side: side, from: name) } }
+    }
+    if !isSent { throw RequestError.refused("\(name) cannot be reached; start its agent, and try again") }
+  }
+
+  private mutating func handle(_ answer: PeerResponse, to verb: VolumeOrder.Verb, side: Int, from node: String) {
+    guard callFailure == nil else { return }
+    switch answer {
+    case .none(let text): callFailure = "\(node) does not answer (\(text)); try again when it does"
+    case .refused(let text): callFailure = "on \(node), " + String(decoding: text.utf8.prefix(1000), as: UTF8.self)
+    case .reply(let bytes):
+      guard let reply = try? VolumeProgress(decoding: bytes.bytes), (reply.path + reply.formerPath).utf8.count <= 8192
+      else { return callFailure = "the answer of \(node) cannot be read" }
+      activity.sentBytes += Int64(reply.data.count)
+      exchange.handle(reply, to: verb, side: side)
+    }
+  }
+
+  // MARK: The end of a step
+
+  private mutating func finish(_ step: VolumePlan.Step, _ core: inout ServerCore, _ effects: inout Effects) throws {
+    let reply = exchange.outcome ?? VolumeProgress()
+    if !reply.formerPath.isEmpty {
+      let node = Self.name(of: step == .adopt ? plan.target.node : plan.source, core)
+      remarks.append("The former copy stays in \(reply.formerPath) on \(node) until you delete it.")
+    }
+    switch step {
+    case .measure: plan.snapshot = reply.result ?? plan.snapshot
+    case .adopt: plan.target.config.path = reply.path
+    case .backup: try add(reply.result ?? VolumeSnapshot())
+    case .upload: if case .tool(let result?) = wait { try add(result.get()) }
+    case .commit:
+      guard core.replica.state.hostVolume(plan.target.key)?.modifyTime == plan.target.modifyTime else {
+        throw RequestError.refused("the volume's new node or its namespace was removed meanwhile")
+      }
+      remarks.insert("The volume \(plan.target.config.name) is on \(Self.name(of: plan.target.node, core)).", at: 0)
+    case .prune:
+      for var history in try BackupCatalog(core.replica.state).histories() {
+        guard !history.expired.isEmpty || !history.pruneFailure.isEmpty else { continue }
+        (history.expired, history.pruneFailure) = ([], "")
+        try BackupCatalog.write(history, to: BackupCatalog.variable(ofVolume: history.id), &core, &effects)
+      }
+    case .restore, .retire, .copy, .withhold, .stop, .record: break
+    }
+  }
+
+  private mutating func add(_ made: VolumeSnapshot) throws {
+    // The ID becomes an argument of restic on the leader.
+    guard (8...64).contains(made.id.utf8.count), made.id.utf8.allSatisfy("0123456789abcdef".utf8.contains) else {
+      throw RequestError.refused("restic has named no snapshot; install version 0.14 or later")
+    }
+    var snapshot = made
+    (snapshot.time, snapshot.repository) = (began, plan.repository.id)
+    plan.history.add(snapshot, in: plan.repository)
+    remarks.append("Snapshot \(made.id.prefix(8)) is saved\(made.isVerified ? " and was read back" : "").")
+    if made.pause > .zero { remarks.append("Tasks were paused for \(made.pause.nanoseconds / 1_000_000) ms.") }
+  }
+
+  private static func name(of node: NodeID?, _ core: ServerCore) -> String {
+    node.flatMap(core.replica.state.node)?.name ?? "its node"
+  }
+}
+
+extension RequestError {
+  /// The text without an HTTP status.
+  var sentence: String { if case .coded(_, let text) = self { text } else { text } }
+}

@@ -1,0 +1,171 @@
+import Base
+import State
+import Wire
+import Workload
+
+/// The steps of a `VolumeChange`. Making the plan checks the change against the state.
+struct VolumePlan {
+  enum Step: Hashable {
+    /// Work on the source node.
+    case backup, measure, retire
+    /// Work on the target node.
+    case restore, adopt
+    case copy(VolumeOrder.Pass)
+    /// Hides the volume from the planner, and waits for the plans in progress.
+    case withhold
+    /// Stops the allocations that use the volume, and waits for their end.
+    case stop
+    /// The one write that decides which node's copy is in use.
+    case commit
+    /// The leader runs restic.
+    case upload, prune
+    /// Stores `history`.
+    case record
+  }
+
+  var history: VolumeHistory
+  let repository: BackupRepository
+  private(set) var steps: [Step] = []
+  /// The node that has the volume now.
+  private(set) var source: NodeID?
+  /// The volume as it is stored after a move or a restore.
+  var target: HostVolume
+  /// The snapshot to restore, or the result of the last `backup`, `upload` or `measure`.
+  var snapshot = VolumeSnapshot()
+
+  private static let verificationInterval = Interval.hours(7 * 24)
+
+  /// `newID` becomes the ID of the volume, if the change creates one.
+  init(_ change: VolumeChange, _ catalog: BackupCatalog, newID: String, at now: WallTime) throws {
+    let state = catalog.state
+    history = try catalog.history(of: change.volumeID) ?? Self.staticVolume(change, state)
+    repository = catalog.repository ?? BackupRepository()
+    (source, target) = (history.volume.node, history.volume)
+    if catalog.repository == nil, change.action == .backup || change.action == .restore {
+      throw RequestError.invalid("there is no repository; 'nomad volume backup enable' sets one up")
+    }
+    switch (change.action, history.kind) {
+    case (.prune, _): steps = [.prune]
+    case (.backup, .state): steps = [.upload, .record]
+    case (_, .state):
+      throw RequestError.invalid("the servers' state is no volume; 'nomadd init --from-backup' restores it")
+    case (.include, _), (.exclude, _):
+      history.isExcluded = change.action == .exclude
+      steps = [.record]
+    case (.restore, _): try planRestore(change, state, newID: newID, at: now)
+    case (_, .deleted): throw RequestError.invalid("the volume has been deleted; 'nomad volume restore' brings it back")
+    case (.backup, _):
+      _ = try Self.workingNode(history.volume.config.nodeID, state)
+      snapshot.isVerified = !history.snapshots.contains { $0.isVerified && now - $0.time < Self.verificationInterval }
+      steps = [.backup, .record]
+    case (.move, _): try planMove(change, state)
+    case (.retire, _):
+      source = try Self.workingNode(change.nodeID, state).id
+      steps = source == target.node ? [] : [.retire]
+    }
+  }
+
+  private static func staticVolume(_ change: VolumeChange, _ state: StateStore) throws -> VolumeHistory {
+    guard change.action == .include, !change.name.isEmpty else { throw RequestError.coded(404, "volume not found") }
+    let node = try workingNode(change.nodeID, state)
+    guard node.offeredVolumes[change.name]?.id == "" else {
+      throw RequestError.invalid("\(node.name) has no host_volume \(change.name.quoted) in its configuration")
+    }
+    var volume = HostVolume()
+    (volume.config.id, volume.config.name) = (change.volumeID, change.name)
+    (volume.config.namespace, volume.config.nodeID) = ("default", "\(node.id)")
+    volume.capabilities = [HostVolume.Capability()]
+    return VolumeHistory(volume, kind: .static)
+  }
+
+  static func workingNode(_ id: String, _ state: StateStore) throws(RequestError) -> Node {
+    guard let node = (try? NodeID(id)).flatMap(state.node), node.status == Node.ready else {
+      throw .invalid(
+        "the node \(String(id.prefix(8)).quoted) is not ready; start its agent, or if it is lost, use "
+          + "'nomad volume restore -node' with another")
+    }
+    guard node.attribute(NodeAttribute.nomaddMarker.name) == NodeAttribute.nomaddMarker.value else {
+      throw .invalid("\(node.name) runs Nomad's client, which cannot copy volumes; replace it with nomadd")
+    }
+    return node
+  }
+
+  private mutating func planMove(_ change: VolumeChange, _ state: StateStore) throws {
+    try requireOwnDirectory()
+    // This makes the command repeatable for a caller who has missed its outcome.
+    if (try? NodeID(change.nodeID)) == source { return }
+    _ = try Self.workingNode(history.volume.config.nodeID, state)
+    let node = try setTarget(change.nodeID, state)
+    try requireStoppableUsers(state)
+    for user in state.users(of: history.volume) {
+      let names = user.group?.volumes.values.map { $0.sourceName(forIndex: user.index ?? 0) } ?? []
+      let moving = change.companions + [target.config.name]
+      guard let other = names.first(where: { !moving.contains($0) && node.offeredVolumes[$0] == nil }) else { continue }
+      throw RequestError.invalid("its job also needs the volume \(other), which \(node.name) lacks; name both volumes")
+    }
+    // The first write makes later leaders look for a copy that an interruption leaves behind.
+    steps = [
+      .record, .measure, .copy(.live), .withhold, .stop, .copy(.changed), .copy(.rest), .adopt, .commit, .retire,
+    ]
+  }
+
+  private mutating func planRestore(_ change: VolumeChange, _ state: StateStore, newID: String, at now: WallTime) throws
+  {
+    let matches = history.snapshots.filter { $0.id.hasPrefix(change.snapshot) }
+    guard let found = matches.first, change.snapshot.isEmpty || matches.count == 1 else {
+      throw RequestError.invalid(
+        "the volume has \(matches.isEmpty ? "no" : "more than one") such snapshot; 'nomad volume backup status "
+          + "\(history.id.prefix(8))' lists them")
+    }
+    snapshot = found
+    if change.name.isEmpty, history.kind != .deleted {
+      try requireOwnDirectory()
+      try requireStoppableUsers(state)
+      steps = [.restore, .withhold, .stop, .adopt, .commit]
+    } else {
+      if !change.name.isEmpty { (target.config.id, target.config.name, target.createTime) = (newID, change.name, now) }
+      if let text = target.config.nameError { throw RequestError.invalid(text) }
+      (target.config.plugin, target.config.parameters, target.config.bytes) = ("mkdir", [:], 0)
+      source = nil
+      steps = [.restore, .adopt, .commit]
+    }
+    let node = try setTarget(change.nodeID.isEmpty ? target.config.nodeID : change.nodeID, state)
+    if let source, source != node.id, state.node(source)?.status == Node.ready { steps.append(.retire) }
+  }
+
+  private func requireOwnDirectory() throws(RequestError) {
+    guard history.volume.config.plugin != "mkdir" else { return }
+    throw .invalid(
+      "only volumes of the plugin mkdir can be moved or replaced; 'nomad volume restore -name' makes one from a backup")
+  }
+
+  private mutating func setTarget(_ id: String, _ state: StateStore) throws(RequestError) -> Node {
+    let node = try Self.workingNode(id, state)
+    let name = target.config.name
+    let holders = state.hostVolumes(on: node.id).filter { $0.config.name == name }.map(\.config.id)
+    guard (holders + [node.offeredVolumes[name]?.id ?? target.config.id]).allSatisfy({ $0 == target.config.id }) else {
+      throw .invalid("\(node.name) has another volume named \(name); delete that, or choose another node")
+    }
+    guard node.eligibility == Node.eligible else {
+      throw .invalid("\(node.name) takes no work, so no job could start there; make it eligible, or choose another")
+    }
+    target.config.nodeID = "\(node.id)"
+    return node
+  }
+
+  /// Refuses to stop an allocation that would not come back, or would come back with other data.
+  func requireStoppableUsers(_ state: StateStore) throws(RequestError) {
+    let volume = history.volume.config
+    var hasNamesake = false
+    state.forEachNode { hasNamesake = hasNamesake || ($0.offeredVolumes[volume.name]?.id ?? volume.id) != volume.id }
+    for user in state.users(of: history.volume) {
+      let type = (state.job(user.jobKey) ?? user.job)?.type
+      if type == .batch || type == .sysbatch {
+        throw .invalid("a batch job is using the volume; wait for its end, or stop it")
+      }
+      if hasNamesake, type != .system, !user.requests(forVolume: volume.name).allSatisfy(\.isSticky) {
+        throw .invalid("its job could start on another node's volume named \(volume.name); set sticky = true there")
+      }
+    }
+  }
+}
