@@ -39,6 +39,7 @@ nav:
       - docs/guide/recipes.md
       - docs/guide/database.md
       - docs/guide/volumes.md
+      - docs/guide/backups.md
       - docs/guide/network.md
       - docs/guide/discovery.md
       - docs/guide/ingress.md
@@ -104,6 +105,7 @@ nav:
       - docs/internals/access.md
       - docs/internals/client.md
       - docs/internals/private-network.md
+      - docs/internals/volume-data.md
       - docs/internals/page.md
       - docs/internals/tls.md
       - docs/internals/vault.md

@@ -33,7 +33,7 @@ def a_servers_backup_holds_everything_and_is_private(options):
     put(server.start(), "early")
     first, = wait("a backup", lambda: backups(server))
     expect([oct(path.stat().st_mode)[-3:] for path in (first, first.parent)], ["600", "700"])
-    says(options, server, "Last backup: ", "ago, on plain")
+    says(options, server, "Last backup of the state: ", "ago, on plain")
     expect((gauge(server, "backup.healthy"), gauge(server, "backup.age_seconds") < 300), (1, True))
     expect(json.loads(server.request("/v1/overview", headers={"X-Nomad-Token": ""})[2])["Backups"], [])
     expect(server.request("/v1/operator/backup", b"", "PUT", {"X-Nomad-Token": ""})[0], 403)

@@ -10,8 +10,8 @@ License: MIT
 AutoReqProv: no
 Requires: glibc >= 2.34, systemd, tzdata, util-linux
 Recommends: bsdtar, ca-certificates, containernetworking-plugins, curl, git-core, iptables-nft
-Recommends: iproute, nftables, wireguard-tools
-Suggests: podman, restic, runc
+Recommends: iproute, nftables, restic, rsync, wireguard-tools
+Suggests: podman, runc
 Conflicts: nomad
 
 %description

@@ -70,6 +70,9 @@ static const struct page_file files[] = {
   {"parts/admin.js", (const unsigned char[]){
 #embed "Files/parts/admin.js" suffix(,)
   0}},
+  {"parts/backups.js", (const unsigned char[]){
+#embed "Files/parts/backups.js" suffix(,)
+  0}},
   {"parts/colours.js", (const unsigned char[]){
 #embed "Files/parts/colours.js" suffix(,)
   0}},

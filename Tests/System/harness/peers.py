@@ -10,7 +10,7 @@ PACKAGES = {
     "bun": "bun 1.3.11", "consul": "consul 1.7.3", "nomad": "nomad 1.11.3", "podman-5": "podman 5.8.2",
     "postgres": "postgresql 18.6 postgres", "prometheus": "prometheus 2.34.0", "promtool": "prometheus debian promtool",
     "redis": "redis-server 8.8.0", "traefik": "traefik 3.7.1", "vault": "vault 2.0.1",
-    "moto": "moto 5.2.7 moto_server pypi flask flask-cors",
+    "moto": "moto 5.2.7 moto_server pypi flask flask-cors", "restic": "restic 0.18.1",
 }
 # The paths of these are directories, with the files that installing them would add to this machine.
 PACKAGES |= {

@@ -1,7 +1,7 @@
 """Every block of tutorial.md, taken from the page and run on three hosts with Docker, and judged from outside.
 
-The commands run as they are written, except for the join token and the addresses of the CA and of ntfy. Each must print
-the lines that the page shows. Only `nomad status` is repeated, because the page says to wait for its output.
+The commands run as they are written, except for the join token and the addresses of the CA, ntfy and S3. Each must
+print the lines that the page shows. Only `nomad status` is repeated, because the page says to wait for its output.
 """
 import os
 import re
@@ -99,10 +99,15 @@ def notification(reader):
 
 
 def backup(reader):
-    path = re.search(r"/var/lib/nomadd/backups/[\w.-]*\w", reader.follow("Take a backup"))[0]
-    expect_in(reader.hosts[0].run(f"nomad operator snapshot state {path}"), "nomad/jobs/shop", "certs/")
+    reader.values["s3:s3.example.com/bucket"] = repository = f"{sandbox.HOME}/repository"
+    reader.follow("Take a backup")
+    state = reader.hosts[0].run(f"""
+        restic -r {repository}/state -p backup-password dump --host state-global latest cluster.tar >cluster.tar
+        nomad operator snapshot state cluster.tar""")
+    expect_in(state, "nomad/jobs/shop", "certs/")
+    eventually(Visitor(reader.hosts).visit)
     expect(reader.sections, {})
-    reader.passed("The backup has the password and the certificate, and the dump can be restored")
+    reader.passed("The backup has the password and the certificate, and the volume can be restored and moved")
 
 
 def second_copy(reader):

@@ -1,4 +1,5 @@
 import Base
+import Descriptors
 import Glibc
 import JSON
 import Reactor
@@ -87,6 +88,17 @@ public struct Restic {
       throw VolumeFailure("restic has printed no ID of the repository")
     }
     return id
+  }
+
+  /// Makes a further password open the repository.
+  public func addKey(_ password: String) throws {
+    guard let (reader, writer) = HostSystem.makePipe() else { throw VolumeFailure(cannot: "create a pipe") }
+    defer { close(reader) }
+    let isWritten = Descriptor.writeAll(Array(password.utf8), to: writer)
+    close(writer)
+    guard isWritten else { throw VolumeFailure(cannot: "write to a pipe") }
+    try requireSuccess(
+      attempt(["key", "add", "--user", "clients", "--new-password-file", "/dev/stdin"], input: reader))
   }
 
   /// Saves a file as `cluster.tar`, and reads it back.

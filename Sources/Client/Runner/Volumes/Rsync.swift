@@ -17,7 +17,7 @@ struct Rsync {
 
   /// Without the window, rsync compares whole seconds.
   private static func options(_ pass: VolumeOrder.Pass) -> [String] {
-    ["-lptgoDHAXS", "--numeric-ids", "--modify-window=-1", "--force"]
+    ["-lptgoDHAXS", "--numeric-ids", "--modify-window=-1", "--force", "--timeout=1800"]
       + (pass == .changed ? ["-RdI", "--inplace"] : ["-r", "--delete"])
   }
 

@@ -2,14 +2,19 @@ import Base
 import Wire
 
 /// A region's restic repository, with its schedule and retention: the request of `Nomadd.ConfigureBackups`.
+///
+/// To restic, the location holds two repositories, which `password` both opens. Clients have a password only for that
+/// of the volumes, because the servers' state includes the CA's key.
 public struct BackupRepository: Record, Hashable, Sendable {
   /// In restic's syntax. It may contain a password.
   public var location = ""
   public var password = ""
   /// The storage's credentials, by the names in `credentialNames`.
   public var credentials: NameMap<String> = [:]
-  /// The start of the ID that restic has given the repository. The leader fills it in.
-  public var id = ""
+  /// The starts of restic's IDs of the volumes' and the state's repository. The leader fills them in.
+  public var id = "", stateID = ""
+  /// A random second password of the volumes' repository, which the leader adds.
+  public var clientPassword = ""
   /// Without a schedule, snapshots can still be taken and restored by hand.
   public var isScheduled = true
   /// When these settings were stored. No backup is late before that.
@@ -32,6 +37,8 @@ public struct BackupRepository: Record, Hashable, Sendable {
     field("Password", &password, .omitEmpty)
     field("Credentials", &credentials, .omitEmpty)
     field("ID", &id)
+    field("StateID", &stateID)
+    field("ClientPassword", &clientPassword, .hidden)
     field("IsScheduled", &isScheduled)
     field("Since", &since)
     field("Interval", &interval)
@@ -72,6 +79,19 @@ public struct BackupRepository: Record, Hashable, Sendable {
   public var withoutSecrets: BackupRepository {
     var copy = self
     (copy.location, copy.password, copy.credentials) = (redacting(location), "", [:])
+    copy.clientPassword = ""
+    return copy
+  }
+
+  /// The settings with which restic reaches the volumes' snapshots. This is all that a client gets.
+  public var forVolumes: BackupRepository { part("volumes", id: id, password: clientPassword) }
+  /// The settings with which restic reaches the servers' backups.
+  public var forState: BackupRepository { part("state", id: stateID, password: password) }
+
+  private func part(_ name: String, id: String, password: String) -> BackupRepository {
+    var copy = self
+    copy.location += location.hasSuffix("/") ? name : "/" + name
+    (copy.id, copy.password) = (id, password)
     return copy
   }
 }

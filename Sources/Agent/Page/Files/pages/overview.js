@@ -45,7 +45,7 @@ function activity({At, Severity, Subject, Text, Namespace, JobID, AllocationID, 
 export function overview() {
   const {Cluster, Backups, Totals, Verdicts, Jobs, Nodes, Activity, Limits, Index} = state.overview;
   const isReady = Cluster.State === 'ready', readsNodes = has({node: 'read'});
-  const backedUpAt = Math.max(0, ...Backups.map(backup => backup.At));
+  const backedUpAt = Math.max(0, ...Backups.map(backup => backup.At)), volumes = state.overview.VolumeBackups;
   return [
     heading({title: 'Overview', actions: runButton(), details: [
       isReady ? Cluster.Leader && `Leader ${Cluster.Leader}` : 'No leader',
@@ -54,7 +54,10 @@ export function overview() {
       readsNodes && readiness(state.overview),
       plural(Totals.Allocations, 'instance'),
       Jobs.length > 0 && anchor(link('public'), 'What is public'),
-      backedUpAt > 0 && ['Backed up ', when(backedUpAt)],
+      backedUpAt > 0 && ['State backed up ', when(backedUpAt)],
+      volumes?.Count > 0 && (volumes.Missing > 0
+        ? anchor(link('storage'), `${plural(volumes.Missing, 'volume')} without a backup`)
+        : ['Volumes backed up ', when(volumes.At)]),
     ]}),
     Limits && notice('warn', Limits),
     Verdicts.length

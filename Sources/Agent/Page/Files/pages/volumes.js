@@ -7,6 +7,7 @@ import {allocationLink, go, link, nodeLink, path, qualified, volumeLink} from '.
 import {capability, has, visible} from '../core/session.js';
 import {change, state} from '../core/store.js';
 import {nomad} from '../parts/actions.js';
+import {activity, backups, historyOf, lastBackup, moveButton, snapshots} from '../parts/backups.js';
 import {jobsOfVolume, ofCreating, ofDeleting} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {allocationState} from '../parts/instances.js';
@@ -24,7 +25,12 @@ function volumeStatus({State, NodeID}) {
 }
 
 const nodeOf = ({NodeID}) => anchor(nodeLink(NodeID), nodeRow(NodeID)?.Name ?? short(NodeID));
-const size = volume => volume.CapacityBytes > 0 && bytes(volume.CapacityBytes);
+
+/** The size at the last backup, or else the capacity that the plugin has reported. */
+function size(volume) {
+  const count = historyOf(backups(), volume)?.Snapshots[0]?.Bytes ?? volume.CapacityBytes;
+  return count > 0 && bytes(count);
+}
 
 const create = () => ({
   label: 'New volume', title: 'New volume', confirm: 'Create', done: 'The volume is being created.', asks: true,
@@ -77,6 +83,7 @@ export function volumes() {
       {title: 'State', cell: volumeStatus}, {title: 'Node', cell: nodeOf},
       {title: 'Plugin', cell: each => each.PluginID},
       all?.some(size) && {title: 'Size', class: 'number', cell: size},
+      {title: 'Last backup', cell: each => lastBackup(historyOf(backups(), each))},
       {title: 'Created', class: 'number', order: each => each.CreateTime, cell: each => when(each.CreateTime)},
     ], {none: visible('No volumes')})),
     command('nomad volume status -type=host'),
@@ -89,12 +96,14 @@ export function volume(name) {
   return [
     heading({
       title: found?.Name ?? short(named.ID), trail: [['Volumes', link('storage')]],
-      badge: found && volumeStatus(found), actions: found && actionButton(destroy(found)),
+      badge: found && volumeStatus(found), actions: found && [moveButton(found), actionButton(destroy(found))],
       details: [h('code', short(named.ID)), `Namespace ${named.Namespace}`],
     }),
     loaded(result, () => [
+      activity(backups(), found),
       facts([
         ['Node', nodeOf(found)], ['Path', h('code', found.HostPath)], ['Plugin', found.PluginID], ['Size', size(found)],
+        ['Last backup', lastBackup(historyOf(backups(), found))],
         ['Access', found.RequestedCapabilities?.map(each => each.AccessMode).join(', ')],
       ]),
       section('Named by', null, has(capability(found, 'read-job'))
@@ -103,6 +112,7 @@ export function volume(name) {
         {title: 'Instance', cell: each => anchor(allocationLink(each.ID), instanceName(each))},
         {title: 'State', cell: each => status(...allocationState(each))},
       ], {none: 'No instance has it mounted'})),
+      snapshots(backups(), found),
     ]),
     command(nomad(named, 'volume status', '-type=host', short(named.ID))),
   ];

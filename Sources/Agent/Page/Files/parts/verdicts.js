@@ -2,7 +2,7 @@
 import {h} from '../core/dom.js';
 import {now, plural, relative} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
-import {allocationLink, jobLink, link, nodeLink} from '../core/router.js';
+import {allocationLink, jobLink, link, nodeLink, volumeLink} from '../core/router.js';
 import {lack} from '../core/session.js';
 import {change, keep} from '../core/store.js';
 import * as actions from './actions.js';
@@ -22,6 +22,7 @@ function target(verdict, {Kind, Version}) {
   switch (Kind) {
     case 'servers': return link('servers');
     case 'node': return nodeLink(node.ID);
+    case 'volume': return volumeLink({ID: verdict.VolumeID, Namespace});
     case 'allocation': return allocationLink(AllocationID);
     case 'logs': return AllocationID ? allocationLink(AllocationID, 'logs', {task: Task}) : jobLink(job, 'logs');
     case 'edit': return jobLink(job, 'edit');

@@ -7,8 +7,8 @@ import Workload
 
 /// The leader's own use of restic. Every method blocks, and its errors name the cause and the remedy.
 public protocol RepositoryTool: Sendable {
-  /// Creates the repository unless it exists, checks the password, and returns its ID.
-  func open(_ repository: BackupRepository) throws -> String
+  /// Creates both repositories unless they exist, checks the password, and fills in the IDs and the clients' password.
+  func open(_ repository: BackupRepository) throws -> BackupRepository
   /// Saves a server's backup under restic's host name `host`, and reads it back.
   func upload(_ path: String, host: String, to repository: BackupRepository) throws -> VolumeSnapshot
   /// Removes snapshots, and the data that only they have needed.
@@ -75,7 +75,7 @@ struct BackupCatalog {
       (history.volume.config.id, history.volume.config.namespace) = (id, "default")
       return history
     }
-    history.snapshots.removeAll { $0.repository != repository?.id }
+    history.snapshots.removeAll { $0.repository != repository?.id && $0.repository != repository?.stateID }
     if let current {
       (history.kind, history.volume) = (.dynamic, current)
     } else if history.kind == .dynamic {

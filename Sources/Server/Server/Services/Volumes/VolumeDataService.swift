@@ -21,7 +21,8 @@ struct VolumeDataService: Service {
     /// Pruning needs the repository to itself, and two backups on one node could thaw each other's tasks.
     func excludes(_ other: Entry) -> Bool {
       let actions = [activity.change.action, other.activity.change.action]
-      return activity.change.volumeID == other.activity.change.volumeID || actions.contains(.prune)
+      return activity.change.volumeID == other.activity.change.volumeID
+        || (actions.contains(.prune) && !actions.contains(.move))
         || (actions == [.backup, .backup] && node == other.node)
     }
   }
@@ -47,6 +48,8 @@ struct VolumeDataService: Service {
 
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     leadershipLost(&core, &effects)
+    // The former leader may not have got round to it.
+    isUploadDue = true
     if BackupCatalog.isUsed(in: core.replica.state) { checkDue = core.now.instant + Self.checkInterval }
   }
 
@@ -64,9 +67,12 @@ struct VolumeDataService: Service {
   mutating func configure(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
-    let (wanted, caller) = (try request.decoded(as: BackupRepository.self), request.caller)
+    var wanted = try request.decoded(as: BackupRepository.self)
+    let (former, caller) = (try BackupCatalog(core.replica.state).repository, request.caller)
+    // restic tries only so many keys, so the same repository does not get a further one.
+    if let former, former.location == wanted.location { wanted.clientPassword = former.clientPassword }
     if wanted.location.isEmpty, !wanted.isScheduled {
-      guard var stored = try BackupCatalog(core.replica.state).repository else {
+      guard var stored = former else {
         return core.respond(caller, &effects, with: WriteMeta(index: 0))
       }
       stored.isScheduled = false
@@ -77,13 +83,13 @@ struct VolumeDataService: Service {
     guard let tool = core.configuration.repositoryTool else { throw RequestError.unsupported("restic here") }
     guard !isConfiguring else { throw RequestError.coded(429, "a repository is being opened; try again") }
     isConfiguring = true
-    core.offLoop("repository") {
+    core.offLoop("repository") { [wanted] in
       Result { try tool.open(wanted) }
-    } then: { [name = core.configuration.region.serverName] server, id, effects in
+    } then: { [name = core.configuration.region.serverName] server, result, effects in
       server.volumeData.isConfiguring = false
       do {
-        var opened = wanted
-        (opened.id, opened.since) = (String(try id.get().prefix(8)), server.core.now.wall)
+        var opened = try result.get()
+        opened.since = server.core.now.wall
         try server.volumeData.store(opened, for: caller, &server.core, &effects)
       } catch {
         server.core.fail(caller, RPCErrorText.coded(400, "on \(name), \(RequestError(error).sentence)"), &effects)

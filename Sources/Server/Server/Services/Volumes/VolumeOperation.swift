@@ -106,15 +106,16 @@ struct VolumeOperation {
       let host = "state-" + core.configuration.region.name
       return try runTool(&core) { [repository = plan.repository] tool in
         let path = series.store.path(of: try write().name)
-        let result = Result { try tool.upload(path, host: host, to: repository) }
+        let result = Result { try tool.upload(path, host: host, to: repository.forState) }
         try series.prune(keeping: 0)
         return try result.get()
       }
     case .prune:
       activity.text = "Removing old snapshots"
-      let expired = try BackupCatalog(core.replica.state).histories().flatMap(\.expired)
+      let histories = try BackupCatalog(core.replica.state).histories()
       return try runTool(&core) { [repository = plan.repository] tool in
-        try tool.forget(expired, in: repository)
+        try tool.forget(histories.filter { $0.kind != .state }.flatMap(\.expired), in: repository.forVolumes)
+        try tool.forget(histories.filter { $0.kind == .state }.flatMap(\.expired), in: repository.forState)
         return VolumeSnapshot()
       }
     }
@@ -129,7 +130,7 @@ struct VolumeOperation {
       order.nodeID = (isOnTarget ? plan.target.node : plan.source)?.description ?? ""
       (order.verb, order.operation, order.step) = (verb, activity.id, position)
       (order.snapshot, order.pass) = (plan.snapshot, pass)
-      if verb == .backup || verb == .restore { order.repository = plan.repository }
+      if verb == .backup || verb == .restore { order.repository = plan.repository.forVolumes }
       return order
     }
     exchange = VolumeExchange(orders)
@@ -247,7 +248,9 @@ struct VolumeOperation {
       throw RequestError.refused("restic has named no snapshot; install version 0.14 or later")
     }
     var snapshot = made
-    (snapshot.time, snapshot.repository) = (began, plan.repository.id)
+    (snapshot.time, snapshot.repository) = (
+      began, plan.history.kind == .state ? plan.repository.stateID : plan.repository.id
+    )
     plan.history.add(snapshot, in: plan.repository)
     remarks.append("Snapshot \(made.id.prefix(8)) is saved\(made.isVerified ? " and was read back" : "").")
     if made.pause > .zero { remarks.append("Tasks were paused for \(made.pause.nanoseconds / 1_000_000) ms.") }

@@ -1,0 +1,78 @@
+// A volume's snapshots, and the actions that back it up, restore it and move it.
+import {call, every, load, within} from '../core/api.js';
+import {h} from '../core/dom.js';
+import {bytes, capital, short} from '../core/format.js';
+import {nodeRow} from '../core/live.js';
+import {capability} from '../core/session.js';
+import {change, state} from '../core/store.js';
+import {nomad} from './actions.js';
+import {actionButton} from './dialog.js';
+import {choice, field, notice, section, status, table, tag, when} from './widgets.js';
+
+/** The progress of a change is not in the overview, so this polls. Nomad's servers give no answer. */
+export const backups = () => load('volumes/backups?namespace=*', every(3)).data;
+export const historyOf = (all, {ID}) => all?.Volumes.find(each => each.Volume.ID === ID);
+
+export function lastBackup(history) {
+  if (!history) return null;
+  if (history.IsExcluded) return 'Excluded';
+  return history.Failure ? status('warn', 'Failing') : when(history.Snapshots[0]?.Time) ?? 'None';
+}
+
+const begin = (volume, body) =>
+  call(within(volume, 'volumes/changes'), {method: 'PUT', body: {VolumeID: volume.ID, ...body}});
+const usableNodes = () => state.overview.Nodes.filter(node => node.Status === 'ready' && node.IsEligible).slice(0, 500);
+const nodeName = id => nodeRow(id)?.Name ?? short(id);
+const nodeChoice = (values, nodes) => nodes.length > 0 &&
+  choice('Node', values.NodeID, nodes.map(node => [node.ID, `To ${node.Name}`]), NodeID => change(values, {NodeID}));
+
+const backUp = volume => ({
+  label: 'Back up now', title: `Back up ${volume.Name}`, done: 'The backup has begun.',
+  needs: capability(volume, 'host-volume-create'),
+  effect: () => 'Its tasks are paused while the last changes are copied.',
+  command: () => nomad(volume, 'volume backup now', short(volume.ID)),
+  run: () => begin(volume, {Action: 'backup'}),
+});
+
+export function moveButton(volume) {
+  const nodes = usableNodes().filter(node => node.ID !== volume.NodeID);
+  return volume.PluginID === 'mkdir' && nodes.length > 0 && actionButton({
+    label: 'Move', title: `Move ${volume.Name}`, done: 'The move has begun.',
+    needs: capability(volume, 'host-volume-delete'), values: {NodeID: nodes[0].ID},
+    effect: () => 'Its tasks stop while the last changes are copied, and start there. The former copy is kept.',
+    fields: values => nodeChoice(values, nodes),
+    command: ({NodeID}) => nomad(volume, 'volume move', short(volume.ID), nodeName(NodeID)),
+    run: values => begin(volume, {Action: 'move', ...values}),
+  });
+}
+
+function restore(volume, snapshot) {
+  const nodes = usableNodes(), proposed = nodes.find(node => node.ID === volume.NodeID) ?? nodes[0];
+  return {
+    label: 'Restore', title: `Restore ${volume.Name}`, done: 'The restore has begun.', tone: 'danger',
+    needs: capability(volume, 'host-volume-create'), values: {Name: '', NodeID: proposed?.ID ?? volume.NodeID},
+    effect: ({Name}) => Name ? `A new volume gets this snapshot, and ${volume.Name} stays as it is.`
+      : 'Its tasks restart on this snapshot, without the later changes. The former copy is kept.',
+    fields: values => [field('New name, to restore beside it', values, 'Name', {}), nodeChoice(values, nodes)],
+    command: ({Name, NodeID}) => nomad(volume, 'volume restore', `-snapshot=${short(snapshot.ID)}`,
+      `-node=${nodeName(NodeID)}`, Name !== '' && `-name=${Name}`, short(volume.ID)),
+    run: values => begin(volume, {Action: 'restore', Snapshot: snapshot.ID, ...values}),
+  };
+}
+
+/** The progress or outcome of the volume's latest change. */
+export function activity(all, volume) {
+  const last = all?.Activities.filter(each => each.VolumeID === volume.ID).pop();
+  const failure = last ? last.Failure : historyOf(all, volume)?.Failure;
+  if (failure) return notice('warn', `${capital(last?.Action ?? 'backup')} failed: ${failure}`);
+  return Boolean(last?.Text) && notice(last.HasEnded ? 'good' : 'busy', last.Text,
+    !last.HasEnded && last.SentBytes > 0 && ` (${bytes(last.SentBytes)} sent)`);
+}
+
+export const snapshots = (all, volume) => all && section('Snapshots', all.Repository && actionButton(backUp(volume)),
+  table('Snapshots', historyOf(all, volume)?.Snapshots ?? [], [
+    {title: 'Snapshot', cell: each => [h('code', short(each.ID)), each.IsVerified && tag('read back')]},
+    {title: 'Taken', cell: each => when(each.Time)},
+    {title: 'Size', class: 'number', cell: each => bytes(each.Bytes)},
+    {title: 'Action', class: 'number', cell: each => actionButton(restore(volume, each))},
+  ], {none: all.Repository ? 'No backup yet' : "No backups; 'nomad volume backup enable' turns them on"}));

@@ -1,0 +1,91 @@
+import Base
+import Diagnostics
+import JSON
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+@Suite struct VolumeDataTests {
+  private func snapshot(hour: Int64) -> VolumeSnapshot {
+    var snapshot = VolumeSnapshot()
+    (snapshot.id, snapshot.time) = ("\(hour)", WallTime(unixNanoseconds: 0) + .hours(hour))
+    return snapshot
+  }
+
+  @Test func `retention keeps the newest, the last of days and weeks, and one that was read back`() {
+    var (history, repository) = (VolumeHistory(), BackupRepository())
+    (repository.keepLast, repository.keepDaily, repository.keepWeekly) = (2, 2, 2)
+    for hour in stride(from: Int64(0), to: 240, by: 6) {
+      var next = snapshot(hour: hour)
+      next.isVerified = hour == 6
+      history.add(next, in: repository)
+    }
+    #expect(history.snapshots.map(\.id) == ["234", "228", "210", "162", "6"] && history.expired.count == 35)
+  }
+
+  @Test func `a late backup, a failed one and a lost node are reported`() {
+    var (history, node) = (VolumeHistory(), Node())
+    (history.snapshots, node.status) = ([snapshot(hour: 1)], Node.ready)
+    func kinds(hour: Int64) -> [Diagnostic.Kind] {
+      var observed = VolumeBackupObservations()
+      observed.add(history, on: node, in: BackupRepository(), at: snapshot(hour: hour).time)
+      return observed.diagnostics.map(\.kind)
+    }
+    #expect(kinds(hour: 8).isEmpty && kinds(hour: 11) == [.volumeBackupOld])
+    history.failure = "no room"
+    #expect(kinds(hour: 2) == [.volumeBackupFailing])
+    history.isExcluded = true
+    #expect(kinds(hour: 11).isEmpty)
+    node.status = Node.down
+    #expect(kinds(hour: 2) == [.volumeLost])
+  }
+
+  @Test func `neither a client nor a reader gets the operator's password`() {
+    var repository = BackupRepository()
+    (repository.location, repository.password, repository.clientPassword) = (
+      "rest:https://a:b@host/", "first", "second"
+    )
+    #expect(!String(decoding: repository.forVolumes.packed, as: UTF8.self).contains("first"))
+    let shown = String(decoding: repository.withoutSecrets.packed, as: UTF8.self)
+    #expect(!["first", "second", "a:b"].contains { shown.contains($0) })
+  }
+
+  @Test func `settings that would run a program or keep nothing are refused`() throws {
+    let server = try LoneServer()
+    let cases: [(JSONObject, String)] = [
+      (["Location": "rclone:a"], "must begin with"), (["Location": "/a"], "needs a password"),
+      (["Location": "/a", "Password": "p", "Credentials": ["LD_PRELOAD": "x"]], "is not one of"),
+      (["Location": "/a", "Password": "p", "KeepLast": 0], "at least the last"),
+    ]
+    for (request, text) in cases { #expect(try server.refusal(.nomaddConfigureBackups, request).contains(text)) }
+  }
+
+  @Test func `a client of Nomad is refused by name`() throws {
+    let server = try LoneServer()
+    try server.addNode()
+    let request: JSONObject = ["Action": "include", "Name": "data", "NodeID": LoneServer.nodeID]
+    #expect(try server.refusal(.nomaddChangeVolume, request).contains("runs Nomad's client"))
+  }
+
+  @Test func `a slow receiver holds the sender back, and a copy succeeds only on both nodes`() {
+    var exchange = VolumeExchange([VolumeOrder(), VolumeOrder()])
+    func verbs() -> [VolumeOrder.Verb] { exchange.takeCalls().filter { $0.side == 0 }.map(\.order.verb) }
+    var reply = VolumeProgress()
+    exchange.handle(reply, to: .receive, side: 1)
+    reply.data = [1]
+    exchange.handle(reply, to: .send, side: 0)
+    #expect(verbs() == [.write, .poll])
+    exchange.handle(reply, to: .poll, side: 0)
+    #expect(verbs().isEmpty)
+    exchange.handle(VolumeProgress(), to: .write, side: 0)
+    #expect(verbs() == [.write, .poll])
+    reply.result = VolumeSnapshot()
+    exchange.handle(reply, to: .poll, side: 0)
+    #expect(exchange.outcome == nil)
+    exchange.handle(reply, to: .poll, side: 1)
+    #expect(exchange.outcome != nil)
+  }
+}

@@ -1,0 +1,73 @@
+"""Backups, restores and moves of volumes, with the real restic and rsync, on hosts with TLS and ACLs."""
+import re
+
+from harness import expect, expect_in, in_turn, marks, wait
+
+from .hosts import COUNTER, PASSWORD, Site, fill, listing
+
+
+def backup(site):
+    site.says("Last backup of volumes: none for 1 of 1")
+    site.refuses("volume backup now db", "there is no repository")
+    output = site.enable("")
+    expect(len(re.findall("Snapshot .* was read back", output)), 2)
+    expect_in(output, "Tasks were paused")
+    expect(bool(re.search(r"Last backup of volumes: \w+ ago", site.nomad("status"))), True)
+    # Each further change would upload the state again.
+    site.nomad("volume backup disable")
+
+
+def restore_beside(site):
+    site.nomad("volume restore -name copy -node two db")
+    copy = site.directory("copy")
+    expect(listing(copy), site.content)
+    first, second = (len((copy / name).read_text().split()) for name in "az")
+    expect(first - second in (0, 1), True)
+
+
+def move(site):
+    former = site.directory("db")
+    expect_in(site.nomad("node drain -enable -yes -move-volumes two one"), "The volume db is on two.", "Running")
+    site.nomad("node eligibility -enable one")
+    site.await_counting("db")
+    expect(listing(site.directory("db")), site.content)
+    expect_in((site.directory("db") / "a").read_text(), (former.with_suffix(".former-1") / "a").read_text())
+    expect_in(site.nomad("volume move db two"), "Done.")
+
+
+def restore_in_place(site):
+    directory = site.directory("db")
+    (directory / "still/later").touch()
+    site.nomad("volume restore db")
+    site.await_counting("db")
+    expect(listing(directory), site.content)
+    expect((directory.with_suffix(".former-1") / "still/later").exists(), True)
+
+
+def refusals(site):
+    expect_in(site.enable(password="wrong", status=1), "the password does not open the repository")
+    site.refuses("volume restore -snapshot none db", "no such snapshot")
+    site.refuses("volume restore -name copy db", "two has another volume named copy")
+    site.refuses("var get nomadd/backups/repository", "credentials cannot be read")
+    site.nomad("acl policy apply maker -", answer='namespace "default" { capabilities = ["host-volume-create"] }')
+    token = site.nomad("acl token create -policy maker -t '{{.SecretID}}'").strip()
+    site.refuses(f"volume restore -token {token} db", "host-volume-delete")
+    site.refuses(f"volume restore -token {token} -name mine db", "mount-readonly")
+    before = site.history("db")["Snapshots"]
+    site.two.run(f"mount -t tmpfs none {site.repository}")
+    site.refuses("volume backup now db", "on two, restic has failed", "every host has the folder mounted")
+    expect(site.history("db")["Snapshots"], before)
+    texts = [host.journal.read_text() for host in site.clients] + [site.nomad("volume backup status -json")]
+    expect(PASSWORD in "".join(texts), False)
+
+
+@marks.root
+@marks.lasts(2)
+def test_volume_data(options):
+    site = Site(options)
+    directory = site.create("db")
+    fill(directory)
+    site.content = listing(directory)
+    site.run("db", COUNTER)
+    wait("the task to write", (directory / "z").exists)
+    in_turn([backup, restore_beside, move, restore_in_place, refusals], site)

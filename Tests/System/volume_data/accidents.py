@@ -1,0 +1,163 @@
+"""Volumes outlive killed agents, full disks and lost hosts."""
+import json
+import os
+import shutil
+import signal
+import subprocess
+
+from harness import eventually, expect, expect_in, fetch, in_turn, marks, peers, processes, sandbox, wait
+from harness.host import Host
+
+from .hosts import COUNTER, Site, await_growth, fill, hold_rsync, listing, release_rsync
+
+# An argument of rsync that first appears in each of these passes of a move.
+PASSES = {"live": "--delete", "changed": "--inplace"}
+
+
+def interrupt(site, victim, moment):
+    source = site.host("db")
+    target = next(host for host in site.clients if host is not source)
+    address = site.operator.api("/v1/status/leader")
+    leader = next(host for host in site.servers if address.startswith(host.address + ":"))
+    site.operator = next(host for host in site.servers if host is not leader)
+    volume = site.directory("db").name
+    # Once the target has renamed its copy, the kill races with the write that decides.
+    sign = hold_rsync(source, PASSES[moment]) if moment in PASSES else target.data / "host_volumes" / volume
+    move = site.begin(f"volume move db {target.name}")
+    killed = {"source": source, "target": target, "leader": leader}[victim]
+    agent = int(killed.run("cat /run/agent"))
+    wait(f"the step {moment}", sign.exists, 90, 0.001)
+    os.kill(agent, signal.SIGKILL)
+    killed.kill()
+    release_rsync(source)
+    killed.start()
+    status, output = move.result()
+    site.await_counting("db")
+    print(f"    on {'the target' if site.host('db') is target else 'the source'}: {output.splitlines()[-1]}")
+    if status == 0:
+        expect(site.host("db").name, target.name)
+    eventually(lambda: site.nomad(f"volume move db {target.name}"), 60, 1)
+    site.await_counting("db")
+    expect(listing(target.data / "host_volumes" / volume), site.content)
+    # A lost write or a second writer would use a number again.
+    logs = [file for host in site.clients for file in host.data.glob("alloc/*/alloc/logs/t.stdout.0")]
+    numbers = [number for file in logs for number in file.read_text().split("\n")[:-1]]
+    expect(len(set(numbers)), max(1, len(numbers)))
+
+
+def start(site, **fields):
+    directory = site.create("db", "two")
+    fill(directory)
+    site.content = listing(directory)
+    site.run("db", COUNTER, **fields)
+    return site
+
+
+@marks.root
+@marks.nightly
+@marks.lasts(6)
+def test_interrupted_moves(options):
+    in_turn({f"{victim} at {moment}": lambda site, case=(victim, moment): interrupt(site, *case)
+             for moment in (*PASSES, "switch") for victim in ("source", "target", "leader")}, start(Site(options, 3)))
+
+
+def long_pause(site):
+    """It ends in time, and the check that would restart the task does not fail."""
+    site.enable("-detach -max-pause 8s -keep-last 1 -keep-daily 0 -keep-weekly 0")
+    hold_rsync(site.two, "--inplace")
+    site.refuses("volume backup now db", "within a pause of 8s")
+    release_rsync(site.two)
+    site.await_counting("db")
+    expect(site.running("db")[0]["TaskStates"]["t"]["Restarts"], 0)
+
+
+def killed_in_pause(site):
+    site.enable("-detach -max-pause 10m -keep-last 1 -keep-daily 0 -keep-weekly 0")
+    file, held = site.directory("db") / "a", hold_rsync(site.two, "--inplace")
+    backup = site.begin("volume backup now db")
+    wait("the pause", held.exists)
+    workers = [str(pid) for pid, line in processes().items() if "volume-worker" in line]
+    site.two.run(f"kill -9 {' '.join(workers)} $(cat /run/agent)")
+    await_growth(file)
+    expect(backup.result()[0], 1)
+    release_rsync(site.two)
+    site.two.kill()
+    site.two.start()
+    eventually(lambda: site.back_up("db"), 90, 1)
+
+
+def full_disk(site):
+    before = site.history("db")["Snapshots"]
+    site.two.run("mount -t tmpfs -o size=1m none /var/lib/nomadd/host_volumes/.work")
+    site.refuses("volume backup now db", "free disk space")
+    site.says("Volume db: Its backup to the repository fails.", "free disk space")
+    eventually(lambda: expect_in(site.nomad("operator api /v1/metrics?format=prometheus"), "volume-backup-failing"))
+    expect(site.history("db")["Snapshots"], before)
+    site.two.run("umount /var/lib/nomadd/host_volumes/.work")
+
+
+def retention(site):
+    first, last = site.back_up("db"), site.back_up("db")
+    # New settings make the leader prune at once.
+    site.enable()
+    kept = sorted(each["ID"][:8] for each in site.history("db")["Snapshots"])
+    expect((first in kept, last in kept), (False, True))
+    eventually(lambda: expect(sorted(
+        each["short_id"] for each in json.loads(site.restic("snapshots --no-lock --json --tag default/db"))), kept), 90, 3)
+
+
+def static_volume(site):
+    (site.two.root / "precious").touch()
+    (site.two.config / "static.hcl").write_text('client {\n host_volume "home" { path = "/root" }\n}\n')
+    site.two.run("systemctl restart nomadd")
+    eventually(lambda: site.nomad("volume backup include -node two home"))
+    wait("the schedule", lambda: site.history("home")["Snapshots"], 90, 1)
+    site.refuses("volume move home one", "only volumes of the plugin mkdir")
+    site.nomad("volume restore -name saved home")
+    expect((site.directory("saved") / "precious").exists(), True)
+
+
+def lost_host(site):
+    former = site.directory("db")
+    site.two.kill()
+    site.says("Volume db: Its node is down.", "before the node went down", "nomad volume restore -node NODE")
+    site.refuses("volume move db one", "is not ready")
+    site.nomad("volume restore -node one db")
+    site.await_counting("db")
+    site.two.start()
+    wait("the old copy to be set aside", former.with_suffix(".former-1").exists, 120)
+    site.await_counting("db")
+    expect(listing(site.directory("db")), site.content)
+
+
+def empty_hosts(site):
+    site.nomad("volume backup now db state")
+    for host in site.clients:
+        host.kill()
+    site.operator = Host("new")
+    site.clients = [site.operator]
+    site.restic("dump --host state-global latest cluster.tar >cluster.tar")
+    site.operator.run("nomadd init --from-backup cluster.tar --client")
+    site.operator.await_cluster(site.clients, site.clients)
+    site.operator.await_state()
+    site.nomad("volume restore -node new db")
+    await_growth(site.directory("db") / "a")
+    expect(listing(site.directory("db")), site.content)
+
+
+@marks.root
+@marks.nightly
+@marks.peers("moto", "restic")
+@marks.lasts(6)
+def test_accidents(options):
+    """The repository is in S3. The host `two` has a newer restic than the others."""
+    site = Site(options)
+    subprocess.Popen([peers.path("moto"), "-H", sandbox.ADDRESS, "-p", "9000"], **sandbox.log("s3"))
+    eventually(lambda: fetch(f"http://{sandbox.ADDRESS}:9000"))
+    site.repository = f"s3:http://{sandbox.ADDRESS}:9000/backups"
+    shutil.copy(peers.path("restic"), site.two.root.parent / "bin")
+    check = {"Name": "alive", "Type": "script", "Command": "/bin/true", "Interval": 10**9, "Timeout": 5 * 10**9,
+             "CheckRestart": {"Limit": 2}}
+    start(site, Services=[{"Name": "db", "Checks": [check]}])
+    site.enable("")
+    in_turn([long_pause, killed_in_pause, full_disk, retention, static_volume, lost_host, empty_hosts], site)
