@@ -8,7 +8,7 @@ import subprocess
 from harness import eventually, expect, expect_in, fetch, in_turn, marks, peers, processes, sandbox, wait
 from harness.host import Host
 
-from .hosts import COUNTER, Site, await_growth, fill, hold_rsync, listing, release_rsync
+from .hosts import COUNTER, CREDENTIALS, PASSWORD, Site, await_growth, fill, hold_rsync, listing, release_rsync
 
 # An argument of rsync that first appears in each of these passes of a move.
 PASSES = {"live": "--delete", "changed": "--inplace"}
@@ -96,14 +96,25 @@ def full_disk(site):
     site.two.run("umount /var/lib/nomadd/host_volumes/.work")
 
 
+def stale_lock(site):
+    """A live lock is named, and that of a dead restic on the same host is removed."""
+    restic = f"{CREDENTIALS} RESTIC_PASSWORD={PASSWORD} /usr/bin/restic -r {site.repository}/volumes"
+    # It holds an exclusive lock while it waits for a writer to the pipe.
+    holder = site.two.run(f"mkfifo /run/new; {restic} key passwd --new-password-file /run/new >/run/out 2>&1 & echo $!")
+    wait("the lock", lambda: site.restic("volumes", "list locks"))
+    site.refuses("volume backup now db", "another restic has locked the repository")
+    site.two.run(f"kill -9 {holder}")
+    site.back_up("db")
+
+
 def retention(site):
     first, last = site.back_up("db"), site.back_up("db")
     # New settings make the leader prune at once.
     site.enable()
     kept = sorted(each["ID"][:8] for each in site.history("db")["Snapshots"])
     expect((first in kept, last in kept), (False, True))
-    eventually(lambda: expect(sorted(
-        each["short_id"] for each in json.loads(site.restic("snapshots --no-lock --json --tag default/db"))), kept), 90, 3)
+    wait("the pruning", lambda: kept == sorted(
+        each["short_id"] for each in json.loads(site.restic("volumes", "snapshots --json"))), 90, 3)
 
 
 def static_volume(site):
@@ -136,7 +147,7 @@ def empty_hosts(site):
         host.kill()
     site.operator = Host("new")
     site.clients = [site.operator]
-    site.restic("dump --host state-global latest cluster.tar >cluster.tar")
+    site.restic("state", "dump --host state-global latest cluster.tar >cluster.tar")
     site.operator.run("nomadd init --from-backup cluster.tar --client")
     site.operator.await_cluster(site.clients, site.clients)
     site.operator.await_state()
@@ -160,4 +171,5 @@ def test_accidents(options):
              "CheckRestart": {"Limit": 2}}
     start(site, Services=[{"Name": "db", "Checks": [check]}])
     site.enable("")
-    in_turn([long_pause, killed_in_pause, full_disk, retention, static_volume, lost_host, empty_hosts], site)
+    in_turn(
+        [stale_lock, long_pause, killed_in_pause, full_disk, retention, static_volume, lost_host, empty_hosts], site)

@@ -1,4 +1,4 @@
-"""Databases that were written during a backup pass their own checks, which a plain copy does not. And how fast it is."""
+"""Databases that were written during a backup pass their own checks, which a plain copy does not. And benchmarks."""
 import contextlib
 import pathlib
 import shutil

@@ -46,8 +46,9 @@ class Site:
         command = f"{CREDENTIALS} RESTIC_PASSWORD={password} nomad volume backup enable {flags} {self.repository}"
         return self.operator.run(command, status)
 
-    def restic(self, line):
-        return self.operator.run(f"{CREDENTIALS} RESTIC_PASSWORD={PASSWORD} restic -q -r {self.repository} {line}")
+    def restic(self, part, line):
+        command = f"restic -q --no-lock -r {self.repository}/{part} {line}"
+        return self.operator.run(f"{CREDENTIALS} RESTIC_PASSWORD={PASSWORD} {command}")
 
     def create(self, name, node="one"):
         """Returns the directory."""
