@@ -1,12 +1,14 @@
 """Volumes outlive killed agents, full disks and lost hosts."""
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
 
 from harness import eventually, expect, expect_in, fetch, in_turn, marks, peers, processes, sandbox, wait
 from harness.host import Host
+from page.browser import Browser
 
 from .hosts import COUNTER, CREDENTIALS, PASSWORD, Site, await_growth, fill, hold_rsync, listing, release_rsync
 
@@ -96,6 +98,26 @@ def full_disk(site):
     site.two.run("umount /var/lib/nomadd/host_volumes/.work")
 
 
+def web_ui(site):
+    os.environ["TMPDIR"] = sandbox.HOME
+    browser, volume = Browser(), site.directory("db").name
+    browser.driver.get(re.search(r"https://\S+ott=\S+", site.greeting)[0])
+    browser.sees("Volumes backed up")
+    browser.go(f"storage/volumes/dynamic/{volume}@default")
+    browser.sees("read back", "Last backup")
+    browser.audit()
+    snapshot = site.history("db")["Snapshots"][0]["ID"][:8]
+    browser.act("Restore", f"nomad volume restore -snapshot={snapshot} -node=two {volume[:8]}")
+    browser.sees("The former copy stays")
+    for node in ("one", "two"):
+        browser.act("Move", f"nomad volume move {volume[:8]} {node}")
+        browser.sees(f"The volume db is on {node}.")
+    browser.act("Back up now", f"nomad volume backup now {volume[:8]}")
+    browser.sees("is saved")
+    browser.driver.quit()
+    site.two.run("rm -r /var/lib/nomadd/host_volumes/*.former-*")
+
+
 def stale_lock(site):
     """A live lock is named, and that of a dead restic on the same host is removed."""
     restic = f"{CREDENTIALS} RESTIC_PASSWORD={PASSWORD} /usr/bin/restic -r {site.repository}/volumes"
@@ -171,5 +193,5 @@ def test_accidents(options):
              "CheckRestart": {"Limit": 2}}
     start(site, Services=[{"Name": "db", "Checks": [check]}])
     site.enable("")
-    in_turn(
-        [stale_lock, long_pause, killed_in_pause, full_disk, retention, static_volume, lost_host, empty_hosts], site)
+    in_turn([web_ui, stale_lock, long_pause, killed_in_pause, full_disk, retention, static_volume, lost_host,
+             empty_hosts], site)

@@ -35,8 +35,11 @@ CLOCK = "trap exit TERM INT; while :; do date +%s.%N >>/data/clock; sleep 0.02; 
 
 
 def start(options):
-    shell(f"mount --bind {pathlib.Path(peers.path('postgres')).parents[1]} /usr/src")
-    site = Site(options)
+    prefix = pathlib.Path(peers.path("postgres")).parents[1]
+    shell(f"mount --bind {prefix} /usr/src")
+    # PostgreSQL looks for its files where it was installed.
+    paths = {path: path for path in ("/bin", "/etc", "/lib", "/lib64", "/usr")} | {"/usr/src": str(prefix)}
+    site = Site(options, settings={"client": {"chroot_env": paths}})
     site.enable()
     site.nomad("volume backup disable")
     return site
@@ -52,7 +55,9 @@ def soundness(directory):
     script = f"""export PATH={BIN}:$PATH PGHOST={copy} PGDATABASE=postgres; rm -f pg/postmaster.pid .s.PGSQL*
         trap 'pg_ctl -D pg -m immediate stop' EXIT; pg_ctl -D pg -o "-F -k {copy} -h ''" start
         [ "$(psql -Atc '{SUMS}')" = 1 ]; pg_amcheck --install-missing --heapallindexed -s public"""
-    status = subprocess.call(["sh", "-ec", script], cwd=copy, user="nobody", **sandbox.log("checks"))
+    # PostgreSQL refuses root, and only root may reach its installation.
+    shell(f"chown -R 0:0 {copy}")
+    status = subprocess.call(["unshare", "--map-user=nobody", "sh", "-ec", script], cwd=copy, **sandbox.log("checks"))
     try:
         with contextlib.closing(sqlite3.connect(f"{copy}/sqlite")) as db:
             answers = [db.execute(query).fetchone() for query in ("pragma integrity_check", "select sum(n) from t")]

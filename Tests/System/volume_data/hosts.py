@@ -17,14 +17,17 @@ COUNTER = """cd /data; trap exit TERM INT; touch a; cp a z; n=$(wc -l <a)
 class Site:
     """Two clients, `one` and `two`. Without `servers`, the first is the server too."""
 
-    def __init__(self, options, servers=0):
+    def __init__(self, options, servers=0, settings=None):
         prepare(pathlib.Path(options.nomadd).parent)
         self.repository = f"{sandbox.HOME}/repository"
         self.clients = self.one, self.two = Host("one"), Host("two")
+        for client in self.clients if settings else []:
+            (client.config / "more.json").write_text(json.dumps(settings))
         self.servers = [Host(f"server{number}") for number in range(servers)] or [self.one]
         self.operator = self.servers[0]
         role = f"--bootstrap-expect {servers}" if servers else "--client"
-        printed = printed_tokens(self.operator.run(f"nomadd init {role}"))
+        self.greeting = self.operator.run(f"nomadd init {role}")
+        printed = printed_tokens(self.greeting)
         for server in self.servers[1:]:
             server.join(printed["s"])
         for client in self.clients[0 if servers else 1:]:
