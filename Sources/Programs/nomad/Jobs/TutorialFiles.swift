@@ -152,8 +152,9 @@ enum TutorialFiles {
                 development: false,
                 routes: {
                   "/": async () => {
-                    const [visit] = await Bun.sql`insert into visits default values returning id`;
-                    return new Response(Bun.env.GREETING + ", visitor " + visit.id + "!\n");
+                    await Bun.sql`insert into visits default values`;
+                    const [visits] = await Bun.sql`select count(*) from visits`;
+                    return new Response(Bun.env.GREETING + ", visitor " + visits.count + "!\n");
                   },
                   "/health": async () => {
                     await Bun.sql`create table if not exists visits (id serial)`;

@@ -204,8 +204,13 @@ struct VolumeOperation {
   private mutating func handle(_ answer: PeerResponse, to verb: VolumeOrder.Verb, side: Int, from node: String) {
     guard callFailure == nil else { return }
     switch answer {
-    case .none(let text): callFailure = "\(node) does not answer (\(text)); try again when it does"
-    case .refused(let text): callFailure = "on \(node), " + String(decoding: text.utf8.prefix(1000), as: UTF8.self)
+    // A server that has relayed the call reports a lost connection as an error.
+    case .refused(let text) where text == "rpc error: EOF" || RPCErrorCode(parsing: text) == .noPathToNode,
+      .none(let text):
+      callFailure = "\(node) does not answer (\(text)); try again when it does"
+    case .refused(let text):
+      callFailure =
+        "on \(node), " + String(decoding: text.trimmingPrefix("rpc error: ").utf8.prefix(1000), as: UTF8.self)
     case .reply(let bytes):
       guard let reply = try? VolumeProgress(decoding: bytes.bytes), (reply.path + reply.formerPath).utf8.count <= 8192
       else { return callFailure = "the answer of \(node) cannot be read" }
