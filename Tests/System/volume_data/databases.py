@@ -125,7 +125,7 @@ def compare_move(site, name):
 
 def still_files(site, name, megabytes, source):
     shell(f"cd {site.create(name)}; head -c {megabytes}000000 {source} | tr '\\0' x | split -a 4 -b 100000; sync -f .")
-    site.run(name, f"sleep 3; while :; do head -c 5000000 /dev/urandom >/data/new; sleep 2; done & {CLOCK}")
+    site.run(name, f"sleep 3 && while :; do head -c 5000000 /dev/urandom >/data/new; sleep 2; done & {CLOCK}")
     wait("new data", (site.directory(name) / "new").exists)
 
 
@@ -150,6 +150,7 @@ def busy_postgres(site):
     wait("the load", (directory / "ready").exists, 180)
     compare_pause(site, "db")
     compare_move(site, "db")
+    site.nomad("job stop db")
 
 
 @marks.root
