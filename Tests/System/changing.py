@@ -55,7 +55,7 @@ def two_networks():
     """Hosts in the layouts of Vagrant and DigitalOcean form a cluster without flags, and follow a new lease"""
     first, second = with_uplink("first", "10.0.2.15"), with_uplink("second", "10.0.2.15")
     client = with_uplink("client", "198.51.100.3", "10.10.0.3")
-    output = first.run("nomadd init --bootstrap-expect 2")
+    output = first.run("nomadd init --bootstrap-expect 2 --private-network off")
     expect_in(second.join(printed_tokens(output)["s"]), "Joined as a server")
     expect_in(output, f"advertises {first.address} (eth0)", "10.0.2.15 (ens1)", "--advertise",
               "ssh -L 4646:127.0.0.1:4646")

@@ -83,6 +83,8 @@ class Secured(SingleAgent):
         self.false_consul = subprocess.Popen([*inside, "python3", "-c", listen], stdout=subprocess.PIPE)
         self.false_consul.stdout.readline()
         words = ["init", "--client", "--config", CONFIGURATION, "--data-dir", DATA, "--log-level", "trace"]
+        # Without the private network, a port is mapped on all addresses, so a job could take more from the host.
+        words += ["--private-network", "off"]
         self.agent = Agent([], "secured", "10.0.0.1")
         with open(self.agent.log, "ab") as log:
             self.agent.process = subprocess.Popen(
