@@ -55,8 +55,9 @@ enum JobRestartCommand {
 
   /// Does not ask for confirmation, because Nomad's command does not, and scripts rely on that.
   private static func warnOfOnlyInstances(among selected: [AllocationView], all: [AllocationView], _ console: Console) {
-    let running = all.filter { $0.isLiveAllocation && $0.clientStatus == "running" }
-    let byGroup = Dictionary(grouping: running) { $0.taskGroup }
+    // The restart waits for an instance that is starting, so that one counts too.
+    let live = all.filter { $0.isLiveAllocation && ["pending", "running"].contains($0.clientStatus) }
+    let byGroup = Dictionary(grouping: live) { $0.taskGroup }
     for allocation in selected where !allocation.jobType.hasSuffix("batch") {
       guard let group = byGroup[allocation.taskGroup], group.count == 1, group[0].id == allocation.id else { continue }
       console.printHint(
