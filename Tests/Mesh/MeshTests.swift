@@ -28,20 +28,20 @@ import Workload
     TunnelPeers.Device(dump: "a\tb\t4647\toff\n\(key)\t(none)\t203.0.113.9:5000\t\(other)\t1\t\(received)\t0\t25\n")
   }
 
-  @Test(arguments: ["8.8.0.0/16", "10.76.0.1/14", "10.0.0.0/8", "10.1.0.0/24", "192.168.0.0/14", "fd00::/16", "off"])
+  @Test(arguments: ["8.8.0.0/16", "10.92.0.1/14", "10.0.0.0/8", "10.1.0.0/24", "192.168.0.0/14", "fd00::/16", "off"])
   func `a range is private, aligned and of a useful size`(text: String) { #expect(PrivateNetwork(text) == nil) }
 
   @Test func `a new peer is added, a learnt endpoint is kept, and a former peer is removed`() {
     var peers = peers()
     let added = peers.changes(to: TunnelPeers.Device(dump: "")).joined(separator: " ")
-    #expect(added == "peer \(key) endpoint 192.168.1.5:4647 allowed-ips 10.76.2.0/23 persistent-keepalive 25")
+    #expect(added == "peer \(key) endpoint 192.168.1.5:4647 allowed-ips 10.92.2.0/23 persistent-keepalive 25")
     #expect(peers.changes(to: device()) == [])
     peers.follow([], in: network, own: own, hasMoved: false)
     #expect(peers.changes(to: device()) == ["peer", key, "remove"])
   }
 
   @Test func `a member gets nothing but a subnet of its own, and only with a proper key`() {
-    for subnet in ["0.0.0.0/0", "10.76.0.0/14", "10.76.3.0/23", "10.0.0.0/23", "\(own)"] {
+    for subnet in ["0.0.0.0/0", "10.92.0.0/14", "10.92.3.0/23", "10.0.0.0/23", "\(own)"] {
       #expect(peers { $0.subnet = subnet }.isEmpty)
     }
     #expect(peers { $0.key = "remove" }.isEmpty)

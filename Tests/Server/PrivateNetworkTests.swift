@@ -8,11 +8,11 @@ import Workload
   private typealias Attribute = PrivateNetwork.Attribute
   private let server: LoneServer
 
-  init() throws { server = try LoneServer { $0.privateNetwork = PrivateNetwork("10.76.0.0/21") } }
+  init() throws { server = try LoneServer { $0.privateNetwork = PrivateNetwork("10.92.0.0/21") } }
 
   private func registration(_ number: Int, wish: String = "", key: Character? = nil) -> (RPCMethod, JSONObject) {
     var attributes = JSONObject()
-    attributes[Attribute.range] = "10.76.0.0/21"
+    attributes[Attribute.range] = "10.92.0.0/21"
     attributes[Attribute.subnet] = .string(wish)
     attributes[Attribute.key] = key.map { .string(String(repeating: $0, count: 44)) }
     let id = JSONValue.string("0000000\(number)-2222-4333-8444-555555555555")
@@ -29,13 +29,13 @@ import Workload
 
   @Test func `nodes that register together get a subnet each, until none is left`() throws {
     let subnets = try members("Subnet", after: (1...5).map { registration($0) })
-    #expect(subnets == [0, 2, 4, 6].map { "10.76.\($0).0/23" })
+    #expect(subnets == [0, 2, 4, 6].map { "10.92.\($0).0/23" })
   }
 
   @Test func `a node keeps its subnet, and can take neither subnet nor key from another`() throws {
-    let claims = [2, 1].map { registration($0, wish: "10.76.4.0/23", key: "a") }
+    let claims = [2, 1].map { registration($0, wish: "10.92.4.0/23", key: "a") }
     #expect(try members("Key", after: claims).map(\.count) == [0, 44])
-    let wishes = [1, 2].map { registration($0, wish: "10.76.0.0/23") }
-    #expect(try members("Subnet", after: wishes) == ["10.76.6.0/23", "10.76.4.0/23"])
+    let wishes = [1, 2].map { registration($0, wish: "10.92.0.0/23") }
+    #expect(try members("Subnet", after: wishes) == ["10.92.6.0/23", "10.92.4.0/23"])
   }
 }

@@ -125,13 +125,13 @@ import Workload
     return try server.call(.jobRegister, ["Job": ["ID": "web", "TaskGroups": [group]]])["Warnings"]?.string ?? ""
   }
 
-  @Test(arguments: ["203.0.113.7", "10.76.0.1", "10.0.0.7"])
+  @Test(arguments: ["203.0.113.7", "10.92.0.1", "10.0.0.7"])
   func `a run says where a static port answers`(address: String) throws {
     let server = try LoneServer()
-    try addNode(to: server, address: address, alsoAt: nil, more: [PrivateNetwork.Attribute.range: "10.76.0.0/14"])
+    try addNode(to: server, address: address, alsoAt: nil, more: [PrivateNetwork.Attribute.range: "10.92.0.0/14"])
     let said = try runWithStaticPort(on: server)
     #expect(said.contains("on a public address") == (address == "203.0.113.7"))
-    #expect(said.contains(#"host_network = "public""#) == (address == "10.76.0.1"))
+    #expect(said.contains(#"host_network = "public""#) == (address == "10.92.0.1"))
   }
 
   @Test(arguments: ["203.0.113.7", "203.0.113.8", "10.0.0.7"], [true, false])

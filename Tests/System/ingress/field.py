@@ -108,7 +108,7 @@ def firewall_and_upload(site):
         eventually(lambda: site.ash.run("nomad ingress status"), PATIENCE, 1)
         site.ash.run("iptables -I INPUT -p udp --dport 4647 -j DROP")
         site.await_state("files", "unreachable", "cannot reach")
-        words = ("The proxy on birch cannot reach the instance at 10.76.", "on ash", "ufw allow 4647/udp")
+        words = ("The proxy on birch cannot reach the instance at 10.92.", "on ash", "ufw allow 4647/udp")
         expect_in(site.ash.run("nomad ingress status", 2), *words)
         eventually(lambda: expect_in(" ".join(site.ash.attempt("nomad status")[1].split()), *words), PATIENCE, 1)
         site.ash.run("iptables -D INPUT -p udp --dport 4647 -j DROP")

@@ -5,7 +5,7 @@ from harness import eventually, expect, sandbox
 from harness.host import Host
 from harness.images import Image, start_docker
 
-RANGE = "10.76.0.0/14"
+RANGE = "10.92.0.0/14"
 PAGE = "a-page-that-only-the-cluster-may-read"
 SERVE = f"mkdir -p local/www && echo {PAGE} $NOMAD_JOB_NAME >local/www/index.html && busybox httpd -h local/www"
 GROUP = """  group "{name}" {{

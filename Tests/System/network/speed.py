@@ -63,7 +63,7 @@ def a_new_node_answers_two_seconds_after_join(site):
         start = time.monotonic()
         host.join(token)
         joined = time.monotonic()
-        eventually(lambda: site.hosts[1].run(f"timeout 0.2 busybox ping -c 1 10.76.{2 * number}.1"), pause=0.05)
+        eventually(lambda: site.hosts[1].run(f"timeout 0.2 busybox ping -c 1 10.92.{2 * number}.1"), pause=0.05)
         delays.append(time.monotonic() - joined)
         print(f"join took {joined - start:.2f} s, and the node answered {delays[-1]:.2f} s later")
     expect(statistics.median(delays) <= 2, True)

@@ -192,7 +192,7 @@ def links(reader, sign_in_link):
     browser.has(f".facts a[href='https://{NAME}/']", 1)
     browser.go("public")
     browser.sees(f"https://{NAME}", *(f"{host.address}:443" for host in reader.hosts))
-    expect("10.76." in browser.text(), False)
+    expect("10.92." in browser.text(), False)
     reader.passed("The web UI links to the name that is served, and to no other")
 
 

@@ -265,7 +265,7 @@ extension SettingType where Value == String {
   fileprivate static var privateRange: Self {
     text.checked {
       $0 == "off" || PrivateNetwork($0) != nil
-        ? nil : "{key} is \($0.quoted); write a private IPv4 network from /12 to /21, like \"10.76.0.0/14\", or \"off\""
+        ? nil : "{key} is \($0.quoted); write a private IPv4 network from /12 to /21, like \"10.92.0.0/14\", or \"off\""
     }
   }
 }

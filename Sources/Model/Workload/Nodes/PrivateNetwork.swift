@@ -29,7 +29,7 @@ public struct PrivateNetwork: Hashable, Sendable, CustomStringConvertible {
   }
 
   /// What `nomadd init` chooses. It has room for 512 nodes.
-  public static let standardRange = "10.76.0.0/14"
+  public static let standardRange = "10.92.0.0/14"
   /// WireGuard's UDP port. It lies among the cluster's other ports, and leaves 51820 to a VPN of the operator.
   public static let tunnelPort: UInt16 = 4647
   /// The `host_network` with which a job asks for a port outside the private network.
