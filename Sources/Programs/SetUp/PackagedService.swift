@@ -30,7 +30,10 @@ struct PackagedService {
   /// Enables and starts the service, and waits until the agent is ready. A running service is restarted if
   /// `restarting` is set or its role has changed.
   func start(restarting: Bool) throws(StartFailure) {
-    for verb in ["enable", restarting || runsTasks != Self.mayRunTasks ? "restart" : "start"] {
+    let changesRole = runsTasks != Self.mayRunTasks
+    // The unit would do this too, but by then systemd 252 has put a server's device filter on its cgroup.
+    if changesRole, runsTasks { try prepare() }
+    for verb in ["enable", restarting || changesRole ? "restart" : "start"] {
       // The timeout is longer than the unit's TimeoutStopSec and TimeoutStartSec together.
       let call = ProgramCall(["systemctl", "--quiet", verb, "nomadd.service"], within: .minutes(3))
       guard call.isSuccess else {

@@ -101,7 +101,7 @@ public struct PrivateHost: Sendable {
       // It goes into the background, outlives the agent, and ends when its device is deleted.
       let start = ProgramCall(["setsid", "--wait", "wireguard-go", name])
       guard start.isSuccess else {
-        throw TaskFailure(.setup, "the kernel has no WireGuard; install wireguard-go, which needs /dev/net/tun")
+        throw TaskFailure(.setup, "the kernel has no WireGuard; install wireguard-go, and let it open /dev/net/tun")
       }
     }
     let device = TunnelPeers.Device(dump: try Self.run(["wg", "show", name, "dump"]))
