@@ -24,6 +24,7 @@ class Site:
         self.server, self.client = Host("server"), Host("client")
         self.client.run(f"ip route add default via {sandbox.ADDRESS}")
         start_docker([self.client], [Image("busybox:1")])
+        (self.client.config / "cpu.hcl").write_text("client { cpu_total_compute = 4000 }\n")
         self.server.run("nomadd init")
         self.client.join(self.server.token("client"))
 
@@ -86,6 +87,12 @@ def a_public_port_follows_its_host(site):
     expect(site.client.run(f"{inside('db')} hostname"), container)
 
 
+def static_ports_do_not_mix_databases(site):
+    for job, port in (("crm", "static = 5432"), ("erp", "static = 5433\nto = 5432")):
+        site.submit(job, group("db", port) + CALLER.format(job, ""))
+        site.finds(job, {job})
+
+
 @marks.docker
 @marks.lasts(2)
 def test_own_names(package):
@@ -93,4 +100,5 @@ def test_own_names(package):
         each_application_finds_its_own_database, an_ambiguous_name_is_announced,
         a_database_that_is_down_is_not_replaced_by_another,
         a_job_that_gives_up_its_database_finds_that_of_the_namespace, a_public_port_follows_its_host,
+        static_ports_do_not_mix_databases,
     ], Site())

@@ -2,7 +2,7 @@ import Base
 import Workload
 
 /// In the private network every node reaches a group's or container's own address. A service is registered there, so
-/// that `db:5432` works without a static port.
+/// that `db:5432` works without a static port, and cannot lead to the static port of another job on that node.
 extension TaskPreparation {
   /// Where a port label leads, if the job names no `address_mode`.
   enum PrivateTarget {
@@ -10,15 +10,10 @@ extension TaskPreparation {
     case container(task: String)
   }
 
-  /// Nil for the host's port: without a private network, and for a port that is static or on another host network.
+  /// Nil for the host's port: without a private network, and for a task on the host's network.
   /// `named` is the task that has the service, or that the service names.
   func privateTarget(of label: String, named: String) -> PrivateTarget? {
     guard privateNetwork != nil else { return nil }
-    if let port = ports.last(where: { $0.label == label }) {
-      let blocks = Array(group.networks) + Array(task.resources.networks)
-      let isStatic = blocks.contains { $0.reservedPorts.contains { $0.label == label } }
-      guard !isStatic, isPrivate(port.hostIP) else { return nil }
-    }
     let publisher = group.tasks.first { task in
       task.config["ports"].map { DriverValue($0).elements.contains { $0.string == label } } ?? false
     }
