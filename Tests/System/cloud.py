@@ -206,6 +206,7 @@ def test_a_group_joins_through_ec2(options):
 
     changed = joining.changed(token, 8)
     expect_in(first.run("nomadd", "join-token", "--revoke", changed, *first.directories, status=1), "was changed")
+    expect_in(first.run("nomadd", "join-token", "--revoke", "0" * 20, *first.directories, status=1), "typo")
     first.token("--revoke", notes[-1].split()[-1])
     refused.is_refused(token, "the token was revoked")
     expect_in(first.token("--revoke", token), notes[-1].split()[-1])

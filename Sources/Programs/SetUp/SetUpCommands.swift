@@ -158,14 +158,19 @@ private func printToken(_ flags: Flags) throws {
   if role == .server, files.hasFormed {
     lacksLeader = try given.ownServerDetails(authority)?.hasLeader == false
   }
+  var addresses = flags.strings("address")
+  // A group's token lasts longer than any one server.
+  if isForGroup, addresses.isEmpty, let servers = try given.ownServerDetails(authority)?.members, servers.count > 1 {
+    addresses = servers.prefix(JoinToken.addressesMax).map(\.address)
+  }
   let token = try files.token(
     of: authority, for: role, uses: isForGroup ? 0 : flags.integer("uses"),
     life: isForGroup && !flags.isGiven("for") ? .hours(8760) : flags.duration("for"),
-    addresses: flags.strings("address"), needsNoLeader: !isForGroup && (!files.hasFormed || lacksLeader))
+    addresses: addresses, needsNoLeader: !isForGroup && (!files.hasFormed || lacksLeader))
   if isForGroup {
     printText(
       "This token admits any number of clients until \(CalendarTime(clamping: Int64(token.terms.expiry)).text)Z. "
-        + "To end that sooner:\n  nomadd join-token --revoke \(token.terms.name)", to: STDERR_FILENO)
+        + "To end that sooner:\n  nomadd join-token --revoke \(revocationID(of: token.terms.name))", to: STDERR_FILENO)
   }
   try printResult(isatty(STDOUT_FILENO) == 1 ? "nomadd join " + token.text.forShell : token.text)
 }

@@ -1,5 +1,6 @@
 import Base
 import Configuration
+import Crypto
 import Daemon
 import Flags
 import Glibc
@@ -9,8 +10,12 @@ import Server
 
 /// `nomadd join-token --revoke`: has the CLI write the variable that makes the leader refuse a token for a group.
 func revokeToken(_ argument: String, of authority: ClusterAuthority, _ flags: Flags) throws {
-  var name = argument.lowercased()
-  if name.count != 16 || !name.allSatisfy(\.isHexDigit) {
+  var name = String(argument.lowercased().prefix(16))
+  if argument.allSatisfy(\.isHexDigit) {
+    guard argument.lowercased() == revocationID(of: name) else {
+      throw StartFailure(sentence: "no token has the ID \(argument); check it for a typo, or give the whole token")
+    }
+  } else {
     let token = try JoinToken(argument: argument)
     guard token.terms.isForGroup else {
       throw StartFailure(sentence: "only a token made with --group can be revoked; `nomadd rotate-ca` ends all tokens")
@@ -33,5 +38,10 @@ func revokeToken(_ argument: String, of authority: ClusterAuthority, _ flags: Fl
     throw StartFailure(sentence: "the token may still be valid; repeat this command\n\(call.errors.trimmed())")
   }
   try printResult(
-    "A group's token with the ID \(name) admits no more hosts. Those that have joined stay in the cluster.")
+    "The token \(revocationID(of: name)) admits no more hosts. Those that have joined stay in the cluster.")
+}
+
+/// A token's name with four check digits. No list of tokens exists that could reveal a typo.
+func revocationID(of name: String) -> String {
+  name + (Digest.sha256.of(Array(name.utf8)) ?? []).prefix(2).hexadecimal
 }
