@@ -99,6 +99,27 @@ def behind_nat():
     expect_in(machine.join(server.token("client")), "Joined as a client")
 
 
+def a_forwarded_port():
+    """A server that cannot reach the public address that it advertises runs tasks, and admits other hosts"""
+    server, client = Host("server"), Host("client")
+    client.run(f"ip route add 198.51.100.1 via {server.address}")
+    server.run(f"iptables -t nat -A PREROUTING -d 198.51.100.1 -j DNAT --to-destination {server.address}")
+    server.run("nomadd init --client --advertise 198.51.100.1")
+    eventually(lambda: expect([node["Status"] for node in server.api("/v1/nodes")], ["ready"]))
+    expect_in(client.join(server.token("client")), "Joined as a client")
+
+
+def the_only_server_moves():
+    """A client learns the new address of its only server from the tunnel"""
+    server, client = Host("server"), Host("client")
+    server.run("nomadd init --client")
+    client.join(server.token("client"))
+    client.ask("busybox ping -c 1 -W 1 10.92.0.1 && busybox ping -c 1 -W 1 10.92.2.1")
+    server.move()
+    eventually(lambda: expect_in(client.run("ss -Htn state established"), f"{server.address}:4647"), 120, 1)
+    server.run_job("after", 4242, 2)
+
+
 def joined_means_reached():
     """Before the first quorum too, a server that the others cannot dial has not joined"""
     first, second = Host("first"), Host("second")
@@ -115,7 +136,7 @@ def a_public_address():
     """A public address before the private one gets no task, and shows strangers no metrics"""
     server, stranger = Host("server"), Host("stranger")
     server.run("ip address flush dev eth0; ip address add 198.51.100.1/24 dev eth0\n"
-               f"ip address add {server.address}/24 dev eth0; nomadd init --client")
+               f"ip address add {server.address}/24 dev eth0; nomadd init --client --private-network off")
     stranger.run("ip address add 198.51.100.2/24 dev eth0")
     run_slow_job(server)
 
@@ -137,6 +158,8 @@ def three_become_one():
     last.await_cluster(hosts, [first])
     run_slow_job(first)
     invitation = invite(first)
+    expect_in(last.run(f"NOMAD_INVITATION={invitation} nomad server leave", 1), "any of the servers")
+    expect_in(first.token("client", "--group"), *(host.address for host in hosts))
     output = first.ask("nomad server leave")
     expect(sleepers(777), set())
     expect_in(output, "is drained first", "has left")
@@ -210,7 +233,7 @@ def a_region_comes_and_goes():
 
 SAMPLE = [two_networks, a_public_address, three_become_one, a_limited_drain]
 OTHERS = [a_late_interface, a_wrong_guess, behind_nat, joined_means_reached, an_invitation_outlives_its_server,
-          a_leader_restarts, a_region_comes_and_goes]
+          a_leader_restarts, a_region_comes_and_goes, a_forwarded_port, the_only_server_moves]
 
 
 @marks.root

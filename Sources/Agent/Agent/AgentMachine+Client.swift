@@ -107,6 +107,11 @@ extension AgentMachine {
     client?.setAttributes(attributes, of: source, at: now.instant)
   }
 
+  /// Names RPC addresses for a client to try when none of its servers answers.
+  public mutating func suggestServers(_ addresses: [SocketAddress], at now: Moment) {
+    client?.handleServerHints(addresses, at: now.instant)
+  }
+
   /// The I/O layer has found that the host's name or addresses have changed.
   public mutating func setHost(_ node: NodeDescription, at now: Moment) {
     self.now = now

@@ -44,7 +44,7 @@ extension AgentMachine {
         ("raft.voters", server.region.raft.configuration.voterCount), ("nodes", server.state.nodeCount),
         ("nomad.heartbeat.active", server.watchedNodeCount), ("rpc.connections", server.connectionCount),
       ]
-      gauges += Self.gossipGauges(server.region.membership.gossip)
+      gauges += Metrics.gossipGauges(server.region.membership.gossip)
       if server.region.raft.role == .leader {
         let health = server.region.autopilotSummary
         gauges += [
@@ -97,21 +97,23 @@ extension AgentMachine {
       return ScrapeQueue.Format.allCases.flatMap { format -> [(LocalCallID, APIAnswer)] in
         let calls = query.scrapes.filter { $0.format == format }.map(\.call)
         guard !calls.isEmpty else { return [] }
-        let answer = Self.answer(with: metrics, as: format, at: wall)
+        let answer = Metrics.answer(with: metrics, as: format, at: wall)
         return calls.map { ($0, answer) }
       }
     }
     events.append(.work(work))
   }
+}
 
-  private static func answer(with metrics: Metrics, as format: ScrapeQueue.Format, at now: WallTime) -> APIAnswer {
+extension Metrics {
+  fileprivate static func answer(with metrics: Metrics, as format: ScrapeQueue.Format, at now: WallTime) -> APIAnswer {
     format == .prometheus
       ? .text(Array(metrics.prometheusText().utf8), contentType: "text/plain; version=0.0.4; charset=utf-8")
       : .text(metrics.json(at: now, pretty: format == .prettyJSON), contentType: "application/json")
   }
 
   /// Gossip health. Counters are cumulative since agent startup.
-  private static func gossipGauges(_ gossip: GossipMachine) -> [(name: String, value: Int)] {
+  fileprivate static func gossipGauges(_ gossip: GossipMachine) -> [(name: String, value: Int)] {
     let statistics = gossip.statistics
     func count(_ value: UInt64) -> Int { Int(clamping: value) }
     let numbers = [

@@ -254,6 +254,14 @@ struct AgentStart {
       throw StartFailure(sentence: "\(error)")
     }
     if !resolved.bindRPC.host.isUnspecified { network.dialFrom = [resolved.bindRPC.host] }
+    // A server calls its own advertised address, which many routers forward only for callers outside.
+    let own = resolved.advertiseRPC
+    if configuration.isServer, own.host.isPublic,
+      !HostFacts.current.interfaces.contains(where: { $0.address == own.host })
+    {
+      let bound = resolved.bindRPC
+      network.redirections[own] = bound.host.isUnspecified ? SocketAddress(.loopback, port: bound.port) : bound
+    }
   }
 
   private func agentSettings(hasServiceManager: Bool) -> AgentSettings {

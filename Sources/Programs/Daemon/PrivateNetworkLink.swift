@@ -94,9 +94,21 @@ final class PrivateNetworkLink {
     }
   }
 
+  /// When the only server gets a new address, nobody can tell its clients. But its tunnel sends from there, and TLS
+  /// shows whether a server answers.
+  private func suggestServers(from attributes: [NodeAttribute]) {
+    guard !shell.configuration.isServer,
+      let observed = attributes.first(where: { $0.name == PrivateNetwork.Attribute.observed })
+    else { return }
+    let hosts = observed.value.split { $0 == "," || $0 == "=" }.compactMap { SocketAddress($0)?.host }
+    let addresses = hosts.map { SocketAddress($0, port: AgentConfiguration.defaultRPCPort) }
+    shell.agent.suggestServers(addresses, at: shell.loop.moment)
+  }
+
   private func publish(_ subnet: PrivateNetwork.Subnet?, _ reported: [NodeAttribute]) {
     // A leader that has lost its power never ends the query.
     if call != nil, shell.agent.client?.status.leaderAddress != leader { deadline = shell.loop.now }
+    suggestServers(from: reported)
     var attributes = reported
     if subnet == nil, failures == Self.failuresToReport {
       let text = "the servers give it no subnet (\(refusal)); compare private_network on all hosts, or purge old nodes"

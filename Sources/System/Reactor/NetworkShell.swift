@@ -26,6 +26,8 @@ import Glibc
   /// Maximum number of streams, accepted and dialed together. When all are in use, streams of the address with the most
   /// are closed.
   public var streamsMax = 16_384
+  /// Where connections to these addresses are made instead. Their callers do not notice.
+  public var redirections: [SocketAddress: SocketAddress] = [:]
   /// Hosts that a flood of connections cannot lock out: they may use the reserved streams, and are never evicted.
   public var preferredHosts: Set<IPAddress> = []
   /// Streams reserved for dials and preferred hosts, unless that is more than a quarter.
@@ -186,13 +188,14 @@ import Glibc
     streams[id] = stream
     guard !isClosed, streams.count + closing.count <= streamsMax else { return stream.endLater(.local) }
     counters.streamsDialled += 1
-    let descriptor = dialSocket(for: address)
+    let target = redirections[address] ?? address
+    let descriptor = dialSocket(for: target)
     guard descriptor >= 0 else { return stream.endLater(StreamEnd(code: descriptor)) }
     guard stream.adopt(descriptor) else {
       Glibc.close(descriptor)
       return stream.endLater(.local)
     }
-    let code = stream.dial(address)
+    let code = stream.dial(target)
     guard code == 0 else { return stream.endLater(StreamEnd(code: code)) }
     setTimeout(id, within: limit)
   }

@@ -22,6 +22,9 @@ enum LeaveCommand {
     guard let client = call.client() else { return 1 }
     let isForced = call.flags.bool(.force)
     return call.attempt("Error leaving") {
+      guard try call.invitation() == nil else {
+        return call.fail("An invitation leads to any of the servers. Run this command on the server that is to leave.")
+      }
       let agent = try client.get("/v1/agent/self", as: AgentView.self)
       guard agent.config.server.enabled else {
         return call.fail("This agent is not a server. To retire a client, drain its node and stop its agent.")
