@@ -107,6 +107,27 @@ import Workload
     #expect(try warnings("", service: "nomad").contains("rename it"))
   }
 
+  @Test func `a group or task that is used as a name is told to become a service`() throws {
+    let server = try LoneServer()
+    var attributes: JSONObject = ["consul.version": "1.8.0+nomadd"]
+    for name in [DiscoveryAttribute.taskDNS, PrivateNetwork.Attribute.range] { attributes[name] = "default" }
+    _ = try server.addNode(attributes: attributes)
+    func warnings(host: JSONValue, services: JSONValue = []) throws -> String {
+      let app: JSONValue = ["Name": "app", "Driver": "docker", "Config": ["image": "a:1"], "Env": ["PGHOST": host]]
+      let database: JSONValue = ["Name": "postgres", "Driver": "docker", "Config": ["image": "b:1"]]
+      let groups: JSONValue = [
+        ["Name": "web", "Count": 1, "Tasks": [app]],
+        ["Name": "db", "Count": 1, "Tasks": [database], "Services": services],
+      ]
+      let job: JSONValue = ["ID": "web", "Name": "web", "Type": "service", "TaskGroups": groups]
+      return try server.call(.jobRegister, ["Job": job])["Warnings"]?.string ?? ""
+    }
+    #expect(try warnings(host: "db").contains(#"add to the group "db": service { name = "db" }"#))
+    #expect(try warnings(host: "postgres").contains(#"add to the group "db": service { name = "postgres" }"#))
+    #expect(try !warnings(host: "db", services: [["Name": "db"]]).contains("connects to"))
+    for host: JSONValue in ["nas", "app", "web"] { #expect(try !warnings(host: host).contains("connects to")) }
+  }
+
   @Test func `a job that looks for Consul is told the setting that it lacks`() throws {
     let option: JSONValue = "--providers.consulcatalog"
     let catalog = [DiscoveryAttribute.consulCatalog]

@@ -55,7 +55,7 @@ enum AmbiguousNames {
     return Array(Set(lines).sorted().prefix(linesMax))
   }
 
-  private static func serviceNames(of job: JobDefinition) -> Set<String> {
+  static func serviceNames(of job: JobDefinition) -> Set<String> {
     var names: Set<String> = []
     for group in job.groups { names.formUnion(group.namedServices(inJob: job.name).map(\.name)) }
     return names

@@ -10,6 +10,8 @@ struct DiscoveryWarnings {
   private let state: StateStore
   private var hasClientWithoutConsul = false
   private let jobBytes: Int
+  /// The groups, by their own names and those of their tasks.
+  private var groupsByPart: [String: JobGroup] = [:]
   private var lookupBytesLeft = DiscoveryWarnings.lookupBytesMax
   private var hasConsul = false
   private var hasTaskDNS = false
@@ -36,7 +38,10 @@ struct DiscoveryWarnings {
       var known = examiner ?? DiscoveryWarnings(job, state)
       let hasOwnDNS = group.networks.first?.dns != nil || task.config["dns_servers"] != nil
       var problems = [known.catalogProblem(mentions)]
-      for name in mentions.names { problems.append(known.problem(name, hasOwnDNS: hasOwnDNS)) }
+      for name in mentions.names {
+        let problem = hasOwnDNS ? nil : known.namesakeProblem(name, usedBy: task, in: group)
+        problems.append(problem ?? known.problem(name, hasOwnDNS: hasOwnDNS))
+      }
       examiner = known
       if task.driver == "raw_exec" { problems.append(known.hostResolverProblem(mentions)) }
       for case let problem? in problems {
@@ -62,6 +67,9 @@ struct DiscoveryWarnings {
     self.job = job
     self.state = state
     jobBytes = job.byteCount
+    for group in job.groups {
+      for name in [group.name] + group.tasks.map(\.name) { groupsByPart[name.lowercased()] = group }
+    }
     _ = state.forEachNode(from: NodeID(high: 0, low: 0), limit: Self.nodesMax) { node in
       if node.attribute("consul.datacenter") != nil {
         hasConsul = true
@@ -107,6 +115,21 @@ struct DiscoveryWarnings {
     guard hasTaskDNS, lacksConsul, let name = mentions.names.first(where: { $0.domain != .plain }) else { return nil }
     return "uses \(name.text), but raw_exec tasks have the host's resolver; unless that forwards such names to the "
       + "client's port 4653, use the driver exec"
+  }
+
+  /// Compose gives each container a name, so its users expect that of a group or task to resolve.
+  private mutating func namesakeProblem(_ name: ServiceMentions.Name, usedBy user: JobTask, in home: JobGroup)
+    -> String?
+  {
+    let hasOtherNames = user.config["extra_hosts"] != nil || user.config["network_mode"] != nil
+    guard hasTaskDNS, name.domain == .plain, !hasOtherNames, ![user.name, home.name].contains(name.service),
+      let owner = groupsByPart[name.service]
+    else { return nil }
+    lookupBytesLeft -= jobBytes
+    guard lookupBytesLeft >= 0, !AmbiguousNames.serviceNames(of: job).contains(name.service) else { return nil }
+    let found = state.services(named: ScopedName(name.service, in: namespace)).first { $0.jobID != job.id }
+    return "connects to \(name.text), which finds \(found.map { "the job \($0.jobID.quoted)" } ?? "nothing"), because "
+      + "only services have names; add to the group \(owner.name.quoted): service { name = \(name.service.quoted) }"
   }
 
   private mutating func problem(_ name: ServiceMentions.Name, hasOwnDNS: Bool) -> String? {
