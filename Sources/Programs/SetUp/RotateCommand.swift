@@ -239,7 +239,9 @@ private struct RotateCommand {
       "    To bring one back, run `nomadd join TOKEN` on it, with a token from `nomadd join-token server` or\n"
         + "    `nomadd join-token client` here. Its tasks are not restarted by that.")
     if configuration.server.privateNetwork != nil {
-      printProgress("    Their nodes stay in the private network until you ban them, as for a stolen client.")
+      printProgress(
+        "    Their nodes stay in the private network, and reach all tasks, until you ban each key of the table:\n"
+          + "      nomad var put -namespace default nomadd/banned/KEY reason=excluded")
     }
     if list.leftOut.contains(where: { $0.region != configuration.region }) {
       printProgress(
