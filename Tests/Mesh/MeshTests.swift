@@ -97,8 +97,47 @@ import Workload
     var firewall = PrivateFirewall(network, own)
     let script = try #require(firewall.script(replacing: ""))
     #expect(firewall.script(replacing: script) == nil)
-    firewall.hidden = [5432]
+    firewall.hidden = [HostPort(5432, .tcp)]
     #expect(firewall.script(replacing: script) != nil)
+  }
+
+  @Test func `a task's UDP ports are found, but neither those of its lookups nor those of the host`() {
+    var listening = ListeningPorts()
+    var searches = 0
+    func round(lookup: Int) -> [String] {
+      let own = ["a": 22, "b": 5353, "c": 50000, "\(lookup)": lookup].mapValues { HostPort($0, .udp) }
+      let all = own.merging(["sshd": HostPort(22, .tcp), "avahi": HostPort(5353, .udp)]) { first, _ in first }
+      listening.update(all, tasks: ["task"]) {
+        searches += 1
+        return ["task": Set(own.keys)]
+      }
+      return listening.ports["task"]?.map(\.description).sorted() ?? []
+    }
+    #expect(round(lookup: 40000) == ["22/udp"])
+    for lookup in 40001...40003 { #expect(round(lookup: lookup) == ["22/udp", "50000/udp"]) }
+    #expect(searches == 2)
+  }
+
+  @Test func `a public port is named unless ufw has a rule for it`() {
+    let rules = [
+      "-p tcp -m multiport --dports 443,4646:4648 -j ACCEPT", "-p tcp --dport 81 -j DROP", "-s 10.0.0.0/8 -j ACCEPT",
+    ]
+    let ufw = HostFirewall(ufw: rules.map { "-A ufw-user-input \($0)\n" }.joined())
+    let closed: Set = [HostPort(80, .tcp), HostPort(4646, .udp)]
+    let ports = closed.union(HostPort.both(443) + [HostPort(81, .tcp), HostPort(4647, .tcp)])
+    #expect(ufw.overlooked(ports, hasPublicAddress: true) == closed)
+    #expect(ufw.advice(toOpen: closed)?.contains("'ufw allow 4646/udp && ufw allow 80/tcp'") == true)
+    #expect(ufw.advice(toOpen: ufw.overlooked(ports, hasPublicAddress: false)) == nil)
+  }
+
+  @Test func `a rule in the zone of the tasks opens no public port`() {
+    let chains = [
+      ("IN_nomadd_allow", "tcp dport 80 accept"), ("IN_public_allow", "tcp dport 81-89 accept"), ("INPUT", ""),
+    ]
+    let table = "table inet firewalld {" + chains.map { "\n\tchain filter_\($0) {\n\t\t\($1)" }.joined()
+    let ports: Set = [HostPort(80, .tcp), HostPort(82, .tcp)]
+    #expect(HostFirewall(firewalld: table)?.overlooked(ports, hasPublicAddress: false) == [HostPort(80, .tcp)])
+    #expect(HostFirewall(firewalld: table + "goto filter_IN_trusted") == nil && HostFirewall(firewalld: "") == nil)
   }
 
   @Test func `a firewall that only the operator can open is named`() {

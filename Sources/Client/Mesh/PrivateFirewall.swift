@@ -25,9 +25,9 @@ public struct PrivateFirewall: Sendable {
   private let network: PrivateNetwork
   private let subnet: PrivateNetwork.Subnet
   /// The ports of the host that the network may reach.
-  public var admitted: Set<Int> = [53]
+  public var admitted = Set(HostPort.both(53))
   /// The ports of the host that only the network may reach.
-  public var hidden: Set<Int> = []
+  public var hidden: Set<HostPort> = []
 
   /// The input of `nft -f` that removes the table if it exists.
   public static let removal = "table inet nomadd {}\ndelete table inet nomadd\n"
@@ -41,10 +41,14 @@ public struct PrivateFirewall: Sendable {
   ///
   /// Engines and CNI plugins masquerade whatever leaves their bridge. Only the first translation of a connection
   /// counts, so translating its source to itself lets the receiver see the task's address.
+  ///
+  /// A hidden port gets the replies to what it has sent, but a stranger who came before it was hidden is cut off.
   public func script(replacing ruleset: String) -> String? {
-    let list = { (ports: Set<Int>) in "{ \(ports.sorted().map(String.init).joined(separator: ", ")) }" }
+    let list = { (ports: Set<HostPort>) in
+      "{ \(ports.map { "\($0.transport.rawValue) . \($0.number)" }.sorted().joined(separator: ", ")) }"
+    }
     let own = "\"\(PrivateDevice.prefix)*\""
-    let port = "meta l4proto { tcp, udp } th dport"
+    let port = "meta l4proto { tcp, udp } meta l4proto . th dport"
     let table = """
       table inet nomadd {
         chain guard {
@@ -57,10 +61,11 @@ public struct PrivateFirewall: Sendable {
         }
         chain ports {
           type filter hook input priority filter - 1
-          ct state established,related accept
+          ct direction reply accept
           iifname "lo" accept
-          ip daddr \(network) \(port) != \(list(admitted)) reject
           \(hidden.isEmpty ? "" : "iifname != \(own) \(port) \(list(hidden)) drop")
+          ct state established,related accept
+          ip daddr \(network) \(port) != \(list(admitted)) reject
         }
         chain sources {
           type nat hook postrouting priority srcnat - 1

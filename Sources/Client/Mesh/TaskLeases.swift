@@ -10,6 +10,8 @@ public struct TaskLeases: Record, Hashable, Sendable {
     public private(set) var admitted: [Int] = [], hidden: [Int] = []
     /// Those that the job wants outside the private network.
     public private(set) var exposed: [Int] = []
+    /// Whether one of them is on an address of the internet.
+    public private(set) var hasPublicAddress = false
     public private(set) var usesHostNetwork = false
 
     public init() {}
@@ -21,6 +23,7 @@ public struct TaskLeases: Record, Hashable, Sendable {
       let rivals = listeners.filter { usesHostNetwork ? !$0.host.isLoopback : $0.host.isUnspecified }
       let held = Set(rivals.map { Int($0.port) })
       exposed = ports.filter { IPAddress($0.hostIP).map { $0 != node && !$0.isLoopback } ?? false }.map(\.value)
+      hasPublicAddress = ports.compactMap { IPAddress($0.hostIP) }.contains { !$0.isPrivate && !$0.isLoopback }
       admitted = ports.map(\.value).filter { (1...65535).contains($0) && !held.contains($0) }
       if usesHostNetwork { hidden = admitted.filter { !exposed.contains($0) } }
     }
@@ -28,6 +31,7 @@ public struct TaskLeases: Record, Hashable, Sendable {
     public mutating func declare(_ field: inout Fields) {
       field("Admitted", &admitted)
       field("Exposed", &exposed)
+      field("HasPublicAddress", &hasPublicAddress)
       field("Hidden", &hidden)
       field("UsesHostNetwork", &usesHostNetwork)
     }

@@ -58,6 +58,9 @@ public struct TunnelPeers: Sendable {
   /// Whether no other node has a tunnel.
   public var isEmpty: Bool { peers.isEmpty }
 
+  /// Whether `attributes` names a peer whose probes fail.
+  public var hasBrokenPath: Bool { peers.contains { max($0.missedRounds, $0.narrowRounds) >= Self.roundsToReport } }
+
   /// Takes the other nodes that have a tunnel from the servers' list. With `hasMoved`, this host has a new address.
   /// Then every endpoint is set again, because wireguard-go 0.0.20220316 would keep sending from the former address.
   public mutating func follow(

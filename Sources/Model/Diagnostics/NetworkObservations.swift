@@ -74,7 +74,7 @@ struct NetworkObservations {
     let port = PrivateNetwork.tunnelPort
     let unreached = peers(blamedOn: position, in: closed)
     let limited = peers(blamedOn: position, in: narrow)
-    var diagnostic = Diagnostic(.networkBroken, .error, node.name, "Its private network has a fault.")
+    var diagnostic = Diagnostic(.networkBroken, .error, node.name, "Its network has a fault.")
     if !unreached.isEmpty { diagnostic.summary = "Tasks on \(node.name) cannot reach those on \(listed(unreached))." }
     if let parts = node.attribute(Attribute.fault)?.asClause.split(separator: "; ").map(String.init) {
       if closed[position] == nil, node.status == Node.ready { diagnostic.severity = .warning }

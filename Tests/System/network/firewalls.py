@@ -3,7 +3,7 @@ import re
 
 from harness import eventually, expect, expect_in, in_turn, marks, sandbox
 
-from .site import PAGE, SERVE, Site, install, reached, routed
+from .site import PAGE, SERVE, Site, group, install, reached, routed
 
 FAULT = "unique.nomadd.network.fault"
 BY_HAND = """table inet mine {
@@ -19,7 +19,8 @@ BY_HAND = """table inet mine {
 }
 """
 BUS = """<busconfig><listen>unix:path=/run/dbus/system_bus_socket</listen>
-<policy context="default"><allow own="*"/><allow send_destination="*"/><allow receive_sender="*"/></policy></busconfig>
+<policy context="default"><allow user="*"/><allow own="*"/>
+<allow send_destination="*"/><allow receive_sender="*"/></policy></busconfig>
 """
 
 
@@ -64,6 +65,30 @@ def tasks_reach_the_outside(site):
     for host in site.hosts:
         for task in ("plain", "bridged"):
             eventually(lambda: expect(reached(host, {outside.address}, task), {outside.address}))
+
+
+def a_public_port_answers_or_the_overview_has_its_rule(site):
+    stranger, = routed("stranger")
+    public = 'static = {}\nhost_network = "public"'
+    site.run("open", [group("front", public.format(8080), driver="raw_exec", script=f"{SERVE} -fp 8080"),
+                      group("door", public.format(8081) + "\nto = 5432"),
+                      group("gate", public.format(8082) + "\nto = 5432", 'mode = "bridge"')], "system")
+    names = {"door:5432", "gate:5432"}
+    for host, program in zip(site.hosts, ("firewall-cmd", "ufw")):
+        front, *mapped = (f"{host.address}:{port}" for port in (8080, 8081, 8082))
+        eventually(lambda: expect(reached(stranger, {front, *mapped}), set(mapped)))
+        for task in ("plain", "bridged"):
+            eventually(lambda: expect(reached(host, names, task), names))
+
+        def rule():
+            status = " ".join(site.server.run("nomad status").split())
+            expect_in(status, f"{host.name}: Its network", "public port 8080/tcp", f"Run '{program}")
+            return re.search(f"Run '({program}.*?)'", status)[1]
+
+        host.run(eventually(rule, pause=2))
+        eventually(lambda: expect(reached(stranger, {front}), {front}))
+        eventually(lambda: expect(site.attributes(host).get(FAULT), None), pause=2)
+    site.server.run("nomad job stop -detach open")
 
 
 def a_table_by_hand_is_named_until_it_has_the_printed_rules(site):
@@ -111,6 +136,7 @@ def test_firewalls(package, options):
     hosts[1].run("ufw logging off && ufw --force enable")
     in_turn([
         firewalld_and_ufw_were_on_before, they_still_guard_their_hosts_from_tasks, they_are_reloaded,
-        tasks_reach_the_outside, a_table_by_hand_is_named_until_it_has_the_printed_rules,
+        tasks_reach_the_outside, a_public_port_answers_or_the_overview_has_its_rule,
+        a_table_by_hand_is_named_until_it_has_the_printed_rules,
         firewalld_is_switched_on_later, a_path_that_drops_full_packets_is_reported,
     ], GuardedSite(hosts))

@@ -1,6 +1,7 @@
 import Base
 import Client
 import Glibc
+import Mesh
 import Workload
 
 /// A program that listens on a port of the host.
@@ -33,7 +34,7 @@ public struct PortHolder: Hashable, Sendable {
   /// while their programs are down. With `everywhere`, ports are mapped on all addresses instead of `hostIP`. Blocks.
   static func requireFree(_ ports: [AllocatedPort], everywhere: Bool, trusted: [PortHolder]) throws(TaskFailure) {
     guard !ports.isEmpty else { return }
-    let all = listeners(includingUDP: true)
+    let all = listeners()
     for port in ports {
       let mapped = IPAddress(port.hostIP).flatMap { everywhere || $0.isUnspecified ? nil : $0 }
       let isTaken = { (address: SocketAddress) in
@@ -54,9 +55,11 @@ public struct PortHolder: Hashable, Sendable {
   private static let unconnected = "07"
 
   /// The host's listening sockets. Blocks.
-  static func listeners(includingUDP: Bool) -> [Listener] {
-    let tables = [("tcp", listening), ("tcp6", listening), ("udp", unconnected), ("udp6", unconnected)]
-    return tables.prefix(includingUDP ? 4 : 2).flatMap { name, state in
+  static func listeners() -> [Listener] { listeners(of: .tcp) + listeners(of: .udp) }
+
+  static func listeners(of transport: HostPort.Transport) -> [Listener] {
+    let state = transport == .tcp ? listening : unconnected
+    return [transport.rawValue, transport.rawValue + "6"].flatMap { name in
       listeners(in: FileBytes.read("/proc/net/\(name)", maximum: 1 << 30) ?? "", state: state)
     }
   }

@@ -42,9 +42,18 @@ public struct PrivateHost: Sendable {
 
   // MARK: The firewall
 
+  /// Nil unless ufw or firewalld denies by default. `ruleset` is from `HostNetwork.inetRuleset`.
+  static func ownFirewall(_ ruleset: String) -> HostFirewall? {
+    if let firewalld = HostFirewall(firewalld: ruleset) { return firewalld }
+    // ufw's chains stay when it is disabled, so the policy tells whether it is on.
+    let chain = ProgramCall(["iptables", "-w", "-S", "ufw-user-input"], outputBytesMax: 1 << 20)
+    guard chain.isSuccess, ProgramCall(["iptables", "-w", "-S", "INPUT"]).output.starts(with: "-P INPUT DROP".utf8)
+    else { return nil }
+    return HostFirewall(ufw: String(decoding: chain.output, as: UTF8.self))
+  }
+
   /// Returns what is left for the operator to do about the host's own firewall.
-  func apply(_ firewall: PrivateFirewall) throws(TaskFailure) -> String? {
-    let ruleset = try HostNetwork.inetRuleset()
+  func apply(_ firewall: PrivateFirewall, to ruleset: String) throws(TaskFailure) -> String? {
     if let script = firewall.script(replacing: ruleset) { try Self.run(["nft", "-f", "-"], script) }
     do throws(TaskFailure) {
       try writeZone()

@@ -31,7 +31,7 @@ struct PrivateNetworkRound: Sendable {
   private var endpoints: [String] = []
   private var socket: EchoSocket?
   private var written: [UInt8] = []
-  private var search: (listeners: Set<PortHolder.Listener>, ports: [String: [Int]]) = ([], [:])
+  private var listening = ListeningPorts()
 
   init(_ host: PrivateHost, path: String, agentPorts: [Int]) {
     self.host = host
@@ -48,15 +48,19 @@ struct PrivateNetworkRound: Sendable {
     failure = nil
     fault = nil
     if let subnet = saved.subnet(ofNode: input.node.id, in: host.network) {
+      var ruleset = ""
       do throws(TaskFailure) {
         let firewall = firewall(for: subnet, &saved.leases, input)
-        fault = try host.apply(firewall)
+        ruleset = try HostNetwork.inetRuleset()
+        fault = try host.apply(firewall, to: ruleset)
         try host.makeBridge(for: subnet)
       } catch {
         failure = error.text
       }
       // This goes on after a failure, so that a banned node is still removed.
       do throws(TaskFailure) { try connect(subnet, input) } catch { fault = error.text }
+      // The overview would take any fault for the cause of a broken path.
+      if fault == nil, !peers.hasBrokenPath { fault = adviceOnPublicPorts(saved.leases, ruleset) }
     }
     let bytes = saved.packed
     if bytes == written || FileBytes.replaceAtomically(path, with: bytes) {
@@ -84,7 +88,7 @@ struct PrivateNetworkRound: Sendable {
   private mutating func firewall(for subnet: PrivateNetwork.Subnet, _ leases: inout TaskLeases, _ input: Input)
     -> PrivateFirewall
   {
-    let listeners = input.starting.isEmpty ? [] : PortHolder.listeners(includingUDP: true).map(\.address)
+    let listeners = input.starting.isEmpty ? [] : PortHolder.listeners().map(\.address)
     for task in input.starting {
       let ports = TaskLeases.Ports(
         task.ports + task.ownPorts, usesHostNetwork: task.usesHostNetwork, node: subnet.node, listeners: listeners)
@@ -92,26 +96,42 @@ struct PrivateNetworkRound: Sendable {
       leases.begin(task.id.leaseName, with: ports)
     }
     var firewall = PrivateFirewall(host.network, subnet)
-    firewall.admitted.formUnion(agentPorts + leases.ports.flatMap(\.admitted))
-    firewall.hidden.formUnion(leases.ports.flatMap(\.hidden))
-    for (name, ports) in listeningPorts(of: input.onHost) {
+    firewall.admitted.formUnion((agentPorts + leases.ports.flatMap(\.admitted)).flatMap(HostPort.both))
+    firewall.hidden.formUnion(leases.ports.flatMap(\.hidden).flatMap(HostPort.both))
+    findListeningPorts(of: input.onHost)
+    for (name, ports) in listening.ports {
       firewall.admitted.formUnion(ports)
-      firewall.hidden.formUnion(Set(ports).subtracting(leases.ports(of: name)?.exposed ?? []))
+      firewall.hidden.formUnion(ports.subtracting(leases.ports(of: name)?.exposed.flatMap(HostPort.both) ?? []))
     }
     return firewall
   }
 
-  /// Finds the TCP ports that tasks have opened, since a job need not name them all.
-  private mutating func listeningPorts(of tasks: [String: TaskProcesses]) -> [String: [Int]] {
-    guard !tasks.isEmpty else { return [:] }
-    let listeners = Set(PortHolder.listeners(includingUDP: false).filter { !$0.address.host.isLoopback })
-    if search.listeners == listeners, Set(search.ports.keys) == Set(tasks.keys) { return search.ports }
-    search = (listeners, [:])
-    for usage in TaskUsage.measure(tasks.map { ($0.key, $0.value) }) {
-      let files = Set(usage.processes.flatMap { PortHolder.openFiles(of: $0.id) })
-      search.ports[usage.task] = listeners.filter { files.contains($0.file) }.map { Int($0.address.port) }
+  private mutating func findListeningPorts(of tasks: [String: TaskProcesses]) {
+    var sockets = ListeningPorts.Sockets()
+    for transport in HostPort.Transport.allCases where !tasks.isEmpty {
+      for listener in PortHolder.listeners(of: transport) where !listener.address.host.isLoopback {
+        // The agent's own name server must not keep port 53 of a task open.
+        if listener.address.port == 53, host.network.contains(listener.address.host) { continue }
+        sockets[listener.file] = HostPort(Int(listener.address.port), transport)
+      }
     }
-    return search.ports
+    listening.update(sockets, tasks: Set(tasks.keys)) {
+      var files: [String: Set<String>] = [:]
+      for usage in TaskUsage.measure(tasks.map { ($0.key, $0.value) }) {
+        files[usage.task] = Set(usage.processes.flatMap { PortHolder.openFiles(of: $0.id) })
+      }
+      return files
+    }
+  }
+
+  /// How to open the public ports of tasks on the host's network, if the host's own firewall blocks any.
+  private func adviceOnPublicPorts(_ leases: TaskLeases, _ ruleset: String) -> String? {
+    let tasks = listening.ports.compactMap { name, ports in
+      leases.ports(of: name).map { (lease: $0, ports: ports.intersection($0.exposed.flatMap(HostPort.both))) }
+    }
+    guard tasks.contains(where: { !$0.ports.isEmpty }), let own = PrivateHost.ownFirewall(ruleset) else { return nil }
+    let blocked = tasks.flatMap { own.overlooked($0.ports, hasPublicAddress: $0.lease.hasPublicAddress) }
+    return own.advice(toOpen: Set(blocked))
   }
 }
 
