@@ -15,7 +15,7 @@ PACKAGES = {
 # The paths of these are directories, with the files that installing them would add to this machine.
 PACKAGES |= {
     "docker-26": "docker.io trixie", "firewalld": "firewalld bookworm", "linux": "linux-image-cloud-amd64 bookworm",
-    "qemu": "qemu-system-x86 bookworm",
+    "qemu": "qemu-system-x86 bookworm", "resolved": "systemd-resolved bookworm",
 }
 # These are in scripts/packages.txt.
 INSTALLED = {"docker": "dockerd", "podman-4": "/usr/bin/podman"}

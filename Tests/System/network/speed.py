@@ -18,7 +18,10 @@ def container_address(host):
 
 
 def containers_get_nine_tenths_of_a_tunnel_by_hand(site):
-    """That tunnel has WireGuard's own MTU, and joins two networks of Docker. The hosts' own rate is only shown."""
+    """That tunnel has WireGuard's own MTU, and joins two networks of Docker.
+
+    Two more rates are only shown: that of the hosts, and that of the same containers with packets of our size.
+    """
     first, second = site.hosts
     keys = [host.run("umask 077; wg genkey | tee key | wg pubkey").strip() for host in site.hosts]
     for own, host in enumerate(site.hosts):
@@ -36,11 +39,12 @@ def containers_get_nine_tenths_of_a_tunnel_by_hand(site):
         return round(report["bits_per_second"] / 1e6)
 
     address = container_address(second)
-    paths = [(beside("plain"), address), (beside("hand"), "10.9.2.2"), ("", "10.9.0.2")]
+    paths = [(beside("plain"), address), (beside("hand"), "10.9.2.2"), ("", "10.9.0.2"),
+             (beside("hand"), "10.9.2.2 --set-mss 1240")]
     rates = [[rate(*path) for path in paths] for _ in range(7)]
-    ratio, of_hosts = (statistics.median(each[0] / each[other] for each in rates) for other in (1, 2))
-    print(f"Mbit/s of tasks, of containers by hand and of hosts: {rates}; median ratios {ratio:.2f}, {of_hosts:.2f}")
-    expect(ratio >= 0.9, True)
+    ratios = [round(statistics.median(each[0] / each[other] for each in rates), 2) for other in (1, 2, 3)]
+    print(f"Mbit/s of tasks, of containers by hand, of hosts, and by hand at 1280: {rates}; median ratios {ratios}")
+    expect(ratios[0] >= 0.9, True)
 
 
 def no_packet_is_lost_while_the_agents_restart(site):
