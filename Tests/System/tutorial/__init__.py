@@ -74,6 +74,7 @@ def first_answer(reader):
     expect(short_form, [command for command in reader.commands if "apt install" not in command])
     expect(len(eventually(Visitor(reader.hosts).visit)), 1)
     eventually(lambda: expect(overview(reader.hosts[0])["Verdicts"], []))
+    expect("is not persistent" in str(reader.hosts[0].api("/v1/job/shop/allocations")), False)
     reader.passed("After twelve commands, all hosts answer with the same trusted certificate")
     return re.search(r"https://\S+ott=\S+", output)[0]
 

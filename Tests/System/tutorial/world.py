@@ -36,7 +36,8 @@ client { cpu_total_compute = 4000 }
 
 
 def images(options):
-    postgres = Image("postgres:18.6", 'CMD ["/bin/database"]').add_text("/bin/database", POSTGRES)
+    postgres = Image("postgres:18.6", 'CMD ["/bin/database"]', "VOLUME /var/lib/postgresql")
+    postgres.add_text("/bin/database", POSTGRES)
     postgres.add_text("/etc/passwd", "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\n")
     prefix = pathlib.Path(options.postgres).parents[1]
     for program in ("postgres", "initdb", "psql", "pg_dump", "pg_isready"):
