@@ -39,7 +39,8 @@ struct ToolRun {
         printed = Array((printed + buffer[..<count]).suffix(Self.textBytesMax))
       }
       if let code {
-        (self.code, text) = (code, String(decoding: printed, as: UTF8.self))
+        self.code = code
+        text = String(decoding: printed, as: UTF8.self)
         return
       }
       do { try check() } catch {
@@ -55,8 +56,10 @@ struct ToolRun {
     return lines.isEmpty ? "exit status \(code)" : lines.prefix(2).joined(separator: " ")
   }
 
+  /// It asks no shell, because a server's systemd unit allows none.
   static func require(_ program: String) throws {
-    guard !ProgramCall(["sh", "-c", "command -v \(program)"]).isSuccess else { return }
+    let path = unsafe getenv("PATH").map { unsafe String(cString: $0) } ?? "/usr/bin:/bin"
+    if path.split(separator: ":").contains(where: { unsafe access("\($0)/\(program)", F_OK) == 0 }) { return }
     throw VolumeFailure("\(program) is not installed; install the package \(program)")
   }
 }
@@ -66,9 +69,16 @@ public struct Restic {
   private let repository: BackupRepository
   private let check: () throws -> Void
 
-  /// restic is interrupted as soon as `check` throws. Throws if restic is not installed.
+  /// restic is interrupted as soon as `check` throws. Throws if restic is not installed, or if this user cannot
+  /// share the repository with the clients.
   public init(_ repository: BackupRepository, check: @escaping () throws -> Void) throws {
     try ToolRun.require("restic")
+    // restic makes its files readable only for their owner, and clients run it as root.
+    if repository.location.hasPrefix("/"), geteuid() != 0 {
+      throw VolumeFailure(
+        "a folder cannot be the repository, because this server does not run as root; reach the folder with "
+          + "sftp:USER@HOST:PATH, or use rest: or s3:")
+    }
     self.repository = repository
     self.check = check
   }
@@ -132,7 +142,8 @@ public struct Restic {
     else { throw VolumeFailure("restic has named no snapshot; install version 0.14 or later") }
     if verifies { try requireSuccess(attempt(["dump", "--no-lock", id, "/"], output: -1)) }
     var snapshot = VolumeSnapshot()
-    (snapshot.id, snapshot.isVerified) = (id, verifies)
+    snapshot.id = id
+    snapshot.isVerified = verifies
     return snapshot
   }
 
@@ -181,9 +192,13 @@ public struct Restic {
     ]
     if let cause = known.first(where: { run.text.contains($0.0) }) { throw VolumeFailure(cause.1) }
     let remedy =
-      repository.location.hasPrefix("/")
-      ? "check that every host has the folder mounted, and may write to it"
-      : "check the repository's address and credentials"
+      if repository.location.hasPrefix("/") {
+        "check that every host has the folder mounted, and may write to it"
+      } else if repository.location.hasPrefix("sftp:") {
+        "check that the agent's user can log in with sftp, without a password or a question about the host's key"
+      } else {
+        "check the repository's address and credentials"
+      }
     throw VolumeFailure("restic has failed (\(repository.redacting(run.reason).prefix(300))); \(remedy)")
   }
 }

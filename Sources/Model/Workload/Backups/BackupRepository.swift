@@ -78,7 +78,9 @@ public struct BackupRepository: Record, Hashable, Sendable {
   /// The settings as an operator is shown them.
   public var withoutSecrets: BackupRepository {
     var copy = self
-    (copy.location, copy.password, copy.credentials) = (redacting(location), "", [:])
+    copy.location = redacting(location)
+    copy.password = ""
+    copy.credentials = [:]
     copy.clientPassword = ""
     return copy
   }
@@ -90,8 +92,10 @@ public struct BackupRepository: Record, Hashable, Sendable {
 
   private func part(_ name: String, id: String, password: String) -> BackupRepository {
     var copy = self
-    copy.location += location.hasSuffix("/") ? name : "/" + name
-    (copy.id, copy.password) = (id, password)
+    // `sftp:HOST:` is the home directory.
+    copy.location += location.hasSuffix("/") || location.hasSuffix(":") ? name : "/" + name
+    copy.id = id
+    copy.password = password
     return copy
   }
 }
