@@ -11,13 +11,17 @@ import Workload
 @Suite struct VolumeDataTests {
   private func snapshot(hour: Int64) -> VolumeSnapshot {
     var snapshot = VolumeSnapshot()
-    (snapshot.id, snapshot.time) = ("\(hour)", WallTime(unixNanoseconds: 0) + .hours(hour))
+    snapshot.id = "\(hour)"
+    snapshot.time = WallTime(unixNanoseconds: 0) + .hours(hour)
     return snapshot
   }
 
   @Test func `retention keeps the newest, the last of days and weeks, and one that was read back`() {
-    var (history, repository) = (VolumeHistory(), BackupRepository())
-    (repository.keepLast, repository.keepDaily, repository.keepWeekly) = (2, 2, 2)
+    var history = VolumeHistory()
+    var repository = BackupRepository()
+    repository.keepLast = 2
+    repository.keepDaily = 2
+    repository.keepWeekly = 2
     for hour in stride(from: Int64(0), to: 240, by: 6) {
       var next = snapshot(hour: hour)
       next.isVerified = hour == 6
@@ -27,8 +31,10 @@ import Workload
   }
 
   @Test func `a late backup, a failed one and a lost node are reported`() {
-    var (history, node) = (VolumeHistory(), Node())
-    (history.snapshots, node.status) = ([snapshot(hour: 1)], Node.ready)
+    var history = VolumeHistory()
+    var node = Node()
+    history.snapshots = [snapshot(hour: 1)]
+    node.status = Node.ready
     func kinds(hour: Int64) -> [Diagnostic.Kind] {
       var observed = VolumeBackupObservations()
       observed.add(history, on: node, in: BackupRepository(), at: snapshot(hour: hour).time)
@@ -45,9 +51,9 @@ import Workload
 
   @Test func `neither a client nor a reader gets the operator's password`() {
     var repository = BackupRepository()
-    (repository.location, repository.password, repository.clientPassword) = (
-      "rest:https://a:b@host/", "first", "second"
-    )
+    repository.location = "rest:https://a:b@host/"
+    repository.password = "first"
+    repository.clientPassword = "second"
     #expect(!String(decoding: repository.forVolumes.packed, as: UTF8.self).contains("first"))
     let shown = String(decoding: repository.withoutSecrets.packed, as: UTF8.self)
     #expect(!["first", "second", "a:b"].contains { shown.contains($0) })

@@ -149,6 +149,8 @@ struct HostVolumes: Sendable {
         continue
       }
       operations[id]?.due = nil
+      // After a crash, a record without its directory would look like a disk that is not mounted.
+      if operation.order?.verb == .retire { store(nil, as: id, &core) }
       if operation.waitsForTasks { publish(&core) }
       var volume = operation.volume
       volume.nodeID = core.persisted.nodeID

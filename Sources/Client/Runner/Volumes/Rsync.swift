@@ -15,10 +15,15 @@ struct Rsync {
   /// Stands in for ssh. It announces rsync's arguments on descriptor 3, and connects rsync to that.
   private static let remoteShell = #"sh -c 'echo "$*" >&3; exec 4<&0; cat <&4 >&3 & exec cat <&3' sh"#
 
-  /// Without the window, rsync compares whole seconds.
   private static func options(_ pass: VolumeOrder.Pass) -> [String] {
-    ["-lptgoDHAXS", "--numeric-ids", "--modify-window=-1", "--force", "--timeout=1800"]
-      + (pass == .changed ? ["-RdI", "--inplace"] : ["-r", "--delete"])
+    // Without the window, rsync compares whole seconds.
+    let common = ["-lptgoDHAXS", "--numeric-ids", "--modify-window=-1", "--force", "--timeout=1800"]
+    switch pass {
+    // The files of an interrupted move are compared by content, because their times prove nothing.
+    case .live: return common + ["-rI", "--delete", "--partial"]
+    case .changed: return common + ["-RdI", "--inplace"]
+    case .rest: return common + ["-r", "--delete"]
+    }
   }
 
   /// Returns the time to pass to `copy`. A write through `mmap` changes a file's times only if its page was clean, so
@@ -40,7 +45,11 @@ struct Rsync {
     throws
   {
     var command = ["rsync"] + Self.options(pass)
-    if pass == .changed { command += ["--from0", "--files-from", try listChanges(in: source, since: since)] }
+    if pass == .changed {
+      let list = try listChanges(in: source, since: since)
+      if let destination, try copyInKernel(list, from: source, to: destination) { return }
+      command += ["--from0", "--files-from", list]
+    }
     if destination == nil {
       command += ["-z", "--blocking-io", "--rsh", Self.remoteShell]
       command = ["sh", "-c", #"exec "$@" 3<&0 </dev/null"#, "sh"] + command
@@ -58,6 +67,13 @@ struct Rsync {
     }
     let command = ["rsync", "--server"] + Self.options(pass) + ["-ze.\(features)", ".", destination + "/"]
     try Self.judge(ToolRun(command, input: STDIN_FILENO, output: STDIN_FILENO, check: check), isLive: pass == .live)
+  }
+
+  /// Takes less than half the time of rsync, which pipes each byte between two processes. Returns false if rsync is
+  /// needed after all, as when a file has replaced a directory.
+  private func copyInKernel(_ list: String, from source: String, to destination: String) throws -> Bool {
+    let copy = ["cp", "-a", "--parents", "--remove-destination", "--reflink=auto", "-t", destination]
+    return try ToolRun(["env", "-C", source, "xargs", "-0", "-r", "-a", list] + copy, check: check).code == 0
   }
 
   /// 23 and 24 mean that some files were not copied. A later pass gets them, or fails.

@@ -20,7 +20,8 @@ final class TaskPauses {
 
   func begin(_ volume: String, of allocations: Set<AllocationID>) {
     pauses[volume] = Pause(allocations: allocations)
-    (count, latest) = (count + 1, allocations)
+    count += 1
+    latest = allocations
   }
 
   /// Returns the allocations that have begun a task during the pause.

@@ -74,7 +74,7 @@ public struct VolumeWorker {
     let lock = unsafe open(directories.scratch + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
     guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw VolumeFailure(cannot: "write to \(directories.parent)") }
     try Self.requireAgent()
-    if order.verb != .receive || order.pass == .live { HostSystem.removeTree(directories.scratch) }
+    HostSystem.removeTree(order.verb == .receive ? directories.receipt : directories.scratch)
     VolumePlugins.makeDirectories(directories.scratch)
     var keepsCopy = false
     defer {
@@ -92,7 +92,11 @@ public struct VolumeWorker {
     case .send:
       try sender.copy(order.pass, from: openSource(), to: nil, since: order.snapshot.time, isLive: order.pass == .live)
     case .receive, .restore:
-      try fetch()
+      do { try fetch() } catch {
+        // A repeated move builds on what has arrived, unless that crowds the disk.
+        keepsCopy = try order.verb == .receive && freeBytes() > 2 * Self.reservedBytes
+        throw error
+      }
       keepsCopy = true
     case .poll, .write, .cancel, .adopt, .retire: throw VolumeFailure("the agent serves this order itself")
     }
@@ -133,7 +137,8 @@ public struct VolumeWorker {
     guard try Self.ask(.resume).kind == .done else { throw VolumeFailure("a task has started meanwhile; try again") }
     let labels = ["--host", order.volume.id, "--tag", "\(order.volume.namespace)/\(order.volume.name)"]
     var snapshot = try restic.save(labels + ["data"], verifies: order.snapshot.isVerified)
-    (snapshot.bytes, snapshot.pause) = (found.bytes, pause)
+    snapshot.bytes = found.bytes
+    snapshot.pause = pause
     return snapshot
   }
 
@@ -148,7 +153,10 @@ public struct VolumeWorker {
   }
 
   private func fetch() throws {
-    if order.pass == .live { try requireRoom(for: order.snapshot.bytes) }
+    if order.pass == .live {
+      let present = Int64(FileTree.occupiedBytes(BytePath(directories.copy), without: []))
+      try requireRoom(for: max(order.snapshot.bytes, present) - present)
+    }
     if order.verb == .restore {
       let restic = try Restic(order.repository) { try requireRoom(for: 0) }
       try restic.requireSameRepository()
@@ -192,11 +200,15 @@ public struct VolumeWorker {
     return resolved
   }
 
-  private func requireRoom(for bytes: Int64) throws {
-    try Self.requireAgent()
+  private func freeBytes() throws -> Int64 {
     var disk = statvfs()
     guard unsafe statvfs(directories.scratch, &disk) == 0 else { throw VolumeFailure(cannot: "measure the disk") }
-    let free = Int64(clamping: disk.f_bavail &* disk.f_frsize)
+    return Int64(clamping: disk.f_bavail &* disk.f_frsize)
+  }
+
+  private func requireRoom(for bytes: Int64) throws {
+    try Self.requireAgent()
+    let free = try freeBytes()
     guard free - Self.reservedBytes < bytes else { return }
     throw VolumeFailure(
       "\(directories.parent) has \(free >> 20) MiB free, and the volume's copy needs "

@@ -26,7 +26,9 @@ private final class VolumeWorkerLink {
     _ order: VolumeOrder, command: [String], on loop: Loop,
     answer: @escaping (VolumeWorkerMessage.Kind) -> VolumeWorkerMessage
   ) throws {
-    (self.order, self.loop, self.answer) = (order, loop, answer)
+    self.order = order
+    self.loop = loop
+    self.answer = answer
     let pairs = [ProgramRun.makeSocketPair(), ProgramRun.makeSocketPair()].compactMap { $0 }
     defer { for pair in pairs { close(pair.writer) } }
     do {
@@ -112,7 +114,9 @@ private final class VolumeWorkerLink {
     pollTimer.take()?.cancel()
     if let outcome, outcome.kind == .failed { return completion(.failure(outcome.texts.joined())) }
     var progress = VolumeProgress()
-    (progress.data, progress.result, output) = (output, outcome?.result, [])
+    progress.data = output
+    progress.result = outcome?.result
+    output = []
     if progress.data.count >= Self.chunkBytes { data?.setReading(true) }
     completion(.progress(progress))
   }
@@ -126,7 +130,7 @@ public final class VolumeWorkers {
   private let runner: TaskRunner
   private let writers: (_ path: String) -> Set<AllocationID>
   private var links: [String: VolumeWorkerLink] = [:]
-  private var sweep: DelayedCall?
+  private var sweeps: [String: DelayedCall] = [:]
 
   /// Longer than the leader waits between two steps.
   private static let idleTime = Interval.minutes(20)
@@ -136,15 +140,20 @@ public final class VolumeWorkers {
     directory: String, _ settings: RunnerSettings, runner: TaskRunner, on loop: Loop,
     writers: @escaping (_ path: String) -> Set<AllocationID>
   ) {
-    (self.loop, self.directory, self.runner, self.writers) = (loop, directory, runner, writers)
+    self.loop = loop
+    self.directory = directory
+    self.runner = runner
+    self.writers = writers
     program = settings.supervisor.first ?? ""
-    scheduleSweep()
+    for name in FileTree.names(in: VolumeDirectories.work(in: directory)) where !name.hasSuffix(".lock") {
+      scheduleSweep(of: name)
+    }
   }
 
   /// Calls `completion` once, possibly at once.
   public func perform(_ order: VolumeOrder, completion: @escaping (VolumeOutcome) -> Void) {
-    scheduleSweep()
     let id = order.volume.id
+    scheduleSweep(of: id)
     switch order.verb {
     case .poll, .write, .cancel:
       guard let link = links[id], link.order.operation == order.operation, link.order.step == order.step else {
@@ -178,7 +187,7 @@ public final class VolumeWorkers {
 
   /// Cancels all work.
   public func close() {
-    sweep?.cancel()
+    for sweep in sweeps.values { sweep.cancel() }
     for link in links.values { link.cancel() }
     links = [:]
   }
@@ -193,14 +202,16 @@ public final class VolumeWorkers {
     return VolumeWorkerMessage(texts: names)
   }
 
-  /// Removes the unfinished copies that interrupted operations have left.
-  private func scheduleSweep() {
-    sweep?.cancel()
-    sweep = DelayedCall(on: loop, after: Self.idleTime) { [unowned self] in
-      close()
-      let trash = directory + "/.trash"
+  /// Removes the unfinished copy that an interrupted operation has left.
+  private func scheduleSweep(of id: String) {
+    sweeps[id]?.cancel()
+    sweeps[id] = DelayedCall(on: loop, after: Self.idleTime) { [unowned self] in
+      sweeps[id] = nil
+      links.removeValue(forKey: id)?.cancel()
+      let scratch = VolumeDirectories(parent: directory, id: id).scratch
+      let trash = scratch + ".trash"
       // After the rename, a new worker cannot meet the removal. It fails if there is nothing to remove.
-      unsafe rename(VolumeDirectories.work(in: directory), trash)
+      unsafe rename(scratch, trash)
       loop.submitWork({ HostSystem.removeTree(trash) }, completion: { _ in })
     }
   }

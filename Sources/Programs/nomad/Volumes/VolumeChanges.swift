@@ -42,7 +42,9 @@ struct VolumeChanges {
     let namespace = history?.volume.namespace
     let reply = try client(in: namespace).put("/v1/volumes/changes", [], change)
     let id = try client.json(reply).as(VolumeActivityView.self).id
-    var (shown, polls, failures) = ("", 0, 0)
+    var shown = ""
+    var polls = 0
+    var failures = 0
     func show(_ text: String) { call.console.print("==> \(history?.label ?? "Volume"): \(text)".withoutControls()) }
     while true {
       call.system.pause(Self.pollMilliseconds)
@@ -57,7 +59,8 @@ struct VolumeChanges {
       }
       guard activity.failure.isEmpty else { throw ClientError(text: activity.failure.withoutControls()) }
       if activity.hasEnded { return show(activity.text.isEmpty ? "Done." : activity.text) }
-      (polls, failures) = (polls + 1, 0)
+      polls += 1
+      failures = 0
       guard activity.text != shown || (activity.sentBytes > 0 && polls % 20 == 0) else { continue }
       shown = activity.text
       show(shown + (activity.sentBytes > 0 ? " (\(binarySize(activity.sentBytes)) sent)" : ""))

@@ -10,7 +10,8 @@ enum VolumeDataCommands {
       command(
         "move", "Move volumes to another node", "<volume>... <node>", 2...Int.max, "Error moving volume",
         help: "Copies each volume while its tasks run, stops them, copies the rest, and starts them on the node.\n"
-          + "The former copy is kept. After an interruption, repeat the command.", run: move),
+          + "The former copy is kept. After an interruption, repeat the command.\n"
+          + "The move goes on after Ctrl-C. To cancel it, move the volume to the node that it is on.", run: move),
       command(
         "restore", "Restore a volume from a backup", "<volume>", 1...1, "Error restoring volume",
         help: "Fetches a snapshot, stops the volume's tasks, and starts them on the restored data.\n"
@@ -121,7 +122,8 @@ enum VolumeDataCommands {
   }
 
   private static func enable(_ changes: VolumeChanges) throws -> Int32 {
-    let (call, flags) = (changes.call, changes.call.flags)
+    let call = changes.call
+    let flags = changes.call.flags
     var password = call.environment("RESTIC_PASSWORD") ?? ""
     if flags.isGiven(.passwordFile) {
       do throws(SystemError) {
@@ -162,7 +164,8 @@ enum VolumeDataCommands {
   private static let noRepository = "there is no repository; 'nomad volume backup enable' sets one up"
 
   private static func include(_ changes: VolumeChanges) throws -> Int32 {
-    let (call, name) = (changes.call, changes.call.arguments[0])
+    let call = changes.call
+    let name = changes.call.arguments[0]
     guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
     try changes.perform(
       [.action: "include", .nodeID: .string(node), .name: .string(name)], on: node.isEmpty ? changes.find(name) : nil)

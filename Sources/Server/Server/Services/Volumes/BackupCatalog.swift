@@ -72,12 +72,14 @@ struct BackupCatalog {
     guard var history: VolumeHistory = try Self.read(Self.variable(ofVolume: id), state) else {
       guard id == VolumeHistory.stateID, repository != nil else { return current.map { VolumeHistory($0) } }
       var history = VolumeHistory(HostVolume(), kind: .state)
-      (history.volume.config.id, history.volume.config.namespace) = (id, "default")
+      history.volume.config.id = id
+      history.volume.config.namespace = "default"
       return history
     }
     history.snapshots.removeAll { $0.repository != repository?.id && $0.repository != repository?.stateID }
     if let current {
-      (history.kind, history.volume) = (.dynamic, current)
+      history.kind = .dynamic
+      history.volume = current
     } else if history.kind == .dynamic {
       history.kind = .deleted
     }

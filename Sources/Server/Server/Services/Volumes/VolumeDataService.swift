@@ -17,6 +17,7 @@ struct VolumeDataService: Service {
     var operation: VolumeOperation?
     /// The entry stays in the queue until its last write is applied, because the next one is planned from the state.
     var lastWrite: LogIndex?
+    var isCancelled = false
 
     /// Pruning needs the repository to itself, and two backups on one node could thaw each other's tasks.
     func excludes(_ other: Entry) -> Bool {
@@ -55,7 +56,11 @@ struct VolumeDataService: Service {
 
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
     for entry in queue { entry.operation?.cancel(&core, &effects) }
-    (queue, ended, checkDue, pauses, core.volumeActivities) = ([], [], nil, [:], [])
+    queue = []
+    ended = []
+    checkDue = nil
+    pauses = [:]
+    core.volumeActivities = []
   }
 
   mutating func applied(through index: LogIndex, _ core: inout ServerCore, _ effects: inout Effects) { hasNews = true }
@@ -68,7 +73,8 @@ struct VolumeDataService: Service {
     throws
   {
     var wanted = try request.decoded(as: BackupRepository.self)
-    let (former, caller) = (try BackupCatalog(core.replica.state).repository, request.caller)
+    let former = try BackupCatalog(core.replica.state).repository
+    let caller = request.caller
     // restic tries only so many keys, so the same repository does not get a further one.
     if let former, former.location == wanted.location { wanted.clientPassword = former.clientPassword }
     if wanted.location.isEmpty, !wanted.isScheduled {
@@ -101,7 +107,8 @@ struct VolumeDataService: Service {
     _ repository: BackupRepository, for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
   ) throws {
     try BackupCatalog.write(repository, to: BackupCatalog.settings, for: caller, &core, &effects)
-    (checkDue, pauses) = (core.now.instant + Self.checkInterval, [:])
+    checkDue = core.now.instant + Self.checkInterval
+    pauses = [:]
   }
 
   /// A Nomad leader would neither keep the schedule, nor leave a volume's former copy unused.
@@ -130,6 +137,12 @@ struct VolumeDataService: Service {
     try Self.requireOwnServers(core)
     let plan = try VolumePlan(change, catalog, newID: "new", at: query.now)
     guard queue.count < Self.queueMax else { throw RequestError.coded(429, "too many volumes are waiting; try again") }
+    for (index, earlier) in queue.map(\.activity.change).enumerated() where earlier.volumeID == change.volumeID {
+      // The latest destination counts, so a move to the volume's own node cancels one that is under way.
+      if change.action == .move, earlier.action == .move, earlier.nodeID != change.nodeID {
+        queue[index].isCancelled = true
+      }
+    }
     // A repeated command follows the first. A backup must begin after its request.
     let same = queue.last { $0.activity.change.volumeID == change.volumeID }.flatMap {
       $0.activity.change == change && $0.lastWrite == nil && (change.action != .backup || $0.operation == nil)
@@ -167,17 +180,21 @@ struct VolumeDataService: Service {
     _ change: VolumeChange, on node: NodeID?, _ core: inout ServerCore, _ effects: inout Effects
   ) -> String {
     var activity = VolumeActivity()
-    (activity.id, activity.change, activity.text) = (effects.random.uuid(), change, "Waiting for earlier work")
+    activity.id = effects.random.uuid()
+    activity.change = change
+    activity.text = "Waiting for earlier work"
     queue.append(Entry(activity: activity, node: node))
     core.volumeActivities.append(activity)
-    (hasNews, checkDue) = (true, checkDue ?? core.now.instant + Self.checkInterval)
+    hasNews = true
+    checkDue = checkDue ?? core.now.instant + Self.checkInterval
     return activity.id
   }
 
   // MARK: The schedule
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
-    (hasNews, checkDue) = (true, core.now.instant + Self.checkInterval)
+    hasNews = true
+    checkDue = core.now.instant + Self.checkInterval
     pauses = pauses.filter { !core.isDue($0.value) }
     do {
       for (change, node, pause) in try dueChanges(BackupCatalog(core.replica.state), at: core.now.wall) {
@@ -199,7 +216,9 @@ struct VolumeDataService: Service {
   private func dueChanges(_ catalog: BackupCatalog, at now: WallTime) throws -> [(VolumeChange, NodeID?, Interval)] {
     var due: [(VolumeChange, NodeID?, Interval)] = []
     // A copy is retired only while the volume's own node offers it, so never the only one.
-    let ready = catalog.state.hostVolumes.filter { $0.state == HostVolume.ready }
+    let ready = catalog.state.hostVolumes.filter {
+      $0.state == HostVolume.ready && $0.node.flatMap(catalog.state.node)?.status == Node.ready
+    }
     let homes = Dictionary(ready.map { ($0.config.id, $0.node) }) { first, _ in first }
     catalog.state.forEachNode { node in
       for id in node.volumeIDs.values where node.status == Node.ready && homes[id, default: node.id] != node.id {
@@ -235,7 +254,8 @@ struct VolumeDataService: Service {
       return
     }
     body(&operation)
-    (queue[index].operation, hasNews) = (operation, true)
+    queue[index].operation = operation
+    hasNews = true
   }
 
   /// Starts and continues operations. Returns false if nothing has happened since the last call.
@@ -256,14 +276,16 @@ struct VolumeDataService: Service {
           entry.operation = VolumeOperation(entry.activity, plan, at: core.now.wall)
           if plan.steps.first == .upload { isUploadDue = false }
         } catch {
-          (entry.activity.hasEnded, entry.activity.failure) = (true, RequestError(error).sentence)
+          entry.activity.hasEnded = true
+          entry.activity.failure = RequestError(error).sentence
         }
       }
-      entry.operation?.advance(&planning, &core, &effects)
+      entry.operation?.advance(isCancelled: entry.isCancelled, &planning, &core, &effects)
       entry.activity = entry.operation?.activity ?? entry.activity
       if entry.activity.hasEnded {
         conclude(entry.activity, &core, &effects)
-        (entry.operation, entry.lastWrite) = (nil, core.region.raft.lastLogIndex)
+        entry.operation = nil
+        entry.lastWrite = core.region.raft.lastLogIndex
       }
       queue[index] = entry
     }
@@ -278,7 +300,8 @@ struct VolumeDataService: Service {
 
   /// Logs the outcome, and records the failure of a backup for the overview and the notifications.
   private mutating func conclude(_ activity: VolumeActivity, _ core: inout ServerCore, _ effects: inout Effects) {
-    let (action, id) = (activity.change.action, activity.change.volumeID)
+    let action = activity.change.action
+    let id = activity.change.volumeID
     guard !activity.failure.isEmpty else {
       if action == .backup { pauses[activity.change] = nil }
       if id != VolumeHistory.stateID, action != .retire { isUploadDue = true }

@@ -32,8 +32,11 @@ struct VolumeExchange {
       let hasNews = !side.output.isEmpty || (side.outcome != nil && !side.hasWrittenEnd)
       if sides.count == 2, hasNews, !side.isWriting, sides[1 - index].isStarted {
         var write = Self.order(.write, like: sides[1 - index].order)
-        (write.data, write.isLast) = (side.output, side.outcome != nil)
-        (sides[index].output, sides[index].isWriting, sides[index].hasWrittenEnd) = ([], true, write.isLast)
+        write.data = side.output
+        write.isLast = side.outcome != nil
+        sides[index].output = []
+        sides[index].isWriting = true
+        sides[index].hasWrittenEnd = write.isLast
         calls.append((index, write))
       }
       guard !side.isPolling, side.outcome == nil, sides[index].output.isEmpty else { continue }
@@ -45,14 +48,18 @@ struct VolumeExchange {
 
   mutating func handle(_ reply: VolumeProgress, to verb: VolumeOrder.Verb, side: Int) {
     guard verb != .write else { return sides[side].isWriting = false }
-    (sides[side].isStarted, sides[side].isPolling) = (true, false)
+    sides[side].isStarted = true
+    sides[side].isPolling = false
     if sides.count == 2 { sides[side].output = reply.data }
     if reply.result != nil { sides[side].outcome = reply }
   }
 
   private static func order(_ verb: VolumeOrder.Verb, like first: VolumeOrder) -> VolumeOrder {
     var order = VolumeOrder()
-    (order.verb, order.nodeID, order.operation, order.step) = (verb, first.nodeID, first.operation, first.step)
+    order.verb = verb
+    order.nodeID = first.nodeID
+    order.operation = first.operation
+    order.step = first.step
     order.volume.id = first.volume.id
     return order
   }

@@ -35,26 +35,39 @@ struct VolumeOperation {
   private static let stopTimeout = Interval.minutes(15)
 
   init(_ activity: VolumeActivity, _ plan: VolumePlan, at now: WallTime) {
-    (self.activity, self.plan, began) = (activity, plan, now)
+    self.activity = activity
+    self.plan = plan
+    began = now
   }
 
-  /// Takes all steps that need no waiting. Afterwards `activity` may have ended.
-  mutating func advance(_ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects) {
+  /// Takes all steps that need no waiting. Afterwards `activity` may have ended. A cancellation comes too late once the
+  /// target adopts its copy.
+  mutating func advance(
+    isCancelled: Bool, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+  ) {
     do {
+      if isCancelled, plan.steps.dropFirst(position + 1).contains(.adopt) {
+        throw RequestError.refused("the move was cancelled by a later one")
+      }
       while position < plan.steps.count {
         if case .nothing = wait { wait = try begin(plan.steps[position], &planning, &core, &effects) }
         guard try isOver(planning, &core, &effects) else { return }
         try finish(plan.steps[position], &core, &effects)
         if plan.steps[position] == .commit { release(&planning, &core, &effects) }
-        (position, wait, exchange) = (position + 1, .nothing, VolumeExchange())
+        position += 1
+        wait = .nothing
+        exchange = VolumeExchange()
       }
     } catch {
       cancel(&core, &effects)
       // The volume is in use on its new node, and the leader retires the old copy when it can.
-      if plan.steps[position] != .retire || position == 0 { activity.failure = RequestError(error).sentence }
+      if plan.steps[position] != .retire || activity.change.action == .retire {
+        activity.failure = RequestError(error).sentence
+      }
     }
     release(&planning, &core, &effects)
-    (activity.hasEnded, activity.text) = (true, remarks.joined(separator: " "))
+    activity.hasEnded = true
+    activity.text = remarks.joined(separator: " ")
   }
 
   /// Tells the nodes to stop. A worker that does not hear this ends when it is no longer polled.
@@ -76,9 +89,13 @@ struct VolumeOperation {
   private mutating func begin(
     _ step: VolumePlan.Step, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
   ) throws -> Wait {
+    if plan.steps.contains(.commit) {
+      let name = if case .copy(let pass) = step { "copy-\(pass)" } else { "\(step)" }
+      effects.log.log(.info, "nomad.volumes", "starting a step", ["volume_id": plan.history.id, "step": name])
+    }
     switch step {
     case .backup: return work([.backup], "Backing up")
-    case .measure: return work([.measure], "Measuring")
+    case .measure, .confirm: return work([.measure], "Measuring")
     case .restore: return work([.restore], "Fetching snapshot \(plan.snapshot.id.prefix(8))")
     case .copy(.live): return work([.send, .receive], "Copying \(plan.snapshot.bytes >> 20) MiB while its tasks run")
     case .copy(let pass): return work([.send, .receive], "Copying the rest", pass: pass)
@@ -125,11 +142,14 @@ struct VolumeOperation {
     activity.text = text
     let orders = verbs.map { verb in
       var order = VolumeOrder()
-      let isOnTarget = [.restore, .receive, .adopt].contains(verb)
+      let isOnTarget = [.restore, .receive, .adopt].contains(verb) || plan.steps[position] == .confirm
       order.volume = isOnTarget ? plan.target.config : plan.history.volume.config
       order.nodeID = (isOnTarget ? plan.target.node : plan.source)?.description ?? ""
-      (order.verb, order.operation, order.step) = (verb, activity.id, position)
-      (order.snapshot, order.pass) = (plan.snapshot, pass)
+      order.verb = verb
+      order.operation = activity.id
+      order.step = position
+      order.snapshot = plan.snapshot
+      order.pass = pass
       if verb == .backup || verb == .restore { order.repository = plan.repository.forVolumes }
       return order
     }
@@ -240,10 +260,11 @@ struct VolumeOperation {
     case .prune:
       for var history in try BackupCatalog(core.replica.state).histories() {
         guard !history.expired.isEmpty || !history.pruneFailure.isEmpty else { continue }
-        (history.expired, history.pruneFailure) = ([], "")
+        history.expired = []
+        history.pruneFailure = ""
         try BackupCatalog.write(history, to: BackupCatalog.variable(ofVolume: history.id), &core, &effects)
       }
-    case .restore, .retire, .copy, .withhold, .stop, .record: break
+    case .restore, .confirm, .retire, .copy, .withhold, .stop, .record: break
     }
   }
 
@@ -253,9 +274,8 @@ struct VolumeOperation {
       throw RequestError.refused("restic has named no snapshot; install version 0.14 or later")
     }
     var snapshot = made
-    (snapshot.time, snapshot.repository) = (
-      began, plan.history.kind == .state ? plan.repository.stateID : plan.repository.id
-    )
+    snapshot.time = began
+    snapshot.repository = plan.history.kind == .state ? plan.repository.stateID : plan.repository.id
     plan.history.add(snapshot, in: plan.repository)
     remarks.append("Snapshot \(made.id.prefix(8)) is saved\(made.isVerified ? " and was read back" : "").")
     if made.pause > .zero { remarks.append("Tasks were paused for \(made.pause.nanoseconds / 1_000_000) ms.") }

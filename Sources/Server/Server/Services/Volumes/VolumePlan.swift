@@ -1,4 +1,5 @@
 import Base
+import Scheduler
 import State
 import Wire
 import Workload
@@ -10,6 +11,8 @@ struct VolumePlan {
     case backup, measure, retire
     /// Work on the target node.
     case restore, adopt
+    /// Fails unless the target node has the volume's directory.
+    case confirm
     case copy(VolumeOrder.Pass)
     /// Hides the volume from the planner, and waits for the plans in progress.
     case withhold
@@ -32,6 +35,8 @@ struct VolumePlan {
   var target: HostVolume
   /// The snapshot to restore, or the result of the last `backup`, `upload` or `measure`.
   var snapshot = VolumeSnapshot()
+  /// The other volumes of the source node that are going to follow.
+  private var companions: [HostVolume] = []
 
   private static let verificationInterval = Interval.hours(7 * 24)
 
@@ -40,7 +45,8 @@ struct VolumePlan {
     let state = catalog.state
     history = try catalog.history(of: change.volumeID) ?? Self.staticVolume(change, state)
     repository = catalog.repository ?? BackupRepository()
-    (source, target) = (history.volume.node, history.volume)
+    source = history.volume.node
+    target = history.volume
     if catalog.repository == nil, change.action == .backup || change.action == .restore {
       throw RequestError.invalid("there is no repository; 'nomad volume backup enable' sets one up")
     }
@@ -61,8 +67,10 @@ struct VolumePlan {
     case (.move, _): try planMove(change, state)
     case (.retire, _):
       source = try Self.workingNode(change.nodeID, state).id
-      steps = source == target.node ? [] : [.retire]
+      // A state that was restored from before a move names a node which no longer has the volume.
+      steps = source == target.node ? [] : [.confirm, .retire]
     }
+    if steps.contains(.stop) { try requireStoppableUsers(state) }
   }
 
   private static func staticVolume(_ change: VolumeChange, _ state: StateStore) throws -> VolumeHistory {
@@ -72,8 +80,10 @@ struct VolumePlan {
       throw RequestError.invalid("\(node.name) has no host_volume \(change.name.quoted) in its configuration")
     }
     var volume = HostVolume()
-    (volume.config.id, volume.config.name) = (change.volumeID, change.name)
-    (volume.config.namespace, volume.config.nodeID) = ("default", "\(node.id)")
+    volume.config.id = change.volumeID
+    volume.config.name = change.name
+    volume.config.namespace = "default"
+    volume.config.nodeID = "\(node.id)"
     volume.capabilities = [HostVolume.Capability()]
     return VolumeHistory(volume, kind: .static)
   }
@@ -91,17 +101,16 @@ struct VolumePlan {
   }
 
   private mutating func planMove(_ change: VolumeChange, _ state: StateStore) throws {
-    try requireOwnDirectory()
+    try Self.requireOwnDirectory(target)
     // This makes the command repeatable for a caller who has missed its outcome.
     if (try? NodeID(change.nodeID)) == source { return }
-    _ = try Self.workingNode(history.volume.config.nodeID, state)
+    let home = try Self.workingNode(history.volume.config.nodeID, state)
     let node = try setTarget(change.nodeID, state)
-    try requireStoppableUsers(state)
-    for user in state.users(of: history.volume) {
-      let names = user.group?.volumes.values.map { $0.sourceName(forIndex: user.index ?? 0) } ?? []
-      let moving = change.companions + [target.config.name]
-      guard let other = names.first(where: { !moving.contains($0) && node.offeredVolumes[$0] == nil }) else { continue }
-      throw RequestError.invalid("its job also needs the volume \(other), which \(node.name) lacks; name both volumes")
+    companions = state.hostVolumes(on: home.id).filter { change.companions.contains($0.config.name) }
+    // A job whose volumes end up on two nodes runs on neither.
+    for companion in companions {
+      try Self.requireOwnDirectory(companion)
+      try Self.requireFreeName(for: companion, on: node, state)
     }
     // The first write makes later leaders look for a copy that an interruption leaves behind.
     steps = [
@@ -119,13 +128,18 @@ struct VolumePlan {
     }
     snapshot = found
     if change.name.isEmpty, history.kind != .deleted {
-      try requireOwnDirectory()
-      try requireStoppableUsers(state)
+      try Self.requireOwnDirectory(target)
       steps = [.restore, .withhold, .stop, .adopt, .commit]
     } else {
-      if !change.name.isEmpty { (target.config.id, target.config.name, target.createTime) = (newID, change.name, now) }
+      if !change.name.isEmpty {
+        target.config.id = newID
+        target.config.name = change.name
+        target.createTime = now
+      }
       if let text = target.config.nameError { throw RequestError.invalid(text) }
-      (target.config.plugin, target.config.parameters, target.config.bytes) = ("mkdir", [:], 0)
+      target.config.plugin = "mkdir"
+      target.config.parameters = [:]
+      target.config.bytes = 0
       source = nil
       steps = [.restore, .adopt, .commit]
     }
@@ -133,19 +147,23 @@ struct VolumePlan {
     if let source, source != node.id, state.node(source)?.status == Node.ready { steps.append(.retire) }
   }
 
-  private func requireOwnDirectory() throws(RequestError) {
-    guard history.volume.config.plugin != "mkdir" else { return }
+  private static func requireOwnDirectory(_ volume: HostVolume) throws(RequestError) {
+    guard volume.config.plugin != "mkdir" else { return }
     throw .invalid(
       "only volumes of the plugin mkdir can be moved or replaced; 'nomad volume restore -name' makes one from a backup")
   }
 
-  private mutating func setTarget(_ id: String, _ state: StateStore) throws(RequestError) -> Node {
-    let node = try Self.workingNode(id, state)
-    let name = target.config.name
+  private static func requireFreeName(for volume: HostVolume, on node: Node, _ state: StateStore) throws(RequestError) {
+    let name = volume.config.name
     let holders = state.hostVolumes(on: node.id).filter { $0.config.name == name }.map(\.config.id)
-    guard (holders + [node.offeredVolumes[name]?.id ?? target.config.id]).allSatisfy({ $0 == target.config.id }) else {
+    guard (holders + [node.offeredVolumes[name]?.id ?? volume.config.id]).allSatisfy({ $0 == volume.config.id }) else {
       throw .invalid("\(node.name) has another volume named \(name); delete that, or choose another node")
     }
+  }
+
+  private mutating func setTarget(_ id: String, _ state: StateStore) throws(RequestError) -> Node {
+    let node = try Self.workingNode(id, state)
+    try Self.requireFreeName(for: target, on: node, state)
     guard node.eligibility == Node.eligible else {
       throw .invalid("\(node.name) takes no work, so no job could start there; make it eligible, or choose another")
     }
@@ -165,6 +183,36 @@ struct VolumePlan {
       }
       if hasNamesake, type != .system, !user.requests(forVolume: volume.name).allSatisfy(\.isSticky) {
         throw .invalid("its job could start on another node's volume named \(volume.name); set sticky = true there")
+      }
+    }
+    // The jobs of a lost node are down anyway, and get their volumes back one by one.
+    if source.flatMap(state.node)?.status == Node.ready { try requireUsersFit(state) }
+  }
+
+  /// Asks the scheduler whether it would place the users on the target node if the volumes were there.
+  private func requireUsersFit(_ state: StateStore) throws(RequestError) {
+    let node = try Self.workingNode(target.config.nodeID, state)
+    guard var profile = state.profile(of: node.id) else { throw .invalid("the record of \(node.name) cannot be read") }
+    for volume in companions + [target] {
+      profile.hostVolumes[volume.config.name] = false
+      profile.volumeIDs[volume.config.name] = volume.config.id
+      profile.dynamicVolumes[volume.config.name] = VolumeAvailability(volume)
+    }
+    let users = state.users(of: history.volume).filter { !$0.isTerminal }
+    let leaving = Set(users.map(\.id))
+    let residents = state.allocations(on: node.id).filter { !$0.isTerminal && !leaving.contains($0.id) }
+    var trial = NodeTrial(profile, residents: residents, settings: SchedulerSettings(state.scheduler))
+    for user in users {
+      guard let job = state.job(user.jobKey),
+        let reason = trial.replace(user, of: job, claims: state.volumeClaims(of: job.key))?.reason
+      else { continue }
+      let remedy = "choose another node, or change or stop the job"
+      switch reason {
+      case .filterReason(.hostVolume(let name), _) where profile.hostVolumes[name] == nil:
+        throw .invalid(
+          "its job also needs the volume \(name), which \(node.name) lacks; name all its volumes in one move")
+      case .noNodes: throw .invalid("\(node.name) is outside the datacenters or the node pool of its job; \(remedy)")
+      default: throw .invalid("its job could not start on \(node.name) (\(reason)); \(remedy)")
       }
     }
   }

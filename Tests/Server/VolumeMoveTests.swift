@@ -1,0 +1,101 @@
+import Base
+import JSON
+import State
+import Testing
+import Wire
+import Workload
+
+@testable import Server
+
+/// The node `box` has the volumes `a` and `b`, and a job that takes most of its memory uses them.
+@Suite struct VolumeMoveTests {
+  private let server: LoneServer
+  private static let a = "aaaaaaaa-2222-4333-8444-555555555555", b = "bbbbbbbb-2222-4333-8444-555555555555"
+  private static let target = "22222222-2222-4333-8444-555555555555"
+
+  init() throws {
+    server = try LoneServer()
+    var offered = JSONObject()
+    var requests = JSONObject()
+    let volumes = [("a", Self.a), ("b", Self.b)]
+    for (name, id) in volumes {
+      offered[name] = ["Name": .string(name), "Path": "/d", "ID": .string(id)]
+      requests[name] = ["Name": .string(name), "Type": "host", "Source": .string(name), "Sticky": true]
+    }
+    try server.addNode(isOurs: true, volumes: .object(offered))
+    for (name, id) in volumes {
+      var volume = HostVolume()
+      volume.config.id = id
+      volume.config.name = name
+      volume.config.namespace = "default"
+      volume.config.plugin = "mkdir"
+      volume.config.nodeID = LoneServer.nodeID.string ?? ""
+      volume.capabilities = [HostVolume.Capability()]
+      server.drive { machine, _, effects in
+        machine.core.proposeInternal([MessageType.hostVolumeUpsert.rawValue] + VolumeUpsert(volume).packed, &effects)
+      }
+    }
+    let constraint: JSONValue = ["LTarget": "${node.class}", "Operand": "!=", "RTarget": "slow"]
+    try server.run(
+      task: ["Resources": ["MemoryMB": 3000]], group: ["Volumes": .object(requests), "Constraints": [constraint]])
+  }
+
+  private static func resources(memory: JSONValue) -> JSONValue {
+    ["Cpu": ["CpuShares": 4000], "Memory": ["MemoryMB": memory], "Disk": ["DiskMB": 10000]]
+  }
+
+  private func addTarget(_ changes: JSONObject = [:]) throws {
+    var attributes: JSONObject = ["kernel.name": "linux", "nomad.version": "2.0.5"]
+    attributes[NodeAttribute.nomaddMarker.name] = "1"
+    var node: JSONObject = [
+      "ID": .string(Self.target), "SecretID": .string(Self.target), "Name": "other", "Datacenter": "dc1",
+      "Status": "ready", "Attributes": .object(attributes), "NodeResources": Self.resources(memory: 4000),
+      "Drivers": ["raw_exec": ["Detected": true, "Healthy": true]],
+    ]
+    for member in changes.members { node[member.name] = member.value }
+    _ = try server.call(.nodeRegister, ["Node": .object(node)])
+  }
+
+  private func plan(companions: [String] = ["b"]) throws -> VolumePlan {
+    var change = VolumeChange(.move, of: Self.a)
+    change.nodeID = Self.target
+    change.companions = companions
+    return try VolumePlan(change, BackupCatalog(server.state), newID: "", at: WallTime(unixNanoseconds: 0))
+  }
+
+  private func refusal(companions: [String] = ["b"]) throws -> String {
+    try #require(throws: RequestError.self) { try plan(companions: companions) }.text
+  }
+
+  @Test func `a move is refused if the job could not start on the target`() throws {
+    let cases: [(JSONObject, String)] = [
+      (["NodeClass": "slow"], "node.class"), (["Drivers": [:]], "needs the driver"),
+      (["NodeResources": Self.resources(memory: 2000)], "3000 MB of memory"),
+      (["NodePool": "far"], "node pool"),
+      (["HostVolumes": ["b": ["Name": "b", "Path": "/b"]]], "another volume named b"),
+    ]
+    for (changes, text) in cases {
+      try addTarget(changes)
+      #expect(try refusal().contains(text))
+    }
+    #expect(try refusal(companions: []).contains("sticky group"))
+    try addTarget()
+    #expect(try refusal(companions: []).contains("name all its volumes"))
+    #expect(try plan().steps.contains(.commit))
+  }
+
+  @Test func `the tasks are not stopped if the target has filled up during the copy`() throws {
+    try addTarget()
+    let plan = try plan()
+    _ = try server.call(.jobRegister, registration("rival", task: ["Resources": ["MemoryMB": 2000]]))
+    server.pass(.seconds(1))
+    #expect(throws: RequestError.self) { try plan.requireStoppableUsers(server.state) }
+  }
+
+  @Test func `on its own node, a job does not compete with itself`() throws {
+    try addTarget()
+    var plan = try plan()
+    plan.target = plan.history.volume
+    try plan.requireStoppableUsers(server.state)
+  }
+}
