@@ -34,10 +34,10 @@ class Receiver(http.server.ThreadingHTTPServer):
         def log_message(self, *_):
             """The tests say what matters."""
 
-    def __init__(self):
-        super().__init__(("127.0.0.1", 0), self.Handler)
+    def __init__(self, address="127.0.0.1"):
+        super().__init__((address, 0), self.Handler)
         self.status, self.taken, self.refused, self.command_lines = 200, [], [], set()
-        self.url = f"http://127.0.0.1:{self.server_port}/{SECRET}"
+        self.url = f"http://{address}:{self.server_port}/{SECRET}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def told(self, key):

@@ -11,11 +11,13 @@ PACKAGES = {
     "postgres": "postgresql 18.6 postgres", "prometheus": "prometheus 2.34.0", "promtool": "prometheus debian promtool",
     "redis": "redis-server 8.8.0", "traefik": "traefik 3.7.1", "vault": "vault 2.0.1",
     "moto": "moto 5.2.7 moto_server pypi flask flask-cors", "restic": "restic 0.18.1",
+    "rclone": "rclone debian", "seaweedfs": "seaweedfs 4.18 weed",
 }
 # The paths of these are directories, with the files that installing them would add to this machine.
 PACKAGES |= {
     "docker-26": "docker.io trixie", "firewalld": "firewalld bookworm", "linux": "linux-image-cloud-amd64 bookworm",
     "qemu": "qemu-system-x86 bookworm", "resolved": "systemd-resolved bookworm",
+    "sshd": "openssh-server bookworm",
 }
 # These are in scripts/packages.txt.
 INSTALLED = {"docker": "dockerd", "podman-4": "/usr/bin/podman"}

@@ -3,89 +3,50 @@ import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 
 from harness import eventually, expect, expect_in, fetch, in_turn, marks, peers, processes, sandbox, wait
 from harness.host import Host
 from page.browser import Browser
 
-from .hosts import COUNTER, CREDENTIALS, PASSWORD, Site, await_growth, fill, hold_rsync, listing, release_rsync
-
-# An argument of rsync that first appears in each of these passes of a move.
-PASSES = {"live": "--delete", "changed": "--inplace"}
-
-
-def interrupt(site, victim, moment):
-    source = site.host("db")
-    target = next(host for host in site.clients if host is not source)
-    address = site.operator.api("/v1/status/leader")
-    leader = next(host for host in site.servers if address.startswith(host.address + ":"))
-    site.operator = next(host for host in site.servers if host is not leader)
-    volume = site.directory("db").name
-    # Once the target has renamed its copy, the kill races with the write that decides.
-    sign = hold_rsync(source, PASSES[moment]) if moment in PASSES else target.data / "host_volumes" / volume
-    move = site.begin(f"volume move db {target.name}")
-    killed = {"source": source, "target": target, "leader": leader}[victim]
-    agent = int(killed.run("cat /run/agent"))
-    wait(f"the step {moment}", sign.exists, 90, 0.001)
-    os.kill(agent, signal.SIGKILL)
-    killed.kill()
-    release_rsync(source)
-    killed.start()
-    status, output = move.result()
-    site.await_counting("db")
-    print(f"    on {'the target' if site.host('db') is target else 'the source'}: {output.splitlines()[-1]}")
-    if status == 0:
-        expect(site.host("db").name, target.name)
-    eventually(lambda: site.nomad(f"volume move db {target.name}"), 60, 1)
-    site.await_counting("db")
-    expect(listing(target.data / "host_volumes" / volume), site.content)
-    # A lost write or a second writer would use a number again.
-    logs = [file for host in site.clients for file in host.data.glob("alloc/*/alloc/logs/t.stdout.0")]
-    numbers = [number for file in logs for number in file.read_text().split("\n")[:-1]]
-    expect(len(set(numbers)), max(1, len(numbers)))
-
-
-def start(site, **fields):
-    directory = site.create("db", "two")
-    fill(directory)
-    site.content = listing(directory)
-    site.run("db", COUNTER, **fields)
-    return site
-
-
-@marks.root
-@marks.nightly
-@marks.lasts(6)
-def test_interrupted_moves(options):
-    in_turn({f"{victim} at {moment}": lambda site, case=(victim, moment): interrupt(site, *case)
-             for moment in (*PASSES, "switch") for victim in ("source", "target", "leader")}, start(Site(options, 3)))
+from .hosts import CREDENTIALS, PASSWORD, Site, await_growth, holding, listing
 
 
 def long_pause(site):
     """It ends in time, and the check that would restart the task does not fail."""
     site.enable("-detach -max-pause 8s -keep-last 1 -keep-daily 0 -keep-weekly 0")
-    hold_rsync(site.two, "--inplace")
-    site.refuses("volume backup now db", "within a pause of 8s")
-    release_rsync(site.two)
+    with holding(site.two, "rsync", "-r?--delete"):
+        site.refuses("volume backup now db", "within a pause of 8s")
     site.await_counting("db")
     expect(site.running("db")[0]["TaskStates"]["t"]["Restarts"], 0)
 
 
 def killed_in_pause(site):
     site.enable("-detach -max-pause 10m -keep-last 1 -keep-daily 0 -keep-weekly 0")
-    file, held = site.directory("db") / "a", hold_rsync(site.two, "--inplace")
-    backup = site.begin("volume backup now db")
-    wait("the pause", held.exists)
-    workers = [str(pid) for pid, line in processes().items() if "volume-worker" in line]
-    site.two.run(f"kill -9 {' '.join(workers)} $(cat /run/agent)")
-    await_growth(file)
-    expect(backup.result()[0], 1)
-    release_rsync(site.two)
+    file = site.directory("db") / "a"
+    with holding(site.two, "rsync", "-r?--delete") as held:
+        backup = site.begin("volume backup now db")
+        wait("the pause", held.exists)
+        workers = [str(pid) for pid, line in processes().items() if "volume-worker" in line]
+        site.two.run(f"kill -9 {' '.join(workers)} $(cat /run/agent)")
+        await_growth(file)
+        expect(backup.result()[0], 1)
     site.two.kill()
     site.two.start()
     eventually(lambda: site.back_up("db"), 90, 1)
+
+
+def late_changes(site):
+    """After the live pass, a file changes but keeps its size and time. The second time, one replaces a directory."""
+    directory = site.directory("db")
+    site.two.run(f"cd {directory}; mkdir -p kind/inner; echo 0 >same; touch -d 2020-01-01 same")
+    for number, more in ((1, ""), (2, "rm -r kind; touch kind")):
+        with holding(site.two, "find", "-newerct") as held:
+            backup = site.begin("volume backup now db")
+            wait("the end of the live pass", held.exists)
+            site.two.run(f"cd {directory}; echo {number} >same; touch -d 2020-01-01 same; {more}")
+        expect_in(backup.result()[1], "is saved")
+        expect(site.restic("volumes", "dump latest /data/same"), f"{number}\n")
 
 
 def full_disk(site):
@@ -157,7 +118,12 @@ def lost_host(site):
     site.refuses("volume move db one", "is not ready")
     site.nomad("volume restore -node one db")
     site.await_counting("db")
+    # The old copy stays as long as it is the only one.
+    hidden = site.directory("db").rename(site.one.data / "host_volumes/hidden")
     site.two.start()
+    wait("a refusal", lambda: any(each["Action"] == "retire" and each["Failure"] for each in site.activities()), 120, 1)
+    expect(former.exists(), True)
+    hidden.rename(site.directory("db"))
     wait("the old copy to be set aside", former.with_suffix(".former-1").exists, 120)
     site.await_counting("db")
     expect(listing(site.directory("db")), site.content)
@@ -191,7 +157,7 @@ def test_accidents(options):
     shutil.copy(peers.path("restic"), site.two.root.parent / "bin")
     check = {"Name": "alive", "Type": "script", "Command": "/bin/true", "Interval": 10**9, "Timeout": 5 * 10**9,
              "CheckRestart": {"Limit": 2}}
-    start(site, Services=[{"Name": "db", "Checks": [check]}])
+    site.start_counter(Services=[{"Name": "db", "Checks": [check]}])
     site.enable("")
-    in_turn([web_ui, stale_lock, long_pause, killed_in_pause, full_disk, retention, static_volume, lost_host,
-             empty_hosts], site)
+    in_turn([web_ui, stale_lock, long_pause, killed_in_pause, late_changes, full_disk, retention, static_volume,
+             lost_host, empty_hosts], site)

@@ -1,5 +1,6 @@
 """Hosts that `init` and `join` have set up, with a repository, and jobs that write to volumes."""
 import concurrent.futures
+import contextlib
 import json
 import pathlib
 import re
@@ -10,7 +11,9 @@ from harness.host import Host, prepare, printed_tokens
 PASSWORD = "correct-horse"
 CREDENTIALS = "AWS_ACCESS_KEY_ID=key AWS_SECRET_ACCESS_KEY=battery-staple"
 # The second file is never ahead of the first, nor more than a line behind. A number is printed once it is written.
-COUNTER = """cd /data; trap exit TERM INT; touch a; cp a z; n=$(wc -l <a)
+# While there is a file `linger`, the task does not stop, and says so in that file.
+COUNTER = """cd /data; touch a; cp a z; n=$(wc -l <a)
+    trap '[ ! -e linger ] || echo >>linger; while [ -e linger ]; do sleep 0.1; done; exit' TERM INT
     while :; do n=$((n+1)); echo $n >>a; echo $n >>z; echo $n; sleep 0.03; done"""
 
 
@@ -77,6 +80,16 @@ class Site:
         group = {"Name": "g", "Tasks": [task | fields], "Volumes": {"v": volume}, "Update": {"MinHealthyTime": 1}}
         self.nomad("job run -json -", answer=json.dumps({"Job": {"ID": name, "TaskGroups": [group]}}))
 
+    def start_counter(self, **fields):
+        """Fills a volume `db` on the host `two`, and starts its job."""
+        directory = self.create("db", "two")
+        fill(directory)
+        self.volume, self.content = directory.name, listing(directory)
+        self.run("db", COUNTER, **fields)
+
+    def activities(self):
+        return self.operator.api("/v1/volumes/backups")["Activities"]
+
     def running(self, name):
         return [each for each in self.operator.api(f"/v1/job/{name}/allocations") if each["ClientStatus"] == "running"]
 
@@ -88,15 +101,19 @@ class Site:
         eventually(lambda: expect_in(self.nomad("status"), *parts), 120, 1)
 
     def await_counting(self, name):
-        """Waits until the job writes to the volume's current copy, and no other node offers one."""
+        """Waits until the job writes to the volume's current copy, and no other node offers one. Returns its host."""
         def check():
-            nodes = [node for node in self.operator.api("/v1/nodes") if node["Status"] == "ready"]
-            home = self.host(name).name
-            expect([node["Name"] for node in nodes if name in (node["HostVolumes"] or {})], [home])
-            expect([each["NodeName"] for each in self.running(name)], [home])
+            volume = self.history(name)["Volume"]
+            users = [(each["NodeID"], each["DesiredStatus"]) for each in self.running(name)]
+            expect(users, [(volume["NodeID"], "run")])
+            nodes = [node for node in self.operator.api("/v1/nodes")
+                     if node["Status"] == "ready" and name in (node["HostVolumes"] or {})]
+            expect([node["ID"] for node in nodes], [volume["NodeID"]])
+            return volume, next(host for host in self.clients if host.name == nodes[0]["Name"])
 
-        eventually(check, 120, 1)
-        await_growth(self.directory(name) / "a")
+        volume, home = eventually(check, 120, 1)
+        await_growth(home.data / "host_volumes" / volume["ID"] / "a")
+        return home
 
 
 def await_growth(file):
@@ -104,19 +121,19 @@ def await_growth(file):
     wait("the task to write", lambda: file.stat().st_size > size)
 
 
-def hold_rsync(host, pattern):
-    """Holds up the host's runs of rsync whose arguments match. Returns a file that appears then."""
-    held, wrapper = host.root / "held", host.root.parent / "bin/rsync"
+@contextlib.contextmanager
+def holding(host, program, pattern):
+    """Holds up the host's runs of a program whose arguments match. Yields a file that appears then."""
+    held, wrapper = host.root / "held", host.root.parent / "bin" / program
     held.unlink(missing_ok=True)
     wrapper.write_text(f"""#!/bin/sh
         case "$*" in *{pattern}*) touch {held}; while [ -e {wrapper} ]; do sleep 0.1; done; esac
-        exec /usr/bin/rsync "$@"\n""")
+        exec /usr/bin/{program} "$@"\n""")
     wrapper.chmod(0o755)
-    return held
-
-
-def release_rsync(host):
-    (host.root.parent / "bin/rsync").unlink(missing_ok=True)
+    try:
+        yield held
+    finally:
+        wrapper.unlink()
 
 
 def fill(directory):
