@@ -50,6 +50,45 @@ import Workload
     #expect(scene.urls == [Self.url])
   }
 
+  @Test func `a name is listed as valid only while that is known`() throws {
+    func states(_ daysLeft: Int64, _ running: String...) throws -> [String] {
+      try scene(entry("valid", daysLeft: daysLeft), running: running).overview().jobs.flatMap(\.names).map(\.state)
+    }
+    #expect(try states(60, "ingress", "certificates") == ["valid"])
+    #expect(try states(-1, "ingress", "certificates") == ["expired"])
+    #expect(try states(60, "ingress") == ["unknown"])
+    #expect(try states(60, "certificates") == ["unreachable"])
+  }
+
+  @Test func `many errors are announced, and only readers of the job see its names and requests`() throws {
+    var scene = try scene(entry("valid", daysLeft: 60))
+    let text = #"{"Jobs":[{"Namespace":"default","Job":"shop","Minutes":[[0,9,3,1,2],[]],"Failure":[1,90,30,500]}]}"#
+    scene.trafficReport = (text, Scene.ago(5))
+    #expect(scene.diagnostic.summary == "33% of its requests fail.")
+    #expect(scene.healthReport.diagnostics.map(\.key) == ["ingress-errors/default/shop"])
+    #expect(scene.overview().jobs.map(\.isInternal) == [false, true, true])
+    #expect(scene.overview().jobs[0].traffic?.minutes.map(\.requests) == [9])
+    var rules = PolicyRules()
+    rules.namespaces = [.init("default", [.listJobs]), .init("ingress", [.readJob])]
+    let limited = scene.overview(for: Rights(merging: [rules]))
+    #expect(limited.diagnostics == [] && limited.jobs.allSatisfy { $0.traffic == nil && $0.names == [] })
+    scene.trafficReport = (text, Scene.ago(700))
+    #expect(scene.said == [])
+  }
+
+  @Test(arguments: ["default", "other"])
+  func `a host that is down counts as a missing proxy if its pool has proxies`(pool: String) throws {
+    var scene = try scene(entry("valid", daysLeft: 60))
+    try scene.node("pi2") { node in
+      node.status = Node.down
+      node.nodePool = pool
+    }
+    let isMissed = pool == "default"
+    #expect(scene.overview().nodes.map(\.proxy) == ["serving", isMissed ? "missing" : ""])
+    #expect(scene.overview().jobs.last?.wanted == (isMissed ? 2 : 1))
+    #expect(scene.healthReport.diagnostics.contains { $0.remedy.contains("AAAA") } == isMissed)
+  }
+
   @Test func `a failed order has the issuer's cause and remedy, and is announced`() throws {
     let scene = try scene(entry("failed", cause: "It points elsewhere."), entry("pending", name: "a.test"))
     #expect(scene.said == ["error shop: shop.test has no certificate. It points elsewhere. Also affected: a.test."])

@@ -21,6 +21,7 @@ struct Scene {
   var services: [ServiceRegistration] = []
   /// Nil in a region without an ingress.
   var ingressReport: (text: String, writtenAt: WallTime)?
+  var trafficReport: (text: String, writtenAt: WallTime)?
   var hasIssuerError = false
   var cluster = Overview.Cluster()
   private var index: UInt64 = 0
@@ -112,7 +113,8 @@ struct Scene {
     func isActive(_ key: JobKey) -> Bool { jobs.contains { $0.key == key && !$0.isStopped } }
     let ingress = ingressReport.map { report in
       IngressObservations(
-        report: report, hasIssuerError: hasIssuerError, allocations: allocations, isActive: isActive, at: Self.now)
+        report: report, traffic: trafficReport, hasIssuerError: hasIssuerError, allocations: allocations,
+        isActive: isActive, at: Self.now)
     }
     var scan = DiagnosticScan(rights: rights, ingress: ingress, at: Self.now)
     for node in nodes { scan.add(NodeOutline(node)) }

@@ -40,6 +40,9 @@ static const struct page_file files[] = {
   {"pages/allocation.js", (const unsigned char[]){
 #embed "Files/pages/allocation.js" suffix(,)
   0}},
+  {"pages/https.js", (const unsigned char[]){
+#embed "Files/pages/https.js" suffix(,)
+  0}},
   {"pages/job.js", (const unsigned char[]){
 #embed "Files/pages/job.js" suffix(,)
   0}},
@@ -117,6 +120,9 @@ static const struct page_file files[] = {
   0}},
   {"parts/shell.js", (const unsigned char[]){
 #embed "Files/parts/shell.js" suffix(,)
+  0}},
+  {"parts/traffic.js", (const unsigned char[]){
+#embed "Files/parts/traffic.js" suffix(,)
   0}},
   {"parts/verdicts.js", (const unsigned char[]){
 #embed "Files/parts/verdicts.js" suffix(,)

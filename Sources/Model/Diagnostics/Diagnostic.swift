@@ -53,6 +53,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case deploymentStuck = "deployment-stuck"
     case deploymentPaused = "deployment-paused"
     case ingressCertificate = "ingress-certificate"
+    case ingressErrors = "ingress-errors"
     case ingressRefused = "ingress-refused"
     case ingressShared = "ingress-shared"
     case ingressUnmonitored = "ingress-unmonitored"

@@ -130,12 +130,13 @@ public struct DiagnosticScan {
     let (all, topLevel) = linkChildren()
     let directory = NodeDirectory(nodes, positions: nodePositions)
     let nodes = nodesByName
+    let hosts = proxyHosts
     func isReadable(_ observed: JobObservations) -> Bool { rights.allows(.readJob, in: observed.job.key.namespace) }
 
     var diagnostics = jobDiagnostics(on: topLevel.filter(isReadable), directory).mergingDuplicates
     // Without a leader no node can join, and an empty state may only be one that has not been read yet.
     if withNodes, rights.allows(.read, on: .node), cluster.state == .ready || !nodes.isEmpty {
-      diagnostics = NodeObservations.diagnostics(on: nodes) + diagnostics
+      diagnostics = NodeObservations.diagnostics(on: nodes).map(hosts.annotating) + diagnostics
     }
     diagnostics += Expiry.diagnostics(on: expiries, at: now)
     diagnostics += ingress?.diagnostics(for: rights) ?? []
@@ -153,11 +154,11 @@ public struct DiagnosticScan {
     overview.diagnostics = Array(diagnostics.prefix(Overview.diagnosticsMax - 1))
     overview.jobs = topLevel.prefix(Overview.rowsMax).map { observed in
       var row = observed.row
-      row.urls = ingress?.urls(of: observed.job.key) ?? []
-      return row
+      ingress?.complete(&row, isReadable: isReadable(observed))
+      return hosts.annotating(row)
     }
     overview.notes = HostFlaw.notes(on: nodes.map(\.node)) + NetworkObservations.notes(on: nodes.map(\.node))
-    overview.nodes = nodes.prefix(Overview.rowsMax).map(\.row)
+    overview.nodes = nodes.prefix(Overview.rowsMax).map { hosts.annotating($0.row) }
     if max(topLevel.count, nodes.count) > Overview.rowsMax {
       overview.limits = "Only the first \(Overview.rowsMax) jobs and nodes are listed; the diagnostics cover all."
     }
@@ -175,7 +176,7 @@ public struct DiagnosticScan {
     let directory = NodeDirectory(nodes, positions: nodePositions)
     var diagnostics = cluster.allDiagnostics + [Overview.diagnostic(on: backups)].compactMap { $0 }
     diagnostics += Expiry.diagnostics(on: expiries, at: now)
-    diagnostics += NodeObservations.diagnostics(on: nodesByName, merging: false)
+    diagnostics += NodeObservations.diagnostics(on: nodesByName, merging: false).map(proxyHosts.annotating)
     diagnostics += jobDiagnostics(on: topLevel, directory)
     diagnostics += ingress?.diagnostics ?? []
     return HealthReport(diagnostics + volumes, jobs: topLevel)
@@ -220,6 +221,11 @@ public struct DiagnosticScan {
     diagnostic.remedy = "Repair the network between these nodes first; the job may need no change."
     diagnostic.actions.removeAll { $0.kind == .edit || $0.kind == .revert }
     return diagnostic
+  }
+
+  private var proxyHosts: ProxyHosts {
+    let isReadable = rights.allows(.readJob, in: IngressObservations.proxyJob.namespace)
+    return ProxyHosts(isReadable ? ingress?.proxies ?? [:] : [:], among: nodes)
   }
 
   private var nodesByName: [NodeObservations] { nodes.sorted { ($0.row.name, $0.row.id) < ($1.row.name, $1.row.id) } }

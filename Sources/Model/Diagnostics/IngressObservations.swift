@@ -16,14 +16,19 @@ public struct IngressObservations {
   public static let issuerJob = JobKey(namespace: "ingress", id: "certificates")
   /// The variable that the issuer writes its report to. It holds no secrets.
   public static let variable = ScopedName("status", in: "ingress")
-  /// The item of `variable` that has the report.
+  /// The variable with the issuer's `TrafficReport`.
+  public static let trafficVariable = ScopedName("traffic", in: "ingress")
+  /// The item of either variable that has the report.
   public static let item = "report"
   /// The item of `variable` that exists while the issuer runs but cannot work. Its text is only for the operator.
   public static let errorItem = "error"
 
   /// While the issuer works, the diagnostics do not depend on the registered services.
   public let isIssuerWorking: Bool
+  /// For each node with an allocation of the proxies, whether one works.
+  let proxies: [RecordID<NodeProfile>: Bool]
   private let isProxyRunning: Bool
+  private let traffic: TrafficObservations
   private let now: WallTime
   private let reportedAt: WallTime?
   /// How many names are missing from `entries`; nil if the report cannot be read.
@@ -39,15 +44,18 @@ public struct IngressObservations {
   /// An order takes seconds, or a few minutes with a DNS challenge.
   private static let orderGracePeriod = Interval.minutes(10)
 
-  /// `report` is nil if the issuer has written none yet. `allocations` are those of `proxyJob` and `issuerJob`.
-  /// `isActive` says whether a job exists and is not stopped.
+  /// `report` and `traffic` are nil if the issuer has written none yet. `allocations` are those of `proxyJob` and
+  /// `issuerJob`. `isActive` says whether a job exists and is not stopped.
   public init(
-    report: (text: String, writtenAt: WallTime)?, hasIssuerError: Bool, allocations: [Allocation],
-    isActive: (JobKey) -> Bool, at now: WallTime
+    report: (text: String, writtenAt: WallTime)?, traffic: (text: String, writtenAt: WallTime)?, hasIssuerError: Bool,
+    allocations: [Allocation], isActive: (JobKey) -> Bool, at now: WallTime
   ) {
     self.now = now
     isProxyRunning = allocations.contains { $0.jobKey == Self.proxyJob && $0.isWorking }
     isIssuerWorking = !hasIssuerError && allocations.contains { $0.jobKey == Self.issuerJob && $0.isWorking }
+    let placed = allocations.filter { $0.jobKey == Self.proxyJob }
+    proxies = Dictionary(placed.compactMap { proxy in proxy.nodeID.map { ($0, proxy.isWorking) } }) { $0 || $1 }
+    self.traffic = TrafficObservations(traffic, isIssuerWorking: isIssuerWorking, at: now)
     reportedAt = report?.writtenAt
     let parsed: IngressReport? = if let report { IngressReport(report.text) } else { IngressReport() }
     entries = Dictionary(grouping: (parsed?.names ?? []).filter { isActive($0.jobKey) }.map(\.sanitized), by: \.jobKey)
@@ -63,8 +71,34 @@ public struct IngressObservations {
     }
   }
 
+  /// Adds what the ingress knows about a job. `isReadable` says whether the caller has `read-job` for it.
+  func complete(_ row: inout Overview.JobRow, isReadable: Bool) {
+    let job = JobKey(namespace: row.namespace, id: row.id)
+    row.isInternal = job == Self.proxyJob || job == Self.issuerJob
+    guard isReadable, let reported = entries[job] else { return }
+    row.urls = urls(of: job)
+    row.names = reported.map(hostName)
+    row.traffic = traffic.row(of: job)
+    if row.state == .running, traffic.diagnostic(on: job) != nil { row.state = .degraded }
+  }
+
+  private func hostName(_ entry: IngressReport.Entry) -> Overview.HostName {
+    var row = Overview.HostName()
+    row.name = entry.name
+    row.service = entry.service
+    row.url = entry.url
+    row.cause = entry.cause
+    row.expiresAt = entry.time(\.notAfter)?.unixMilliseconds ?? 0
+    row.renewAt = entry.time(\.renewAt)?.unixMilliseconds ?? 0
+    row.state = entry.state.rawValue
+    if entry.state == .valid, !isIssuerWorking { row.state = "unknown" }
+    if entry.state == .valid, !isProxyRunning { row.state = IngressReport.State.unreachable.rawValue }
+    if let end = entry.time(\.notAfter), end <= now { row.state = "expired" }
+    return row
+  }
+
   /// The first few URLs at which the ingress serves the job now.
-  func urls(of job: JobKey) -> [String] {
+  private func urls(of job: JobKey) -> [String] {
     guard isProxyRunning, let requested = requestedNames[job] else { return [] }
     let served = (entries[job] ?? []).filter { entry in requested.contains(entry.name) && isServed(entry) }
     return Array(Set(served.map(\.url).filter { !$0.isEmpty }).sorted().prefix(Self.urlsMax))
@@ -81,7 +115,8 @@ public struct IngressObservations {
   /// At most one diagnostic of each kind for each job, since that is what a diagnostic's key identifies.
   var diagnostics: [Diagnostic] {
     let jobs = Set(entries.keys).union(requestedNames.keys).sorted()
-    return jobs.flatMap(diagnostics(on:)) + (omitted == 0 ? [] : [incompleteReport])
+    let errors = entries.keys.sorted().compactMap(traffic.diagnostic)
+    return jobs.flatMap(diagnostics(on:)) + errors + (omitted == 0 ? [] : [incompleteReport])
   }
 
   /// The diagnostics that a caller may see. One who cannot follow a remedy is told who can.
@@ -208,7 +243,7 @@ public struct IngressObservations {
 }
 
 extension Diagnostic {
-  fileprivate init(_ kind: Kind, _ severity: Severity, on job: JobKey, _ summary: String) {
+  init(_ kind: Kind, _ severity: Severity, on job: JobKey, _ summary: String) {
     self.init(kind, severity, job.id, summary)
     namespace = job.namespace
     jobID = job.id

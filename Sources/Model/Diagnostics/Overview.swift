@@ -165,6 +165,12 @@ extension Overview {
     public var services: [Service] = []
     /// The first few public URLs at which `nomad ingress` serves the job.
     public var urls: [String] = []
+    /// The host names that the job asks the ingress for, served or not.
+    public var names: [HostName] = []
+    /// Nil unless the ingress counts the job's requests.
+    public var traffic: Traffic?
+    /// Whether nomadd runs the job for a feature of its own.
+    public var isInternal = false
     /// The newest first.
     public var runs: [Run] = []
     /// The next periodic launch.
@@ -199,6 +205,9 @@ extension Overview {
       field("MemoryMB", &memoryMB)
       field("Services", &services)
       field("URLs", &urls)
+      field("Names", &names)
+      field("Traffic", &traffic)
+      field("IsInternal", &isInternal)
       field("Runs", &runs)
       field("NextAt", &nextAt)
       field("Index", &index)
@@ -247,6 +256,8 @@ extension Overview {
     public var isDraining = false, isEligible = true
     /// The node is ready and has allocations, but does not answer the leader's pings.
     public var isUnresponsive = false
+    /// `serving` or `missing` for a node on which visitors may expect a proxy of the ingress; else empty.
+    public var proxy = ""
     /// How much of `total.cpu` one core is, in MHz; 0 if the node does not say.
     public var coreMHz: Int64 = 0
     /// The number of non-terminal allocations.
@@ -272,6 +283,7 @@ extension Overview {
       field("IsDraining", &isDraining)
       field("IsEligible", &isEligible)
       field("IsSilent", &isUnresponsive)
+      field("Proxy", &proxy)
       field("CoreMHz", &coreMHz)
       field("Allocations", &allocations)
       field("Total", &total)

@@ -20,6 +20,7 @@ package struct IngressClient {
     /// A proxy has a variable here, named after its allocation, while it cannot connect to some instances.
     static let unreachable = "unreachable/"
     static let heartbeat = "heartbeat"
+    static let traffic = "traffic"
   }
 
   /// A variable. One that does not exist has no items and the index 0.

@@ -43,7 +43,7 @@ package enum IngressJob: String, CaseIterable {
       // Only a job's definition tells a removed service from one that is scaled to zero or fails its checks.
       let jobs = settings.namespaces.map { "namespace \"\($0)\" { capabilities = [\"list-jobs\", \"read-job\"] }\n" }
       let folders = [Path.certificates, Path.live, Path.owners, Path.unreachable].map { $0 + "*" }
-      let own = variables(read: [Path.settings], write: folders + [Path.status, Path.heartbeat])
+      let own = variables(read: [Path.settings], write: folders + [Path.status, Path.heartbeat, Path.traffic])
       return [
         Policy(task: "issuer", rules: namespaces + jobs.joined() + own),
         Policy(task: "lego", rules: variables(read: [Path.account, Path.dns])),
@@ -152,6 +152,11 @@ package enum IngressJob: String, CaseIterable {
               "--providers.file.directory=/secrets/traefik",
               "--serversTransport.forwardingTimeouts.dialTimeout=3s",
               "--ping.manualRouting=true",
+              "--metrics.prometheus.manualRouting=true",
+              "--metrics.prometheus.addRoutersLabels=true",
+              "--metrics.prometheus.addServicesLabels=false",
+              "--metrics.prometheus.addEntryPointsLabels=false",
+              "--metrics.prometheus.buckets=\#(RequestCounts.bounds.map(\.description).joined(separator: ","))",
               "--api=true",
               "--api.dashboard=false",
               "--global.checkNewVersion=false",

@@ -139,6 +139,13 @@ package struct IngressSettings: Equatable, Sendable {
   /// The text by which Traefik's API finds the routers of a namespace. No other namespace can guess it.
   func label(of namespace: String) -> String { String((proxyToken + namespace).sha256.prefix(16)) }
 
+  static let jobLabelLength = 28
+
+  /// The part of a router's name by which its requests are counted for a job. It begins with the namespace's label.
+  func label(ofJob job: String, in namespace: String) -> String {
+    String((label(of: namespace) + job.sha256).prefix(Self.jobLabelLength))
+  }
+
   func url(of name: String, isSecure: Bool) -> String {
     isSecure
       ? "https://" + name + (httpsPort == 443 ? "" : ":\(httpsPort)")

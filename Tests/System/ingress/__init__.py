@@ -3,7 +3,7 @@ import time
 
 from harness import expect, marks
 
-from . import field, steps
+from . import field, steps, traffic
 from .site import Site
 
 pytestmark = [marks.docker, marks.peers("traefik"), marks.lasts(4)]
@@ -20,15 +20,23 @@ def play(options, *chosen):
         print(f"passed {time.monotonic() - start:4.0f} s  {step.__name__}: {step.__doc__}")
 
 
+@marks.lasts(7)
 def test_faults(package, options):
     """A renewal, a server outage and the loss of the issuer's host cost no request and no second order."""
-    play(options, steps.setup, steps.first_names, steps.renewal, steps.outage, steps.lost_host)
+    play(options, steps.setup, steps.first_names, traffic.errors, steps.renewal, steps.outage,
+         traffic.recovery, steps.lost_host, traffic.missing_proxy)
 
 
 def test_tenants(package, options):
     """Bad names, tags and certificates are explained and disturb no other name; requests follow health."""
     play(options, steps.setup, steps.first_names, steps.bad_input, steps.health, steps.refused_run, steps.copied_job,
          field.copies)
+
+
+@marks.nightly
+def test_traffic_page(package, options):
+    """The web UI shows names, requests and errors. With --output, its pages are saved there."""
+    play(options, steps.setup, steps.first_names, traffic.errors, traffic.pages(options.output))
 
 
 @marks.nightly

@@ -9,6 +9,9 @@ if (root.scrollWidth > root.clientWidth) faults.add(`${root.scrollWidth} px wide
 for (const box of all('.card:has(> table), dialog, .log')) {
   if (box.scrollWidth > box.clientWidth + 1) complain('scrolls sideways', box);
 }
+for (const label of all('.meter small')) {
+  if (label.scrollWidth > label.clientWidth + 1) complain('overlaps its neighbour', label);
+}
 
 if (!root.lang || all('main').length !== 1 || all('h1').length !== 1) faults.add('needs lang, one main and one h1');
 const ids = all('[id]').map(element => element.id);

@@ -2,6 +2,8 @@ import APIClient
 import Base
 import Crypto
 import HTTP
+import IngressRecords
+import Workload
 
 /// `nomad ingress issuer`: the I/O layer of `IssuerMachine`.
 package struct IssuerTask {
@@ -15,6 +17,11 @@ package struct IssuerTask {
   private var proxies: ProxyReader
   private var outcome = OutcomeMachine()
   private var heartbeat = IssuerHeartbeat()
+  /// Nil until the stored report has been read.
+  private var traffic: TrafficMachine?
+  private var countedAt: Int64 = 0
+  /// The settings and the claims of the last round that has asked the proxies.
+  private var lastRound: (settings: IngressSettings, claims: [NameClaim])?
   /// The records as last read, by folder and path. One is read again when the list shows another index.
   private var cache: [String: [String: CertificateRecord]] = [:]
 
@@ -31,10 +38,14 @@ package struct IssuerTask {
   package mutating func run() -> Never {
     var log = FailureLog(call: call)
     var reportLog = FailureLog(call: call)
+    var trafficLog = FailureLog(call: call)
     while true {
       var hasActed = false
       log.attempt("Nothing is ordered until this error is resolved") { hasActed = try step() }
       if let error = log.last { reportLog.attempt("The status cannot show that error") { try publish(error) } }
+      if lastRound != nil, abs(call.unixSeconds - countedAt) >= TrafficMachine.intervalSeconds {
+        trafficLog.attempt("Some requests are not counted") { try countRequests() }
+      }
       if !hasActed { call.pause(milliseconds: Self.pauseMilliseconds) }
     }
   }
@@ -119,7 +130,34 @@ package struct IssuerTask {
     }
     let intended = machine.statuses(at: now)
     proxies.update(running, of: catalog.proxies, expecting: intended, machine.settings, at: now)
+    lastRound = (machine.settings, machine.claims)
     return outcome.confirm(intended, with: proxies.states, try reachability(machine.settings), at: now)
+  }
+
+  /// Reads the proxies' metrics. This goes on while the servers are away, and a later report then has those minutes.
+  private mutating func countRequests() throws {
+    guard let (settings, claims) = lastRound else { return }
+    countedAt = call.unixSeconds
+    if traffic == nil {
+      let stored = try client.read(IngressClient.Path.traffic).items["report"].flatMap { TrafficReport($0) }
+      traffic = TrafficMachine(resuming: stored ?? TrafficReport(), at: countedAt)
+    }
+    var jobs: [String: JobKey] = [:]
+    for claim in claims {
+      if case .refused = claim.decision { continue }
+      jobs[settings.label(ofJob: claim.job, in: claim.namespace)] = JobKey(namespace: claim.namespace, id: claim.job)
+    }
+    var readings: [String: ProxyMetrics?] = [:]
+    var failure: (any Error)?
+    for proxy in catalog.proxies {
+      var metrics: ProxyMetrics?
+      do { metrics = try proxies.metrics(of: proxy, settings) } catch { failure = error }
+      readings.updateValue(metrics, forKey: proxy.address)
+    }
+    if let report = traffic?.update(readings, jobs: jobs, at: countedAt) {
+      try client.update(IngressClient.Path.traffic, to: ["report": report.text])
+    }
+    if let failure { throw failure }
   }
 
   /// Reads what the proxies cannot reach, and deletes what former proxies have left.

@@ -56,6 +56,19 @@ struct ProxyReader {
     }
   }
 
+  /// Returns nil for a proxy that has failed the last update.
+  func metrics(of proxy: ServiceRegistrationView, _ settings: IngressSettings) throws -> ProxyMetrics? {
+    guard let state = states[proxy.address], state.failure == nil else { return nil }
+    var api = try client(for: proxy, settings)
+    api.tls.serverName = state.serverName
+    var metrics = ProxyMetrics()
+    _ = try api.send("GET", ProxyCatalog.metricsPath) { metrics.read($0) }
+    guard metrics.startedAt != nil, !metrics.isTruncated else {
+      throw ClientError(text: "the proxy at \(proxy.address) has no metrics, or too many")
+    }
+    return metrics
+  }
+
   private func client(for proxy: ServiceRegistrationView, _ settings: IngressSettings) throws -> APIClient {
     let address = try Address("https://\(proxy.urlHost):\(proxy.httpsPort ?? settings.httpsPort)")
     var api = APIClient(address: address, token: settings.proxyToken, transport: transport)
@@ -96,9 +109,7 @@ struct ProxyReader {
     of claims: [NameClaim], with api: APIClient, _ settings: IngressSettings, into state: inout ProxyState
   ) throws {
     var api = api
-    // Send a server name (SNI) whose handshake has succeeded. Without one the proxy presents its first certificate,
-    // which may be one that it cannot use.
-    api.tls.serverName = state.handshakes.filter { $0.value.isServed }.keys.map(\.host).min() ?? ""
+    api.tls.serverName = state.serverName
     for (namespace, own) in Dictionary(grouping: claims, by: \.namespace).sortedByKey {
       let known = state.routers[namespace, default: [:]]
       guard own.flatMap(\.routers).contains(where: { known[$0] == nil }) else { continue }
@@ -124,6 +135,12 @@ struct ProxyReader {
     let text = router.errors.first ?? "it gives no reason"
     return text.contains("BasicUser") ? "a user of basicauth is not written as NAME:HASH" : String(text.suffix(200))
   }
+}
+
+extension ProxyState {
+  /// A server name (SNI) whose handshake has succeeded. Without one the proxy presents its first certificate, which may
+  /// be one that it cannot use.
+  fileprivate var serverName: String { handshakes.filter { $0.value.isServed }.keys.map(\.host).min() ?? "" }
 }
 
 extension ServiceRegistrationView {

@@ -214,7 +214,7 @@ struct NamespaceRoutes {
   ) throws(IngressProblem) -> Candidate {
     guard routesLeft > 0 else { throw .namespaceFull }
     let namespace = group[0].namespace
-    let suffix = "-" + settings.label(of: namespace) + Self.identity(group[0]).prefix(24)
+    let suffix = "-" + settings.label(ofJob: group[0].jobID, in: namespace) + Self.identity(group[0]).prefix(12)
     let rewriter = TagRewriter(
       source: tags, serviceName: group[0].serviceName, suffix: suffix, sharedMiddlewares: middlewares,
       isAllowed: { [settings] host in settings.refusal(of: host, in: namespace) == nil })

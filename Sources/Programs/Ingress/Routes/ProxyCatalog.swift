@@ -11,6 +11,10 @@ enum ProxyCatalog {
   static let readyPath = challengePrefix + "ingress.ready"
   /// The only path of Traefik's API that a proxy serves, and only with `IngressSettings.proxyToken`.
   static let routersPath = "/api/http/routers"
+  /// Traefik's metrics, which need the same token.
+  static let metricsPath = "/metrics"
+  /// Starts the names of the routers that answer for a job without a healthy instance.
+  static let outagePrefix = "nomadd-outage-"
   /// The middleware that tries another instance when one does not accept the connection.
   static let retry = "retry"
   /// The service without servers in the proxy's files.
@@ -69,12 +73,26 @@ enum ProxyCatalog {
   }
 
   /// Answers 503 for these names where no other router matches, because crawlers take a 404 to mean "gone".
-  private static func outage(of names: Set<String>, at entryPoint: String, _ settings: IngressSettings) -> [String] {
+  private static func outage(of names: Set<String>, at entryPoint: String, label: String, _ settings: IngressSettings)
+    -> [String]
+  {
     let rule = matchers(of: names).joined(separator: " || ")
     let options = [
       "rule": rule, "entrypoints": entryPoint, "priority": "\(redirectPriority)", "service": unavailable + "@file",
     ]
-    return rule.isEmpty ? [] : router("outage-" + entryPoint, options, settings)
+    return rule.isEmpty ? [] : router("\(outagePrefix)\(entryPoint)-\(label)", options, settings)
+  }
+
+  /// Each job has routers of its own for an outage, so that their responses count as its errors.
+  private static func outages(in routes: NamespaceRoutes, plain: Set<String>, _ settings: IngressSettings) -> [String] {
+    // Without a claim, the namespace may no longer use any of the names.
+    guard let namespace = routes.claims.first?.namespace else { return [] }
+    return Dictionary(grouping: routes.outages.byKey.values, by: \.job).sortedByKey.flatMap { job, owners in
+      func names(_ kind: RuleOwners.Kind) -> Set<String> { Set(owners.filter { $0.kind == kind }.map(\.name)) }
+      let label = settings.label(ofJob: job, in: namespace)
+      return outage(of: names(.https), at: "websecure", label: label, settings)
+        + outage(of: plain.intersection(names(.http)), at: "web", label: label, settings)
+    }
   }
 
   private static func builtIn(for routes: [NamespaceRoutes], _ settings: IngressSettings) -> NamespaceRoutes.Backend {
@@ -82,9 +100,6 @@ enum ProxyCatalog {
     let secure = routes.flatMap { $0.owners.names(of: .https) }
     let plain = Set(routes.flatMap { $0.owners.names(of: .http) }).subtracting(secure)
     let rule = (["PathPrefix(`/`)", wasSecure] + matchers(of: plain)).joined(separator: " && !")
-    let outages =
-      outage(of: Set(routes.flatMap { $0.outages.names(of: .https) }), at: "websecure", settings)
-      + outage(of: plain.intersection(routes.flatMap { $0.outages.names(of: .http) }), at: "web", settings)
     let router = [
       "rule": rule, "entrypoints": "web", "priority": "\(redirectPriority)", "middlewares": "redirect",
       "service": "noop@internal",
@@ -93,12 +108,16 @@ enum ProxyCatalog {
       "redirectscheme.scheme": "https", "redirectscheme.port": "\(settings.httpsPort)",
       "redirectscheme.permanent": "true",
     ]
-    let api = [
-      "rule": "Path(`\(routersPath)`) && Header(`X-Nomad-Token`, `\(settings.proxyToken)`)",
-      "entrypoints": "websecure", "priority": "\(challengePriority)", "service": "api@internal",
-    ]
+    func guarded(_ path: String, _ service: String) -> ServiceTags.Options {
+      [
+        "rule": "Path(`\(path)`) && Header(`X-Nomad-Token`, `\(settings.proxyToken)`)",
+        "entrypoints": "websecure", "priority": "\(challengePriority)", "service": service,
+      ]
+    }
     let tags = [
-      TagSection.routers.tags("routers", api), outages,
+      TagSection.routers.tags("routers", guarded(routersPath, "api@internal")),
+      TagSection.routers.tags("metrics", guarded(metricsPath, "prometheus@internal")),
+      routes.flatMap { outages(in: $0, plain: plain, settings) },
       TagSection.routers.tags("redirect", router), TagSection.middlewares.tags("redirect", redirect),
       TagSection.middlewares.tags(retry, ["retry.attempts": "3"]), ping("ready", at: readyPath),
     ]

@@ -88,9 +88,12 @@ extension IngressObservations {
     let items = (try? state.decrypted(Self.variable))?.items
     var allocations: [Allocation] = []
     for job in [Self.proxyJob, Self.issuerJob] { state.forEachAllocation(of: job) { allocations.append($0) } }
+    let traffic = state.variable(Self.trafficVariable).map { variable in
+      (text: (try? state.decrypted(Self.trafficVariable))?.items?[Self.item] ?? "", writtenAt: variable.modifyTime)
+    }
     self.init(
-      report: stored.map { (items?[Self.item] ?? "", $0.modifyTime) }, hasIssuerError: items?[Self.errorItem] != nil,
-      allocations: allocations, isActive: isActive, at: now)
+      report: stored.map { (items?[Self.item] ?? "", $0.modifyTime) }, traffic: traffic,
+      hasIssuerError: items?[Self.errorItem] != nil, allocations: allocations, isActive: isActive, at: now)
   }
 }
 

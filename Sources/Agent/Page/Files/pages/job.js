@@ -15,6 +15,7 @@ import {instanceSection} from '../parts/instances.js';
 import {logView} from '../parts/logs.js';
 import {jobStatus, publicLinks} from '../parts/rows.js';
 import {isPinned, togglePin} from '../parts/scope.js';
+import {trafficSection} from '../parts/traffic.js';
 import {verdictList} from '../parts/verdicts.js';
 import {anchor, button, code, command, download, empty, facts, filterChoice, guarded, heading, loaded, notice, quiet,
   section, squares, status, table, tabs, tag, toggle, when} from '../parts/widgets.js';
@@ -129,6 +130,7 @@ function summary(job) {
     deployment && !['successful', 'failed', 'cancelled'].includes(deployment.Status) &&
       deploymentView(job, deployment, verdicts.flatMap(each => each.Actions.map(action => action.Kind))),
     relations(job),
+    trafficSection(jobRow(job)),
     section('Groups', null, groupTable(job)),
     isParent(job) ? section('Latest runs', null, runTable(job)) : instances(job),
     command(actions.nomad(job, 'job status', actions.operand(job.ID))),

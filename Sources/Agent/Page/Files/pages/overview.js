@@ -9,7 +9,7 @@ import {addNodeButton} from '../parts/admin.js';
 import {actionButton} from '../parts/dialog.js';
 import {icon} from '../parts/icons.js';
 import {RESOURCES, jobKind, jobState, jobTable, legend, meter, nodeTable, urgency} from '../parts/rows.js';
-import {inNamespace, namespaceMenu, pinnedFirst} from '../parts/scope.js';
+import {inNamespace, isQuietJob, namespaceMenu, pinnedFirst, usersFirst} from '../parts/scope.js';
 import {TONES, verdictList} from '../parts/verdicts.js';
 import {anchor, empty, filterChoice, filterField, filtered, guarded, heading, hidden, linkButton, notice, section,
   spoken, tag, when} from '../parts/widgets.js';
@@ -46,6 +46,9 @@ export function overview() {
   const {Cluster, Backups, Totals, Verdicts, Jobs, Nodes, Activity, Limits, Index} = state.overview;
   const isReady = Cluster.State === 'ready', readsNodes = has({node: 'read'});
   const backedUpAt = Math.max(0, ...Backups.map(backup => backup.At)), volumes = state.overview.VolumeBackups;
+  const {rows, more} = usersFirst(inNamespace(Jobs), isQuietJob, 'job');
+  const folded = Jobs.filter(job => isQuietJob(job) && !rows.includes(job)).map(job => job.Key);
+  const events = Activity.filter(each => each.Severity || !folded.includes(`${each.JobID}@${each.Namespace}`));
   return [
     heading({title: 'Overview', actions: runButton(), details: [
       isReady ? Cluster.Leader && `Leader ${Cluster.Leader}` : 'No leader',
@@ -66,11 +69,11 @@ export function overview() {
         `${visible('Nothing')} needs your attention.`),
     (isReady || Index > 0) && h('.columns',
       h('.stack',
-        section('Jobs', namespaceMenu(Jobs), Jobs.length
-          ? jobTable(pinnedFirst(leading(inNamespace(Jobs))), {size: FIRST_JOBS, isBrief: true}) : noJobs()),
+        section('Jobs', namespaceMenu(Jobs), rows.length || !Jobs.every(isQuietJob)
+          ? jobTable(pinnedFirst(leading(rows)), {size: FIRST_JOBS, isBrief: true}) : noJobs(), more),
         readsNodes && section('Nodes', legend(), nodeTable(Nodes, {size: 10, isBrief: true}))),
-      section('Activity', null, Activity.length
-        ? h('ol.card.timeline', Activity.slice(0, 12).map(activity)) : empty('Nothing has happened yet'))),
+      section('Activity', null, events.length
+        ? h('ol.card.timeline', events.slice(0, 12).map(activity)) : empty('Nothing has happened yet'))),
   ];
 }
 
@@ -100,15 +103,18 @@ export function jobs() {
   const facets = [
     facet(Jobs, 'state', 'All states', job => jobState(job)[1]), facet(Jobs, 'type', 'All types', jobKind),
   ];
-  const rows = filtered(inNamespace(Jobs).filter(job => facets.every(({test}) => test(job))),
+  const matching = filtered(inNamespace(Jobs).filter(job => facets.every(({test}) => test(job))),
     job => `${job.Key} ${job.Name}`);
-  const counts = Map.groupBy([...Jobs].sort((a, b) => urgency(a) - urgency(b)), job => jobState(job)[1]);
+  const {rows, more} = usersFirst(matching, isQuietJob, 'job');
+  const counted = Jobs.filter(job => !isQuietJob(job) || rows.includes(job));
+  const counts = Map.groupBy(counted.sort((a, b) => urgency(a) - urgency(b)), job => jobState(job)[1]);
   return [
     heading({title: 'Jobs', actions: runButton(),
       details: [...counts].map(([word, all]) => `${number(all.length)} ${word}`)}),
     Totals.Jobs > 0 && h('.toolbar', filterField('Filter jobs'), facets.map(({menu}) => menu), namespaceMenu(Jobs),
-      rows.length < Jobs.length && bulkActions(rows)),
-    Totals.Jobs > 0 ? jobTable(pinnedFirst(rows), {}) : noJobs(),
+      matching.length < Jobs.length && bulkActions(rows)),
+    counted.length > 0 ? jobTable(pinnedFirst(rows), {}) : noJobs(),
+    more,
   ];
 }
 

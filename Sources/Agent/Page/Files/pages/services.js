@@ -8,13 +8,23 @@ import {capability, has, visible} from '../core/session.js';
 import {state} from '../core/store.js';
 import {nomad, operand} from '../parts/actions.js';
 import {allPorts, exposure} from '../parts/exposure.js';
-import {addressView, hostAndPort, publicLinks} from '../parts/rows.js';
-import {inNamespace, namespaceMenu} from '../parts/scope.js';
+import {addressView, hostAndPort, nameLink, publicLinks} from '../parts/rows.js';
+import {inNamespace, isQuietJob, namespaceMenu, usersFirst} from '../parts/scope.js';
 import {anchor, command, filterField, filtered, heading, hidden, loaded, section, table,
   tag} from '../parts/widgets.js';
 
 const address = ({Address, Port, Tags}) => addressView(hostAndPort(Address, Port), Tags ?? []);
-const tags = each => (each.Tags ?? []).map(text => tag(text));
+
+/** Traefik's tags are configuration, and may hold password hashes, so they are folded. */
+function tags({Tags}) {
+  const {routing, plain = []} = Object.groupBy(Tags ?? [], text => /^traefik\./i.test(text) ? 'routing' : 'plain');
+  return [plain.map(text => tag(text)),
+    routing && h('details', h('summary', plural(routing.length, 'Traefik tag')), h('pre', routing.join('\n')))];
+}
+
+const names = ({ServiceName, Namespace}) => state.overview.Jobs.filter(job => job.Namespace === Namespace)
+  .flatMap(job => job.Names).filter(name => name.Service === ServiceName && name.URL)
+  .map(name => nameLink(name, 'address'));
 
 /** The number of addresses shown in a service's row. */
 const SHOWN = 3;
@@ -42,20 +52,27 @@ export function services() {
   const result = load('services?namespace=*', state.overview.Index);
   const all = (result.data ?? []).flatMap(({Namespace, Services}) => Services.map(each => ({...each, Namespace})))
     .sort((a, b) => byName(a.ServiceName, b.ServiceName));
+  const own = state.overview.Jobs.filter(isQuietJob)
+    .flatMap(job => job.Services.map(({Name}) => `${Name}@${job.Namespace}`));
+  const key = each => `${each.ServiceName}@${each.Namespace}`;
+  const {rows, more} = usersFirst(inNamespace(all), each => own.includes(key(each)), 'service');
   const none = `${visible('No services')}. Those that are registered in Consul are not listed here.`;
   return [
     heading({title: 'Services', details: [
-      result.data && visible(plural(all.length, 'service')), anchor(link('public'), 'What is public'),
+      result.data && visible(plural(rows.length, 'service')), anchor(link('public'), 'What is public'),
     ]}),
     h('.toolbar', filterField('Filter services'), namespaceMenu(all)),
-    loaded(result, () => table('Services', filtered(inNamespace(all), each => `${each.ServiceName} ${each.Tags}`), [
+    loaded(result, () => table('Services', filtered(rows, each => `${each.ServiceName} ${each.Tags}`), [
       {title: 'Service', order: each => each.ServiceName, cell: each => [
         anchor(serviceLink(each.ServiceName, each.Namespace), each.ServiceName),
         each.Namespace !== 'default' && tag(each.Namespace),
       ]},
+      state.overview.Jobs.some(job => job.Names.length > 0) &&
+        {title: 'Public names', class: 'text lines', cell: names},
       {title: 'Addresses', class: 'text', cell: addresses},
       {title: 'Tags', class: 'text', cell: tags},
-    ], {key: each => `${each.ServiceName}@${each.Namespace}`, size: 20, none})),
+    ], {key, size: 20, none})),
+    more,
     command('nomad service list'),
   ];
 }
@@ -65,6 +82,7 @@ export function service(name) {
   const result = load(within(named, path`service/${named.ID}`, {per_page: 1000}), state.overview.Index);
   return [
     heading({title: named.ID, trail: [['Services', link('services')]],
+      details: names({ServiceName: named.ID, Namespace: named.Namespace}),
       badge: failing({ServiceName: named.ID, Namespace: named.Namespace})}),
     loaded(result, instances => table('Instances', instances ?? [], [
       {title: 'Address', cell: address},

@@ -9,7 +9,7 @@ import {nomad, operand} from '../parts/actions.js';
 import {jobsOfVariable, ofPurging, ofSaving} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {users} from '../parts/rows.js';
-import {inNamespace, namespaceMenu, proposedNamespace} from '../parts/scope.js';
+import {inNamespace, isInternalVariable, namespaceMenu, proposedNamespace, usersFirst} from '../parts/scope.js';
 import {anchor, button, command, copy, field, filterField, filtered, heading, hidden, iconButton, loaded, section,
   spoken, table, tag, toggle, when} from '../parts/widgets.js';
 
@@ -89,17 +89,19 @@ export function variables() {
     return [heading({title: 'Variables', actions: actionButton(save())}), hidden('a variables block in a policy')];
   }
   const result = load('vars?namespace=*', state.overview.Index);
+  const {rows, more} = usersFirst(inNamespace(result.data), isInternalVariable, 'variable');
   return [
-    heading({title: 'Variables', details: [result.data && visible(plural(result.data.length, 'variable'))],
+    heading({title: 'Variables', details: [result.data && visible(plural(rows.length, 'variable'))],
       actions: actionButton(save(), 'primary')}),
     h('.toolbar', filterField('Filter variables'), namespaceMenu(result.data)),
-    loaded(result, all => table('Variables', filtered(inNamespace(all), each => `${each.Path} ${each.Namespace}`), [
+    loaded(result, () => table('Variables', filtered(rows, each => `${each.Path} ${each.Namespace}`), [
       {title: 'Path', order: each => each.Path, cell: each => [
         anchor(variableLink(each), each.Path), each.Namespace !== 'default' && tag(each.Namespace),
         each.Lock && tag('locked', 'warn'),
       ]},
       {title: 'Changed', class: 'number', order: each => each.ModifyTime, cell: each => when(each.ModifyTime)},
     ], {key: each => `${each.Path}@${each.Namespace}`, none: visible('No variables')})),
+    more,
     command('nomad var list'),
   ];
 }

@@ -13,9 +13,10 @@ import {icon} from './icons.js';
 export const PLACES = [
   {name: 'Overview', key: 'h', paths: ['']},
   {name: 'Jobs', key: 'j', paths: ['jobs', 'allocations', 'exec', 'evaluations', 'deployments']},
+  {name: 'HTTPS', key: 't', paths: ['https']},
   {name: 'Nodes', key: 'c', paths: ['clients', 'topology']},
   {name: 'Servers', key: 's', paths: ['servers'], isFurther: true},
-  {name: 'Services', key: 'e', paths: ['services', 'public']},
+  {name: 'Services', key: 'e', paths: ['services', 'public'], isFurther: true},
   {name: 'Variables', key: 'v', paths: ['variables'], isFurther: true},
   {name: 'Volumes', key: 'r', paths: ['storage', 'csi'], isFurther: true},
 ];

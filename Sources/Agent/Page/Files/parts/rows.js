@@ -55,8 +55,15 @@ export function addressView(address, words = []) {
   return h('a.address', {href: `${scheme}://${address}/`, target: '_blank', rel: 'noopener noreferrer'}, address);
 }
 
-/** Links to a job's ingress URLs. They come from the job file, so each is validated. */
-export const publicLinks = row => (row?.URLs ?? []).filter(url => /^https?:\/\/[a-z\d.-]+(:\d+)?$/i.test(url))
+/** The URLs of the ingress come from job files, so each is validated. */
+const isOrigin = url => /^https?:\/\/[a-z\d.-]+(:\d+)?$/i.test(url);
+
+/** One of a job's `Names`, as a link if it has a URL. */
+export const nameLink = ({Name, URL}, kind) => !isOrigin(URL) ? h('strong', Name)
+  : h('a', {class: kind, href: `${URL}/`, target: '_blank', rel: 'noopener noreferrer'}, Name);
+
+/** Links to a job's ingress URLs. */
+export const publicLinks = row => (row?.URLs ?? []).filter(isOrigin)
   .map(url => h('a.address.public', {href: `${url}/`, target: '_blank', rel: 'noopener noreferrer'}, url));
 
 /** Protocol hints for `addressView`: the port's label and the protocols of its HTTP checks. */
@@ -101,10 +108,8 @@ export const jobTable = (jobs, {size, isBrief}) => table('Jobs', jobs, [
     cell: job => job.CPU > 0 && megahertz(job.CPU)},
   {title: 'Memory', class: 'number minor', order: job => job.MemoryMB,
     cell: job => job.MemoryMB > 0 && megabytes(job.MemoryMB)},
-  {title: 'Services', cell: job => [
-    ...publicLinks(job).slice(0, 1),
-    ...job.Services.map(({Name}) => h('a.address', {href: serviceLink(Name, job.Namespace)}, Name)),
-  ].slice(0, 2)},
+  {title: 'Services', cell: job => publicLinks(job)[0] ??
+    job.Services.slice(0, 2).map(({Name}) => h('a.address', {href: serviceLink(Name, job.Namespace)}, Name))},
   {title: '', class: 'end', cell: job => has(toReadLogs(job)) &&
     h('a.more', {href: jobLink(job, 'logs')}, 'Logs', spoken(` of ${job.ID}`))},
 ], {key: job => job.Key, size, none: 'No jobs'});

@@ -1,4 +1,6 @@
-// List preferences: the selected namespace (per tab) and the pinned jobs (per browser).
+// List preferences: the selected namespace (per tab), the pinned jobs (per browser), and nomadd's own rows.
+import {h} from '../core/dom.js';
+import {plural} from '../core/format.js';
 import {parameter, setParameters} from '../core/router.js';
 import {capability, has} from '../core/session.js';
 import {drawNow, state} from '../core/store.js';
@@ -42,4 +44,28 @@ export function togglePin(job) {
 export function pinnedFirst(jobs) {
   const all = pins();
   return [...jobs].sort((a, b) => all.has(pinKey(b)) - all.has(pinKey(a)));
+}
+
+/** Whether nomadd keeps this variable for itself: below nomadd/, or beside its own jobs. */
+export const isInternalVariable = ({Path, Namespace}) => Path.startsWith('nomadd/') ||
+  !Path.startsWith('nomad/') && state.overview.Jobs.some(job => job.IsInternal && job.Namespace === Namespace);
+
+/** Whether this is one of nomadd's own jobs, and nothing is wrong with it. */
+export const isQuietJob = job => job.IsInternal && job.State === 'running' && !isPinned(job) &&
+  !state.overview.Verdicts.some(each => each.JobID === job.ID && each.Namespace === job.Namespace);
+
+/**
+ * Leaves nomadd's own rows out of a list, unless the user searches or asks for them. Returns the rows to show, and the
+ * button that goes below them.
+ */
+export function usersFirst(all, isInternal, noun) {
+  const users = all.filter(row => !isInternal(row)), own = all.filter(isInternal);
+  const isTheirNamespace = !users.length && !['', 'default'].includes(chosen());
+  if (!own.length || parameter('search') || isTheirNamespace) return {rows: all};
+  const isOpen = Boolean(parameter('internal'));
+  return {
+    rows: isOpen ? [...users, ...own] : users,
+    more: h('button.internal', {'aria-expanded': isOpen, onclick: () => setParameters({internal: !isOpen})},
+      `${isOpen ? 'Hide' : 'Show'} ${plural(own.length, noun)} of nomadd itself`),
+  };
 }
