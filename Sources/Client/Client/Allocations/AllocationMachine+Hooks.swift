@@ -203,8 +203,12 @@ extension AllocationMachine {
       handle(.success(.string(text)), to: query, of: tasks[index].task.name)
     case .answered(let query, .failure(let error)):
       // A deleted file is treated like a deleted variable: the task keeps the last value.
-      let hasRun = !tasks[index].state.startedAt.isZero
-      handle(hasRun ? .failure(error) : .success(["Error": .string(error.text)]), to: query, of: tasks[index].task.name)
+      // A missing one may yet come from a prestart task, if that has no templates and so cannot be waiting itself.
+      let mayAppear = tasks.contains {
+        $0.kind == .prestart && !$0.isSidecar && !$0.isDead && $0.task.templates.isEmpty
+      }
+      let waits = mayAppear || !tasks[index].state.startedAt.isZero
+      handle(waits ? .failure(error) : .success(["Error": .string(error.text)]), to: query, of: tasks[index].task.name)
     case .readFromConsul(let query, let result): handle(result, to: query, of: tasks[index].task.name)
     case .rendered(let outcome): finishRendering(outcome, of: index, at: now)
     case .scriptEnded(let script, let result): finishScript(script, result, of: index, at: now)
