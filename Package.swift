@@ -113,6 +113,7 @@ let package = Package(
     module("Languages/HCL", ["JSON"]),
     module("Languages/Policies", ["ACL", "HCL"]),
     module("Languages/JobFile", ["Crypto", "JobSchema", "Patterns", "CJobFile", "CYAML"]),
+    module("Languages/Compose", ["IngressRecords", "JobFile"]),
     module("Languages/Templates", ["JobFile"]),
 
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
@@ -143,7 +144,7 @@ let package = Package(
     executable("Programs/nomadd", ["SetUp"]),
     module("Programs/APIClient", ["Archive", "Descriptors", "HTTP"]),
     module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile", "Workload"]),
-    executable("Programs/nomad", ["Flags", "Ingress", "JobRules", "Subreaper", "Templates"]),
+    executable("Programs/nomad", ["Compose", "Flags", "Ingress", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
     .executableTarget(
       name: "nomadd-entrypoint", path: "Sources/Programs/nomadd-entrypoint",
@@ -178,6 +179,7 @@ let package = Package(
     tests("Patterns", ["Patterns"]),
     tests("JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),
     tests("Templates", ["Configuration", "Templates"], excluding: ["Corpus"]),
+    tests("Compose", ["Compose"]),
     tests("Policies", ["Policies"]),
     tests("Audit", ["Audit", "Workload"]),
     tests("State", ["State"], excluding: ["Corpus"]),
@@ -212,7 +214,7 @@ let package = Package(
 // No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
 let coldModules = [
   "APIClient", "Client", "Cloud", "Configuration", "Dashboard", "Flags", "Ingress", "Joining", "Runner", "SetUp",
-  "Templates", "Mesh", "nomad",
+  "Templates", "Mesh", "Compose", "nomad",
 ]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]

@@ -36,6 +36,7 @@ nav:
   - Run applications:
       - docs/guide/jobs.md
       - docs/guide/tasks.md
+      - docs/guide/compose.md
       - docs/guide/recipes.md
       - docs/guide/database.md
       - docs/guide/volumes.md

@@ -11,7 +11,7 @@ import subprocess
 import reference
 from database import CLIENT, await_database, make_images
 from engines import registry
-from harness import Failure, eventually, expect, expect_in, fetch, in_turn, marks, sandbox, wait
+from harness import Failure, eventually, expect, expect_in, in_turn, marks, sandbox, wait
 from harness.engines import Engine
 from harness.secure import SecureServer
 from page.cluster import running
@@ -93,16 +93,6 @@ def private_registry(site):
     expect(("NOMAD_JOB_ID=private" in environment, f"={registry.PASSWORD}" in environment), (True, False))
 
 
-def compose(site):
-    site.play('printf…"uploads"')
-    site.play('job "shop"')
-    eventually(lambda: fetch(f"http://{sandbox.ADDRESS}:8080/health"), 120, 1)
-    wait("the shop", lambda: running(site.server, "shop"))
-    site.shell("nomad alloc exec -job shop sh -c 'echo $MODE >/uploads/mode'")
-    expect(pathlib.Path(site.volume("uploads")["HostPath"], "mode").read_text(), "production\n")
-    site.shell("nomad job stop -detach shop")
-
-
 def dump_and_restore(site):
     server = site.server
     for start in ("nomad var put", "…nomad acl policy apply", "…nomad volume create", 'job "db"'):
@@ -132,7 +122,6 @@ def dump_and_restore(site):
 
 
 def every_block_was_run(_):
-    pages.mere_output(PAGE, "services:")
     expect([each.place for each in pages.blocks(PAGE) if each not in pages.claimed], [])
 
 
@@ -140,4 +129,4 @@ def every_block_was_run(_):
 @marks.peers("postgres")
 @marks.lasts(3)
 def test_applications(options):
-    in_turn([generated_pages, private_registry, compose, dump_and_restore, every_block_was_run], Site(options))
+    in_turn([generated_pages, private_registry, dump_and_restore, every_block_was_run], Site(options))

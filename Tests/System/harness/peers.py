@@ -12,6 +12,7 @@ PACKAGES = {
     "redis": "redis-server 8.8.0", "traefik": "traefik 3.7.1", "vault": "vault 2.0.1",
     "moto": "moto 5.2.7 moto_server pypi flask flask-cors", "restic": "restic 0.18.1",
     "rclone": "rclone debian", "seaweedfs": "seaweedfs 4.18 weed",
+    "compose": "docker-compose 5.5.1",
 }
 # The paths of these are directories, with the files that installing them would add to this machine.
 PACKAGES |= {

@@ -86,3 +86,15 @@ struct ServiceTags: Hashable {
       || ["enable", "nomad.canary", "consulcatalog.canary", "expose", "port", "tags"].contains(name)
   }
 }
+
+extension IngressProblem {
+  /// Why no service may have this tag; nil if it is allowed.
+  package init?(ofTag tag: String) {
+    do throws(IngressProblem) {
+      _ = try ServiceTags([tag])
+      return nil
+    } catch {
+      self = error
+    }
+  }
+}

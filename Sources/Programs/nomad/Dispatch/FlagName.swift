@@ -16,6 +16,7 @@ enum FlagName: String, CustomStringConvertible {
   case backoff
   case batchSize = "batch-size"
   case batchWait = "batch-wait"
+  case beside
   case bindName = "bind-name"
   case bindType = "bind-type"
   case byName = "by-name"
@@ -70,6 +71,7 @@ enum FlagName: String, CustomStringConvertible {
   case forceReschedule = "force-reschedule"
   case forget
   case format
+  case from
   case full
   case global
   case group

@@ -6,13 +6,14 @@ enum ExampleCommands {
   static var all: [Subcommand] {
     let job = Subcommand(
       words: ["job", "init"], synopsis: "Create an example job file", usage: "[options] [<file>]",
-      help: "Writes an example job file, by default example.nomad.hcl.",
+      help: "Writes an example job file, by default example.nomad.hcl, or converts a Compose file.",
       options: [
         Option(.short, help: "Omit comments."),
         Option(.connect, help: "Write a Consul service mesh example. Requires Nomad clients."),
         Option(.template, .string, "<name>", "Use the template in the variable nomad/job-templates/<name>."),
         Option(.listTemplates, help: "List the available templates."),
         Option(.tutorial, help: "Write the tutorial's files: PostgreSQL, and an application behind HTTPS."),
+        Option(.from, .strings, "<path>", "Convert a Compose file. Repeat it to merge several."),
       ], run: job)
     return [
       job, job.alias("init"),
@@ -48,6 +49,7 @@ enum ExampleCommands {
   }
 
   private static func job(_ call: inout Invocation) -> Int32 {
+    if call.flags.isGiven(.from) { return ComposeCommand.run(call) }
     if call.flags.bool(.tutorial) { return tutorial(call) }
     guard let client = call.client() else { return 1 }
     let name = call.arguments.first ?? "example.nomad.hcl"

@@ -80,7 +80,7 @@ struct SubmittedJob {
       }
     }
     switch request.parseWithIgnoredKeys() {
-    case .failure(let error): return refuse(error.commandText(file: path))
+    case .failure(let error): return refuse(ComposeCommand.advice(for: path, bytes) ?? error.commandText(file: path))
     case .success(let parsed):
       return SubmittedJob(job: parsed.job, submission: submission(request), ignoredKeys: parsed.ignoredKeys)
     }

@@ -15,7 +15,10 @@ enum VolumeCommands {
       Subcommand(
         words: ["volume", "create"], synopsis: "Create a dynamic host volume", usage: "[options] <input>",
         help: "Creates the volume described in a file, using its plugin. Use - to read from standard input.",
-        options: [Option(.detach, help: "Do not wait for the volume to be ready."), JobCommands.verbose] + shared
+        options: [
+          Option(.detach, help: "Do not wait for the volume to be ready."), JobCommands.verbose,
+          Option(.beside, .string, "<volume>", "Use the node of this volume, so that one group can mount both."),
+        ] + shared
       ) { submit(isNew: true, $0) },
       Subcommand(
         words: ["volume", "register"], synopsis: "Register a directory as a dynamic host volume",
@@ -58,7 +61,13 @@ enum VolumeCommands {
         guard let (id, _) = try VolumeKind.host.find(call.flags.string(.id), client, call) else { return 1 }
         wanted[.id] = .string(id)
       }
-      if let node = wanted[.nodeID]?.string {
+      if isNew, let name = call.flags.ifGiven(.beside, call.flags.string) {
+        let nodes = try VolumeKind.host.list(client).filter { $0.name == name || $0.id == name }.map(\.nodeID)
+        guard nodes.count == 1 else {
+          throw ClientError(text: "\(nodes.count) volumes are named \(name.goQuoted); give -beside the ID of one")
+        }
+        wanted[.nodeID] = .string(nodes[0])
+      } else if let node = wanted[.nodeID]?.string {
         guard let id = NodeLookup.fullID(node, client, call) else { return 1 }
         wanted[.nodeID] = .string(id)
       }

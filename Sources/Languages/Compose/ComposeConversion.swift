@@ -1,0 +1,114 @@
+import Base
+
+/// The machine on which a Compose file is converted. The caller does the reading, and all paths are absolute.
+public struct ComposeHost {
+  /// What is at a path.
+  public enum Entry: Equatable, Sendable {
+    case missing
+    case file(bytes: Int, isExecutable: Bool)
+    case folder(names: [String])
+    /// A socket, a device, or something that may not be read.
+    case other
+  }
+
+  /// The directory that gets the new files, and in which `job run` will read them.
+  public var directory: String
+  public var environment: [String: String]
+  public var entry: (String) -> Entry
+  /// Nil if the file cannot be read.
+  public var read: (String) -> [UInt8]?
+  /// Why the ingress would refuse a Traefik tag; nil if it would not.
+  public var refusalOfTag: (String) -> String? = { _ in nil }
+
+  public init(
+    directory: String, environment: [String: String], entry: @escaping (String) -> Entry,
+    read: @escaping (String) -> [UInt8]?
+  ) {
+    self.directory = directory
+    self.environment = environment
+    self.entry = entry
+    self.read = read
+  }
+
+  /// Nil unless the path leads to a regular file with UTF-8 text.
+  func text(_ path: String) -> String? {
+    guard case .file = entry(path), let bytes = read(path), !bytes.contains(0) else { return nil }
+    return String(validating: bytes, as: UTF8.self)
+  }
+
+  func absolute(_ path: String, from base: String) -> String {
+    if path.hasPrefix("~") { return (environment["HOME", default: "/"] + "/" + path.dropFirst()).normalizedPath }
+    return (path.hasPrefix("/") ? path : base + "/" + path).normalizedPath
+  }
+
+  /// The path from `directory`, unless they have only the root in common.
+  func relative(_ path: String) -> String {
+    let from = directory.fields("/")
+    let to = path.fields("/")
+    let common = zip(from, to).prefix { $0 == $1 }.count
+    guard common > 0 else { return path }
+    return (from[common...].map { _ in ".." } + to[common...]).joined(separator: "/").normalizedPath
+  }
+}
+
+/// Why a Compose file cannot be converted, as `compose.yaml:12: sentence`.
+public struct ComposeError: Error, Equatable, CustomStringConvertible {
+  public let description: String
+
+  init(_ text: String, at place: ComposePlace?) { description = place.map { "\($0): \(text)" } ?? text }
+}
+
+/// A Compose application as a job file, with the files and commands that it needs.
+public struct ComposeConversion {
+  /// A file to write into the host's `directory`.
+  public struct File {
+    public let name: String
+    public let text: String
+    /// Whether only its owner may read it.
+    public var isSecret = false
+  }
+
+  /// The job file comes first.
+  public let files: [File]
+  /// What was left out or works differently, each as `compose.yaml:12, 30: sentence`.
+  public let notes: [String]
+  /// Lines for a shell that start the application. They hold no secret.
+  public let commands: [String]
+
+  /// Merges `paths` as `docker compose -f` does; a folder stands for the files that Compose would find in it.
+  /// `jobFile` defaults to `PROJECT.nomad.hcl`. Throws a `ComposeError`.
+  public static func convert(_ paths: [String], jobFile: String? = nil, on host: ComposeHost) throws -> Self {
+    var loader = ComposeLoader(host: host)
+    let project = try loader.project(paths)
+    return try ComposeConverter(project, notes: loader.notes, host: host).conversion(jobFile: jobFile)
+  }
+}
+
+/// A line of a Compose file.
+struct ComposePlace: Hashable, CustomStringConvertible {
+  let file: String
+  /// The folder from which the line's relative paths start.
+  let base: String
+  var line = 1
+
+  var description: String { "\(file):\(line)" }
+}
+
+/// What the user has to know about the conversion.
+struct ComposeNotes {
+  private var places: [String: Set<ComposePlace>] = [:]
+
+  mutating func add(_ text: String, at place: ComposePlace) { places[text, default: []].insert(place) }
+
+  /// Each sentence once for each file, in the order of their first lines.
+  var lines: [String] {
+    var rows: [(file: String, line: Int, text: String)] = []
+    for (text, all) in places {
+      for (file, own) in Dictionary(grouping: all, by: \.file) {
+        let numbers = own.map(\.line).sorted()
+        rows.append((file, numbers[0], "\(file):\(numbers.map { "\($0)" }.joined(separator: ", ")): \(text)"))
+      }
+    }
+    return rows.sorted { $0 < $1 }.map(\.text)
+  }
+}

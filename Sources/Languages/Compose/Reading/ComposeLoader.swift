@@ -1,0 +1,173 @@
+import Base
+
+/// An application as `docker compose config` shows it.
+struct ComposeProject {
+  let name: String
+  let root: ComposeValue
+  /// The services of the active profiles, each with its complete `environment`.
+  let services: [ComposeValue.Member]
+  let variables: ComposeVariables
+}
+
+/// Reads Compose files, with their variables, overrides, `include`, `extends` and profiles.
+struct ComposeLoader {
+  private let host: ComposeHost
+  private var variables: ComposeVariables
+  private(set) var notes = ComposeNotes()
+  private static let depthMax = 16
+
+  init(host: ComposeHost) {
+    self.host = host
+    variables = ComposeVariables(host.environment)
+  }
+
+  mutating func project(_ given: [String]) throws -> ComposeProject {
+    let paths = given.flatMap { files(at: host.absolute($0, from: host.directory)) }
+    guard let first = paths.first else { throw ComposeError("Name a Compose file.", at: nil) }
+    let base = first.parentFolder
+    try addVariables(from: base + "/.env")
+    var name = base.lastComponent
+    for path in paths {
+      guard let own = try parse(path, base: base, for: nil)["name"] else { continue }
+      try variables.expand(own, &notes)
+      name = try own.string()
+    }
+    name = (variables.values["COMPOSE_PROJECT_NAME"] ?? name).lowercased().filter { $0.isOfName || $0 == "-" }
+    name = name.slug.isEmpty ? "app" : String(name.drop { !$0.isAlphanumeric })
+    variables.values["COMPOSE_PROJECT_NAME"] = name
+    let root = try load(paths, base: base, for: nil, depth: 0)
+    if paths.count == 1, let path = override(of: first).map(host.relative) {
+      notes.add("This file was not read. To merge it, add: -from \(path)", at: ComposePlace(file: path, base: base))
+    }
+    let active = variables.values["COMPOSE_PROFILES", default: ""].fields(",").map { $0.trimmed() }
+    var services: [ComposeValue.Member] = []
+    for (name, service) in root["services"]?.members ?? [] {
+      if let profiles = service["profiles"], let profile = profiles.texts.first, !active.contains("*"),
+        !profiles.texts.contains(where: active.contains)
+      {
+        notes.add("\(name) is left out. To convert it, set COMPOSE_PROFILES=\(profile).", at: profiles.place)
+        continue
+      }
+      try completeEnvironment(of: service)
+      services.append((name, service))
+    }
+    return ComposeProject(name: name, root: root, services: services, variables: variables)
+  }
+
+  private func files(at path: String) -> [String] {
+    guard case .folder(let names) = host.entry(path) else { return [path] }
+    let usual = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"]
+    let main = path + "/" + (usual.first(where: names.contains) ?? usual[0])
+    return [main, override(of: main)].compactMap { $0 }
+  }
+
+  private func override(of path: String) -> String? {
+    let stem = path[..<(path.lastIndex(of: ".") ?? path.endIndex)]
+    return ["yml", "yaml"].map { "\(stem).override.\($0)" }.first { host.entry($0) != .missing }
+  }
+
+  private func text(_ path: String, for user: ComposeValue?) throws -> String {
+    if let text = host.text(path) { return text }
+    let problem = host.entry(path) == .missing ? "does not exist" : "is no readable text file"
+    throw ComposeError("\(host.relative(path)) \(problem).", at: user?.place)
+  }
+
+  private func parse(_ path: String, base: String, for user: ComposeValue?) throws -> ComposeValue {
+    try ComposeYAML.value(of: text(path, for: user), in: ComposePlace(file: host.relative(path), base: base))
+  }
+
+  private func path(_ value: ComposeValue) throws -> String {
+    host.absolute(try value.string(), from: value.place.base)
+  }
+
+  /// One file, with its variables replaced and its short forms widened so that they merge.
+  private mutating func document(_ path: String, base: String, for user: ComposeValue?) throws -> ComposeValue {
+    let root = try parse(path, base: base, for: user)
+    try variables.expand(root, &notes)
+    for (_, service) in root.peek("services")?.members ?? [] {
+      if let build = service.peek("build"), build.text != nil {
+        build.content = .map([("context", ComposeValue(build.content, at: build.place))])
+      }
+      if let files = service.peek("env_file"), files.text != nil {
+        files.content = .list([ComposeValue(files.content, at: files.place)])
+      }
+      for key in ["environment", "labels", "sysctls", "depends_on", "networks"] { try service.peek(key)?.turnIntoMap() }
+      try service.peek("build")?.peek("args")?.turnIntoMap()
+      try service.peek("deploy")?.peek("labels")?.turnIntoMap()
+    }
+    return root
+  }
+
+  private mutating func load(_ paths: [String], base: String, for user: ComposeValue?, depth: Int) throws
+    -> ComposeValue
+  {
+    guard depth < Self.depthMax else { throw ComposeError("The files include each other.", at: user?.place) }
+    var result = ComposeValue(.map([]), at: ComposePlace(file: host.relative(paths[0]), base: base))
+    for file in paths {
+      let root = try document(file, base: base, for: user)
+      for entry in root.peek("include")?.elements ?? [] {
+        let files = try (entry["path"] ?? entry).elements.map(path)
+        guard let folder = try entry["project_directory"].map(path) ?? files.first?.parentFolder else { continue }
+        let outer = variables.values
+        for own in try entry["env_file"]?.elements.reversed().map(path) ?? [folder + "/.env"] {
+          try addVariables(from: own)
+        }
+        result = result.overridden(by: try load(files, base: folder, for: entry, depth: depth + 1))
+        variables.values = outer
+      }
+      for (name, service) in root.peek("services")?.members ?? [] {
+        root.peek("services")?.set(name, try extended(service, in: root, depth: 0))
+      }
+      result = result.overridden(by: root)
+    }
+    return result
+  }
+
+  private mutating func extended(_ service: ComposeValue, in root: ComposeValue, depth: Int) throws -> ComposeValue {
+    guard let link = service.peek("extends") else { return service }
+    guard depth < Self.depthMax else { throw ComposeError("The services extend each other.", at: link.place) }
+    var source = root
+    if let file = try link["file"].map(path) { source = try document(file, base: file.parentFolder, for: link) }
+    let name = try (link["service"] ?? link).string()
+    guard let parent = source.peek("services")?.peek(name) else {
+      throw ComposeError("There is no service \(name) to extend.", at: link.place)
+    }
+    let result = try extended(parent, in: source, depth: depth + 1).overridden(by: service)
+    result.set("extends", nil)
+    result.place = service.place
+    return result
+  }
+
+  private mutating func readVariables(_ path: String, for user: ComposeValue?) throws -> [ComposeValue.Member] {
+    let file = ComposePlace(file: host.relative(path), base: path.parentFolder)
+    let content = try text(path, for: user)
+    return try variables.read(content, in: file, isRaw: user?["format"]?.text == "raw", &notes)
+  }
+
+  /// Variables that are already set stay.
+  private mutating func addVariables(from path: String) throws {
+    guard case .file = host.entry(path) else { return }
+    for (name, value) in try readVariables(path, for: nil).reversed() where variables.values[name] == nil {
+      variables.values[name] = value.text
+    }
+  }
+
+  private mutating func completeEnvironment(of service: ComposeValue) throws {
+    let all = ComposeValue(.map([]), at: service.place)
+    let outer = variables.values
+    for entry in service["env_file"]?.elements ?? [] {
+      let file = try path(entry["path"] ?? entry)
+      if entry["required"]?.isTrue == false, host.entry(file) == .missing { continue }
+      for (name, value) in try readVariables(file, for: entry) {
+        all.set(name, value)
+        variables.values[name] = outer[name] ?? value.text
+      }
+    }
+    variables.values = outer
+    for (name, value) in service.peek("environment")?.members ?? [] {
+      let text = value.elements.isEmpty ? outer[name] : try value.string()
+      all.set(name, text.map { ComposeValue(.text($0), at: value.place) })
+    }
+    service.set("environment", all)
+  }
+}

@@ -1,0 +1,158 @@
+import Base
+
+/// A value of a Compose file. It remembers whether it was looked at, so that no key is dropped without a word.
+final class ComposeValue {
+  typealias Member = (name: String, value: ComposeValue)
+
+  enum Content {
+    case null
+    case text(String)
+    case list([ComposeValue])
+    case map([Member])
+  }
+
+  var content: Content
+  /// For a member of a map, the line of its key.
+  var place: ComposePlace
+  /// The YAML tag, such as `!reset`.
+  var tag = ""
+  private var isUsed = false
+
+  init(_ content: Content, at place: ComposePlace) {
+    self.content = content
+    self.place = place
+  }
+
+  var text: String? { if case .text(let text) = content { text } else { nil } }
+  var members: [Member] { if case .map(let members) = content { members } else { [] } }
+  var isTrue: Bool { text?.lowercased().isOne(of: "true yes on y") == true }
+  var texts: [String] { elements.compactMap(\.text) }
+
+  /// Where Compose takes a list, it mostly takes a single value too.
+  var elements: [ComposeValue] {
+    switch content {
+    case .null: []
+    case .list(let elements): elements
+    case .text, .map: [self]
+    }
+  }
+
+  // MARK: Use
+
+  /// The member of this name, which now counts as used. Nil if it is null.
+  subscript(name: String) -> ComposeValue? {
+    guard let value = peek(name) else { return nil }
+    value.isUsed = true
+    if case .null = value.content { return nil }
+    return value
+  }
+
+  func peek(_ name: String) -> ComposeValue? { members.first { $0.name == name }?.value }
+
+  /// All members, which now count as used.
+  func useMembers() -> [Member] {
+    for member in members { member.value.isUsed = true }
+    return members
+  }
+
+  /// Counts everything inside as used, because a note covers it as a whole.
+  func dismiss() {
+    for member in useMembers() { member.value.dismiss() }
+    if case .list(let elements) = content { for element in elements { element.dismiss() } }
+  }
+
+  /// The keys that nothing has looked at, with paths such as `deploy.placement`.
+  var unused: [Member] {
+    if case .list(let elements) = content { return elements.flatMap(\.unused) }
+    return members.filter { !$0.name.hasPrefix("x-") }.flatMap { name, value -> [Member] in
+      value.isUsed ? value.unused.map { (name + "." + $0.name, $0.value) } : [(name, value)]
+    }
+  }
+
+  // MARK: Types
+
+  func expected(_ what: String) -> ComposeError { ComposeError("Expected \(what).", at: place) }
+
+  func string() throws -> String {
+    guard let text else { throw expected("a single value") }
+    return text
+  }
+
+  func integer() throws -> Int {
+    guard let number = Int32(text ?? "") else { throw expected("a whole number") }
+    return Int(number)
+  }
+
+  /// A size such as `1.5g`, in bytes.
+  func byteCount() throws -> Int {
+    let size = try string().lowercased()
+    let digits = size.prefix { $0.isNumber || $0 == "." }
+    let unit = size.dropFirst(digits.count).first { $0 != " " } ?? "b"
+    guard let power = Array("bkmgt").firstIndex(of: unit), let number = Double(digits),
+      case let bytes = number * Double(1 << (10 * power)), bytes < 1e15
+    else { throw expected("a size such as 512m") }
+    return Int(bytes)
+  }
+
+  /// A duration such as `1m30s`, rounded up to at least one second.
+  func seconds() throws -> Int {
+    let units: [Substring: Double] = ["ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1, "m": 60, "h": 3600, "d": 86400]
+    var rest = try string()[...]
+    var total = 0.0
+    while !rest.isEmpty {
+      let digits = rest.prefix { !$0.isLetter }
+      let unit = rest.dropFirst(digits.count).prefix(while: \.isLetter)
+      guard let number = Double(digits), (0..<1e9).contains(number), let factor = units[unit], total < 1e9 else {
+        throw expected("a duration such as 30s")
+      }
+      total += number * factor
+      rest = rest[unit.endIndex...]
+    }
+    return max(1, Int(total) + (total > Double(Int(total)) ? 1 : 0))
+  }
+
+  /// A command, from a list or a line.
+  func words() throws -> [String] {
+    guard let text else { return try elements.map { try $0.string() } }
+    guard let words = text.shellWords else { throw expected("a closing quote") }
+    return words
+  }
+
+  // MARK: Merging
+
+  /// Turns a list of `NAME=VALUE` or `NAME` into the map that means the same.
+  func turnIntoMap() throws {
+    guard case .list(let elements) = content else { return }
+    content = .map([])
+    for element in elements {
+      let (name, value) = try element.string().cut(at: "=")
+      set(name, ComposeValue(value.map(Content.text) ?? .null, at: element.place))
+    }
+  }
+
+  /// Replaces, appends or, for nil, removes a member.
+  func set(_ name: String, _ value: ComposeValue?) {
+    var all = members
+    let at = all.firstIndex { $0.name == name } ?? all.count
+    all.removeAll { $0.name == name }
+    if let value { all.insert((name, value), at: at) }
+    content = .map(all)
+  }
+
+  /// Maps are merged and lists are joined, but a command is replaced.
+  func overridden(by other: ComposeValue, key: String = "") -> ComposeValue {
+    guard other.tag != "!override" else { return other }
+    switch (content, other.content) {
+    case (.map, .null), (.list, .null): return key.isOne(of: "command entrypoint") ? other : self
+    case (.map, .map(let members)):
+      let result = ComposeValue(content, at: place)
+      for (name, value) in members {
+        result.set(name, value.tag == "!reset" ? nil : peek(name)?.overridden(by: value, key: name) ?? value)
+      }
+      return result
+    case (.list(let own), .list(let more)) where !key.isOne(of: "command entrypoint test"):
+      return ComposeValue(.list(own + more.filter { $0.text.map(texts.contains) != true }), at: place)
+    default: return other
+    }
+  }
+}

@@ -1,0 +1,128 @@
+import Base
+
+/// Compose's `${NAME:-default}`, and its files of variables.
+struct ComposeVariables {
+  var values: [String: String]
+  /// What each reference has become, since the name of a variable can show that it holds a secret.
+  private(set) var uses: [(name: String, value: String)] = []
+  private static let depthMax = 32
+
+  init(_ values: [String: String]) { self.values = values }
+
+  mutating func expand(_ value: ComposeValue, _ notes: inout ComposeNotes) throws {
+    switch value.content {
+    case .null: break
+    case .text(let text): value.content = .text(try expand(text[...], at: value.place, &notes))
+    case .list(let elements): for element in elements { try expand(element, &notes) }
+    case .map(let members): for member in members { try expand(member.value, &notes) }
+    }
+  }
+
+  private mutating func expand(_ text: Substring, at place: ComposePlace, _ notes: inout ComposeNotes) throws -> String
+  {
+    var result = ""
+    var rest = text
+    while let next = rest.popFirst() {
+      if next == "$", rest.first == "{" {
+        var depth = 0
+        let end = rest.firstIndex {
+          depth += $0 == "{" ? 1 : $0 == "}" ? -1 : 0
+          return depth == 0 || depth > Self.depthMax
+        }
+        guard let end, depth == 0 else { throw Self.malformed(at: place) }
+        result += try resolve(rest[..<end].dropFirst(), at: place, &notes)
+        rest = rest[end...].dropFirst()
+      } else if next == "$", let first = rest.first, first.isOfName, !first.isNumber {
+        let name = rest.prefix(while: \.isOfName)
+        result += try resolve(name, at: place, &notes)
+        rest = rest[name.endIndex...]
+      } else {
+        if next == "$", rest.first == "$" { rest.removeFirst() }
+        result.append(next)
+      }
+    }
+    return result
+  }
+
+  private static func malformed(at place: ComposePlace) -> ComposeError {
+    ComposeError("Expected ${NAME} or ${NAME:-default}. Write $$ for a dollar sign.", at: place)
+  }
+
+  /// `reference` is what stands between the braces.
+  private mutating func resolve(_ reference: Substring, at place: ComposePlace, _ notes: inout ComposeNotes) throws
+    -> String
+  {
+    let name = String(reference.prefix(while: \.isOfName))
+    guard !name.isEmpty else { throw Self.malformed(at: place) }
+    var rest = reference.dropFirst(name.count)
+    var value = values[name]
+    if rest.first == ":" {
+      rest.removeFirst()
+      if value == "" { value = nil }
+    }
+    switch rest.popFirst() {
+    case nil: if value == nil { notes.add("The variable \(name) is not set, so it is empty.", at: place) }
+    case "-": if value == nil { value = try expand(rest, at: place, &notes) }
+    case "+": return value == nil ? "" : try expand(rest, at: place, &notes)
+    case "?": if value == nil { throw ComposeError("Set \(name), as in .env. \(rest)".trimmed(), at: place) }
+    default: throw Self.malformed(at: place)
+    }
+    uses.append((name, value ?? ""))
+    return value ?? ""
+  }
+
+  /// The lines `NAME=VALUE` of `.env` or an `env_file`. A value may refer to `values` and to earlier lines.
+  mutating func read(_ text: String, in file: ComposePlace, isRaw: Bool, _ notes: inout ComposeNotes) throws
+    -> [ComposeValue.Member]
+  {
+    let outer = values
+    defer { values = outer }
+    var members: [ComposeValue.Member] = []
+    var lines = text.trimmingPrefix("\u{FEFF}").split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)[
+      ...]
+    while let line = lines.popFirst()?.drop(while: \.isWhitespace).trimmingPrefix("export ") {
+      if line.isEmpty || line.first == "#" { continue }
+      let place = ComposePlace(file: file.file, base: file.base, line: lines.startIndex)
+      let key = line.prefix { $0 != "=" && $0 != ":" }
+      let name = String(key).trimmed()
+      let rest = line[key.endIndex...].dropFirst()
+      let start = rest.drop(while: \.isWhitespace)
+      var value = key == line ? values[name] : String(rest)
+      if !isRaw, start.first == "\"" || start.first == "'" {
+        value = try expand(Self.unquote(start, &lines, at: place)[...], at: place, &notes)
+      } else if !isRaw, key != line {
+        let end = start.firstRange(of: " #")?.lowerBound ?? start.endIndex
+        value = try expand(String(start[..<end]).trimmed()[...], at: place, &notes)
+      }
+      guard let value else { continue }
+      values[name] = outer[name] ?? value
+      members.append((name, ComposeValue(.text(value), at: place)))
+    }
+    return members
+  }
+
+  /// Reads a quoted value, which may go on in further lines. A literal dollar sign is returned as `$$`.
+  private static func unquote(_ start: Substring, _ lines: inout ArraySlice<Substring>, at place: ComposePlace) throws
+    -> String
+  {
+    let quote = start.first
+    let escapes: [Character: String] =
+      quote == "'" ? ["'": "'"] : ["n": "\n", "r": "\r", "t": "\t", "\\": "\\", "\"": "\"", "$": "$$"]
+    var rest = start.dropFirst()
+    var result = ""
+    while true {
+      while let next = rest.popFirst() {
+        if next == quote { return result }
+        if next == "\\", let escaped = rest.first.flatMap({ escapes[$0] }) {
+          rest.removeFirst()
+          result += escaped
+        } else {
+          result += next == "$" && quote == "'" ? "$$" : String(next)
+        }
+      }
+      guard let line = lines.popFirst() else { throw ComposeError("Expected a closing quote.", at: place) }
+      rest = line
+      result += "\n"
+    }
+  }
+}

@@ -1,0 +1,208 @@
+import Base
+import JSON
+import JobFile
+
+/// Makes a job of a Compose project, with one group for each service.
+final class ComposeConverter {
+  let project: ComposeProject
+  let host: ComposeHost
+  let services: [ComposeService]
+  /// The services that the ingress replaces.
+  let proxies: [ComposeService]
+  var volumes: [ComposeVolume] = []
+  var secrets = ComposeSecrets()
+  private var notes: ComposeNotes
+
+  /// The servers' limit for the items of one variable.
+  private static let variableBytesMax = 64 << 10
+
+  /// What to do about the common keys that have no counterpart.
+  private static let remedies = [
+    "privileged": "It needs allow_privileged on the clients, and privileged = true in config.",
+    "pid": "It needs allowed_modes on the clients, and pid_mode in config.",
+    "ipc": "It needs allowed_modes on the clients, and ipc_mode in config.",
+    "runtime": "It needs allow_runtimes on the clients, and runtime in config.",
+    "devices": "Add a devices block to config, and a constraint for the node that has the device.",
+    "dns": "With dns_servers in config, the task would not find the other services.",
+    "logging": "nomad job logs shows the output, which the clients rotate.",
+    "platform": "Each node pulls the image for its own processor.",
+    "volumes_from": "Name the volumes in this service too.",
+    "deploy.placement": "Give the group a constraint block.",
+    "deploy.update_config": "Give the group an update block.",
+  ]
+
+  init(_ project: ComposeProject, notes: ComposeNotes, host: ComposeHost) throws {
+    self.project = project
+    self.notes = notes
+    self.host = host
+    let all = try project.services.map { try ComposeService($0.name, $0.value, project: project.name) }
+    services = all.filter { !$0.isProxy }
+    proxies = all.filter(\.isProxy)
+    guard !services.isEmpty else {
+      throw project.root.expected(all.isEmpty ? "services" : "more than Traefik, which nomad ingress init replaces")
+    }
+  }
+
+  var variablePath: String { "nomad/jobs/" + project.name }
+
+  func note(_ text: String, at value: ComposeValue) { notes.add(text, at: value.place) }
+
+  func service(_ name: String) -> ComposeService? { services.first { $0.name == name } }
+
+  func conversion(jobFile: String?) throws -> ComposeConversion {
+    secrets.ordinaryWords.formUnion([project.name] + services.flatMap { [$0.name, $0.repository] })
+    for (name, value) in project.variables.uses { secrets.learn(name, value) }
+    for (name, text) in services.flatMap({ $0.map("environment") }) { secrets.learn(name, text) }
+    for service in services { try readDependencies(of: service) }
+    for service in services where !service.isOneShot && service.seemsOneShot {
+      service.isOneShot = true
+      note("By its name, \(service.name) runs once and ends. If not, give it restart: always.", at: service.value)
+    }
+    for service in try startOrder() { try readMounts(of: service) }
+    var commands = try services.flatMap(buildCommands).distinct
+    var groups = JobText()
+    for service in services { try groups.block("group", service.name) { try writeGroup(service, to: &$0) } }
+
+    var files: [ComposeConversion.File] = []
+    if let file = secretsFile() {
+      files.append(file)
+      // The file is gone before a build could copy it into an image.
+      commands.insert("nomad var put -out none @\(file.name) && rm \(file.name)", at: 0)
+    }
+    for volume in volumes {
+      let file = "\(name(of: volume)).volume.hcl"
+      files.append(.init(name: file, text: try Self.formatted(specification(of: volume))))
+      commands.append("nomad volume create \(companion(of: volume).map { "-beside \(name(of: $0)) " } ?? "")\(file)")
+    }
+    let jobFile = jobFile ?? project.name + ".nomad.hcl"
+    commands.append("nomad job run " + jobFile.shellQuoted)
+    noteTheRest()
+
+    var job = JobText()
+    job.comment("Converted from \(project.root.place.file). The first start takes these commands:")
+    for command in commands { job.comment("  " + command) }
+    job.block("job", project.name) { $0 = groups }
+    files.insert(.init(name: jobFile, text: try Self.formatted(job)), at: 0)
+    return ComposeConversion(files: files, notes: notes.lines, commands: commands)
+  }
+
+  private static func formatted(_ body: JobText) throws -> String {
+    do throws(JobFileError) {
+      return String(decoding: try Layout.formatted(Array(body.text.utf8), name: "job"), as: UTF8.self)
+    } catch {
+      throw ComposeError(error.commandText(file: "job"), at: nil)
+    }
+  }
+
+  private func secretsFile() -> ComposeConversion.File? {
+    guard !secrets.items.isEmpty else { return nil }
+    if secrets.items.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) > Self.variableBytesMax {
+      note("The secrets exceed the 64 KiB of a variable. Move some to \(variablePath)/GROUP.", at: project.root)
+    }
+    let items = JSONObject(members: secrets.items.map { .init(name: $0.name, value: .string($0.value)) })
+    let variable: JSONValue = ["Path": .string(variablePath), "Items": .object(items)]
+    return .init(name: project.name + ".secrets.json", text: variable.text(pretty: true), isSecret: true)
+  }
+
+  private func noteTheRest() {
+    let root = project.root
+    for proxy in proxies {
+      note("\(proxy.name) is left out with its settings, because the ingress takes its place.", at: proxy.value)
+    }
+    if let networks = root["networks"], networks.members.count > 1 {
+      note("The networks become one. Every task of the cluster can connect to every other.", at: networks)
+    }
+    for (_, network) in root["networks"]?.useMembers() ?? [] {
+      for key in ["name", "external"] { network[key]?.dismiss() }
+      if network.peek("driver")?.text?.isOne(of: "bridge overlay") == true { network["driver"]?.dismiss() }
+    }
+    for key in ["version", "name", "include", "secrets", "configs"] { root[key]?.dismiss() }
+    for (name, volume) in root["volumes"]?.useMembers() ?? [] where !volumes.contains(where: { $0.source == name }) {
+      volume.dismiss()
+    }
+    let unused = root.unused.filter { !$0.name.hasPrefix("services.") } + services.flatMap(\.value.unused)
+    for (key, value) in unused {
+      note("\(key) is left out. \(Self.remedies[key] ?? "")".trimmed(), at: value)
+    }
+  }
+
+  // MARK: Order
+
+  private func readDependencies(of service: ComposeService) throws {
+    let links = (service["links"]?.elements ?? []).map { (name: ($0.text ?? "").cut(at: ":").head, value: $0) }
+    for (name, link) in (service["depends_on"]?.useMembers() ?? []) + links {
+      let condition = link["condition"]?.text
+      let isOptional = link["required"]?.isTrue == false || proxies.contains { $0.name == name }
+      guard let other = self.service(name) else {
+        if isOptional { continue }
+        throw ComposeError("There is no service \(name) in the active profiles.", at: link.place)
+      }
+      if condition == "service_completed_successfully" { other.isOneShot = true }
+      if condition == "service_healthy", other.check.isEmpty {
+        note("This waits only for the start of \(name). An image's HEALTHCHECK is not read; add a check.", at: link)
+      }
+      if other.count > 0 { service.awaited.append(name) }
+    }
+  }
+
+  /// Each service comes after those that it depends on.
+  private func startOrder() throws -> [ComposeService] {
+    var order: [ComposeService] = []
+    var rest = services
+    while let first = rest.first {
+      let names = Set(rest.map(\.name))
+      guard let next = rest.firstIndex(where: { names.isDisjoint(with: $0.awaited) }) else {
+        throw ComposeError("The dependencies of \(first.name) form a cycle.", at: first.value.place)
+      }
+      order.append(rest.remove(at: next))
+    }
+    return order
+  }
+
+  // MARK: Images
+
+  /// The folder or URL from which a service is built; nil if it only has an image.
+  func context(of service: ComposeService) -> String? {
+    guard let build = service["build"] else { return nil }
+    let path = build["context"]?.text ?? "."
+    if path.contains("://") || path.hasPrefix("git@") { return path }
+    return host.absolute(path, from: (build["context"] ?? build).place.base)
+  }
+
+  private func buildCommands(of service: ComposeService) throws -> [String] {
+    guard let build = service["build"], let context = context(of: service) else { return [] }
+    var words = ["docker", "build", "-t", service.image]
+    if let file = try build["dockerfile"]?.string() {
+      words += ["-f", context.hasPrefix("/") ? host.relative(host.absolute(file, from: context)) : file]
+    }
+    if let target = try build["target"]?.string() { words += ["--target", target] }
+    if let platform = try service["platform"]?.string() { words += ["--platform", platform] }
+    // A copy, because the job does not need the secrets of a build.
+    var secrets = secrets
+    for (name, value) in build["args"]?.useMembers() ?? [] {
+      guard let text = value.text ?? project.variables.values[name] else { continue }
+      let isSecret = secrets.hiding(variable: name, text) != text
+      if isSecret { note("The build argument \(name) is not printed. Export it before you build.", at: value) }
+      words += ["--build-arg", isSecret ? name : "\(name)=\(text)"]
+    }
+    let source = context.hasPrefix("/") ? host.relative(context) : secrets.hiding(context, owner: "GIT")
+    words.append(secrets.resolving(source) { name, _ in name })
+    return [words.map(\.shellQuoted).joined(separator: " "), "nomad image push " + service.image.shellQuoted]
+  }
+
+  /// Only the image itself could tell for certain.
+  func lacksShell(_ service: ComposeService) -> Bool {
+    var image = service.image
+    if let context = context(of: service) {
+      let file = host.text(host.absolute(service["build"]?["dockerfile"]?.text ?? "Dockerfile", from: context)) ?? ""
+      let stages = file.split(whereSeparator: \.isNewline).map { $0.lowercased() }.filter { $0.hasPrefix("from ") }
+      let target = service["build"]?["target"]?.text?.lowercased()
+      image = stages.first { $0.fields(" ").last == target } ?? stages.last ?? ""
+    }
+    let bare = """
+      scratch distroless chiseled chainguard cgr dhi portainer loki tempo mimir otel nats etcd coredns whoami dozzle
+      watchtower cloudflared headscale surrealdb zitadel vikunja gatus beszel openobserve
+      """
+    return image.nameParts.contains { $0.isOne(of: bare) }
+  }
+}

@@ -1,0 +1,82 @@
+import Base
+
+/// The body of an HCL block, without indentation, which `Layout` adds.
+struct JobText {
+  private(set) var lines: [String] = []
+  private static let listColumnsMax = 80
+
+  /// A quoted string in which HCL evaluates nothing.
+  static func quote(_ text: String) -> String {
+    var result = "\""
+    for scalar in escapingTemplates(text).unicodeScalars {
+      switch scalar {
+      case "\"", "\\": result += "\\" + String(scalar)
+      case "\n": result += "\\n"
+      case "\0"..<" ": result += "\\u" + scalar.value.digits(4, radix: 16)
+      default: result.unicodeScalars.append(scalar)
+      }
+    }
+    return result + "\""
+  }
+
+  static func escapingTemplates(_ text: String) -> String {
+    text.replacing("${", with: "$${").replacing("%{", with: "%%{")
+  }
+
+  /// Like `quote`, for a driver's `config`, which the client evaluates a second time.
+  static func quoteForDriver(_ text: String) -> String { quote(escapingTemplates(text)) }
+
+  static func isIdentifier(_ name: String) -> Bool {
+    name.first?.isLetter == true && name.allSatisfy(\.isOfName) && name != "for"
+  }
+
+  var text: String { lines.joined(separator: "\n") + "\n" }
+
+  mutating func comment(_ text: String) {
+    separate()
+    lines.append("# " + text.split(whereSeparator: \.isNewline).joined(separator: " "))
+  }
+
+  mutating func set(_ name: String, expression: String) {
+    if lines.last == "}" { separate() }
+    lines.append("\(name) = \(expression)")
+  }
+
+  mutating func set(_ name: String, _ text: String?) { if let text { set(name, expression: Self.quote(text)) } }
+  mutating func set(_ name: String, _ number: Int?) { if let number { set(name, expression: "\(number)") } }
+  mutating func set(_ name: String, if isOn: Bool?) { if isOn == true { set(name, expression: "true") } }
+
+  /// An empty list is left out.
+  mutating func set(_ name: String, list: [String], quote: (String) -> String = Self.quote) {
+    guard !list.isEmpty else { return }
+    let line = list.map(quote).joined(separator: ", ")
+    let inside = line.count <= Self.listColumnsMax ? line : "\n" + list.map { quote($0) + ",\n" }.joined()
+    set(name, expression: "[\(inside)]")
+  }
+
+  /// A block if all names allow it, and otherwise an object. An empty map is left out.
+  mutating func set(_ name: String, map: [(name: String, text: String)], quote: (String) -> String = Self.quote) {
+    block(map.allSatisfy { Self.isIdentifier($0.name) } ? name : name + " =") { body in
+      for (key, text) in map { body.set(Self.isIdentifier(key) ? key : Self.quote(key), expression: quote(text)) }
+    }
+  }
+
+  /// An empty block is left out.
+  mutating func block(_ type: String, _ label: String? = nil, _ fill: (inout JobText) throws -> Void) rethrows {
+    var body = JobText()
+    try fill(&body)
+    guard !body.lines.isEmpty else { return }
+    separate()
+    lines.append(type + (label.map { " " + Self.quote($0) } ?? "") + " {")
+    lines += body.lines + ["}"]
+  }
+
+  mutating func append(_ other: JobText) {
+    if !other.lines.isEmpty { separate() }
+    lines += other.lines
+  }
+
+  private mutating func separate() {
+    if let last = lines.last, !last.hasPrefix("#") { lines.append("") }
+  }
+}

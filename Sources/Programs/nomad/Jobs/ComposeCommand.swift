@@ -1,0 +1,66 @@
+import Base
+import Compose
+import Flags
+import Glibc
+import Ingress
+
+/// `nomad job init -from`, which converts a Compose file. It needs no cluster.
+enum ComposeCommand {
+  static func run(_ call: Invocation) -> Int32 {
+    guard call.arguments.count <= 1 else {
+      return call.failWithUsage("This command takes either no arguments or one: <file>")
+    }
+    if let other = [FlagName.short, .connect, .template, .listTemplates, .tutorial].first(where: call.flags.isGiven) {
+      return call.failWithUsage("-from cannot be combined with -\(other.rawValue)")
+    }
+    var host = ComposeHost(
+      directory: call.system.currentDirectory, environment: call.system.environment(), entry: entry,
+      read: { try? readFile($0) })
+    host.refusalOfTag = { IngressProblem(ofTag: $0)?.description }
+    let conversion: ComposeConversion
+    do {
+      conversion = try ComposeConversion.convert(call.flags.strings(.from), jobFile: call.arguments.first, on: host)
+    } catch {
+      return call.fail("\(error)".withoutControls())
+    }
+    let existing = conversion.files.map(\.name).filter(call.system.exists)
+    guard existing.isEmpty else {
+      return call.fail("Nothing was written. Move or delete these files first: \(existing.joined(separator: " "))")
+    }
+    for file in conversion.files {
+      do throws(SystemError) {
+        try writeFile(call.system.absolute(file.name), Array(file.text.utf8), mode: file.isSecret ? 0o600 : 0o644)
+      } catch {
+        return call.fail("Failed to write \(file.name.goQuoted): \(error.text)")
+      }
+      call.console.print("Wrote \(file.name)" + (file.isSecret ? ", which holds passwords. Do not commit it." : ""))
+    }
+    for (title, lines) in [("What differs from Compose", conversion.notes), ("To start it", conversion.commands)]
+    where !lines.isEmpty {
+      call.console.print("\n\(title):" + lines.map { "\n  " + $0.withoutControls() }.joined())
+    }
+    return 0
+  }
+
+  /// What to say of a file that is no job, if it is a Compose file.
+  static func advice(for path: String, _ bytes: [UInt8]) -> String? {
+    let lines = bytes.split(separator: UInt8(ascii: "\n"))
+    let isYAML = path.hasSuffix(".yaml") || path.hasSuffix(".yml")
+    // A job may have the same word in one of its templates.
+    guard isYAML || lines.contains(where: { $0.starts(with: "services:".utf8) }),
+      !lines.contains(where: { $0.starts(with: "job ".utf8) })
+    else { return nil }
+    return "This looks like a Compose file, not a job file. Convert it with: nomad job init -from "
+      + (path == "-" ? "compose.yaml" : path)
+  }
+
+  private static func entry(at path: String) -> ComposeHost.Entry {
+    var status = stat()
+    guard unsafe stat(path, &status) == 0 else { return errno == EACCES ? .other : .missing }
+    switch status.st_mode & S_IFMT {
+    case S_IFREG: return .file(bytes: Int(status.st_size), isExecutable: status.st_mode & S_IXUSR != 0)
+    case S_IFDIR where unsafe access(path, R_OK) == 0: return .folder(names: listDirectory(path).map(\.normalizedPath))
+    default: return .other
+    }
+  }
+}

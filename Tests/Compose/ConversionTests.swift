@@ -1,0 +1,114 @@
+import Base
+import Compose
+import JSON
+import JobFile
+import Testing
+
+/// Converts `/shop/compose.yaml`, and parses the job file as `job run` would.
+private struct Converted {
+  let result: ComposeConversion
+  let job: JSONObject
+
+  init(_ yaml: String, _ others: [String: String] = [:]) throws {
+    let files = Dictionary(
+      uniqueKeysWithValues: others.map { ("/shop/" + $0, Array($1.utf8)) } + [("/shop/compose.yaml", Array(yaml.utf8))])
+    @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "/shop/" + path }
+    @Sendable func below(_ path: String) -> [String] {
+      files.keys.filter { $0.hasPrefix(path + "/") }.map { String($0.dropFirst(path.count + 1)) }
+    }
+    func entry(_ path: String) -> ComposeHost.Entry {
+      if let bytes = files[path] { return .file(bytes: bytes.count, isExecutable: false) }
+      return below(path).isEmpty ? .missing : .folder(names: below(path))
+    }
+    result = try .convert(["."], on: ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] })
+    var request = JobFileRequest(name: "job", bytes: Array(result.files[0].text.utf8), random: RandomSource(seed: 1))
+    request.files = JobFileSystem(
+      currentDirectory: "/shop", homeDirectory: "/",
+      read: { files[absolute($0)].map { .success($0) } ?? .failure(.missing) }, list: { below(absolute($0)) })
+    job = try request.parse().get()
+  }
+
+  init(service: String, _ others: [String: String] = [:]) throws {
+    try self.init("services:\n  web:\n    image: a\n    \(service)\n", others)
+  }
+
+  var text: String { result.files[0].text }
+  var task: JSONValue? { job["TaskGroups"]?.array?.first?["Tasks"]?.array?.first }
+}
+
+@Suite struct ConversionTests {
+  @Test(arguments: [
+    ("${A}$A", "aa"), ("${EMPTY:-x}${EMPTY-y}", "x"), ("${NONE:-${A:+b}}", "b"), ("$${A} %{ $", "${A} %{ $"),
+  ])
+  func `variables are replaced as in Compose`(given: String, expected: String) throws {
+    let converted = try Converted(service: "environment: ['X=\(given)']", [".env": "A=a # b\r\nEMPTY=\n"])
+    #expect(converted.task?["Env"]?["X"]?.string == expected)
+  }
+
+  @Test(arguments: [
+    "environment: {DB_PASSWORD: hunter2}", "environment: {URL: 'redis://:hunter2@db'}", "command: a --token hunter2",
+    "environment: {DB: 'Server=db;Password=hunter2;'}", "command: sh -c \"a --requirepass 'hunter2'\"",
+    "healthcheck: {test: 'mysqladmin -p${PW}'}", "entrypoint: [login, $PW]", "labels: {a.token: hunter2}",
+    "volumes: ['./.env:/app/.env']",
+  ])
+  func `a password is only in the file for secrets`(service: String) throws {
+    let result = try Converted(service: service, [".env": "PW=hunter2"]).result
+    #expect(result.files.filter { $0.text.contains("hunter2") }.map(\.isSecret) == [true])
+    #expect(!(result.notes + result.commands).joined().contains("hunter2"))
+  }
+
+  @Test func `a build prints its commands without secrets`() throws {
+    let commands = try Converted("services: {web: {build: {args: [A=b c, NPM_TOKEN=hunter2]}}}").result.commands
+    #expect(commands[0] == "docker build -t shop-web:1 --build-arg 'A=b c' --build-arg NPM_TOKEN .")
+    #expect(commands[1] == "nomad image push shop-web:1")
+  }
+
+  @Test func `a user who is named like the password stays`() throws {
+    let converted = try Converted(service: "environment: {PW: postgres, URL: 'postgres://postgres:postgres@db'}")
+    #expect(converted.task?["Env"]?["URL"] == "postgres://postgres:${secret.job.PW}@db")
+  }
+
+  @Test func `a check leaves a password to its shell`() throws {
+    let converted = try Converted(service: "environment: {PW: a&b}\n    healthcheck: {test: 'a $${PW}'}")
+    #expect(converted.text.contains("a $${PW-}"))
+  }
+
+  @Test(arguments: [
+    ("privileged: true", "privileged is left out"), ("deploy: {mode: global}", "deploy.mode is left out"),
+    ("cap_add: [NET_ADMIN]", "NET_ADMIN is left out"), ("volumes: ['/run/a.sock:/a']", "/run/a.sock is left out"),
+    ("ports: ['127.0.0.1:80:80']", "The port on 127.0.0.1"), ("ports: ['[::1]:80:80']", "The port on [::1]"),
+    ("volumes: ['./a.conf:/a.conf']", "a.conf is left out"),
+  ])
+  func `what is left out is named with its line`(service: String, note: String) throws {
+    let converted = try Converted(service: service)
+    #expect(converted.result.notes.map { $0.hasPrefix("compose.yaml:4: " + note) } == [true])
+    #expect(try converted.text == Converted(service: "").text)
+  }
+
+  @Test(arguments: [
+    "ports: ['9-1']", "mem_limit: 99999999999t", "stop_grace_period: soon", "user: ${A:?}", "user: ${A", "a: b: c",
+    "extends: web", "depends_on: [db]", "volumes: ['a:/a']", "env_file: none", "command: a 'b", "a: &a [*a]",
+  ])
+  func `a mistake is refused with its line`(service: String) {
+    let error = #expect(throws: ComposeError.self) { try Converted(service: service) }
+    #expect(error?.description.hasPrefix("compose.yaml:4: ") == true)
+  }
+
+  @Test func `an override merges maps, replaces commands, and resets`() throws {
+    let converted = try Converted(
+      "services: {web: {image: a, command: [a], ports: ['80:80'], environment: [A=1, B=1]}}",
+      ["compose.override.yml": "services: {web: {command: [b], ports: !reset [], environment: {B: 2}}}"])
+    #expect(converted.task?["Env"] == ["A": "1", "B": "2"])
+    #expect(converted.task?["Config"]?["args"] == ["b"] && !converted.text.contains("port"))
+  }
+
+  @Test func `a small folder is sent, and folders with data become volumes on one node`() throws {
+    let converted = try Converted(
+      service: "volumes: ['./sql:/docker-entrypoint-initdb.d', './data:/srv', './new:/new']",
+      ["sql/1.sql": "{{ ${a}", "sql/.gitkeep": "", "data/rows": "1"])
+    let templates = converted.task?["Templates"]?.array ?? []
+    #expect(templates.map { $0["EmbeddedTmpl"]?.string } == ["{{ ${a}"])
+    #expect(templates.first?["DestPath"] == "local/docker-entrypoint-initdb.d/1.sql")
+    #expect(converted.result.commands.contains("nomad volume create -beside shop-data shop-new.volume.hcl"))
+  }
+}

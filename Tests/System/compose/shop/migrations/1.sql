@@ -1,0 +1,1 @@
+create table visits as select 40 as count;
