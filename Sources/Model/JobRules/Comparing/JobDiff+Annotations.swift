@@ -23,11 +23,14 @@ extension JobDiff.Group {
       fields[index].annotations = [isGrowing ? "forces create" : "forces destroy"]
     }
     for index in tasks.indices where tasks[index].change != .none {
+      // Canaries are new allocations, also when only a service has changed.
+      let needsCanary = counts["Canary"]?.integer ?? 0 > 0 && tasks[index].objects.contains { $0.name == "Service" }
+      let isInPlace = tasks[index].isChangedInPlace && !needsCanary
       let text =
         switch change {
         case .added: "forces create"
         case .deleted: "forces destroy"
-        case .none, .edited: tasks[index].isChangedInPlace ? "forces in-place update" : "forces create/destroy update"
+        case .none, .edited: isInPlace ? "forces in-place update" : "forces create/destroy update"
         }
       tasks[index].annotations = [text]
     }

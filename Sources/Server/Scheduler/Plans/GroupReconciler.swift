@@ -33,6 +33,8 @@ struct GroupReconciler {
   private(set) var desiredCanaries = 0
   /// Some allocations are still waiting to be replaced.
   private(set) var hasPendingUpdates = false
+  /// This pass takes a step of a rolling update.
+  private(set) var isRolling = false
   /// How many new allocations are not among `requests`, because they exceed the budget.
   private(set) var overBudgetCount = 0
   /// The budget that is left for the job's other groups.
@@ -60,6 +62,8 @@ struct GroupReconciler {
 
   private var holders: [NameHolder] = []
   private var canaries: [Allocation] = []
+  /// The allocations that are updated in place when `max_parallel` allows it.
+  private var rollingInPlace: Set<AllocationID> = []
   /// Disconnected allocations that have been replaced.
   private var replaced: [Allocation] = []
   /// The job version that replacements of older allocations run while the new version is unpromoted or has failed.
@@ -110,9 +114,9 @@ struct GroupReconciler {
     return deployment.status != .running || (canaryCount > 0 && progress?.isPromoted == false)
   }
 
-  /// Whether older allocations are updated in place, so that no canaries are needed.
+  /// Whether older allocations are updated in place at once, so that no canaries are needed.
   private func updatesInPlace(_ older: Job) -> Bool {
-    job.specification.change(of: group.name, since: older.specification) == .inPlace
+    GroupChange(of: group.name, from: older, to: job) == .inPlace
   }
 
   /// Whether only a new allocation can run the new version.
@@ -307,7 +311,7 @@ struct GroupReconciler {
   // MARK: Per-allocation decisions
 
   /// Makes every decision that does not depend on `max_parallel`. Returns the allocations that have to be replaced
-  /// because of the new version.
+  /// because of the new version, or updated in turn.
   private mutating func reconcileHolders(_ isNodeFeasible: (Allocation) -> Bool) -> [Allocation] {
     var changed: [Allocation] = []
     for holder in holders {
@@ -327,6 +331,9 @@ struct GroupReconciler {
           updates.ignore += 1
         } else if needsReplacement(allocation, isNodeFeasible) {
           changed.append(allocation)
+        } else if classifier.changes.change(of: allocation) == .rollingInPlace {
+          changed.append(allocation)
+          rollingInPlace.insert(allocation.id)
         } else {
           actions.append((allocation, .update))
           updates.inPlaceUpdate += 1
@@ -444,12 +451,18 @@ struct GroupReconciler {
     let staying = holders.filter { $0.isLive || $0.allocation.clientStatus == .failed }.map(\.allocation)
     let count = min(changed.count, classifier.updateLimit(of: group, staying, placing: requests.count))
     for allocation in changed.prefix(count) {
+      if rollingInPlace.contains(allocation.id) {
+        actions.append((allocation, .update))
+        updates.inPlaceUpdate += 1
+        continue
+      }
+      updates.destructiveUpdate += 1
       requests.append(
         PlacementRequest(
           name: allocation.name, job: job, previous: allocation, replacementKind: .replaces(Reason.updating)))
     }
     if changed.count > count { hasPendingUpdates = true }
-    updates.destructiveUpdate += count
+    isRolling = count > 0
     updates.ignore += changed.count - count
   }
 

@@ -45,7 +45,7 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
       reconcilers.map {
         DeploymentPlan.GroupTarget(
           group: $0.group, total: $0.desiredTotal, canaries: $0.desiredCanaries,
-          isUpdating: $0.desiredCanaries > 0 || $0.updates.destructiveUpdate > 0)
+          isUpdating: $0.desiredCanaries > 0 || $0.isRolling)
       },
       priority: evaluation.priority, at: draft.now, using: &draft.random,
       isFirst: !allocations.contains(where: classifier.runsCurrentVersion))
@@ -55,7 +55,7 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
       updates[reconciler.group.name] = reconciler.updates
     }
     for reconciler in reconcilers { place(reconciler) }
-    for reconciler in reconcilers where reconciler.hasPendingUpdates && reconciler.updates.destructiveUpdate > 0 {
+    for reconciler in reconcilers where reconciler.hasPendingUpdates && reconciler.isRolling {
       draft.continueUpdate(of: reconciler.group, after: deployments.current)
     }
     deployments.finish(isIdle: draft.plan.placed.isEmpty && !reconcilers.contains(where: \.hasPendingUpdates))

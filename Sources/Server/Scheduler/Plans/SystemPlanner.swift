@@ -35,7 +35,8 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     let group: JobGroup
     let allocations: [Allocation]
     var updates = DesiredUpdates()
-    /// Allocations of older versions on nodes that are still feasible: those to replace, and those to update in place.
+    /// Allocations of older versions on nodes that are still feasible: those that wait for their turn, and those to
+    /// update in place at once.
     var changed: [Allocation] = []
     var inPlace: [Allocation] = []
     /// Fleet indexes of the feasible nodes without an allocation.
@@ -315,9 +316,10 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
     for allocation in work.inPlace { draft.update(allocation) }
     let requests = requests(for: work)
     var missing = requests.count { !place($0, of: work.group) }
-    work.updates.inPlaceUpdate = work.inPlace.count
+    let rolling = Set(work.changed.filter { classifier.changes.change(of: $0) == .rollingInPlace }.map(\.id))
+    work.updates.inPlaceUpdate = work.inPlace.count + rolling.count
     work.updates.place = requests.count - missing
-    work.updates.destructiveUpdate = work.changed.count
+    work.updates.destructiveUpdate = work.changed.count - rolling.count
     let isCanaryPhase = awaitsPromotion(work.group) && !isHalted
     let present = reachable(work.allocations).filter { $0.nextAllocation == nil && $0.clientStatus != .complete }
     var limit = classifier.updateLimit(of: work.group, present, placing: 0)
@@ -334,6 +336,11 @@ struct SystemPlanner<Snapshot: SchedulerSnapshot> {
         work.hasPendingUpdates = true
         draft.continueUpdate(of: work.group, after: deployments.current)
         break
+      }
+      if rolling.contains(allocation.id) {
+        draft.update(allocation)
+        replacements += 1
+        continue
       }
       let request = PlacementRequest(
         name: allocation.name, job: job, previous: allocation, replacementKind: .replaces(Reason.updating),

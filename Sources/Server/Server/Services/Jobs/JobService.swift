@@ -172,11 +172,21 @@ struct JobService {
     let result = try admissions.draft(request, &core, &effects) { try $0.scale($1) }
     guard case .draft(let draft) = result else { return }
     // Other refusals come first, because waiting for the deployment would not help.
-    if core.replica.state.latestDeployment(of: job.key)?.status.isFinal == false {
+    if let deployment = core.replica.state.latestDeployment(of: job.key), !deployment.status.isFinal,
+      deployment.status != .running || !Self.makesRoom(wanted, in: job, core.replica.state)
+    {
       throw JobRejection("job scaling blocked due to active deployment", status: 400)
     }
     let evaluation = Self.store(draft, Trigger.jobScaling, for: request.caller, &core, &effects)
     try Self.record(wanted, of: job, evaluation: evaluation, for: nil, &core, &effects)
+  }
+
+  /// Whether the request lowers a count of a job that does not fit. Its deployment would otherwise have to fail first.
+  private static func makesRoom(_ wanted: ScalingRequest, in job: Job, _ state: StateStore) -> Bool {
+    guard let count = wanted.count, let group = job.specification.group(wanted.group), count < group.count else {
+      return false
+    }
+    return state.evaluations(of: job.key).contains { $0.modifyIndex >= job.jobModifyIndex && !$0.failedGroups.isEmpty }
   }
 
   /// A rolling restart is a new version, whose deployment is watched like any other, by whichever server leads.
