@@ -73,10 +73,10 @@ struct AllocationPlayer {
     return calls
   }
 
-  /// The machine's directives since the last call, abbreviated.
+  /// The machine's directives since the last call, abbreviated and without the searches for ports.
   mutating func take() -> [String] {
     defer { directives = [] }
-    return directives.map {
+    return directives.compactMap {
       switch $0 {
       case .start(let specification): "start \(specification.id.task)"
       case .recover(let specification): "recover \(specification.id.task)"
@@ -88,6 +88,7 @@ struct AllocationPlayer {
       case .check(_, let number, let request): "check \(number) \(request.address)"
       case .write(_, let file): "write \(file.path) \(String(decoding: file.bytes, as: UTF8.self))"
       case .hook(_, let hook): String("\(hook)".prefix { $0 != "(" })
+      case .findPorts: nil
       case .moveData: "move"
       case .removeDirectory: "remove"
       }
@@ -97,6 +98,12 @@ struct AllocationPlayer {
   mutating func report(_ task: String, _ report: TaskReport) {
     machine.handle(report, of: task, at: now, &effects)
     advance()
+  }
+
+  /// Answers the next search for the ports of the task `main`.
+  mutating func open(_ ports: Set<UInt16>) {
+    wait(.seconds(1))
+    report("main", .openPorts(ports))
   }
 
   mutating func exit(_ task: String, _ code: Int, signal: Int = 0) {

@@ -24,6 +24,7 @@ import Workload
     player.report("", ready)
     #expect(player.take() == ["start main"])
     player.report("main", .started)
+    player.open([80])
     return player
   }
 

@@ -184,7 +184,12 @@ import Testing
     player.report("main", .started)
     player.report("main", .checked(number: 1, .failed("refused")))
     #expect(player.machine.services.listed.isEmpty)
-    if !responds { player.wait(CheckHistory.startGrace) }
+    player.open([2000])
+    player.wait(.minutes(1))
+    player = try AllocationPlayer(restoring: player.machine.encoded(), at: player.now)
+    player.report("main", .recovered)
+    #expect(player.machine.services.listed.isEmpty)
+    if !responds { player.wait(.minutes(5)) }
     player.report("main", .checked(number: 1, responds ? .connected : .failed("refused")))
     #expect(player.machine.services.listed.count == 1)
   }

@@ -77,7 +77,7 @@ import Workload
     #expect(Self.read(place, Self.log(offset: 100, isFromEnd: true)) == "nine\nten\n")
   }
 
-  @Test func `following continues in the next file, even when the previous one is gone`() throws {
+  @Test func `following continues in the next file, and marks a gap when the previous one is gone`() throws {
     let place = try Place()
     try place.write("alloc/logs/web.stdout.0", "a\n")
     var request = Self.log()
@@ -89,7 +89,7 @@ import Workload
     #expect(Self.read(&reader) == "b\nc\n(waits)")
     try place.remove("alloc/logs/web.stdout.1")
     try place.write("alloc/logs/web.stdout.3", "d\n")
-    #expect(Self.read(&reader) == "d\n(waits)")
+    #expect(Self.read(&reader) == FileReader.gapText + "d\n(waits)")
   }
 
   @Test func `thousands of log files are listed once`() throws {

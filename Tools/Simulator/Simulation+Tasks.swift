@@ -33,6 +33,9 @@ extension Simulation {
     case .check(let task, let number, _):
       id = task
       report = .checked(number: number, .connected)
+    case .findPorts(let task, _):
+      id = task
+      report = .openPorts(nil)
     case .signal, .write, .moveData, .removeDirectory: return
     }
     // A fixed delay keeps the reports of a task in order.

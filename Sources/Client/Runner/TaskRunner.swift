@@ -98,6 +98,7 @@ protocol DriverTask: AnyObject {
 public final class TaskRunner {
   private let loop: Loop
   private var settings: RunnerSettings
+  private let portSearch = PortSearch()
   private let checkContexts = CheckContexts()
   private let checkLookups: CheckLookups
   /// The TLS credentials for future fetches of ephemeral disks.
@@ -275,6 +276,9 @@ public final class TaskRunner {
       }
       checks[checkCount] = check
       check.begin(in: tasks[id], lookups: checkLookups)
+    case .findPorts(let id, let inGroupNetwork):
+      let request = PortSearch.Request(task: id, processes: tasks[id]?.processes, inGroupNetwork: inGroupNetwork)
+      portSearch.add(request, on: loop, report: report)
     case .write(let id, let file):
       do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {
         report(id, .notWritten(error))
@@ -467,7 +471,7 @@ public final class TaskRunner {
         if DriverCapabilities(of: given.driver).fileSystem == .host { unconfinedTaskEnded(id) }
       case .started, .recovered: cores.update()
       case .paused(let isFrozen): if pauses.explains(id, isFrozen: isFrozen) { return }
-      case .network, .message, .hook, .checked, .consulStatuses, .notWritten: break
+      case .network, .message, .hook, .checked, .openPorts, .consulStatuses, .notWritten: break
       }
       report(id, outcome)
     }

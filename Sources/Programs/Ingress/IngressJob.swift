@@ -251,6 +251,9 @@ package enum IngressJob: String, CaseIterable {
             name     = "certificates"
             provider = "nomad"
             port     = "challenges"
+
+            # The port is open only during an order.
+            tags = ["nomadd.register=early"]
           }
 
           # Decides which certificates are due, makes their keys, and stores the results.

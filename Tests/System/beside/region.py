@@ -15,7 +15,7 @@ ROLLING = """count = 2
     network {
       port "http" {}
     }"""
-SERVICE = 'service {\nname = "web"\nport = "http"\nprovider = "nomad"\n}'
+SERVICE = 'service {\nname = "web"\nport = "http"\nprovider = "nomad"\ntags = ["nomadd.register=early"]\n}'
 READER = r'{{ with nomadVar \"nomad/jobs/reader\" }}{{ .word }}{{ end }} {{ len (nomadService \"web\") }}'
 
 

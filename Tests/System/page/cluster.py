@@ -31,7 +31,7 @@ PORT = """network {
       name     = "%s"
       provider = "nomad"
       port     = "http"
-      tags     = ["http", "public"]
+      tags     = ["http", "public", "nomadd.register=early"]
     }"""
 HTTPD = "mkdir -p local/www; touch local/www/health; exec busybox httpd -f -p $NOMAD_PORT_http -h local/www"
 CHECKED = """network {

@@ -380,7 +380,8 @@ def check(name, *lines):
        "service.address", "service.address_mode", "service.provider")
 def services_are_listed_as_they_are_told(desk):
     def run(word):
-        own = service("inner", 'port = "http"', 'address_mode = "alloc"', 'tags = ["live"]', 'canary_tags = ["new"]')
+        tags = ['tags = ["live", "nomadd.register=early"]', 'canary_tags = ["new"]']
+        own = service("inner", 'port = "http"', 'address_mode = "alloc"', *tags)
         desk.run(block("update", 'min_healthy_time = "1s"', "canary = 1") + BRIDGE_PORT + own + task(
             f"echo {word}; {FOREVER}", more=service("named", 'address = "named.example"')), options=["-detach"])
 
@@ -391,7 +392,7 @@ def services_are_listed_as_they_are_told(desk):
     becomes(lambda: [(each["Address"], each["Port"]) for each in desk.ask("service/inner")], [(inside, 80)])
     becomes(lambda: [each["Address"] for each in desk.ask("service/named")], ["named.example"])
     run("two")
-    becomes(lambda: sorted(each["Tags"] for each in desk.ask("service/inner")), [["live"], ["new"]])
+    becomes(lambda: sorted(each["Tags"][0] for each in desk.ask("service/inner")), ["live", "new"])
 
 
 @shows("service.check", "check.name", "check.type", "check.path", "check.method", "check.header", "check.body",

@@ -48,7 +48,8 @@ class Job(Record):
         group = {
             "Name": "main", "Count": version.count, "Tasks": [task], "EphemeralDisk": {"SizeMB": 10},
             "Networks": [{"DynamicPorts": [{"Label": "http"}]}],
-            "Services": [{"Name": self.name, "PortLabel": "http", "Provider": "nomad"}],
+            "Services": [{"Name": self.name, "PortLabel": "http", "Provider": "nomad",
+                          "Tags": ["nomadd.register=early"]}],
             "RestartPolicy": {"Attempts": 10, "Delay": 100 * MILLISECOND},
             "Update": {"MaxParallel": 2, "MinHealthyTime": 100 * MILLISECOND, "Stagger": 100 * MILLISECOND},
         }

@@ -19,6 +19,8 @@ private struct StoredAllocation: Record {
   var usesConsul = false
   /// The history of each health check, by check ID.
   var checks: NameMap<CheckHistory> = [:]
+  /// The IDs of the services whose ports are not open yet.
+  var awaitedServices: [String] = []
   var bootID = ""
   /// The output of templates, by their position, for the tasks that hold no secrets.
   var rendered: NameMap<[String: String]> = [:]
@@ -34,6 +36,7 @@ private struct StoredAllocation: Record {
     field("IsInterrupted", &isInterrupted)
     field("UsesConsul", &usesConsul)
     field("Checks", &checks)
+    field("AwaitedServices", &awaitedServices)
     field("BootID", &bootID)
     field("Rendered", &rendered)
     field("Sealed", &sealed)
@@ -83,6 +86,7 @@ extension AllocationMachine {
     stored.isInterrupted = isInterrupted
     stored.usesConsul = services.consul.isUsed
     stored.checks = services.histories
+    stored.awaitedServices = services.ports.awaited.sorted()
     var secrets: NameMap<StoredSecrets> = [:]
     for run in tasks {
       if run.isActiveInDriver { stored.activeTasks.append(run.task.name) }
@@ -118,6 +122,7 @@ extension AllocationMachine {
     isInterrupted = stored.isInterrupted
     services.consul.isUsed = stored.usesConsul
     services.histories = stored.checks
+    services.ports.awaited = Set(stored.awaitedServices)
     self.rules = rules
     let states = allocation.taskStates()
     let secrets = try stored.secrets(with: rules.secretsKey)

@@ -35,6 +35,8 @@ public enum FileDirective: Hashable, Sendable {
   case input(FileReaderID, ExecInput)
   /// The reader has caught up after `sendFile` returned false.
   case resume(FileReaderID)
+  /// The task whose log is followed has ended: send the rest, and then call `endFile`.
+  case stopFollowing(FileReaderID)
   /// The reader is gone.
   case close(FileReaderID)
 }

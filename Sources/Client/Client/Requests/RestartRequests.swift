@@ -95,6 +95,13 @@ struct RestartRequests: Sendable {
         }
         continue
       }
+      if machine?.services.awaitingPorts.contains(where: \.checks.isEmpty) == true, core.now < restart.probation.endsAt
+      {
+        restart.answerBy = nil
+        restart.failsAt = restart.probation.endsAt
+        pending.append(restart)
+        continue
+      }
       restart.failsAt = nil
       if let machine, !machine.hasEnded {
         let runs = restart.runs.filter { machine.tasks.indices.contains($0.index) && !machine.tasks[$0.index].isDead }

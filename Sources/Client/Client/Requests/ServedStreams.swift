@@ -33,13 +33,17 @@ struct ServedStreams: Sendable {
     var unread = 0
     /// Received bytes that have not been returned to the server's flow-control window yet.
     var uncreditedBytes = 0
+    /// When the task whose log is followed was first seen to be dead.
+    var taskEndedAt: Instant?
+
+    var followsLog: Bool { method == .fileSystemLogs && request.follows }
 
     /// The input that counts for backpressure. An incomplete message does not, because only more input completes it.
     var waitingInput: Int { stage == .checking ? bytes.count : stage == .serving ? unread : 0 }
   }
 
   private var readers: [Reader] = []
-  /// When the tokens of the open streams are validated again.
+  /// When the tokens of the open streams are validated again, and the tasks of followed logs are looked at.
   private(set) var checkAt: Instant?
 
   private static let checkInterval = Interval.seconds(1)
@@ -160,7 +164,7 @@ struct ServedStreams: Sendable {
     guard let position = position(of: id), case let reader = readers[position],
       reader.stage == .checking || reader.stage == .serving
     else { return }
-    if core.configuration.acl.isEnabled || !core.audits.isEmpty, checkAt == nil {
+    if core.configuration.acl.isEnabled || !core.audits.isEmpty || reader.followsLog, checkAt == nil {
       checkAt = core.now + Self.checkInterval
     }
     switch access.check(reader.method, reader.request, &core, &effects) {
@@ -172,8 +176,19 @@ struct ServedStreams: Sendable {
       readers[position].stage = .serving
       takeInput(position, &core, &effects)
       recordRead(0, by: id, &core, &effects)
+    case .allowed where reader.followsLog: endWithTask(position, &core)
     case .allowed, .pending: break
     }
+  }
+
+  /// The last output may reach the log after the exit has been reported, so the stream stays for another interval.
+  private mutating func endWithTask(_ position: Int, _ core: inout ClientCore) {
+    let reader = readers[position]
+    let machine = AllocationID(reader.request.allocation).flatMap { core.allocations.machines[$0] }
+    let isDead = machine?.tasks.first { $0.task.name == reader.request.task }?.isDead ?? true
+    readers[position].taskEndedAt = isDead ? reader.taskEndedAt ?? core.now : nil
+    guard let endedAt = readers[position].taskEndedAt, core.now >= endedAt + Self.checkInterval else { return }
+    core.emit(.files(.stopFollowing(reader.id)))
   }
 
   mutating func checkAll(_ access: inout AccessCheck, _ core: inout ClientCore, _ effects: inout Effects) {

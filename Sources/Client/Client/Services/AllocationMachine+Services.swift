@@ -20,6 +20,7 @@ struct AllocationServices: Sendable {
   /// The `number` of the most recently created `CheckRun`.
   var nextNumber = 0
   var consul = AllocationConsul()
+  var ports = PortWatch()
   /// While true, a service is registered only after its checks have passed, since other allocations serve meanwhile.
   /// This period is called probation.
   var awaitsPassingChecks = true
@@ -47,7 +48,9 @@ struct AllocationServices: Sendable {
 
   /// The services that belong in the catalog now.
   var listed: [ResolvedService] {
-    let offered = offered.filter { !isWithdrawn($0) && !$0.checks.contains { isAwaitedAfterRestart($0.id) } }
+    let offered = offered.filter {
+      !ports.awaited.contains($0.id) && !isWithdrawn($0) && !$0.checks.contains { isAwaitedAfterRestart($0.id) }
+    }
     guard awaitsPassingChecks else { return offered }
     let awaited = Set(checks.lazy.filter { $0.check.countsForHealth && !$0.hasPassed }.map(\.check.id))
     return offered.filter { !$0.checks.contains { awaited.contains($0.id) } }
@@ -66,6 +69,8 @@ struct AllocationServices: Sendable {
     var outcomes: [String: CheckOutcome] = [:]
     for run in checks where run.check.request.kind == .script { outcomes[run.check.id] = run.outcome }
     return offered.compactMap { service in
+      // Consul itself keeps traffic from a service whose checks have not passed.
+      if service.checks.isEmpty, ports.awaited.contains(service.id) { return nil }
       var result = service.consul
       result?.isWatched = isAwaited || service.checks.contains { $0.restartLimit > 0 || isAwaitedAfterRestart($0.id) }
       result?.lastRunNumber = nextNumber
@@ -199,6 +204,9 @@ extension AllocationMachine {
       isOffering(service.owner.task) && !tasks.contains { $0.task.name == service.awaitedTask && $0.isBeforeFirstStart }
     }
     services.offer(offered, at: now)
+    let ports = services.ports.advanced(in: self, at: now, into: &out)
+    if ports.awaited != services.ports.awaited { isChanged = true }
+    services.ports = ports
     // The longest overdue check starts first, in case the job's limit does not allow all of them.
     let due = services.checks.indices.filter { services.checks[$0].isRunByClient }.compactMap { index in
       services.checks[index].nextAt.flatMap { $0 <= now ? (since: $0, index: index) : nil }
@@ -215,18 +223,23 @@ extension AllocationMachine {
     }
   }
 
-  /// Whether services must pass their checks before they are listed. An update's allocations wait indefinitely. An
-  /// allocation that is migrated, rescheduled or added waits only while it starts, because members of a cluster may
-  /// have to find each other before any of them passes.
+  /// Whether services must pass their checks before they are listed. An update's allocations wait indefinitely, and one
+  /// that is migrated, rescheduled or added waits until its health is decided. Members of a cluster that look each
+  /// other up wait only while they start, because they may have to find each other before any of them passes.
   private func needsProbation(at now: Instant) -> Bool {
     guard allocation.health?.isHealthy != true else { return false }
-    let isSuccessor = allocation.previousAllocation != nil || allocation.health?.isCanary == true
     if isSuccessor, allocation.deploymentID != nil { return true }
-    // The allocation may have been added by scaling up a job that was already running.
-    let isAdded = job.version > 0 && allocation.index ?? 0 > 0
-    guard isSuccessor || isAdded, health != nil else { return false }
+    guard joinsOthers, health != nil else { return false }
+    if serviceNamesInTemplates.isDisjoint(with: services.defined.map(\.name)) { return true }
     return tasks.contains(where: \.isBeforeFirstStart) || services.histories.values.contains { $0.isInGrace(at: now) }
   }
+
+  private var isSuccessor: Bool { allocation.previousAllocation != nil || allocation.health?.isCanary == true }
+
+  /// Whether the allocation follows another, or may have been added by scaling up a job that was already running.
+  var joinsOthers: Bool { isSuccessor || (job.version > 0 && allocation.index ?? 0 > 0) }
+
+  var serviceNamesInTemplates: Set<String> { Set(templates.values.flatMap(\.queries).compactMap(\.serviceName)) }
 
   /// Whether the task's services should be registered now. An empty name matches no task, and stands for the group.
   private func isOffering(_ task: String) -> Bool {
@@ -276,7 +289,8 @@ extension AllocationMachine {
 
   /// When the next check is due to start, provided that its job is below the limit on running checks.
   var nextCheckAt: Instant? {
-    hasEnded ? nil : services.checks.reduce(nil) { earliest($0, $1.isRunByClient ? $1.nextAt : nil) }
+    hasEnded
+      ? nil : services.checks.reduce(services.ports.deadline) { earliest($0, $1.isRunByClient ? $1.nextAt : nil) }
   }
 
   mutating func finishCheck(_ number: Int, _ outcome: CheckOutcome, at now: Moment) {
@@ -300,9 +314,13 @@ extension AllocationMachine {
     services.checks[index] = run
   }
 
-  /// The latest result of each check, by check ID.
+  /// The latest result of each check, by check ID. A service without checks has a pending one until its port is open.
   func checkResults(at now: WallTime) -> NameMap<CheckResult> {
-    NameMap(services.checks.map { (name: $0.check.id, value: CheckResult($0, group: allocation.name, at: now)) })
+    var results = services.checks.map { (name: $0.check.id, value: CheckResult($0, group: allocation.name, at: now)) }
+    for service in services.awaitingPorts where service.checks.isEmpty {
+      results.append((service.id, CheckResult(awaitingPortOf: service, group: allocation.name, at: now)))
+    }
+    return NameMap(results)
   }
 
   /// Applies `check_restart`. Unlike other requested restarts, these count as failures.

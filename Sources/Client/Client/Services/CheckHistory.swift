@@ -26,8 +26,9 @@ struct CheckHistory: Record, Sendable {
   private var startupTime: Interval?
 
   /// A task that starts has this long to pass its checks, or the `grace` of its `check_restart`. A task that has passed
-  /// them before has twice the time that it took then, within these bounds.
-  static let startGrace = Interval.seconds(30), shortestStartGrace = Interval.seconds(3)
+  /// them before has twice the time that it took then, within the bounds below.
+  static let startGrace = Interval.seconds(30)
+  static let shortestStartGrace = Interval.seconds(3), longestStartGrace = Interval.minutes(2)
   /// A failure this soon after the end of the last one counts as flapping.
   static let flapWindow = Interval.minutes(1)
   static let holdTimeMin = Interval.seconds(5)
@@ -45,7 +46,7 @@ struct CheckHistory: Record, Sendable {
   func isInGrace(at now: Instant) -> Bool { graceEndsAt.map { now < $0 } ?? false }
 
   mutating func recordStart(grace: Interval, at now: Instant) {
-    let usual = startupTime.map { min(max($0 * 2, Self.shortestStartGrace), Self.startGrace) }
+    let usual = startupTime.map { min(max($0 * 2, Self.shortestStartGrace), Self.longestStartGrace) }
     graceEndsAt = now + max(grace, usual ?? Self.startGrace)
     startedAt = now
     recentFailureBits = 0
@@ -76,7 +77,7 @@ struct CheckHistory: Record, Sendable {
       // A restart does not turn `unhealthy` back into `starting`.
       let keepsKind = kind == failure.kind || kind == .starting
       guard !keepsKind || timeSinceChange.map({ $0 >= Self.reasonUpdateInterval }) ?? true else { return }
-      if keepsKind { since = failure.since }
+      if keepsKind || !hasEverPassed { since = failure.since }
     } else {
       guard recentFailureBits.nonzeroBitCount >= 2 else { return }
       let isFlapping = timeSinceChange.map { $0 < Self.flapWindow } ?? false

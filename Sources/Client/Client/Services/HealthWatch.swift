@@ -14,6 +14,8 @@ struct HealthWatch: Hashable, Sendable {
   private let usesChecks: Bool
   /// When all tasks became healthy.
   private var healthySince: Instant?
+  /// A service is not registered yet because its port is not open. That delays health, but never denies it.
+  private var awaitsPort = false
   /// Whether the allocation takes over another's traffic. If so, it is not healthy while external checks or maintenance
   /// mode exclude it in Consul. For an allocation that is updated in place, the exclusion loses no traffic.
   var mustGetTraffic = false
@@ -44,7 +46,7 @@ struct HealthWatch: Hashable, Sendable {
     !type.runsToCompletion && allocation.health?.isHealthy == nil && !allocation.isTerminal
   }
 
-  var deadline: Instant? { earliest(failsAt, healthySince.map { $0 + minHealthyTime }) }
+  var deadline: Instant? { earliest(failsAt, awaitsPort ? nil : healthySince.map { $0 + minHealthyTime }) }
 
   /// Returns nil while health is undecided. A task's restart begins `min_healthy_time` anew.
   mutating func decide(_ tasks: [TaskRun], _ services: AllocationServices, at now: Instant) -> Decision? {
@@ -61,7 +63,8 @@ struct HealthWatch: Hashable, Sendable {
     // In every `health_check` mode, a version that Consul does not list must not replace a listed version.
     let problem = usesChecks ? services.problem ?? services.recoveryProblem ?? exclusion : services.registrationProblem
     if isUp, problem == nil { healthySince = healthySince ?? now } else { healthySince = nil }
-    if let healthySince, now >= healthySince + minHealthyTime { return .healthy }
+    awaitsPort = now < failsAt && services.awaitingPorts.contains(where: \.checks.isEmpty)
+    if let healthySince, now >= healthySince + minHealthyTime, !awaitsPort { return .healthy }
     guard now >= failsAt else { return nil }
     let deadline = "healthy_deadline of \(GoDuration.text(limit))"
     if isUp, let problem { return .unhealthy("Services not healthy by \(deadline): \(problem)") }

@@ -18,8 +18,14 @@ struct ResolvedService: Hashable, Sendable {
   /// The task whose container will give the service its address. Until that starts, the service is not offered: the
   /// node's address could lead a caller to another job's static port.
   private(set) var awaitedTask: String?
+  /// The task listens on one of these: the port's number on the host, or its `to`. Empty if the service does not wait
+  /// for that.
+  private(set) var socketPorts: Set<UInt16> = []
   /// Nil for the provider "nomad".
   private(set) var consul: ConsulService?
+
+  /// A service with this tag is registered before its port is open.
+  private static let earlyTag = "nomadd.register=early"
 
   /// Creates a placeholder with only an ID, to deregister a service that the client does not know.
   init(stray id: String, of allocation: Allocation) {
@@ -85,6 +91,11 @@ struct ResolvedService: Hashable, Sendable {
     let fallback = block.provider == "nomad" ? nil : preparation.host.attributes["unique.network.ip-address"]
     address = [custom, found.host].first { !$0.isEmpty } ?? fallback ?? ""
     port = found.port
+    // A custom address may be another host's, and `port_map` hides the container's port.
+    if port > 0, custom.isEmpty, !block.tags.contains(Self.earlyTag), preparation.task.config["port_map"] == nil {
+      let mapped = preparation.ports.last { $0.label == label }?.to ?? 0
+      socketPorts = mapped > 0 ? [port, UInt16(clamping: mapped)] : [port]
+    }
     for check in block.checks {
       let checkLabel = [text(check.port), label].first { !$0.isEmpty } ?? ""
       let mode = check.addressMode

@@ -134,7 +134,8 @@ struct ServiceCatalog: Sendable {
     if machine?.services.isStale == true || core.allocations.restored.unconfirmed.contains(id) { return }
     uncompared[id] = nil
     guard let machine else { return }
-    for stray in services where entries[stray] == nil && !machine.services.offered.contains(where: { $0.id == stray }) {
+    let known = Set(machine.services.offered.map(\.id)).subtracting(machine.services.ports.awaited)
+    for stray in services where entries[stray] == nil && !known.contains(stray) {
       let service = ResolvedService(stray: stray, of: machine.allocation)
       store(CatalogEntry(service: service, isWanted: false), at: core.now)
     }

@@ -153,6 +153,18 @@ struct CheckResult: Record {
     unixSeconds = (run.finishedAt ?? now).unixSeconds
   }
 
+  init(awaitingPortOf awaited: ResolvedService, group: String, at now: WallTime) {
+    check = "open port"
+    self.group = group
+    id = awaited.id
+    service = awaited.name
+    task = awaited.owner.task
+    mode = "healthiness"
+    output = "nomad: waiting for the task to listen"
+    status = "pending"
+    unixSeconds = now.unixSeconds
+  }
+
   mutating func declare(_ field: inout Fields) {
     field("Check", &check)
     field("Group", &group)

@@ -35,6 +35,8 @@ public enum TaskDirective: Hashable, Sendable {
   case announce(ConsulAnnouncement)
   /// Runs a check once: `.checked`. For a script check, the ID names the task to run it in.
   case check(TaskID, number: Int, CheckRequest)
+  /// Looks for the open ports in a running task's network namespace: `.openPorts`.
+  case findPorts(TaskID, inGroupNetwork: Bool)
   /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
   case write(TaskID, TaskSpecification.File)
   case hook(TaskID, TaskHook)
@@ -61,6 +63,8 @@ public enum TaskReport: Hashable, Sendable {
   case failed(TaskFailure)
   case network(NetworkReport)
   case checked(number: Int, CheckOutcome)
+  /// The TCP and UDP ports on which something listens; nil if that cannot be found out.
+  case openPorts(Set<UInt16>?)
   /// Consul's status for each service of the allocation, by service ID.
   case consulStatuses([String: ConsulStatus])
   case notWritten(TaskFailure)

@@ -37,6 +37,7 @@ public final class AllocationFiles {
     /// Nil while a pool thread is reading.
     var file: FileReader?
     var isPaused = false
+    var hasTaskEnded = false
     var timer: DelayedCall?
     /// When an idle follower gets a heartbeat.
     var heartbeatAt: Instant
@@ -84,6 +85,7 @@ public final class AllocationFiles {
       readers[id]?.isPaused = false
       snapshots[id]?.resume()
       if readers[id]?.timer == nil { readNext(id) }
+    case .stopFollowing(let id): readers[id]?.hasTaskEnded = true
     case .close(let id):
       snapshots.removeValue(forKey: id)?.close()
       readers.removeValue(forKey: id)?.timer?.cancel()
@@ -185,6 +187,7 @@ public final class AllocationFiles {
       readers[id]?.heartbeatAt = loop.now + Self.heartbeatInterval
       readers[id]?.isPaused = !receiver.sendFile(id, payload)
       readNext(id)
+    case .waiting where readers[id]?.hasTaskEnded == true: finish(id, file, .ended(nil))
     case .waiting: wait(id, isPlain: file.request.isPlain)
     case .ended(let failure):
       readers[id] = nil

@@ -27,6 +27,7 @@ struct FileReader: Sendable {
   private var skipsOldestOutput = false
 
   static let chunkBytes = 64 << 10
+  static let gapText = "\n[nomadd: output may be missing here, because the log was rotated; raise max_files]\n"
 
   init(_ request: FileRequest, in allocations: String) {
     self.request = request
@@ -109,10 +110,28 @@ struct FileReader: Sendable {
       listed = listed.drop { $0 <= current }
       guard let next = listed.first else { return request.follows ? .waiting : .ended(nil) }
       // Lines may have been appended to this file before the next one was created.
-      if let file = try openLog(path), let step = readChunk(file, path) { return step }
+      let file = try openLog(path)
+      if let file, let step = readChunk(file, path) { return step }
+      let gap = request.follows && (file == nil || next > current + 1) ? gapMark(in: path, before: next) : nil
       number = next
       offset = 0
+      if let gap { return .content(gap) }
     }
+  }
+
+  /// Tells a follower that a file was deleted before it was read to its end. The mark is part of the text, so that
+  /// every client shows it. It has the time of the output after it.
+  private func gapMark(in path: String, before next: Int) -> [UInt8] {
+    let text = Array(Self.gapText.utf8)
+    var ahead = self
+    ahead.number = next
+    ahead.offset = 0
+    guard var output = ahead.withTimes(text) else { return frame(text, path) }
+    output.text = text
+    output.times = Array(output.times.prefix(1))
+    output.file = number
+    output.offset = offset
+    return output.payload
   }
 
   /// Nil if the file is gone, as happens to the oldest ones on rotation. No link is followed, because the right to
