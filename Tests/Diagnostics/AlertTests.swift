@@ -89,12 +89,12 @@ private func problem(_ key: String, _ severity: Diagnostic.Severity = .error) ->
     #expect(watch.machine.failures == 0)
   }
 
-  @Test func `a problem that came and went while the receiver was down is still announced`() {
+  @Test func `a problem that came and went while the receiver was down is announced as over`() {
     var watch = Watch()
     watch.receiverIsUp = false
     _ = watch.run(60, web) + watch.run(140)
     watch.receiverIsUp = true
-    #expect(watch.run(600) == ["350: firing web", "380: resolved web"])
+    #expect(watch.run(600) == ["240: resolved web"])
   }
 
   @Test func `nothing is sent while a delivery is under way`() {

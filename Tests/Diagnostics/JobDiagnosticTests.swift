@@ -123,6 +123,30 @@ import Workload
     #expect(scene.overview().diagnostics.map(\.kind) == (isLater ? [] : [.deploymentFailed]))
   }
 
+  @Test(arguments: [(Int64(500), true), (4, false)])
+  mutating func `a crash after a long run does not bring a failed deployment back`(start: Int64, isOver: Bool) throws {
+    try scene.job("api", version: 1)
+    scene.deployment(.failed, "Failed due to progress deadline")
+    scene.deployments[0].modifyTime = Scene.ago(600)
+    scene.allocation(
+      .pending, restarts: 2, [.started(900), .exited(899, 1), .started(start), .exited(3, 1), .restarting(3)])
+    #expect(scene.overview().diagnostics.map(\.kind) == [isOver ? .crashing : .deploymentFailed])
+    #expect(scene.diagnostic.linesSince == Scene.ago(603).unixMilliseconds)
+  }
+
+  @Test mutating func `a canary that was healthy and has failed is not offered for promotion`() {
+    scene.deployment(.running) {
+      $0.desiredCanaries = 1
+      $0.healthy = 1
+    }
+    for _ in 1...2 { scene.allocation(.running) { $0.deploymentID = nil } }
+    scene.allocation(.failed, [.started(90), .exited(8, 2)]) {
+      $0.health = AllocationHealth(isCanary: true)
+      $0.health?.isHealthy = true
+    }
+    #expect(scene.overview().diagnostics.map(\.kind) == [.crashing])
+  }
+
   @Test mutating func `a canary whose check fails is not offered for promotion`() {
     scene.deployment(.running) {
       $0.desiredCanaries = 1
@@ -239,11 +263,14 @@ import Workload
     #expect(scene.overview().diagnostics.contains { $0.remedy.hasSuffix("with their counts, to version 0.") })
   }
 
-  @Test(arguments: [Int64(20), 90])
+  @Test(arguments: [Int64(20), 90, 301])
   mutating func `a deployment is stuck when an instance stays unhealthy`(age: Int64) {
     scene.deployment(.running) { $0.requireProgressBy = GoTime(Scene.ago(-100)) }
     scene.allocation(.running, [.started(age)])
     guard age > 30 else { return #expect(scene.said == []) }
+    guard age > 300 else {
+      return #expect(scene.diagnostic.kind == .deploymentWaiting && scene.diagnostic.severity == .notice)
+    }
     #expect(
       scene.said == [
         "warning api: The deployment of version 0 is stuck. Its instance on pi1 runs, but is not healthy. 0 of 2 "

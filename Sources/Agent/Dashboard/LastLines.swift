@@ -4,7 +4,8 @@ import Base
 import Diagnostics
 import Wire
 
-/// The last log lines of the tasks that have diagnostics, from standard error or, if that is empty, standard output.
+/// The last log lines of the tasks that have diagnostics, from standard error or, if that has none from the time of
+/// the problem, standard output.
 struct LastLines {
   private struct Fetch {
     /// Identifies the run of the task that the lines come from. It changes when the task restarts.
@@ -16,10 +17,26 @@ struct LastLines {
     var until: Instant
     /// 0 after a success.
     var triesLeft = 3
+    /// The diagnostic's `linesSince`.
+    var since: Int64 = 0
+  }
+
+  struct Excerpt: Sendable {
+    let lines: [String]
+    let stream: String
+
+    /// Adds the lines, and makes the suggested command read the stream that they are from.
+    func add(to diagnostic: inout Diagnostic) {
+      diagnostic.lines = lines
+      for (position, action) in diagnostic.actions.enumerated() where action.kind == .logs {
+        diagnostic.actions[position].command = action.command.replacing(
+          "-stderr", with: "-" + stream, maxReplacements: 1)
+      }
+    }
   }
 
   /// The lines by `Diagnostic.key`. Lines from a task's previous run stay until new lines arrive.
-  private(set) var byDiagnostic: [String: [String]] = [:]
+  private(set) var byDiagnostic: [String: Excerpt] = [:]
   private var fetches: [String: Fetch] = [:]
   private let owner: SessionOwner
   private let options: QueryOptions
@@ -52,7 +69,7 @@ struct LastLines {
     }
     for (key, diagnostic) in wanted {
       let request = TailRequest(
-        allocation: diagnostic.allocationID, task: diagnostic.task, stream: "stderr", tail: Self.tail)
+        allocation: diagnostic.allocationID, task: diagnostic.task, stream: "stderr", tail: Self.tail, wantsTimes: true)
       var fetch = fetches[key] ?? Fetch(run: diagnostic.taskRunKey, request: request, until: .start)
       let needsRefresh = diagnostic.kind == .checksFailing && fetch.triesLeft == 0
       if fetch.stream == nil,
@@ -64,6 +81,7 @@ struct LastLines {
         outbox.cancel(fetch.stream?.ticket)
         fetch.stream = nil
         fetch.request = request
+        fetch.since = diagnostic.linesSince
         if fetch.triesLeft > 0 {
           fetch.triesLeft -= 1
           open(&fetch, &outbox)
@@ -86,23 +104,28 @@ struct LastLines {
       return false
     }
     defer { fetches[key] = fetch }
-    let lines = (fetch.stream?.take(update) ?? []).suffix(100).map { Self.plain($0.text) }
+    let all = fetch.stream?.take(update) ?? []
+    let lines = all.suffix(100).filter { $0.time == 0 || $0.time / 1_000_000 >= fetch.since }.map {
+      Self.plain($0.text)
+    }
     for line in lines where line.contains(where: { $0 != " " }) {
       // Drop duplicates, because a restarting task prints the same lines each time.
       fetch.lines = (fetch.lines.filter { $0 != line } + [line]).suffix(Self.linesMax)
     }
-    guard fetch.stream?.ending != nil else { return false }
+    guard let ending = fetch.stream?.ending else { return false }
     outbox.cancel(ticket)
     fetch.stream = nil
     fetch.until = outbox.now.instant + Self.fetchIntervalMin
     guard fetch.lines.isEmpty else {
-      byDiagnostic[key] = fetch.lines
+      byDiagnostic[key] = Excerpt(lines: fetch.lines, stream: fetch.request.stream)
       fetch.triesLeft = 0
       return true
     }
     if fetch.request.stream == "stderr" {
       fetch.request.stream = "stdout"
       open(&fetch, &outbox)
+    } else if case .success = ending {
+      return byDiagnostic.removeValue(forKey: key) != nil
     }
     return false
   }

@@ -222,7 +222,7 @@ final class OverviewFeed: DashboardSession {
       var overview = latest
       overview.now = now
       for (position, diagnostic) in latest.diagnostics.enumerated() {
-        overview.diagnostics[position].lines = lines[diagnostic.key] ?? []
+        lines[diagnostic.key]?.add(to: &overview.diagnostics[position])
       }
       for (position, node) in latest.nodes.enumerated() { overview.nodes[position].used = used[node.id] }
       return .rendering(

@@ -22,7 +22,7 @@ struct DeploymentDiagnostics {
       diagnostic.actions.append(diagnostic.diff(failed.jobVersion))
       return diagnostic
     }
-    guard let failed = observed.deployment, failed.status == .failed, !observed.hasRecovered else { return nil }
+    guard let failed = observed.deployment, failed.status == .failed, !observed.hasOutlived(failed) else { return nil }
     if isRestart {
       var diagnostic = failureDiagnostic(failed, .error, "The rolling restart has stopped.")
       let restart = diagnostic.command("job restart -rolling", diagnostic.jobID)
@@ -116,7 +116,11 @@ struct DeploymentDiagnostics {
     let reverts = groups.contains(where: \.autoRevert) && observed.job.details?.stableVersion != nil
     if recoveredLate, !reverts { return nil }
     let subject = isRestart ? "The rolling restart" : "The deployment of version \(version)"
-    var diagnostic = makeDiagnostic(deployment, .deploymentStuck, .warning, "\(subject) is stuck.")
+    let isStuck = blockingAllocation.hasMissedDeadline(at: now)
+    var diagnostic =
+      isStuck
+      ? makeDiagnostic(deployment, .deploymentStuck, .warning, "\(subject) is stuck.")
+      : makeDiagnostic(deployment, .deploymentWaiting, .notice, "\(subject) waits for an instance.")
     setCause(blockingAllocation, in: &diagnostic)
     if recoveredLate {
       diagnostic.cause =
@@ -125,6 +129,7 @@ struct DeploymentDiagnostics {
     diagnostic.cause = sentences(diagnostic.cause, progress)
     diagnostic.since = blockingAllocation.createTime.unixMilliseconds
     diagnostic.remedy = "Look at that instance. Correct the job and run it again, or fail the deployment."
+    if !isStuck { diagnostic.remedy = "It may still be starting, and has until its healthy_deadline." }
     diagnostic.setNextEvent(
       "Fails", at: groups.map(\.requireProgressBy).filter { !$0.isZero }.map(\.wall).filter { $0 > now.wall }.min())
     if version > 0 { diagnostic.actions.append(diagnostic.diff(version)) }
@@ -135,9 +140,7 @@ struct DeploymentDiagnostics {
   private func isOverdue(_ allocation: Allocation) -> Bool {
     if allocation.isTerminal { return false }
     let needed = allocation.group?.update?.minHealthyTime ?? .zero
-    // An allocation that was updated in place is older than the version for which it must become healthy.
-    let start = max(allocation.createTime, allocation.job?.submitTime ?? allocation.createTime)
-    return allocation.health?.isHealthy == false || now - start > needed + Self.gracePeriod
+    return allocation.health?.isHealthy == false || now - allocation.deployedAt > needed + Self.gracePeriod
   }
 
   /// The notice that healthy canaries are waiting for manual promotion; nil if none are.
@@ -174,6 +177,21 @@ struct DeploymentDiagnostics {
     diagnostic.deploymentID = "\(deployment.id)"
     diagnostic.since = deployment.modifyTime.unixMilliseconds
     return diagnostic
+  }
+}
+
+extension Allocation {
+  /// An allocation that was updated in place is older than the version for which it must become healthy, and may have
+  /// waited for its turn.
+  fileprivate var deployedAt: WallTime {
+    guard let submitted = job?.submitTime, submitted > createTime else { return createTime }
+    return max(submitted, modifyTime)
+  }
+
+  /// Whether the allocation has used up its time to become healthy in its deployment.
+  func hasMissedDeadline(at now: ScanClock) -> Bool {
+    let limit = group?.update?.healthyDeadline ?? .zero
+    return health?.isHealthy == false || now - deployedAt > (limit > .zero ? limit : .minutes(5))
   }
 }
 

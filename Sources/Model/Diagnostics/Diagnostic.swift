@@ -51,6 +51,8 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case runOverdue = "run-overdue"
     case deploymentFailed = "deployment-failed"
     case deploymentStuck = "deployment-stuck"
+    /// An instance takes long to become healthy, but its `healthy_deadline` has not passed.
+    case deploymentWaiting = "deployment-waiting"
     case deploymentPaused = "deployment-paused"
     case ingressCertificate = "ingress-certificate"
     case ingressErrors = "ingress-errors"
@@ -123,6 +125,8 @@ public struct Diagnostic: Record, Hashable, Sendable {
   public var nextAt: Int64 = 0
   /// The task's last log lines. Servers do not know them; the agent that serves the overview asks the node.
   public var lines: [String] = []
+  /// Log lines from before this time are about something else. In Unix milliseconds by the node's clock.
+  public var linesSince: Int64 = 0
   /// Identifies one run of the task, so that `lines` is fetched again after each. Empty if the task never ran.
   public var taskRunKey = ""
   /// The objects that the diagnostic is about; each is empty if it does not apply.
@@ -137,6 +141,8 @@ public struct Diagnostic: Record, Hashable, Sendable {
   public var actions: [Action] = []
   /// Whether the remedy needs access to the namespace of the ingress. This is not sent.
   var needsOperator = false
+  /// The options that `job run` needs for the job's file, quoted for a shell. This is not sent.
+  var runOptions: [String] = []
 
   /// Identifies the problem, and stays the same for as long as the problem lasts.
   public var key: String {
@@ -171,6 +177,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     field("Next", &next)
     field("NextAt", &nextAt)
     field("Lines", &lines)
+    field("LinesSince", &linesSince, .hidden)
     field("Run", &taskRunKey, .hidden)
     field("Namespace", &namespace)
     field("JobID", &jobID)

@@ -211,7 +211,9 @@ public struct DiagnosticScan {
   /// While the job's nodes are cut off from others, its failures say nothing about the job.
   private func blamingNetwork(_ original: Diagnostic, of job: JobObservations, _ directory: NodeDirectory) -> Diagnostic
   {
-    let kinds: [Diagnostic.Kind] = [.checksFailing, .serviceUnhealthy, .deploymentFailed, .deploymentStuck]
+    let kinds: [Diagnostic.Kind] = [
+      .checksFailing, .serviceUnhealthy, .deploymentFailed, .deploymentStuck, .deploymentWaiting,
+    ]
     let hasExited = [.crashing, .runsFailed].contains(original.kind) && !original.taskRunKey.isEmpty
     let ids = ([job] + job.children).flatMap(\.nodesWithTroubledPeers)
     guard hasExited || kinds.contains(original.kind), let cause = ids.compactMap({ directory.networkCauses[$0] }).min()

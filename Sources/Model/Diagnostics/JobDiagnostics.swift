@@ -39,6 +39,7 @@ struct JobDiagnostics {
   private func naming(emptyGroups names: [String], in diagnostic: Diagnostic) -> Diagnostic {
     let kinds: [Diagnostic.Kind] = [
       .crashing, .stalled, .serviceUnhealthy, .checksFailing, .templateIncomplete, .deploymentFailed, .deploymentStuck,
+      .deploymentWaiting,
     ]
     guard kinds.contains(diagnostic.kind), !names.isEmpty else { return diagnostic }
     let subject = names.count == 1 ? "Group \(listed(names)) is" : "Groups \(listed(names)) are"
@@ -166,6 +167,10 @@ struct JobDiagnostics {
     var diagnostic = observed.diagnostic(
       taskProblem.isWaiting ? .stalled : .crashing, isMild ? .warning : .error, taskProblem.summary)
     taskProblem.attach(to: &diagnostic)
+    if taskProblem.isSlowStart, isDeploying(taskProblem.allocation), !taskProblem.allocation.hasMissedDeadline(at: now)
+    {
+      diagnostic.severity = .notice
+    }
     diagnostic.deploymentID = taskProblem.allocation.deploymentID?.description ?? ""
     diagnostic.since = taskProblem.since.unixMilliseconds
     diagnostic.remedy = taskProblem.remedy
@@ -333,7 +338,8 @@ struct JobDiagnostics {
     let summary =
       isDown ? "No instance\(ofGroup) passes its checks yet." : "An instance\(ofGroup) does not pass its checks yet."
     var diagnostic = failingChecks(summary, problem, of: allocation, in: group)
-    diagnostic.severity = .warning
+    // The client reports the instance as unhealthy once its time to start is over.
+    diagnostic.severity = isDown && group.awaitingChecks != nil ? .warning : .notice
     diagnostic.remedy = "It may still be starting. If not, its logs and the check's output say what it lacks."
     return diagnostic
   }
@@ -358,6 +364,12 @@ struct JobDiagnostics {
     // A check only says that requests fail. The reason, such as a refused database connection, is in the task's last
     // log lines.
     if !task.isEmpty { diagnostic.taskRunKey = "\(allocation.id)/\(task)/\(allocation.modifyTime.unixNanoseconds)" }
+    if let failing = allocation.failingChecks.first, failing.kind == .unhealthy, let group = allocation.group {
+      // The cause may precede the report by a few runs of the check.
+      let checks = (group.services + group.tasks.flatMap(\.services)).flatMap(\.checks)
+      let interval = min(checks.map { $0.interval }.max() ?? .zero, .hours(1))
+      diagnostic.linesSince = (failing.since - (interval * 3 + .seconds(10))).unixMilliseconds
+    }
     diagnostic.actions = [
       Diagnostic.Action(.allocation, "Checks", diagnostic.command("alloc checks", id)),
       Diagnostic.Action(
@@ -450,6 +462,7 @@ struct JobDiagnostics {
     guard var diagnostic = waiting.first else { return nil }
     diagnostic.subject = job.key.id
     diagnostic.jobID = job.key.id
+    diagnostic.runOptions = job.details?.source?.runOptions ?? []
     diagnostic.since = waiting.last?.since ?? 0
     if diagnostic.kind == .unplaced {
       let count = waiting.count { $0.kind == .unplaced }
@@ -464,6 +477,7 @@ extension JobObservations {
   func diagnostic(_ kind: Diagnostic.Kind, _ severity: Diagnostic.Severity, _ summary: String) -> Diagnostic {
     var diagnostic = Diagnostic(kind, severity, job.key.id, summary)
     diagnostic.namespace = job.key.namespace
+    diagnostic.runOptions = job.details?.source?.runOptions ?? []
     diagnostic.jobID = job.key.id
     return diagnostic
   }
@@ -471,6 +485,6 @@ extension JobObservations {
 
 extension Diagnostic {
   var edit: Action {
-    Action(.edit, "Edit", command("job run", jobID + ".nomad.hcl"))
+    Action(.edit, "Edit", command((["job run"] + runOptions).joined(separator: " "), jobID + ".nomad.hcl"))
   }
 }

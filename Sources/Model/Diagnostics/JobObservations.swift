@@ -78,6 +78,8 @@ final class JobObservations {
   private(set) var hasFailingCanary = false
   /// An instance that was once healthy crashes or fails its checks, which no failed deployment explains.
   private(set) var hasFailedAfterHealthy = false
+  /// After a failed deployment: when the oldest of the present troubles began. An instance of an older version is one.
+  private var troubledSince: WallTime?
 
   /// The job's two latest deployments, newest first.
   private(set) var deployments: [Deployment] = []
@@ -131,6 +133,16 @@ final class JobObservations {
         $0.healthyAtCurrentVersion == $0.live && $0.healthyAtCurrentVersion >= $0.count ?? 0
           && $0.unreplacedFailures == nil
       }
+  }
+
+  /// Whether the job has recovered from its failed deployment, even if it has had other trouble since.
+  func hasOutlived(_ failed: Deployment) -> Bool {
+    if hasRecovered { return true }
+    guard let troubledSince, unplaced == nil || failed.groups.values.allSatisfy({ $0.placed >= $0.desiredTotal }) else {
+      return false
+    }
+    // The margin allows for the clocks of nodes.
+    return troubledSince - failed.modifyTime > .seconds(5)
   }
 
   /// The deployment that a diagnostic may be about.
@@ -223,6 +235,12 @@ final class JobObservations {
     if job.details == nil, !groups.contains(where: { $0.name == name }) { groups.append(Group(name: name)) }
     guard let position = groups.indices.first(where: { groups[$0].name == name }) else { return }
     groups[position].volumeUse?.add(allocation)
+    if hasWatchedFailed, allocation.nextAllocation == nil, allocation.desiredStatus == .run || status == .lost,
+      let since = isCurrent(allocation) ? allocation.troubledSince(at: now) : isLive ? job.submitTime : nil
+    {
+      troubledSince = min(troubledSince ?? since, since)
+    }
+    if let watchedID, allocation.deploymentID == watchedID, allocation.isUnfitCanary { hasFailingCanary = true }
     if isLive {
       if status != .unknown { count(allocation, isHealthUnknown: isHealthUnknown, in: &groups[position]) }
       if status == .unknown, allocation.nextAllocation == nil {
@@ -310,7 +328,8 @@ final class JobObservations {
 
   /// Keeps the allocation with the highest weight: failed (3), unhealthy (2), health undecided (1) or stopped (0).
   private func updateBlockingAllocation(_ allocation: Allocation) {
-    guard allocation.health?.isHealthy != true else { return }
+    let isFailedCanary = allocation.clientStatus == .failed && allocation.isUnfitCanary
+    guard allocation.health?.isHealthy != true || isFailedCanary else { return }
     // While the deployment goes on, a failure that has been replaced holds nothing up.
     let hasFailed = hasWatchedFailed
     func weight(_ candidate: Allocation) -> Int {
@@ -492,6 +511,35 @@ extension Allocation {
     let wasMoved = previousAllocation != nil && rescheduleTracker?.events.isEmpty != false
     guard let start = restarts.map(\.time).max() ?? (wasMoved ? createTime : nil), start > time else { return false }
     return TaskProblem.last(in: self).map { $0.lastAt < start } ?? true
+  }
+
+  /// A deployment goes on counting a canary as healthy after it has failed, and while its replacement starts.
+  fileprivate var isUnfitCanary: Bool {
+    guard health?.isCanary == true, desiredStatus == .run, nextAllocation == nil else { return false }
+    return clientStatus != .running || failsChecks || (previousAllocation != nil && health?.isHealthy != true)
+  }
+
+  /// Since when the allocation has not worked; nil if it works.
+  fileprivate func troubledSince(at now: ScanClock) -> WallTime? {
+    if clientStatus == .lost || clientStatus == .unknown { return modifyTime }
+    let checksFailedAt = failingChecks.filter { $0.kind != .unready }.map(\.since).min()
+    if clientStatus == .running, TaskProblem.all(in: self, at: now).isEmpty {
+      return checksFailedAt ?? (serviceProblem == nil ? nil : createTime)
+    }
+    // The trouble began at the end of the last run that was long enough to count as healthy.
+    let needed = max(group?.update?.minHealthyTime ?? .zero, TaskProblem.probation)
+    let types = [
+      TaskEventType.started, TaskEventType.terminated, TaskEventType.restartSignaled, TaskEventType.failedRestoringTask,
+    ]
+    let ends = taskStates().values.filter { $0.hasFailed || $0.restarts > 0 || $0.state == .pending }.map { state in
+      let events = state.decodedEvents().filter { types.contains($0.type) }
+      let runs = zip(events, events.dropFirst()).filter {
+        $0.type == TaskEventType.started && $1.time - $0.time > needed
+      }
+      return runs.last?.1.time ?? createTime
+    }
+    let endedAt = ends.min() ?? createTime
+    return min(endedAt, checksFailedAt ?? endedAt)
   }
 
   /// Whether the allocation replaces another, or one of its tasks was restarted.

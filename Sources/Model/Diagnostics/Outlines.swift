@@ -12,6 +12,7 @@ public struct JobOutline: Record, Sendable {
     /// Nil unless the leader launches runs of the job.
     let schedule: PeriodicSchedule?
     let versions: [Job]
+    let source: JobSource?
 
     /// The earlier version to go back to. The version before a rolling restart has the same specification, so
     /// reverting to it would fix nothing.
@@ -30,8 +31,8 @@ public struct JobOutline: Record, Sendable {
 
   public init() {}
 
-  /// `versions` are the job's stored versions, newest first.
-  public init(_ job: Job, versions: [Job], zones: TimeZones, at now: WallTime) {
+  /// `versions` are the job's stored versions, newest first. `source` is the file of the current one.
+  public init(_ job: Job, versions: [Job], source: JobSource? = nil, zones: TimeZones, at now: WallTime) {
     key = job.key
     name = job.name
     parentID = job.parentID
@@ -50,7 +51,7 @@ public struct JobOutline: Record, Sendable {
       next = launch.time
       active = schedule
     }
-    details = Details(job: job, nextLaunch: next, schedule: active, versions: versions)
+    details = Details(job: job, nextLaunch: next, schedule: active, versions: versions, source: source)
   }
 
   var isParent: Bool { isPeriodic || isParameterized }
@@ -97,4 +98,19 @@ public struct NodeOutline: Record, Sendable {
 
 extension PeriodicSchedule.Launch {
   var time: WallTime { WallTime(unixNanoseconds: Interval.seconds(unixSeconds).nanoseconds) }
+}
+
+extension JobSource {
+  /// The options with which the file was submitted. A value that is long or may be a secret is left for the user to
+  /// fill in, and so is the name of a variable file, which is not stored.
+  var runOptions: [String] {
+    let options = flags.prefix(20).map { name, value in
+      let isSecret = ["pass", "pw", "secret", "token", "key", "auth", "cred"].contains {
+        name.lowercased().contains($0)
+      }
+      let hasLogin = value.contains(":") && value.contains("@") && !value.contains("@sha256:")
+      return "-var " + "\(name.prefix(100))=\(isSecret || hasLogin || value.utf8.count > 200 ? "..." : value)".forShell
+    }
+    return options + (variables.allSatisfy(\.isWhitespace) ? [] : ["-var-file FILE"])
+  }
 }

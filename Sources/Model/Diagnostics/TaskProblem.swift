@@ -366,7 +366,20 @@ final class TaskProblem {
       return diagnostic.actions.append(Diagnostic.Action(.allocation, "Events", diagnostic.command("alloc status", id)))
     }
     diagnostic.taskRunKey = "\(allocation.id)/\(task)/\(lastRunEndedAt.unixNanoseconds)"
+    if case .exit = problem {
+      let exits = allocation.taskStates()[task]?.decodedEvents().filter { $0.type == TaskEventType.terminated } ?? []
+      let formerExit = exits.last { $0.time < lastRunEndedAt }?.time.unixMilliseconds ?? 0
+      diagnostic.linesSince = max(formerExit, (lastRunEndedAt - Interval.minutes(10)).unixMilliseconds)
+    }
     diagnostic.actions.append(Diagnostic.Action(.logs, "Logs", diagnostic.command("alloc logs -stderr", id, task)))
+  }
+
+  /// Whether nothing is known to be wrong, except that the start takes long.
+  var isSlowStart: Bool {
+    switch problem {
+    case .waiting, .prestartUnfinished: true
+    default: false
+    }
   }
 }
 

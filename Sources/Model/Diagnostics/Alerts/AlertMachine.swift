@@ -150,7 +150,13 @@ public struct AlertMachine: Sendable {
         alert.cause = ""
         alert.remedy = ""
         byRank[3].append(alert)
-      } else if needsAnnouncing(problem) {
+      } else if needsAnnouncing(problem), hasEnded(problem, at: now) {
+        // The problem came and went before it could be delivered. It keeps its cause, which nobody has been told.
+        var alert = problem.alert
+        alert.status = .resolved
+        alert.remedy = ""
+        byRank[3].append(alert)
+      } else if needsAnnouncing(problem), problem.seenAt == now {
         byRank[problem.alert.severity.rank].append(problem.alert)
       }
     }

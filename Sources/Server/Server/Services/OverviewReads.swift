@@ -68,7 +68,10 @@ enum OverviewReads {
 extension DiagnosticScan {
   mutating func addRecords(of state: StateStore, zones: TimeZones, at now: WallTime) {
     state.forEachNode { add(NodeOutline($0)) }
-    state.forEachJob { add(JobOutline($0, versions: state.versions(of: $0.key), zones: zones, at: now)) }
+    state.forEachJob { job in
+      let source = state.submission(of: job.key, version: job.version)?.source
+      add(JobOutline(job, versions: state.versions(of: job.key), source: source, zones: zones, at: now))
+    }
     state.forEachDeployment { add($0) }
     state.forEachEvaluation { add($0) }
     state.forEachAllocation { add($0) }

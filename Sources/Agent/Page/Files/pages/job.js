@@ -32,13 +32,17 @@ const STATUS_TONES = {
 };
 const plainStatus = word => status(STATUS_TONES[word] ?? 'idle', capital(word));
 
-/** `offered` lists the action kinds to omit because a diagnostic above already has a button for them. */
-function deploymentView(job, deployment, offered) {
+/** `verdicts` are the job's diagnostics. The buttons that they have are omitted here. */
+function deploymentView(job, deployment, verdicts) {
+  const offered = verdicts.flatMap(each => each.Actions.map(action => action.Kind));
   const groups = Object.entries(deployment.TaskGroups ?? {});
-  const hasCanaries = groups.some(([, group]) => group.DesiredCanaries > 0 && !group.Promoted);
+  const waiting = groups.map(([, group]) => group).filter(group => group.DesiredCanaries > 0 && !group.Promoted);
+  // A canary that crashes later still counts as healthy, so only a diagnostic reveals it.
+  const canPromote = waiting.length > 0 && waiting.every(group => group.HealthyAllocs >= group.DesiredCanaries) &&
+    !verdicts.some(each => each.DeploymentID === deployment.ID && each.AllocationID);
   const isPaused = deployment.Status === 'paused';
   const controls = [
-    hasCanaries && actions.promoteDeployment, isPaused ? actions.resumeDeployment : actions.pauseDeployment,
+    canPromote && actions.promoteDeployment, isPaused ? actions.resumeDeployment : actions.pauseDeployment,
     actions.failDeployment,
   ].filter(Boolean).map(make => make(deployment)).filter(action => !offered.includes(action.kind))
     .map(action => actionButton(action));
@@ -128,7 +132,7 @@ function summary(job) {
   return [
     verdictList(verdicts),
     deployment && !['successful', 'failed', 'cancelled'].includes(deployment.Status) &&
-      deploymentView(job, deployment, verdicts.flatMap(each => each.Actions.map(action => action.Kind))),
+      deploymentView(job, deployment, verdicts),
     relations(job),
     trafficSection(jobRow(job)),
     section('Groups', null, groupTable(job)),
