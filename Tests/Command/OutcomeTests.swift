@@ -44,4 +44,23 @@ import Testing
     agent.answers["/v1/job/web"] = ["Stop": true]
     #expect(agent.run("job scale web 1") == 2 && agent.errors.contains("the job is stopped"))
   }
+
+  @Test(arguments: [
+    ("successful", "running", 0), ("successful", "failing", 1), ("failed", "starting", 1), ("failed", "running", 0),
+  ])
+  func `an unchanged job is judged by its present state`(deployment: String, state: String, code: Int) {
+    let agent = agent(deployed: 2, placed: 1)
+    agent.answers["/v1/job/web"] = ["Version": 2, "JobModifyIndex": 20]
+    agent.answers["/v1/jobs"] = ["EvalID": "e", "JobModifyIndex": 20]
+    agent.answers["/v1/deployment/d"] = ["Status": .string(deployment), "JobSpecModifyIndex": 21]
+    agent.answers["/v1/overview"] = ["Jobs": [["Key": "web@", "State": .string(state)]]]
+    #expect(agent.run("job run -json -", input: #"{"ID": "web"}"#) == code)
+    #expect(agent.output.contains("Nothing has changed") && !agent.output.contains("successful"))
+  }
+
+  @Test func `a terminal shows a stored secret only on request`() {
+    let agent = ScriptedAgent(["/v1/var/p?cas=0": ["Path": "p", "Items": ["k": "hunter2"]]])
+    #expect(agent.run("var put p k=hunter2", typed: "") == 0 && !agent.output.contains("hunter2"))
+    #expect(agent.run("var put -out=table p k=hunter2", typed: "") == 0 && agent.output.contains("hunter2"))
+  }
 }

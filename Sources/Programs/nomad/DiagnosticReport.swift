@@ -30,6 +30,16 @@ enum DiagnosticReport {
     return false
   }
 
+  /// Prints the diagnostics of one job, and returns its state, such as `degraded`. Returns nil if the overview lacks
+  /// the job or cannot be read, as from Nomad's agents.
+  static func print(job: String, in namespace: String, _ client: APIClient, _ call: Invocation) -> String? {
+    guard let overview = try? client.get("/v1/overview", as: OverviewView.self) else { return nil }
+    for diagnostic in overview.diagnostics ?? [] where diagnostic.subject == job && diagnostic.namespace == namespace {
+      call.console.print(text(of: diagnostic, at: overview.now, call.console))
+    }
+    return overview.jobs.first { $0.key == job + "@" + namespace }?.state
+  }
+
   private static func printLastBackup(of backups: [BackupView], at now: Int64, _ console: Console) {
     func time(_ backup: BackupView) -> Int64 { backup.at }
     guard let last = backups.max(by: { time($0) < time($1) }), time(last) > 0 else { return }

@@ -114,6 +114,7 @@ package final class LogMessageView: ObjectView {
 }
 
 package final class LogSourceView: ObjectView {
+  package var status: String { json.text("Status") }
   package var source: Int64 { json.integer("Source") }
   package var name: String { json.text("Name") }
   package var task: String { json.text("Task") }

@@ -4,6 +4,8 @@ import HTTP
 struct EvaluationMonitor {
   let client: APIClient
   let call: Invocation
+  /// The submitted job equals the stored one, so a deployment that has ended is not this command's outcome.
+  var isJobUnchanged = false
   private let id: IDShortener
 
   init(_ client: APIClient, _ call: Invocation) {
@@ -138,6 +140,7 @@ struct EvaluationMonitor {
         }
         return .ended(2)
       }
+      if isJobUnchanged, let code = try reportUnchangedJob(of: evaluation) { return .ended(failed.isEmpty ? code : 2) }
       if let (own, deployed) = try differingVersions(evaluation) {
         guard deployed.jobSpecModifyIndex < own.jobModifyIndex else {
           return .ended(call.fail("Job version \(own.version) was replaced by version \(deployed.jobVersion)."))
@@ -165,6 +168,25 @@ struct EvaluationMonitor {
     case .unsuccessful: return .ended(failed.isEmpty ? 1 : 2)
     case .failed: return .ended(1)
     }
+  }
+
+  /// Says how the job is doing now, and returns the exit code; nil if there is a deployment to follow.
+  private func reportUnchangedJob(of evaluation: EvaluationView) throws(ClientError) -> Int32? {
+    let reader = reader(for: evaluation)
+    var hasFailed = false
+    if !evaluation.deploymentID.isEmpty, try differingVersions(evaluation) == nil {
+      let path = "/v1/deployment/\(evaluation.deploymentID.percentEncoded())"
+      let status = try reader.get(path, as: DeploymentView.self).status
+      guard ["successful", "failed", "cancelled"].contains(status) else { return nil }
+      hasFailed = status == "failed"
+    }
+    let state = DiagnosticReport.print(job: evaluation.jobID, in: evaluation.namespace, reader, call)
+    if hasFailed, state != "running" {
+      return call.fail("The deployment of this version has failed, and is not repeated. Correct the job, or revert it.")
+    }
+    if let state, ["failing", "degraded"].contains(state) { return call.fail("The job is \(state).") }
+    printTitle("Nothing was deployed" + (state.map { "; the job is \($0)" } ?? ""))
+    return 0
   }
 
   /// The triggers of evaluations that are asked to run one version of a job.

@@ -18,6 +18,8 @@ struct JobLogPrinter {
     let arrival: Int64
   }
 
+  /// Asks the servers whether the job is dead. With `-f`, it is called when all allocations have ended and are silent.
+  var hasJobEnded: () -> Bool = { false }
   private(set) var exitCode: Int32 = 0
   private let call: Invocation
   private let job: String
@@ -27,11 +29,14 @@ struct JobLogPrinter {
   private var sources: [Int64: Source] = [:]
   private var heldLines: [Line] = []
   private var sortedAt: Int64 = 0
+  /// When to call `hasJobEnded`; nil while an allocation runs.
+  private var asksAt: Int64?
   private var warnings: Set<String> = []
 
   /// With `-f`, a line is held this long for older lines from other nodes, and up to `holdTimeMax` if more keep coming.
   private static let holdTime: Int64 = 900_000
   private static let holdTimeMax: Int64 = 5_000_000
+  private static let silenceBeforeEnd: Int64 = 3_000_000
   private static let sortInterval: Int64 = 200_000
 
   init(_ call: Invocation, job: String, token: String, since: Int64, warnsOfTruncation: Bool) {
@@ -54,7 +59,11 @@ struct JobLogPrinter {
       }
       if message.type == "end" { return finish(failure: sources.isEmpty ? "no such task has started" : nil) }
       handleMessage(message, at: now)
-    case .tick, .input, .inputEnded: break
+    case .tick:
+      guard call.flags.bool(.f), let due = asksAt, now >= due else { break }
+      if hasJobEnded() { return finish(failure: nil) }
+      asksAt = now + Self.silenceBeforeEnd
+    case .input, .inputEnded: break
     }
     if call.flags.bool(.f), abs(now - sortedAt) >= Self.sortInterval { printDueLines(at: now) }
     return []
@@ -63,6 +72,8 @@ struct JobLogPrinter {
   private mutating func handleMessage(_ message: LogMessageView, at now: Int64) {
     switch message.type {
     case "sources":
+      let isLive = message.sources.contains { !["complete", "failed", "lost"].contains($0.status) }
+      asksAt = isLive ? nil : now + Self.silenceBeforeEnd
       for source in message.sources where sources[source.source] == nil {
         // An allocation is named `<job>.<group>[<index>]`; the job and the dot are dropped.
         let name = "\(source.name.dropFirst(job.count + 1)) \(source.task) \(source.stream)"
@@ -73,7 +84,9 @@ struct JobLogPrinter {
     case "problem":
       warn("\(sources[message.source]?.name ?? job) cannot be read: \(message.text)")
       exitCode = 1
-    case "lines": bufferLines(message, at: now)
+    case "lines":
+      if asksAt != nil { asksAt = now + Self.silenceBeforeEnd }
+      bufferLines(message, at: now)
     default: break
     }
   }

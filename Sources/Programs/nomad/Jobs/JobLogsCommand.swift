@@ -15,7 +15,7 @@ enum JobLogsCommand {
         Not in HashiCorp's Nomad CLI.
         """,
       options: [
-        Option(.f, help: "Follow the output until interrupted."),
+        Option(.f, help: "Follow the output until the job ends."),
         Option(.since, .string, "<time>", "Show output since a duration ago, such as 10m, or an RFC 3339 time."),
         Option(.group, .string, "<name>", "Show only this group."),
         Option(.task, .string, "<name>", "Show only this task."),
@@ -52,6 +52,10 @@ enum JobLogsCommand {
     }
     var printer = JobLogPrinter(
       call, job: job, token: client.token, since: since / 1000, warnsOfTruncation: !usesShortTail)
+    // After a failed read, the next one decides.
+    printer.hasJobEnded = {
+      (try? match.client.get("/v1/job/" + job.percentEncoded(), as: JobView.self))?.status == "dead"
+    }
     do throws(TransportError) {
       let runWebSocket = call.system.runWebSocket
       try runWebSocket(match.client.request("GET", "/v1/logs/\(job.percentEncoded())", query), .none) {

@@ -52,15 +52,22 @@ enum JobRunCommand {
     // Reading the former version may fail: a new job has none, and a token may be allowed only to submit jobs.
     let path = "/v1/job/" + submitted.id.percentEncoded()
     let reader = ImpactWarnings(client, call).client
-    let former = call.flags.bool(.detach) ? nil : try? reader.get(path, as: JobView.self)
-    let routes = JobRoutes(submitted.view, replacing: former, client)
+    let former = try? reader.get(path, as: JobView.self)
+    let routes = JobRoutes(submitted.view, replacing: call.flags.bool(.detach) ? nil : former, client)
     do throws(ClientError) {
       let answer = try client.json(client.put("/v1/jobs", [], body)).as(WriteReplyView.self)
       let warnings = JobWarnings.merging(routes?.warnings ?? [], into: answer.warnings)
       RegistrationOutput.printWarnings(warnings, about: submitted, call)
       let page = WebUI.page(ofJob: submitted.id, in: submitted.job["Namespace"]?.string ?? client.namespace)
       call.printUILink("View this job", page: page, client, endsParagraph: true)
-      let code = RegistrationOutput.finish(answer, of: submitted.view, verb: "registration", client, call)
+      let isUnchanged = answer.jobModifyIndex > 0 && answer.jobModifyIndex == former?.jobModifyIndex
+      if isUnchanged, let former {
+        let text = "Nothing has changed: job \(submitted.id.goQuoted) stays at version \(former.version).\n"
+        // Scripts read the evaluation's ID from the output of -detach.
+        call.console.print(bytes: Array(text.utf8), to: call.flags.bool(.detach) ? .error : .output)
+      }
+      let code = RegistrationOutput.finish(
+        answer, of: submitted.view, verb: "registration", isUnchanged: isUnchanged, client, call)
       guard code == 0, !call.flags.bool(.detach), !answer.evalID.isEmpty, let routes else { return code }
       return routes.confirm(call)
     } catch {
@@ -82,7 +89,8 @@ enum RegistrationOutput {
 
   /// Monitors the evaluation, or prints a summary for detached, periodic and parameterized jobs.
   static func finish(
-    _ answer: WriteReplyView, of job: JobView, verb: String, _ client: APIClient, _ call: Invocation
+    _ answer: WriteReplyView, of job: JobView, verb: String, isUnchanged: Bool = false, _ client: APIClient,
+    _ call: Invocation
   ) -> Int32 {
     let periodic = job.periodic
     let isParameterized = job.isParameterized
@@ -92,7 +100,9 @@ enum RegistrationOutput {
     // The server reads the job's own namespace when a job is registered, but not in later requests.
     if client.namespace.isEmpty, !["", "default"].contains(namespace) { client.namespace = namespace }
     guard call.flags.bool(.detach) || !periodic.isNull || isParameterized else {
-      return EvaluationMonitor(client, call).follow(evaluation)
+      var monitor = EvaluationMonitor(client, call)
+      monitor.isJobUnchanged = isUnchanged
+      return monitor.follow(evaluation)
     }
     call.console.print("Job \(verb) successful")
     if !periodic.isNull, !isParameterized {

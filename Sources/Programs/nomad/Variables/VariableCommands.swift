@@ -230,7 +230,13 @@ enum VariableCommands {
         return conflict(variable.index, try client.json(response).as(VariableView.self), call)
       }
       guard response.status == 200 else { throw ClientError(response) }
-      return print(try client.json(response).as(VariableView.self), format, call)
+      let stored = try client.json(response).as(VariableView.self)
+      // The items are secrets, so they appear on a screen only on request.
+      let isOnScreen = call.system.terminalSize() != nil || call.console.reachesTerminal(.output)
+      guard isOnScreen, !call.flags.isGiven(.out) else { return print(stored, format, call) }
+      let verb = stored.createIndex == stored.modifyIndex ? "Created" : "Updated"
+      call.console.print("\(verb) variable \(variable.path.goQuoted) with modify index \(stored.modifyIndex)")
+      return 0
     }
   }
 
