@@ -104,7 +104,7 @@ def replace(server, name, text):
 
 def is_listed_once_it_listens(server, name, allocation):
     def checks():
-        return [each["Check"] for each in server.ask(f"client/allocation/{allocation}/checks").values()]
+        return [each["Check"] for each in (server.ask(f"client/allocation/{allocation}/checks") or {}).values()]
 
     eventually(lambda: expect((checks(), listed(server, name)), (["open port"], [])), 20)
     let_go(server, allocation)

@@ -77,7 +77,9 @@ func runWebSocketOverTCP(
       var events = [pollfd(fd: connection.descriptor, events: socketEvents, revents: 0)]
       if isReading, isWritable { events.append(pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)) }
       guard unsafe poll(&events, nfds_t(events.count), 1000) > 0 else {
-        if isWritable { try send(handle(.tick) ?? []) }
+        guard isWritable else { continue }
+        guard let answer = handle(.tick) else { return }
+        try send(answer)
         continue
       }
       if events.count > 1, events[1].revents != 0 {
