@@ -129,7 +129,7 @@ let package = Package(
     module("Client/Client", ["ACLRecords", "Audit", "Policies", "JobFile", "Metrics", "RPC", "Templates", "Workload"]),
     module("Client/Discovery", ["HTTP", "Workload"]),
     module("Client/Mesh", ["Workload"]),
-    module("Client/Runner", ["Client", "Descriptors", "Discovery", "HTTP", "Mesh", "Reactor"]),
+    module("Client/Runner", ["Archive", "Client", "Descriptors", "Discovery", "HTTP", "Mesh", "Reactor"]),
 
     module("Agent/API", ["ACLRecords", "Audit", "Crypto", "HTTP", "JobRules", "Workload"]),
     // The files of the web page, as constants.

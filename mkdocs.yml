@@ -31,6 +31,7 @@ nav:
       - docs/guide/requirements.md
       - docs/guide/install.md
       - Tutorial: docs/guide/tutorial.md
+      - docs/guide/images.md
       - docs/guide/known-issues.md
       - CHANGELOG.md
   - Run applications:
@@ -107,6 +108,7 @@ nav:
       - docs/internals/client.md
       - docs/internals/private-network.md
       - docs/internals/volume-data.md
+      - docs/internals/images.md
       - docs/internals/page.md
       - docs/internals/tls.md
       - docs/internals/vault.md

@@ -157,7 +157,10 @@ import Workload
     let unaudited = RPCMethod.allCases.filter {
       $0.row.isWrite && !$0.isAudited && ![.server, .node, .registration].contains($0.permission)
     }
-    #expect(Set(unaudited) == [.jobPlan, .jobValidate, .operatorServerHealth, .variablesRenewLock])
+    #expect(
+      Set(unaudited) == [
+        .jobPlan, .jobValidate, .operatorServerHealth, .variablesRenewLock, .nomaddListImages, .nomaddUploadImage,
+      ])
     for method in RPCMethod.allCases where method.isAudited {
       if case .anyReplica = method.row { Issue.record("\(method.name) only reads") }
     }

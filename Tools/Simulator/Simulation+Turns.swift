@@ -84,7 +84,7 @@ extension Simulation {
     case .storeClient(let state): agent.disk.client = state
     case .storeAllocation(let id, let record):
       if let runner = agent.runner { runner.store(id, record) } else { agent.disk.allocations[id] = record }
-    case .files: break
+    case .files, .image: break
     case .volume(let directive):
       var volume = directive.volume
       if directive.action == .create { volume.path = "/volumes/" + volume.id }

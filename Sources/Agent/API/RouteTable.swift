@@ -18,6 +18,7 @@ enum RouteTable {
     ("Nodes", APIRequest.nodeRoutes),
     ("Clients: tasks, files and logs", APIRequest.clientRoutes),
     ("Volumes", APIRequest.volumeRoutes),
+    ("Images", ImageRoutes.all),
     ("The overview", APIRequest.overviewRoutes),
     ("The region", APIRequest.clusterRoutes),
     ("The agent", APIRequest.agentRoutes),

@@ -1,6 +1,7 @@
 import API
 import Base
 import Client
+import RPC
 import Server
 import Wire
 import Workload
@@ -45,6 +46,7 @@ extension AgentMachine {
     case .audited(let entry): attributeAndEnqueue(entry)
     case .files(let directive): events.append(.files(directive))
     case .volume(let directive): events.append(.volume(directive))
+    case .image(let request, let order): events.append(.image(request, order))
     case .task(let directive): events.append(.task(directive))
     case .storeAllocation(let id, let record): events.append(.storeAllocation(id, record))
     }
@@ -69,6 +71,12 @@ extension AgentMachine {
   public mutating func handleVolume(_ id: String, _ outcome: VolumeOutcome, at now: Moment) {
     self.now = now
     client?.handleVolume(id, outcome, at: now.instant, effects: &effects)
+  }
+
+  /// Answers an `.image` event.
+  public mutating func answerImageOrder(_ request: RequestID, _ progress: ImageProgress, at now: Moment) {
+    self.now = now
+    client?.answer(request, .reply(progress.packed), at: now.instant, effects: &effects)
   }
 
   /// Reports the fingerprinted versions of the host volume plugins.

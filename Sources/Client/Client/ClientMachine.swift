@@ -556,6 +556,7 @@ public struct ClientMachine: Sendable {
     case .request(let request, _, let method, let body) where HostVolumes.methods.contains(method) && !core.isStopped:
       let refusal = volumes.serve(method, batch.bytes(body), as: request, &core)
       if let refusal { core.answer(request, .error(refusal), &effects) } else { advanceAllocations(&effects) }
+    case .request(let request, _, .imageWork, let body): core.emit(.image(request, batch.bytes(body).copy()))
     case .request(let request, let session, let method, let body) where core.serves(method):
       core.beginAudit(.call(request), method, batch.bytes(body), from: session)
       do throws(WireError) {
@@ -568,8 +569,7 @@ public struct ClientMachine: Sendable {
     case .sessionStarted(let session, let peer, _):
       core.sessions.append((session, peer))
       core.emit(.connectedTo(peer))
-    case .sessionEnded(let session):
-      heartbeats.sessionEnded(session, &core, &effects)
+    case .sessionEnded(let session): heartbeats.sessionEnded(session, &core, &effects)
     case .streamingRequest(let handle, let session, let method, let name):
       let isServed = method.isStreamOfClient && !core.isStopped
       if let refusal = isServed ? streamRefusal : "Unknown rpc method: \"\(batch.bytes(name).text())\"" {

@@ -13,6 +13,12 @@ struct HTTPRequestFailure: Error {
   var isUnanswered: Bool { status == 0 }
 }
 
+/// A part of a request's body: some bytes, and then a whole file.
+struct UploadPart {
+  var bytes: [UInt8] = []
+  var file: OpenedFile?
+}
+
 /// One request to the engine, to Consul or to Vault. Kept alive by its connection until it ends.
 final class EndpointRequest {
   /// Delivers an error status as a normal response, for callers that need its headers.
@@ -81,16 +87,25 @@ final class EndpointRequest {
     if let address { connection.connect(to: address) {} } else { connection.connect(to: socket) }
   }
 
-  /// Continues the request with a part of a file, as fast as the engine reads it.
-  func send(_ file: OpenedFile, _ range: Range<Int64>) {
-    guard !range.isEmpty, connection != nil else { return }
+  /// Continues the request with these parts, as fast as the engine reads them.
+  func send(_ parts: ArraySlice<UploadPart>) {
+    guard let part = parts.first else { return }
+    if !part.bytes.isEmpty { connection?.write(part.bytes) }
+    if let file = part.file { send(file, 0..<file.size, then: parts.dropFirst()) } else { send(parts.dropFirst()) }
+  }
+
+  private func send(_ file: OpenedFile, _ range: Range<Int64>, then rest: ArraySlice<UploadPart>) {
+    guard connection != nil else { return }
+    guard !range.isEmpty else { return send(rest) }
     loop.submitWork {
       file.read(at: range.lowerBound, Int(min(range.upperBound - range.lowerBound, 1 << 20)))
     } completion: { [self] chunk in
       guard !chunk.isEmpty else {
         return finish(.failure(HTTPRequestFailure(status: 0, text: "the file was cut short")))
       }
-      connection?.whenSent = { [self] in send(file, (range.lowerBound + Int64(chunk.count))..<range.upperBound) }
+      connection?.whenSent = { [self] in
+        send(file, (range.lowerBound + Int64(chunk.count))..<range.upperBound, then: rest)
+      }
       connection?.write(chunk)
     }
   }

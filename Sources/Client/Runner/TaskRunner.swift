@@ -137,6 +137,8 @@ public final class TaskRunner {
   private var unconfined: Set<TaskID> = []
   private let networks: GroupNetworks
   private let images: ImageStore
+  /// The blobs of pushed images.
+  public var blobs: BlobStore { images.blobs }
   private let standby: StandbyLogger
   /// Configures tasks to use the client as their name server.
   public let dns: TaskDNS

@@ -13,7 +13,7 @@ extension RPCMethod {
     case .evalDequeue, .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit,
       .deploymentReap, .keyringGet, .nomaddBootstrap, .nomaddCheckState, .nomaddUseJoinToken, .clientServersChanged,
       .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete, .clientCheckCertificate,
-      .hostVolumeWork, .clientHostVolumeWork, .unrecognized:
+      .hostVolumeWork, .clientHostVolumeWork, .imageWork, .clientImageWork, .unrecognized:
       .server
 
     // From clients.
@@ -87,6 +87,12 @@ extension RPCMethod {
     case .scalingGetPolicy:
       .anyOf([.namespace([.readScalingPolicy]), .allOf([.namespace([.listJobs]), .namespace([.readJob])])])
 
+    // Pushed images.
+    case .nomaddPushImage, .nomaddUploadImage: .namespace([.submitJob, .registerJob])
+    case .nomaddListImages: .namespace([.readJob, .submitJob, .registerJob])
+    case .nomaddDeleteImage: .namespace([.submitJob])
+    case .nomaddReadImage: .node
+
     // Evaluations and deployments.
     case .evalGetEval, .evalAllocations: .namespace([.readJob], of: .evaluation)
     case .deploymentGetDeployment, .deploymentAllocations: .namespace([.readJob], of: .deployment)
@@ -141,8 +147,9 @@ extension RPCMethod {
     switch self {
     // No token guards these calls between servers, which reveal keys, make tokens or change a client's disk.
     case .keyringGet, .nomaddUseJoinToken, .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete,
-      .clientHostVolumeWork:
+      .clientHostVolumeWork, .clientImageWork:
       .servers
+    case .nomaddReadImage: .members
     case .operatorRaftGetConfiguration: .anyone
     // The ACL management methods only respond that ACLs are disabled, so anyone may call them.
     default: permission == .management && service == .acl ? .anyone : permission.audience

@@ -15,6 +15,8 @@ extension RPCMethod {
       .operatorRaftGetConfiguration, .operatorSnapshotSave, .aclListTokens, .aclGetTokens, .aclGetAuthMethod,
       .aclGetAuthMethods, .aclListBindingRules, .aclGetBindingRule, .aclGetBindingRules:
       false
+    // The push is recorded, and fixes the content of its chunks.
+    case .nomaddUploadImage: false
     default: permission.audience != .anyone
     }
   }
@@ -61,6 +63,7 @@ extension RPCMethod {
     case .hostVolumeDelete: ["namespace": "Namespace", "volume": "VolumeID"]
     case .nomaddChangeVolume:
       ["namespace": "Namespace", "volume": "VolumeID", "operation": "Action", "node": "NodeID", "name": "Name"]
+    case .nomaddPushImage, .nomaddDeleteImage: ["namespace": "Namespace", "image": "Name"]
     case .volumeClaimDelete: ["namespace": "Namespace", "claim": "ClaimID"]
     case .operatorRaftRemovePeerByAddress, .operatorRaftRemovePeerByID, .operatorTransferLeadershipToPeer:
       ["server": "ID", "server_address": "Address"]

@@ -235,6 +235,14 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case nomaddChangeVolume = "Nomadd.ChangeVolume"
   case hostVolumeWork = "HostVolume.Work"
   case clientHostVolumeWork = "ClientHostVolume.Work"
+  /// A nomadd extension: pushed images, and the leader's calls to clients for them.
+  case nomaddPushImage = "Nomadd.PushImage"
+  case nomaddUploadImage = "Nomadd.UploadImage"
+  case nomaddReadImage = "Nomadd.ReadImage"
+  case nomaddListImages = "Nomadd.ListImages"
+  case nomaddDeleteImage = "Nomadd.DeleteImage"
+  case imageWork = "Image.Work"
+  case clientImageWork = "ClientImage.Work"
 
   /// The `Service.Method` text.
   public var name: String { rawValue }

@@ -68,6 +68,7 @@ extension AgentShell {
       throw StartFailure(sentence: error.text)
     }
     networkLink = PrivateNetworkLink(self)
+    imageLink.connect(self)
     inspection = try HostInspection(configuration)
     reportHostFlaws()
   }

@@ -39,6 +39,7 @@ final class AgentShell: LoopDelegate {
   var volumeWorkers: VolumeWorkers?
   var discovery: DiscoveryShell?
   var networkLink: PrivateNetworkLink?
+  let imageLink = ImageLink()
   var discoveryProgress = DiscoveryProgress()
   /// The host facts from which the client's node description was last computed.
   var lastHostFacts: HostFacts?
@@ -299,6 +300,12 @@ final class AgentShell: LoopDelegate {
       } else {
         volumes?.perform(directive, completion: finish)
       }
+    case .image(let request, let body):
+      let finish = { [unowned self] in agent.answerImageOrder(request, $0, at: loop.moment) }
+      guard let runner, let order = try? ImageOrder(decoding: body.bytes) else {
+        return finish(ImageProgress(failure: "the client cannot read the request"))
+      }
+      runner.blobs.perform(order, completion: finish)
     case .files(let directive): files?.perform(directive)
     case .configurationCommitted(let configuration):
       committedConfiguration = configuration
@@ -327,6 +334,7 @@ final class AgentShell: LoopDelegate {
     case .answered(let call, let result):
       finishDiscoveryCall(call, result)
       networkLink?.finish(call, result)
+      imageLink.finish(call, result)
     case .reload(let call):
       reloadCallers.append(call)
       reloadDue = max(loop.now, earliestReload)

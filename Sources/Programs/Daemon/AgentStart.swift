@@ -17,6 +17,7 @@ import Runner
 import Server
 import State
 import Wire
+import Workload
 
 /// Runs an agent from its command line until it ends; returns the exit status.
 ///
@@ -447,6 +448,7 @@ struct AgentStart {
       NodeAttribute("cpu.arch", NomadVersion.architecture), NodeAttribute("kernel.name", "linux"),
       NodeAttribute("nomad.version", NomadVersion.client),
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
+      NodeAttribute(PushedImage.attribute, NomadVersion.architecture),
     ]
     if let boot = HostSystem.bootID { list.append(NodeAttribute(NodeIDTaken.bootAttribute, boot)) }
     return list

@@ -5,7 +5,7 @@ import CZlib
 public enum Gzip {
   /// Why the bytes are not a valid gzip file. The messages match Go's decoder, because operators know them and scripts
   /// match on them.
-  enum Failure: Error, Hashable {
+  package enum Failure: Error, Hashable {
     /// No bytes at all.
     case empty
     case truncated
@@ -33,7 +33,7 @@ public enum Gzip {
 
   /// Decompresses one gzip file that must span the whole input, and passes its content to `body` in chunks. Stops as
   /// soon as the content exceeds `limit` bytes. Throws `Failure`, `SpoolError`, or what `body` throws.
-  static func expand(_ file: Spool, limit: Int, _ body: (RawSpan) throws -> Void) throws {
+  package static func expand(_ file: Spool, limit: Int, _ body: (RawSpan) throws -> Void) throws {
     guard !file.isEmpty else { throw Failure.empty }
     // Go's decoder reads the whole ten-byte header before it checks it, so a shorter file counts as truncated.
     guard file.count >= GzipWriter.header.count else { throw Failure.truncated }

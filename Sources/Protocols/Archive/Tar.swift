@@ -1,14 +1,14 @@
 import Base
 
-/// The part of the tar format (POSIX ustar) that a snapshot needs: regular files with short names. Implemented here
+/// The part of the tar format (POSIX ustar) that snapshots and images need: regular files with short names. It is here
 /// because it takes only a hundred lines, and everything else a library would accept (links, sparse files, paths) must
 /// be rejected anyway.
-enum Tar {
-  static let blockBytes = 512
+package enum Tar {
+  package static let blockBytes = 512
   /// The most files accepted in an archive. A snapshot has three, and a backup up to five.
   static let filesMax = 16
 
-  enum Failure: Error, Hashable {
+  package enum Failure: Error, Hashable {
     case truncated
     case badHeader(String)
     case tooManyFiles
@@ -25,18 +25,18 @@ enum Tar {
   // MARK: Writing
 
   /// The two zero blocks that end an archive.
-  static let end = [UInt8](repeating: 0, count: 2 * blockBytes)
+  package static let end = [UInt8](repeating: 0, count: 2 * blockBytes)
 
   /// The header, content and padding of one file. `unixSeconds` becomes its modification time.
-  static func file(_ name: String, _ content: [UInt8], _ unixSeconds: Int64) -> [UInt8] {
+  package static func file(_ name: String, _ content: [UInt8], _ unixSeconds: Int64) -> [UInt8] {
     header(name, content.count, unixSeconds) + content + padding(after: content.count)
   }
 
-  static func padding(after size: Int) -> [UInt8] {
+  package static func padding(after size: Int) -> [UInt8] {
     [UInt8](repeating: 0, count: (blockBytes - size % blockBytes) % blockBytes)
   }
 
-  static func header(_ name: String, _ size: Int, _ unixSeconds: Int64) -> [UInt8] {
+  package static func header(_ name: String, _ size: Int, _ unixSeconds: Int64) -> [UInt8] {
     var block = [UInt8](repeating: 0, count: blockBytes)
     func put(_ text: String, at offset: Int) {
       for (position, byte) in text.utf8.enumerated() { block[offset + position] = byte }
@@ -73,7 +73,7 @@ enum Tar {
 
   // MARK: Reading
 
-  static func parse(_ block: ArraySlice<UInt8>) throws(Failure) -> (name: String, size: Int, type: UInt8) {
+  package static func parse(_ block: ArraySlice<UInt8>) throws(Failure) -> (name: String, size: Int, type: UInt8) {
     let start = block.startIndex
     func field(_ offset: Int, _ count: Int) -> ArraySlice<UInt8> { block[(start + offset)..<(start + offset + count)] }
     // The checksum's own field counts as spaces (ASCII 32).

@@ -32,6 +32,7 @@ public struct ServerMachine {
   var acl = ACLService()
   var volumes = VolumeService()
   var volumeData = VolumeDataService()
+  var images = ImageService()
   var backups = BackupService()
   var pings = NodePingService()
   var alerts = AlertService()

@@ -115,6 +115,9 @@ extension SettingBlock {
     Setting(
       "job_default_priority", .integer, \.server.admission.defaultPriority, "The priority of jobs that set none."),
     Setting(
+      "image_quota", .size, \.server.retention.imageBytesMax,
+      "The most bytes of pushed images in one namespace; 0: accept none."),
+    Setting(
       "job_max_count", .integerKeepingZero, \.server.admission.countMax, "The most allocations of one job; 0: no limit."
     ),
     Setting(

@@ -76,6 +76,7 @@ struct TaskPreparation {
     result.secretsMB = task.resources.secretsMB
     result.memoryMaxMB = allocated.memoryMaxMB
     result.network = network.group
+    result.pushedImage = ImageReference(of: task, in: allocation.jobKey.namespace)
     result.labels = labels
     result.ports = resources.ports
     result.ownPorts = Self.ports(of: allocated.networks)

@@ -44,6 +44,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var user = ""
   /// The task's `config` block, which only the driver understands.
   public var config: NameMap<DriverValue> = [:]
+  /// The pushed image that replaces the one in `config`.
+  public var pushedImage: ImageReference?
   /// If set, `config` lacks the keys with expressions, and the I/O layer must replace it with this result.
   public var configWork: ConfigWork?
   /// Those of `HOME`, `LOGNAME` and `USER` that the job has set, and that the task's account must not replace.

@@ -74,15 +74,15 @@ final class DockerEngine {
 
   /// Posts a tar file of any size, which is read in chunks on another thread.
   func upload(
-    _ file: OpenedFile, to path: String, completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
+    _ parts: [UploadPart], to path: String, completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
   ) {
-    let size = file.size
+    let size = parts.reduce(Int64(0)) { $0 + Int64($1.bytes.count) + ($1.file?.size ?? 0) }
     let headers = ["Host: docker", "Connection: close", "Content-Type: application/x-tar", "Content-Length: \(size)"]
     let head = (["POST \(path) HTTP/1.1"] + headers + ["", ""]).joined(separator: "\r\n")
     let request = EndpointRequest(on: loop, stream: nil, completion: completion)
     request.connectionErrorPrefix = connectionErrorPrefix
     // A timeout of one second per megabyte is enough even for an SD card.
     request.begin(socket, Array(head.utf8), within: Self.limit + .seconds(min(size >> 20, 86_400)))
-    request.send(file, 0..<size)
+    request.send(parts[...])
   }
 }

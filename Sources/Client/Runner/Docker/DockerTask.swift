@@ -383,14 +383,15 @@ final class DockerTask: DriverTask {
 
   /// `seccomp` is the content of the seccomp profile that the task names.
   private func findImage(_ config: DockerConfig, seccomp: String?) {
-    images.provide(config, in: directory) { [self] text in
+    images.provide(config, pushed: specification.pushedImage, in: directory) { [self] text in
       if machine.isPreparing { report(.message(text, details: ["image": config.image])) }
     } completion: { [self] result in
       switch result {
       case .success(let image):
         var config = config
         // Use the image's ID, because another archive may take its name before the container is created.
-        if !config.hostArchive.isEmpty || config.texts["load"]?.isEmpty == false { config.image = image.id }
+        let isLoaded = !config.hostArchive.isEmpty || config.texts["load"]?.isEmpty == false
+        if isLoaded || specification.pushedImage != nil { config.image = image.id }
         if !image.hasValidHealthCheck, !config.hasNoHealthCheck, machine.isPreparing {
           config.hasNoHealthCheck = true
           report(.message("The image's HEALTHCHECK is malformed, and is turned off", details: [:]))

@@ -18,6 +18,8 @@ final class ImageStore {
     var healthCheck: [JSONValue] = []
     /// The paths of the image's `VOLUME` instructions.
     var volumes: [String] = []
+    /// Whether the engine has the image only because it was pushed to the cluster.
+    var isPushed = false
     /// The engine that has the image.
     let engine: EngineProfile
 
@@ -31,6 +33,9 @@ final class ImageStore {
   typealias Completion = (Result<LocalImage, TaskFailure>) -> Void
 
   let garbageCollector: DockerGarbageCollector
+  let blobs: BlobStore
+  /// The IDs of the pushed images that were loaded, by tag. With the containerd store they are not the digests.
+  private var loadedIDs: [String: String] = [:]
   private let loop: Loop
   private let settings: DockerSettings
   private let runnerSettings: RunnerSettings
@@ -42,25 +47,89 @@ final class ImageStore {
   private var repackCount = 0
   private var isClosed = false
 
+  /// No registry has this name, so the tag of a pushed image replaces no other.
+  private static let pushedPrefix = "nomadd.invalid/"
   private static let ignoredLoad = "Ignored in config: load (the node has the image; force_pull loads it anyway)"
 
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.loop = loop
     self.settings = settings.docker
     runnerSettings = settings
+    blobs = BlobStore(path: settings.records + "/pushed-images", on: loop)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     garbageCollector = DockerGarbageCollector(settings, locks: locks, on: loop)
   }
 
   /// `emitEvent` receives messages for task events.
   func provide(
-    _ config: DockerConfig, in directory: TaskDirectory, emitEvent: @escaping (String) -> Void,
-    completion: @escaping Completion
+    _ config: DockerConfig, pushed: ImageReference? = nil, in directory: TaskDirectory,
+    emitEvent: @escaping (String) -> Void, completion: @escaping Completion
   ) {
-    locks.fetch(config.image) { [self] release in
-      fetchInTurn(config, in: directory, emitEvent: emitEvent) { result in
+    locks.fetch(pushed.map(Self.tag) ?? config.image) { [self] release in
+      let finish: Completion = { result in
         release()
-        completion(result)
+        guard pushed == nil, case .success(let image) = result, image.isPushed else { return completion(result) }
+        let text =
+          "\(config.image) is a pushed image, which jobs of its namespace use by its name; see 'nomad image list'"
+        completion(.failure(TaskFailure(.driver, text)))
+      }
+      guard let pushed else { return fetchInTurn(config, in: directory, emitEvent: emitEvent, completion: finish) }
+      find(pushed, completion: finish) { [self] in
+        emitEvent("Downloading pushed image \(pushed.digest.prefix(12))")
+        fetch(pushed, completion: finish)
+      }
+    }
+  }
+
+  private static func tag(of image: ImageReference) -> String {
+    let name = String(image.name.lowercased().prefix { $0 != ":" }.filter { $0.isLetter || $0.isNumber }.suffix(64))
+    return "\(pushedPrefix)\(name.isEmpty ? "image" : name):\(image.digest)"
+  }
+
+  /// The tag proves nothing, because any job's archive can take it.
+  private func find(_ pushed: ImageReference, completion: @escaping Completion, orElse next: @escaping () -> Void) {
+    let tag = Self.tag(of: pushed)
+    inspect(DockerImage(tag)) { [self] local, _ in
+      guard let local, local.id.hasSuffix(pushed.digest) || local.id == loadedIDs[tag] else { return next() }
+      completion(.success(local))
+    }
+  }
+
+  private func fetch(_ pushed: ImageReference, completion: @escaping Completion) {
+    blobs.fetch(pushed) { [self] progress in
+      guard let image = progress.image, progress.missing.isEmpty, progress.failure.isEmpty else {
+        let cause = progress.failure.isEmpty ? "" : " (\(progress.failure))"
+        let lost = "no running node has all its layers; run '\(pushed.pushCommand)', and the job again\(cause)"
+        let text = "Failed to pull `\(pushed.name)`: \(progress.missing.isEmpty ? progress.failure : lost)"
+        return completion(.failure(TaskFailure(.driver, text, isFinal: false)))
+      }
+      locks.serialize { [self] endTurn in
+        let finish: Completion = { result in
+          endTurn()
+          completion(result)
+        }
+        // Another task may have loaded it meanwhile.
+        find(pushed, completion: finish) { [self] in load(image, completion: finish) }
+      }
+    }
+  }
+
+  private func load(_ image: PushedImage, completion: @escaping Completion) {
+    let tag = Self.tag(of: image.reference)
+    guard let archive = blobs.directory.archive(of: image, tag: tag) else {
+      return completion(.failure(Self.failure(loading: image.name, "a layer has been removed")))
+    }
+    upload(archive, of: image.name) { [self] result in
+      if case .success(let loaded) = result {
+        loadedIDs[tag] = loaded[0].id
+        garbageCollector.adopt(image: loaded[0].id, named: tag)
+        return completion(.success(loaded[0]))
+      }
+      blobs.inTurn { directory in
+        directory.removeDamaged(of: image)
+        return ImageProgress()
+      } then: { _ in
+        completion(result.map { $0[0] })
       }
     }
   }
@@ -141,6 +210,7 @@ final class ImageStore {
   func close() {
     isClosed = true
     garbageCollector.close()
+    blobs.close()
     for pull in pulls.values { pull.cancel() }
     pulls = [:]
     repacking.take()?.cancel()
@@ -153,11 +223,14 @@ final class ImageStore {
       let id = result.json?["Id"]?.string
       if let id { garbageCollector.recordUse(of: id) }
       let config = result.json?["Config"]
+      let tags = result.json?["RepoTags"]?.array ?? []
       let found = id.map {
         LocalImage(
           id: $0, user: config?["User"]?.string ?? "", entrypoint: config?["Entrypoint"]?.array ?? [],
           command: config?["Cmd"]?.array ?? [], healthCheck: config?["Healthcheck"]?["Test"]?.array ?? [],
-          volumes: config?["Volumes"]?.object?.members.map(\.name) ?? [], engine: result.engine ?? .docker)
+          volumes: config?["Volumes"]?.object?.members.map(\.name) ?? [],
+          isPushed: !tags.isEmpty && tags.allSatisfy { $0.string?.hasPrefix(Self.pushedPrefix) == true },
+          engine: result.engine ?? .docker)
       }
       next(found, result.failure)
     }
@@ -200,20 +273,20 @@ final class ImageStore {
   ) {
     repack(path, directory) { [self] result in
       switch result {
-      case .success(let copy): upload(copy, of: path, completion: completion)
+      case .success(let copy): upload([UploadPart(file: copy)], of: path, completion: completion)
       case .failure(let failure): completion(.failure(failure))
       }
     }
   }
 
   private func upload(
-    _ copy: OpenedFile, of path: String, completion: @escaping (Result<[LocalImage], TaskFailure>) -> Void
+    _ archive: [UploadPart], of path: String, completion: @escaping (Result<[LocalImage], TaskFailure>) -> Void
   ) {
     let fail = { (reason: String) in completion(.failure(Self.failure(loading: path, reason))) }
     engine.sendRequest("GET", "/images/json") { [self] list in
       guard !isClosed else { return }
       let known = list.json?.array?.compactMap { $0["Id"]?.string }
-      engine.upload(copy, to: "/images/load?quiet=1") { [self] result in
+      engine.upload(archive, to: "/images/load?quiet=1") { [self] result in
         let body: [UInt8] = (try? result.get())?.body ?? []
         let lines = body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
         // Docker 20.10.24 answers 200 before it reads the archive, and puts an error into the body.

@@ -29,6 +29,8 @@ struct DeploymentMonitor {
       var currentID = originalID
       while true {
         let (reply, next) = try client.getIndexed(path(currentID), query(index))
+        call.pushAdvice?.look()
+        if call.pushAdvice != nil, next == index { continue }
         let deployment = DeploymentView(json: reply)
         index = next
         try print(deployment)
@@ -61,8 +63,10 @@ struct DeploymentMonitor {
   private func path(_ id: String) -> String { "/v1/deployment/\(id.percentEncoded())" }
 
   private func query(_ index: UInt64) -> [Parameter] {
-    let wait = max(100, call.flags.duration(.wait).nanoseconds / 1_000_000)
-    return [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + (isStandalone ? [("wait", "\(wait)ms")] : [])
+    // A failed pull does not change the deployment.
+    let wait = isStandalone ? max(100, call.flags.duration(.wait).nanoseconds / 1_000_000) : 2000
+    let polls = isStandalone || call.pushAdvice != nil
+    return [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + (polls ? [("wait", "\(wait)ms")] : [])
   }
 
   private func print(_ deployment: DeploymentView) throws(ClientError) {

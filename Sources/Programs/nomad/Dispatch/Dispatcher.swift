@@ -15,6 +15,7 @@ struct Dispatcher {
     ServerCommands.all + NodeCommands.all + OperatorCommands.all + SnapshotCommands.all + OtherCommands.all
       + JobCommands.all + AllocationCommands.all + EvaluationCommands.all + DeploymentCommands.all
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
+      + ImageCommands.all
       + TLSCommands.all + InvitationCommands.all + IngressCommands.all
       + TokenCommands.all + PolicyCommands.all + RoleCommands.all + AuthMethodCommands.all + BindingRuleCommands.all
   }
@@ -202,7 +203,7 @@ struct Dispatcher {
     "operator root": "Provides access to root encryption keys", "operator root keyring": "Manages root encryption keys",
     "operator snapshot": "Saves, restores and inspects snapshots of the cluster state",
     "volume": "Interact with dynamic host volumes", "volume claim": "Interact with the claims of sticky groups",
-    "volume backup": "Back up volumes to a restic repository",
+    "volume backup": "Back up volumes to a restic repository", "image": "Push container images to the cluster",
     "config": "Interact with configurations", "ingress": "Serve applications over HTTPS",
     "tls": "Create a CA and certificates", "tls ca": "Manage certificate authorities",
     "tls cert": "Manage certificates",

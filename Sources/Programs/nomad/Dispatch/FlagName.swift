@@ -86,6 +86,7 @@ enum FlagName: String, CustomStringConvertible {
   case ignoreSystem = "ignore-system"
   case `in`
   case install
+  case input
   case interval
   case item
   case job

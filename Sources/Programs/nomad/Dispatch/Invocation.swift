@@ -13,6 +13,8 @@ struct Invocation {
   let system: LocalSystem
   /// The whole command line.
   let typed: String
+  /// Set by `job run`, for the monitor of its deployment.
+  var pushAdvice: PushAdvice?
 
   var arguments: [String] { flags.arguments }
 

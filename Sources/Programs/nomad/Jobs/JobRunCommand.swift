@@ -66,8 +66,10 @@ enum JobRunCommand {
         // Scripts read the evaluation's ID from the output of -detach.
         call.console.print(bytes: Array(text.utf8), to: call.flags.bool(.detach) ? .error : .output)
       }
+      if !call.flags.bool(.detach) { call.pushAdvice = PushAdvice(submitted.view, id: submitted.id, client, call) }
       let code = RegistrationOutput.finish(
         answer, of: submitted.view, verb: "registration", isUnchanged: isUnchanged, client, call)
+      call.pushAdvice?.finish()
       guard code == 0, !call.flags.bool(.detach), !answer.evalID.isEmpty, let routes else { return code }
       return routes.confirm(call)
     } catch {

@@ -272,6 +272,17 @@ extension RPCMethod {
     case .volumeClaimList: .read(of: .allocations, VolumeReads.claims)
     case .volumeClaimDelete: .write(VolumeService.deleteClaim)
 
+    // MARK: Images
+    case .nomaddPushImage:
+      .leader(needsRootKey: true) { server, request, effects in try server.images.push(request, &server.core, &effects)
+      }
+    case .nomaddUploadImage, .nomaddReadImage:
+      .leader { server, request, effects in try server.images.transfer(request, &server.core, &effects) }
+    case .nomaddListImages: .leader { server, request, _ in server.images.list(request, &server.core) }
+    case .nomaddDeleteImage:
+      .leader { server, request, effects in try server.images.delete(request, &server.core, &effects) }
+    case .clientImageWork: .client(as: .imageWork)
+
     // MARK: Not served
     case .csiVolumeList: .empty(.volumes, index: 0)
     case .csiPluginList: .empty(.plugins, index: 0)
@@ -280,7 +291,7 @@ extension RPCMethod {
       .unrecognized:
       .nomad
     case .clientServersChanged, .allocationsChecks, .allocationsStats, .allocationsRestart, .allocationsSignal,
-      .allocationsCollect, .allocationsCollectAll, .clientCheckCertificate, .hostVolumeWork:
+      .allocationsCollect, .allocationsCollectAll, .clientCheckCertificate, .hostVolumeWork, .imageWork:
       .nobody
     }
   }

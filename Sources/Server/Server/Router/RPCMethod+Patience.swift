@@ -11,6 +11,9 @@ extension RPCMethod {
     case .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete, .clientHostVolumeWork:
       .seconds(80)
     case .hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete, .nomaddConfigureBackups: .seconds(100)
+    // The last chunk of a layer is answered when the whole layer is verified and flushed.
+    case .clientImageWork: .seconds(45)
+    case .nomaddPushImage, .nomaddUploadImage, .nomaddReadImage: .seconds(100)
     default: .zero
     }
   }

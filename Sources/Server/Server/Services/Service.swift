@@ -76,6 +76,9 @@ extension ServerMachine {
       { $0.volumeData.deadline($0.core) },
       { server, event, effects in server.volumeData.handle(event, &server.core, &effects) })
     visit(
+      { $0.images.deadline($0.core) },
+      { server, event, effects in server.images.handle(event, &server.core, &effects) })
+    visit(
       { $0.operators.deadline($0.core) },
       { server, event, effects in server.operators.handle(event, &server.core, &effects) })
     visit(

@@ -229,6 +229,11 @@ struct JobAdmitter: Sendable {
     StoredJob.setServerFields(of: &job, like: stored)
     // Otherwise running an unchanged file after a rolling restart would replace every allocation once more.
     job.lastRestart = stored?.lastRestart
+    do {
+      for line in try ImageCatalog.pinImages(of: &job, in: state) { warnings += (warnings.isEmpty ? "" : "\n") + line }
+    } catch {
+      throw JobRejection("cannot read the pushed images: \(RequestError(error).sentence)")
+    }
     return (job, stored, warnings)
   }
 

@@ -20,6 +20,8 @@ public struct Retention: Sendable {
   public var versions: Int?
   /// Larger job files are not kept.
   public var sourceBytesMax = 1_000_000
+  /// The limit on the pushed images of one namespace, without compression. A shared layer counts once.
+  public var imageBytesMax = 10 << 30
 
   /// All four thresholds are zero, so that every terminal record is old enough.
   public static let nothing = Retention(jobs: .zero, evaluations: .zero, batchEvaluations: .zero, deployments: .zero)

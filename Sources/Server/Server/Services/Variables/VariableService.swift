@@ -39,7 +39,9 @@ struct VariableService {
     if key == BackupCatalog.settings {
       throw RequestError.invalid("the repository's credentials cannot be read; see 'nomad volume backup status'")
     }
-    if key == AlertService.variable || BackupCatalog.owns(key) { try query.caller.require(.management) }
+    if key == AlertService.variable || BackupCatalog.owns(key) || ImageCatalog.owns(key) {
+      try query.caller.require(.management)
+    }
     return query.reading(query.state.variable(key)?.indexes, in: .variables) {
       EncodedFields(reply: .data, try query.state.decrypted(key).map(Self(query: query).withoutLock))
     }
@@ -116,8 +118,8 @@ struct VariableService {
 
   /// Writes a variable as the leader's own write, and then answers `caller`. Throws without an active root key.
   static func setOwn(
-    _ key: ScopedName, to items: NameMap<String>, for caller: CallerID? = nil, _ core: inout ServerCore,
-    _ effects: inout Effects
+    _ key: ScopedName, to items: NameMap<String>, for caller: CallerID? = nil, answer: ProposalAnswer = .writeMeta,
+    _ core: inout ServerCore, _ effects: inout Effects
   )
     throws
   {
@@ -128,7 +130,7 @@ struct VariableService {
     variable.createTime = core.now.wall
     variable.modifyTime = core.now.wall
     let data = try entry(.set, of: variable, core)
-    if let caller { core.propose(data, .writeMeta, caller, &effects) } else { core.proposeInternal(data, &effects) }
+    if let caller { core.propose(data, answer, caller, &effects) } else { core.proposeInternal(data, &effects) }
     core.recordChange(to: [.rootKeyUse(root.id)])
   }
 
@@ -145,7 +147,7 @@ struct VariableService {
 
   /// Refuses the writes that would take one of the servers' own records out of the leader's hands.
   private static func checkReserved(_ key: ScopedName, isLocking: Bool) throws(RequestError) {
-    if ReplicationStop.allCases.contains(where: { $0.variable == key }) {
+    if ReplicationStop.allCases.contains(where: { $0.variable == key }) || ImageCatalog.owns(key) {
       throw .invalid("only the leader writes \(key.name.quoted); choose another path")
     }
     if isLocking, JoinService.owns(key) {

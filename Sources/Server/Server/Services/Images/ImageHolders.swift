@@ -1,0 +1,73 @@
+import Base
+import State
+import Wire
+import Workload
+
+/// What the leader has heard about the blobs on the nodes. A new leader asks anew.
+struct ImageHolders {
+  struct Holder {
+    /// Nil until the node has been surveyed.
+    var files: Set<String>?
+    var surveyedAt = Instant.start
+    /// After a failure, other nodes are preferred until then.
+    var avoidedUntil = Instant.start
+    /// The namespaces of which the node was told to keep images, and so may read them.
+    var namespaces: Set<String> = []
+  }
+
+  /// The ready nodes that can run pushed images.
+  var nodes: [NodeID: Holder] = [:]
+
+  static let copiesWanted = 2
+
+  var isSurveyed: Bool { nodes.values.allSatisfy { $0.files != nil } }
+
+  /// Follows the state's nodes, and returns the processors of all that run pushed images, ready or not.
+  @discardableResult mutating func refresh(from state: StateStore) -> Set<String> {
+    var ready: [NodeID: Holder] = [:]
+    var architectures: Set<String> = []
+    state.forEachNode { node in
+      guard let architecture = node.attribute(PushedImage.attribute) else { return }
+      architectures.insert(architecture)
+      if node.status == Node.ready { ready[node.id] = nodes[node.id] ?? Holder() }
+    }
+    nodes = ready
+    return architectures
+  }
+
+  /// The nodes, beginning with those that have most of the image.
+  func ranked(for image: PushedImage, at now: Instant) -> [NodeID] {
+    let blobs = Array(zip(image.files, image.blobs))
+    let ranks = nodes.map { id, node -> (Int, Int, Int, NodeID) in
+      let missing = blobs.reduce(0) { $0 + (node.files?.contains($1.0) == true ? 0 : $1.1.size) }
+      return (node.avoidedUntil > now ? 1 : 0, missing, node.files?.count ?? 0, id)
+    }
+    return ranks.sorted(by: <).map(\.3)
+  }
+
+  /// For each image, how many nodes have its rarest blob.
+  func copies(of images: [PushedImage]) -> [Int] {
+    var counts: [String: Int] = [:]
+    for node in nodes.values { for file in node.files ?? [] { counts[file, default: 0] += 1 } }
+    return images.map { $0.files.map { counts[$0] ?? 0 }.min() ?? 0 }
+  }
+
+  /// The node that should fetch a further copy.
+  func target(for image: PushedImage, at now: Instant) -> NodeID? {
+    let files = image.files
+    return ranked(for: image, at: now).first { nodes[$0]?.files?.isSuperset(of: files) != true }
+  }
+
+  /// Notes what a node has answered to an order.
+  mutating func record(_ progress: ImageProgress, to order: ImageOrder, from id: NodeID, at now: Instant) {
+    guard var node = nodes.removeValue(forKey: id) else { return }
+    if order.verb == .survey {
+      node.files = Set(progress.files)
+    } else if order.verb != .read, !progress.isBusy {
+      let files = order.image.files
+      node.files = (node.files ?? []).subtracting(files).union(files.filter(progress.files.contains))
+      if !progress.failure.isEmpty, !progress.isDamaged { node.avoidedUntil = now + .minutes(1) }
+    }
+    nodes[id] = node
+  }
+}
