@@ -59,6 +59,23 @@ import Workload
     #expect(!["first", "second", "a:b"].contains { shown.contains($0) })
   }
 
+  @Test(arguments: ["", "no room"]) func `a requested backup ends with its upload of the state`(failure: String) {
+    var backup = VolumeActivity()
+    backup.hasEnded = true
+    backup.text = "Snapshot 1 is saved."
+    var pending = PendingBackups()
+    pending.add(backup, awaiting: "later")
+    var upload = VolumeActivity()
+    upload.id = "earlier"
+    let early = pending.finish(after: upload)
+    #expect(early.isEmpty && pending.activities.map(\.hasEnded) == [false])
+    upload.id = "later"
+    upload.failure = failure
+    let finished = pending.finish(after: upload)
+    #expect(pending.activities.isEmpty)
+    #expect(failure.isEmpty ? finished == [backup] : finished.first?.failure.hasSuffix("not saved: no room") == true)
+  }
+
   @Test func `settings that would run a program or keep nothing are refused`() throws {
     let server = try LoneServer()
     let cases: [(JSONObject, String)] = [

@@ -92,6 +92,15 @@ import Workload
     #expect(throws: RequestError.self) { try plan.requireStoppableUsers(server.state) }
   }
 
+  @Test func `nobody is told to delete a volume because another node has its former copy`() throws {
+    try addTarget(["HostVolumes": ["a": ["Name": "a", "Path": "/d", "ID": .string(Self.a)]]])
+    for (node, text) in [("", "no node meets"), (Self.target, "is set aside")] {
+      let volume: JSONValue = ["Name": "a", "Namespace": "default", "PluginID": "mkdir", "NodeID": .string(node)]
+      let refusal = try server.refusal(.hostVolumeCreate, ["Volume": volume])
+      #expect(refusal.contains(text) && !refusal.contains("volume delete"), "\(refusal)")
+    }
+  }
+
   @Test func `on its own node, a job does not compete with itself`() throws {
     try addTarget()
     var plan = try plan()

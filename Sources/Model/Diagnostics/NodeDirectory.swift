@@ -8,7 +8,7 @@ final class NodeDirectory {
   private let nodes: [NodeObservations]
   private let positions: [RecordID<NodeProfile>: Int]
 
-  /// The nodes that offer each host volume, by its name. Lazy, because only placement failures need it.
+  /// The nodes that offer each host volume, by its name. Lazy, because few diagnostics need it.
   private lazy var volumes: [String: [Holder]] = nodes.reduce(into: [:]) { found, node in
     for (name, volume) in node.node.offeredVolumes { found[name, default: []].append((node, volume.id)) }
   }

@@ -44,7 +44,10 @@ extension JobDiagnostics {
       let ordered = stays.sorted { ($0.value.firstIndex, $0.key) < ($1.value.firstIndex, $1.key) }
       guard let new = ordered.last(where: \.value.isLive), nodes[new.key]?.node.volumeIDs[name] != nil else { continue }
       let old = ordered.first { node, stay in
-        !stay.isLive && stay.newest.createIndex < new.value.firstIndex && nodes[node]?.node.volumeIDs[name] != nil
+        guard !stay.isLive, stay.newest.createIndex < new.value.firstIndex, let id = nodes[node]?.node.volumeIDs[name]
+        else { return false }
+        // A lost node still offers a volume that was restored elsewhere. Deleting that ID would delete the live copy.
+        return nodes.holders(ofVolume: name).count { $0.volumeID == id } == 1
       }
       guard let old, let oldID = nodes[old.key]?.node.volumeIDs[name] else { continue }
       let before = old.value.newest.nodeName
@@ -101,7 +104,12 @@ extension JobDiagnostics {
   private func setCause(_ node: NodeObservations, forVolume volume: String, in diagnostic: inout Diagnostic) {
     let state = suggestReactivation(node, in: &diagnostic)
     diagnostic.cause = "Its volume \(volume) is on \(node.row.name), which \(state)."
-    diagnostic.remedy += " A volume does not move with its job, and a new one of that name elsewhere would be empty."
+    if node.row.status != Node.ready, let id = node.node.volumeIDs[volume] {
+      let restore = diagnostic.command("volume restore -node NODE", id.shortID)
+      diagnostic.remedy += " If it is lost and the volume has a backup, run '\(restore)'. A new volume would be empty."
+    } else {
+      diagnostic.remedy += " A volume does not move with its job, and a new one of that name elsewhere would be empty."
+    }
   }
 
   /// Sets the remedy and the action that make the node schedulable again. Returns its state, such as `is draining`.

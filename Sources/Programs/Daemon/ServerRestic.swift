@@ -16,9 +16,16 @@ final class ServerRestic: RepositoryTool {
   /// Interrupts restic because the agent is stopping.
   func close() { isClosed.store(true, ordering: .relaxed) }
 
-  func open(_ repository: BackupRepository) throws -> BackupRepository {
+  func open(_ repository: BackupRepository, for origin: StateOrigin) throws -> BackupRepository {
     var opened = repository
     opened.stateID = String(try restic(repository.forState).open(creating: true).prefix(8))
+    if let tags = try restic(repository.forState).latestTags(host: origin.host), !tags.contains(origin.tag) {
+      throw SpoolError(
+        "the repository holds the backups of another cluster; to bring that one back, fetch its state with "
+          + "'restic -r \(repository.redacting(repository.forState.location)) dump --host \(origin.host) latest "
+          + "cluster.tar >cluster.tar', and run 'nomadd init --from-backup cluster.tar' on an empty host. To back up "
+          + "this cluster, give another path")
+    }
     var volumes = repository.forVolumes
     volumes.password = repository.password
     opened.id = String(try restic(volumes).open(creating: true).prefix(8))
@@ -29,8 +36,8 @@ final class ServerRestic: RepositoryTool {
     return opened
   }
 
-  func upload(_ path: String, host: String, to repository: BackupRepository) throws -> VolumeSnapshot {
-    try restic(repository).upload(path, host: host)
+  func upload(_ path: String, from origin: StateOrigin, to repository: BackupRepository) throws -> VolumeSnapshot {
+    try restic(repository).upload(path, host: origin.host, tag: origin.tag)
   }
 
   func forget(_ snapshots: [String], in repository: BackupRepository) throws {

@@ -49,14 +49,21 @@ def refusals(site):
     site.refuses("volume restore -snapshot none db", "no such snapshot")
     site.refuses("volume restore -name copy db", "two has another volume named copy")
     site.refuses("var get nomadd/backups/repository", "credentials cannot be read")
-    site.nomad("acl policy apply maker -", answer='namespace "default" { capabilities = ["host-volume-create"] }')
+    rights = '["host-volume-create", "host-volume-read"]'
+    site.nomad("acl policy apply maker -", answer=f'namespace "default" {{ capabilities = {rights} }}')
     token = site.nomad("acl token create -policy maker -t '{{.SecretID}}'").strip()
     site.refuses(f"volume restore -token {token} db", "host-volume-delete")
     site.refuses(f"volume restore -token {token} -name mine db", "mount-readonly")
+    site.one.run(f"mount -t tmpfs none {site.repository}/state")
+    site.refuses("volume backup now db", "the cluster's state was not saved")
+    site.one.run(f"umount {site.repository}/state")
     before = site.history("db")["Snapshots"]
     site.two.run(f"mount -t tmpfs none {site.repository}")
     site.refuses("volume backup now db", "on two, restic has failed", "every host has the folder mounted")
     expect(site.history("db")["Snapshots"], before)
+    shown = "".join(site.nomad(f"volume backup status -token {token} {flag}") for flag in ("", "-json"))
+    expect_in(shown, "a management token shows where", "a management token shows why")
+    expect(site.repository in shown, False)
     texts = [host.journal.read_text() for host in site.clients] + [site.nomad("volume backup status -json")]
     expect(PASSWORD in "".join(texts), False)
 

@@ -115,9 +115,11 @@ def lost_host(site):
     former = site.directory("db")
     site.two.kill()
     site.says("Volume db: Its node is down.", "before the node went down", "nomad volume restore -node NODE")
+    site.says("Bring two back. If it is lost and the volume has a backup")
     site.refuses("volume move db one", "is not ready")
     site.nomad("volume restore -node one db")
     site.await_counting("db")
+    expect("volume delete" in site.nomad("status"), False)
     # The old copy stays as long as it is the only one.
     hidden = site.directory("db").rename(site.one.data / "host_volumes/hidden")
     site.two.start()
@@ -130,18 +132,34 @@ def lost_host(site):
 
 
 def empty_hosts(site):
-    site.nomad("volume backup now db state")
+    """The hosts die right after a backup. A new cluster is refused, and the rebuilt host has an old name."""
+    site.operator.run_job("web", 99968, 1, "service")
+    snapshot = site.back_up("db")
     for host in site.clients:
         host.kill()
-    site.operator = Host("new")
+    site.operator = Host("mistake")
+    site.operator.run("nomadd init")
+    site.operator.await_cluster([site.operator])
+    expect_in(site.enable(status=1), "another cluster", "--from-backup", "another path")
+    site.refuses("volume backup status", "there is no repository")
+    site.operator.kill()
+    site.operator = Host("one")
     site.clients = [site.operator]
     site.restic("state", "dump --host state-global latest cluster.tar >cluster.tar")
     site.operator.run("nomadd init --from-backup cluster.tar --client")
     site.operator.await_cluster(site.clients, site.clients)
     site.operator.await_state()
-    site.nomad("volume restore -node new db")
+    site.nomad("volume restore -node one -name beside db")
+    for node in site.operator.api("/v1/nodes"):
+        if node["Status"] != "ready":
+            site.nomad(f"operator api -X POST /v1/node/{node['ID']}/purge")
+    site.nomad(f"volume restore -node one -snapshot {snapshot} db")
     await_growth(site.directory("db") / "a")
     expect(listing(site.directory("db")), site.content)
+    home = site.history("db")["Volume"]["NodeID"]
+    eventually(lambda: expect([each["NodeID"] for each in site.running("web")], [home]))
+    site.nomad("volume backup disable")
+    site.enable()
 
 
 @marks.root

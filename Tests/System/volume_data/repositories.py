@@ -55,9 +55,10 @@ def sftp(site):
         f"AuthorizedKeysFile {key}.pub\nStrictModes no\nSubsystem sftp internal-sftp")
     root = pathlib.Path(peers.path("sshd"))
     libraries = ":".join(map(str, root.glob("usr/lib/*-linux-gnu")))
-    serve("sftp", 22, f"env LD_LIBRARY_PATH={libraries} {root}/usr/sbin/sshd -De -h {key} -f {key}.conf")
     site.repository = f"sftp:me@{sandbox.ADDRESS}:"
-    expect_in(site.enable(status=1), "can log in with sftp")
+    expect_in(site.enable(status=1), "the SSH server runs")
+    serve("sftp", 22, f"env LD_LIBRARY_PATH={libraries} {root}/usr/sbin/sshd -De -h {key} -f {key}.conf")
+    expect_in(site.enable(status=1), "can log in with sftp", "/var/lib/nomadd/.ssh")
     for host, user in ((site.operator, "nomadd"), (site.one, "root"), (site.two, "root")):
         host.run(f"""cd ~{user}; mkdir -p .ssh; cp {key} .ssh/id_ed25519
             echo {sandbox.ADDRESS} $(cat {key}.pub) >.ssh/known_hosts; chown -R {user} .ssh""")

@@ -111,14 +111,27 @@ public struct Restic {
       attempt(["key", "add", "--user", "clients", "--new-password-file", "/dev/stdin"], input: reader))
   }
 
+  /// The tags of the newest snapshot of `host`; nil if it has no snapshot.
+  public func latestTags(host: String) throws -> [String]? {
+    let words = ["snapshots", "--json", "--no-lock", "--latest", "1", "--host", host]
+    let found = try attempt(words, until: Loop.monotonicNow() + .seconds(60))
+    try requireSuccess(found)
+    // Other lines are warnings, such as those of ssh.
+    guard let line = found.text.split(whereSeparator: \.isNewline).last(where: { $0.hasPrefix("[") }),
+      let snapshots = try JSONValue(parsing: Array(line.utf8)).array
+    else { throw VolumeFailure("restic has printed no list of snapshots; install version 0.14 or later") }
+    guard let latest = snapshots.last else { return nil }
+    return (latest["tags"]?.array ?? []).compactMap(\.string)
+  }
+
   /// Saves a file as `cluster.tar`, and reads it back.
-  public func upload(_ path: String, host: String) throws -> VolumeSnapshot {
+  public func upload(_ path: String, host: String, tag: String) throws -> VolumeSnapshot {
     try requireSameRepository()
     let file = unsafe Glibc.open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { throw VolumeFailure(cannot: "open \(path)") }
     defer { close(file) }
     var snapshot = try save(
-      ["--stdin", "--stdin-filename", "cluster.tar", "--host", host], input: file, verifies: true)
+      ["--stdin", "--stdin-filename", "cluster.tar", "--host", host, "--tag", tag], input: file, verifies: true)
     snapshot.bytes = Int64(lseek(file, 0, SEEK_END))
     return snapshot
   }
@@ -195,10 +208,22 @@ public struct Restic {
       if repository.location.hasPrefix("/") {
         "check that every host has the folder mounted, and may write to it"
       } else if repository.location.hasPrefix("sftp:") {
-        "check that the agent's user can log in with sftp, without a password or a question about the host's key"
+        Self.sftpRemedy(for: run.text)
       } else {
         "check the repository's address and credentials"
       }
+    // The servers recognize these first words, and show the rest only to a management token.
     throw VolumeFailure("restic has failed (\(repository.redacting(run.reason).prefix(300))); \(remedy)")
+  }
+
+  /// restic often ends before it has passed on what ssh said, and then the cause may be either.
+  private static func sftpRemedy(for output: String) -> String {
+    let server = "that the SSH server runs and can be reached"
+    let login =
+      "that the agent's user can log in with sftp, with a key and known_hosts in "
+      + (geteuid() == 0 ? "/root/.ssh" : "its ~/.ssh (/var/lib/nomadd/.ssh for the user nomadd)")
+    if output.contains("connect to host") || output.contains("resolve hostname") { return "check \(server)" }
+    if output.contains("Host key") || output.contains("Permission denied") { return "check \(login)" }
+    return "check \(server), and \(login)"
   }
 }

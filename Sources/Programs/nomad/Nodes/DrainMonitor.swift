@@ -30,6 +30,10 @@ struct DrainMonitor {
           guard node.drainStrategy.isNull else { continue }
           if node.lastDrain.status == "canceled" { return call.fail("The drain was canceled") }
           log("Drain complete for node \(id)")
+          if remaining > 0, ["initializing", "disconnected", "down"].contains(node.status) {
+            log("The node is \(node.status), so it cannot confirm that its allocations have stopped")
+            return 0
+          }
           isComplete = true
         }
         guard remaining == 0 else { continue }

@@ -29,10 +29,11 @@ enum NodeLookup {
   }
 
   /// Finds the one node that `argument` names, or whose ID begins with it. `noun` is `prefix` or `prefix or id`,
-  /// depending on the command; `length` is the number of ID characters to show.
+  /// depending on the command; `length` is the number of ID characters to show. With `prefersReady`, a name means
+  /// its only ready node, because a rebuilt host shares its name with its former node.
   static func find(
     _ argument: String, noun: String = "prefix or id", length: Int = 36, failure: String = "Error querying node",
-    _ client: APIClient, _ call: Invocation
+    prefersReady: Bool = false, _ client: APIClient, _ call: Invocation
   ) -> Outcome {
     let nodes: [NodeView]
     do throws(ClientError) {
@@ -41,6 +42,8 @@ enum NodeLookup {
       call.console.error("\(failure): \(error.text)")
       return .failed
     }
+    let ready = nodes.filter { $0.status == "ready" }
+    if prefersReady, ready.count == 1, nodes.allSatisfy({ $0.name == argument }) { return .found(ready[0].id) }
     switch nodes.count {
     case 0 where argument.count == 1: call.console.error("Identifier must contain at least two characters.")
     case 0 where Identifier(argument).mayBeID:
@@ -58,10 +61,11 @@ enum NodeLookup {
 
   /// Resolves a node name or ID prefix for an API parameter that needs the full ID; empty for an empty argument. A full
   /// ID is not looked up, because that would need `node:read`. Returns `nil` after printing an error.
-  static func fullID(_ argument: String, _ client: APIClient, _ call: Invocation) -> String? {
+  static func fullID(_ argument: String, prefersReady: Bool = true, _ client: APIClient, _ call: Invocation) -> String?
+  {
     let uuidLength = 36
     if argument.isEmpty || (argument.count == uuidLength && Identifier(argument).mayBeID) { return argument }
-    guard case .found(let id) = find(argument, client, call) else { return nil }
+    guard case .found(let id) = find(argument, prefersReady: prefersReady, client, call) else { return nil }
     return id
   }
 

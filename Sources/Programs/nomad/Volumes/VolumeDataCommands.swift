@@ -148,7 +148,6 @@ enum VolumeDataCommands {
     return flags.bool(.detach) ? 0 : try backUp([], changes)
   }
 
-  /// The state comes last, so that its backup knows the new snapshots.
   private static func backUp(_ named: [VolumeHistoryView], _ changes: VolumeChanges) throws -> Int32 {
     let list = try changes.list(in: changes.client.namespace.isEmpty ? "*" : nil)
     if list.repository.isNull { throw ClientError(text: noRepository) }
@@ -192,10 +191,13 @@ enum VolumeDataCommands {
     if repository.isNull { throw ClientError(text: noRepository) }
     let schedule = repository.isScheduled ? "every " + GoDuration.text(.nanoseconds(repository.intervalNanos)) : "off"
     let kept = "the last \(repository.keepLast), \(repository.keepDaily) daily, \(repository.keepWeekly) weekly"
-    call.console.print(keyValues([("Repository", repository.location), ("Schedule", schedule), ("Keeps", kept)]))
+    let location = repository.location.isEmpty ? "set up; a management token shows where" : repository.location
+    call.console.print(keyValues([("Repository", location), ("Schedule", schedule), ("Keeps", kept)]))
     let rows = list.volumes.map { history -> [String] in
       let last = history.snapshots.first
-      let age = last.map { Timestamp(nanoseconds: $0.timeNanos).age(at: call.system.now()) } ?? "never"
+      let isAwaited = repository.isScheduled && !history.isExcluded && history.failure.isEmpty
+      let never = isAwaited ? "not yet (scheduled)" : "never"
+      let age = last.map { Timestamp(nanoseconds: $0.timeNanos).age(at: call.system.now()) } ?? never
       let remark = history.isExcluded ? " (excluded)" : history.failure.isEmpty ? "" : " (failing)"
       return [
         String(history.volume.id.prefix(8)), history.label, history.kind, last.map { binarySize($0.bytes) } ?? "",

@@ -32,7 +32,7 @@ struct VolumeStatusCommand {
   }
 
   private func list(_ kinds: [VolumeKind]) -> Int32 {
-    guard let node = NodeLookup.fullID(call.flags.string(.node), client, call) else { return 1 }
+    guard let node = NodeLookup.fullID(call.flags.string(.node), prefersReady: false, client, call) else { return 1 }
     var code: Int32 = 0
     for kind in kinds {
       if !call.wantsJSONOrTemplate {

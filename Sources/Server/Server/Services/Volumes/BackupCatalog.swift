@@ -5,12 +5,27 @@ import State
 import Wire
 import Workload
 
+/// Whose state a snapshot in the repository holds.
+public struct StateOrigin: Sendable {
+  /// restic's host name, one for each region. A rebuild fetches the latest snapshot of this host.
+  public let host: String
+  /// restic's tag. It has the cluster ID of the state, which unlike Raft's outlasts a rebuild from a backup.
+  public let tag: String
+
+  init(_ core: ServerCore) throws(RequestError) {
+    guard let cluster = core.replica.state.cluster?.clusterID else { throw .refused(core.noLeaderText) }
+    host = "state-" + core.configuration.region.name
+    tag = "cluster-" + cluster
+  }
+}
+
 /// The leader's own use of restic. Every method blocks, and its errors name the cause and the remedy.
 public protocol RepositoryTool: Sendable {
   /// Creates both repositories unless they exist, checks the password, and fills in the IDs and the clients' password.
-  func open(_ repository: BackupRepository) throws -> BackupRepository
-  /// Saves a server's backup under restic's host name `host`, and reads it back.
-  func upload(_ path: String, host: String, to repository: BackupRepository) throws -> VolumeSnapshot
+  /// Refuses a repository in which the region's latest state is that of another cluster.
+  func open(_ repository: BackupRepository, for origin: StateOrigin) throws -> BackupRepository
+  /// Saves a server's backup, and reads it back.
+  func upload(_ path: String, from origin: StateOrigin, to repository: BackupRepository) throws -> VolumeSnapshot
   /// Removes snapshots, and the data that only they have needed.
   func forget(_ snapshots: [String], in repository: BackupRepository) throws
 }
@@ -94,14 +109,24 @@ struct BackupCatalog {
       let catalog = try BackupCatalog(query.state)
       var list = VolumeBackupList()
       list.repository = catalog.repository?.withoutSecrets
-      if !query.caller.rights.isManagement { list.repository?.location = "" }
       list.volumes = try catalog.histories().filter {
         $0.isVisible(with: query.caller.rights) && query.covers($0.volume.config.namespace)
       }
       let ids = Set(list.volumes.map(\.id))
       list.activities = activities.filter { ids.contains($0.change.volumeID) || query.caller.rights.isManagement }
+      if !query.caller.rights.isManagement {
+        list.repository?.location = ""
+        for index in list.volumes.indices { hideRepository(in: &list.volumes[index].failure) }
+        for index in list.activities.indices { hideRepository(in: &list.activities[index].failure) }
+      }
       return EncodedFields(of: list)
     }
+  }
+
+  /// Removes restic's own words from a failure, because they name the repository's address in many forms.
+  static func hideRepository(in failure: inout String) {
+    guard let quotation = failure.firstRange(of: "restic has failed (") else { return }
+    failure = String(failure[..<quotation.lowerBound]) + "restic has failed; a management token shows why"
   }
 }
 
@@ -121,7 +146,8 @@ extension VolumeBackupObservations {
     // If the records cannot be decrypted, the volumes count as having no backup. The leader logs why.
     let catalog = try? BackupCatalog(state)
     let histories = (try? catalog?.histories()) ?? state.hostVolumes.map { VolumeHistory($0) }
-    for history in histories where history.isVisible(with: rights) {
+    for var history in histories where history.isVisible(with: rights) {
+      if !rights.isManagement { BackupCatalog.hideRepository(in: &history.failure) }
       add(history, on: history.volume.node.flatMap(state.node), in: catalog?.repository, at: now)
     }
   }

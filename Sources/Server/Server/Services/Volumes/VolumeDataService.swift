@@ -18,6 +18,8 @@ struct VolumeDataService: Service {
     /// The entry stays in the queue until its last write is applied, because the next one is planned from the state.
     var lastWrite: LogIndex?
     var isCancelled = false
+    /// A user has asked for this backup of a volume, so it succeeds only with an upload of the state.
+    var needsUpload = false
 
     /// Pruning needs the repository to itself, and two backups on one node could thaw each other's tasks.
     func excludes(_ other: Entry) -> Bool {
@@ -30,6 +32,7 @@ struct VolumeDataService: Service {
 
   private var queue: [Entry] = []
   private var ended: [VolumeActivity] = []
+  private var pending = PendingBackups()
   private var hasNews = false
   /// Nil in a region that uses none of this.
   private var checkDue: Instant?
@@ -58,6 +61,7 @@ struct VolumeDataService: Service {
     for entry in queue { entry.operation?.cancel(&core, &effects) }
     queue = []
     ended = []
+    pending = PendingBackups()
     checkDue = nil
     pauses = [:]
     core.volumeActivities = []
@@ -88,9 +92,10 @@ struct VolumeDataService: Service {
     try Self.requireOwnServers(core)
     guard let tool = core.configuration.repositoryTool else { throw RequestError.unsupported("restic here") }
     guard !isConfiguring else { throw RequestError.coded(429, "a repository is being opened; try again") }
+    let origin = try StateOrigin(core)
     isConfiguring = true
     core.offLoop("repository") { [wanted] in
-      Result { try tool.open(wanted) }
+      Result { try tool.open(wanted, for: origin) }
     } then: { [name = core.configuration.region.serverName] server, result, effects in
       server.volumeData.isConfiguring = false
       do {
@@ -136,19 +141,19 @@ struct VolumeDataService: Service {
     }
     try Self.requireOwnServers(core)
     let plan = try VolumePlan(change, catalog, newID: "new", at: query.now)
-    guard queue.count < Self.queueMax else { throw RequestError.coded(429, "too many volumes are waiting; try again") }
+    guard queue.count + pending.count < Self.queueMax else {
+      throw RequestError.coded(429, "too many volumes are waiting; try again")
+    }
     for (index, earlier) in queue.map(\.activity.change).enumerated() where earlier.volumeID == change.volumeID {
       // The latest destination counts, so a move to the volume's own node cancels one that is under way.
       if change.action == .move, earlier.action == .move, earlier.nodeID != change.nodeID {
         queue[index].isCancelled = true
       }
     }
-    // A repeated command follows the first. A backup must begin after its request.
-    let same = queue.last { $0.activity.change.volumeID == change.volumeID }.flatMap {
-      $0.activity.change == change && $0.lastWrite == nil && (change.action != .backup || $0.operation == nil)
-        ? $0.activity.id : nil
+    let id = enqueue(change, on: plan.source, &core, &effects)
+    if plan.steps.contains(.backup), let index = queue.firstIndex(where: { $0.activity.id == id }) {
+      queue[index].needsUpload = true
     }
-    let id = same ?? enqueue(change, on: plan.source, &core, &effects)
     core.respond(request.caller, &effects, with: EncodedFields("ID", id))
   }
 
@@ -179,6 +184,12 @@ struct VolumeDataService: Service {
   private mutating func enqueue(
     _ change: VolumeChange, on node: NodeID?, _ core: inout ServerCore, _ effects: inout Effects
   ) -> String {
+    // A repeated command follows the first. A backup must begin after its request.
+    if let last = queue.last(where: { $0.activity.change.volumeID == change.volumeID }), last.activity.change == change,
+      last.lastWrite == nil, change.action != .backup || last.operation == nil
+    {
+      return last.activity.id
+    }
     var activity = VolumeActivity()
     activity.id = effects.random.uuid()
     activity.change = change
@@ -291,10 +302,17 @@ struct VolumeDataService: Service {
     }
     let applied = core.replica.appliedIndex
     while let index = queue.firstIndex(where: { $0.lastWrite.map { $0 <= applied } ?? false }) {
-      ended = ended.suffix(Self.queueMax) + [queue.remove(at: index).activity]
+      let entry = queue.remove(at: index)
+      if entry.needsUpload, entry.activity.failure.isEmpty {
+        let upload = enqueue(VolumeChange(.backup, of: VolumeHistory.stateID), on: nil, &core, &effects)
+        pending.add(entry.activity, awaiting: upload)
+      } else {
+        let finished = pending.finish(after: entry.activity) + [entry.activity]
+        ended = ended.suffix(Self.queueMax) + finished
+      }
       hasNews = true
     }
-    core.volumeActivities = ended + queue.map(\.activity)
+    core.volumeActivities = ended + pending.activities + queue.map(\.activity)
     return true
   }
 

@@ -120,10 +120,10 @@ struct VolumeOperation {
     case .upload:
       activity.text = "Backing up"
       let (series, write) = try BackupService.prepareUpload(core, &effects)
-      let host = "state-" + core.configuration.region.name
+      let origin = try StateOrigin(core)
       return try runTool(&core) { [repository = plan.repository] tool in
         let path = series.store.path(of: try write().name)
-        let result = Result { try tool.upload(path, host: host, to: repository.forState) }
+        let result = Result { try tool.upload(path, from: origin, to: repository.forState) }
         try series.prune(keeping: 0)
         return try result.get()
       }

@@ -133,7 +133,8 @@ struct VolumeService: Service {
     }
     let changing = Set(deletedIDs + operations.values.map(\.volume.config.id))
     for (node, id) in found where !changing.contains(id) {
-      if state.hostVolumes(on: node).contains(where: { $0.config.id == id }) { continue }
+      // After a move or a restore, the record of this ID names another node.
+      if state.hostVolumes.contains(where: { $0.config.id == id }) { continue }
       guard showsIDs else {
         throw .refused(
           "could not place volume \(name.quoted): a node has one that the servers do not know; node:read shows which")
@@ -153,6 +154,10 @@ struct VolumeService: Service {
     if known.contains(where: { $0.config.name == name }) { return HostVolumeConfig.nameTaken }
     guard let profile = state.profile(of: node), profile.hostVolumes[name] != nil else { return nil }
     guard let id = profile.volumeIDs[name] else { return HostVolumeConfig.nameTaken }
+    if state.hostVolumes.contains(where: { $0.config.id == id }) {
+      return "\(HostVolumeConfig.nameTaken), by a copy of a volume that is on another node; "
+        + "the copy is set aside once both nodes are ready"
+    }
     return "\(HostVolumeConfig.nameTaken), left by a volume that the servers do not know; "
       + "free it with 'nomad volume delete -type host \(id)'"
   }
