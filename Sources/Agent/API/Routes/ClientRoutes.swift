@@ -253,6 +253,7 @@ extension APIRequest {
     request.logType = text("type")
     if request.task.isEmpty { throw APIFailure("must provide task name", status: 400) }
     request.follows = try option("follow", default: false)
+    request.endsWithTask = try option("until_exit", default: false)
     request.isPlain = try option("plain", default: false)
     guard ["stdout", "stderr"].contains(request.logType) else {
       throw APIFailure("must provide log type (stdout/stderr)", status: 400)

@@ -36,7 +36,7 @@ struct ServedStreams: Sendable {
     /// When the task whose log is followed was first seen to be dead.
     var taskEndedAt: Instant?
 
-    var followsLog: Bool { method == .fileSystemLogs && request.follows }
+    var endsWithTask: Bool { method == .fileSystemLogs && request.follows && request.endsWithTask }
 
     /// The input that counts for backpressure. An incomplete message does not, because only more input completes it.
     var waitingInput: Int { stage == .checking ? bytes.count : stage == .serving ? unread : 0 }
@@ -164,7 +164,7 @@ struct ServedStreams: Sendable {
     guard let position = position(of: id), case let reader = readers[position],
       reader.stage == .checking || reader.stage == .serving
     else { return }
-    if core.configuration.acl.isEnabled || !core.audits.isEmpty || reader.followsLog, checkAt == nil {
+    if core.configuration.acl.isEnabled || !core.audits.isEmpty || reader.endsWithTask, checkAt == nil {
       checkAt = core.now + Self.checkInterval
     }
     switch access.check(reader.method, reader.request, &core, &effects) {
@@ -176,7 +176,7 @@ struct ServedStreams: Sendable {
       readers[position].stage = .serving
       takeInput(position, &core, &effects)
       recordRead(0, by: id, &core, &effects)
-    case .allowed where reader.followsLog: endWithTask(position, &core)
+    case .allowed where reader.endsWithTask: endWithTask(position, &core)
     case .allowed, .pending: break
     }
   }

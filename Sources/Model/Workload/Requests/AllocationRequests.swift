@@ -78,6 +78,8 @@ public struct AllocationRequest: Record, Sendable {
   public var wantsTimes = false
   /// Whether the stream stays open for what is written later.
   public var follows = false
+  /// nomadd only: a followed log ends with its task. Nomad's command expects the stream to stay open.
+  public var endsWithTask = false
   /// The command to run in the task, unless `action` is set.
   public var command: [String] = []
   /// The name of a job's `action` to run; empty for a plain command.
@@ -109,6 +111,7 @@ public struct AllocationRequest: Record, Sendable {
     field("LogLevel", &logLevel)
     field("LogType", &logType)
     field(.nodeID, &node)
+    field("NomaddEndsWithTask", &endsWithTask)
     field("NomaddTimes", &wantsTimes, .sparse)
     field("Offset", &offset)
     field("Origin", &origin)

@@ -81,10 +81,11 @@ private struct LogRequest {
   private func read(
     _ stream: Stream, offset: Int, follows: Bool, _ node: NodeClient, into sink: @escaping ([UInt8]) -> Void
   ) throws(ClientError) {
-    let query: [Parameter] = [
+    var query: [Parameter] = [
       ("follow", "\(follows)"), ("offset", "\(offset)"), ("origin", tail.isTail || follows ? "end" : "start"),
       ("task", task), ("type", stream.rawValue),
     ]
+    if follows { query.append(("until_exit", "true")) }
     try node.readFrames("/v1/client/fs/logs/\(allocation.id.percentEncoded())", query, into: sink)
   }
 }
