@@ -51,7 +51,7 @@ extension AgentMachine {
     let host = request.remote.host
     var sender = Sender(request, handshake: token)
     sender.isServer =
-      server?.inPlace { $0.region.directory.hasServer(at: host) }
+      server?.inPlace { $0.knowsServer(at: host) }
       ?? client?.status.servers.contains { $0.host == host } ?? false
     sender.isTask = request.remote.isTaskSocket
     sender.ownNode = client?.persisted.nodeID

@@ -97,7 +97,7 @@ private struct ShapeLimits {
   private var pathBytes = 0
 
   mutating func check(_ object: JSONObject, _ schema: BlockSchema, at path: String) throws(JobShapeError) {
-    for member in object.members {
+    for member in object.members where member.value.hasSize {
       guard let field = schema.field(member.name) else { continue }
       var inner: (schema: BlockSchema, values: [JSONValue])?
       switch field.isPassthrough ? .any : field.kind {
@@ -150,5 +150,17 @@ private struct ShapeLimits {
     _ amount: Int, _ unit: String, to limit: Int, in place: @autoclosure () -> String
   ) throws(JobShapeError) {
     if amount > limit { throw JobShapeError(text: "\(place()) has \(amount) \(unit); the limit is \(limit)") }
+  }
+}
+
+extension JSONValue {
+  /// Whether this is a text or a collection that is not empty. Most fields of a job are not, and so meet every limit.
+  public var hasSize: Bool {
+    switch self {
+    case .string(let text): !text.isEmpty
+    case .array(let elements): !elements.isEmpty
+    case .object(let object): !object.members.isEmpty
+    default: false
+    }
   }
 }

@@ -20,6 +20,8 @@ extension ServerMachine {
   public var region: RegionMachine { _read { yield core.region } }
   /// Whether this server is the leader or follows one.
   public var knowsLeader: Bool { core.region.raft.leader != nil }
+  /// Whether a known server has this address. Asking `region` from another module would copy all of it.
+  public func knowsServer(at host: IPAddress) -> Bool { core.region.directory.hasServer(at: host) }
   /// This server's copy of the replicated state, which may lag behind the leader's.
   public var state: StateStore { _read { yield core.replica.state } }
   /// Index of the last entry in `state`.

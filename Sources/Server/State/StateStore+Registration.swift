@@ -32,7 +32,7 @@ extension StateStore {
     let registrant = Registrant(node)
     return PreparedChange(
       data: try Self.entry(.nodeRegister, request, over: body), nodeID: id, status: node.status,
-      nodePool: node.nodePool, registrant: registrant,
+      nodePool: node.nodePool, secret: node.secretID, registrant: registrant,
       previousRegistrant: stored.map(Registrant.init).flatMap { $0.isSame(as: registrant) ? nil : $0 })
   }
 
@@ -59,16 +59,15 @@ extension StateStore {
   /// Indexes the node's secret and the name of its TLS key. Call before the node is stored, so that the old secret can
   /// be removed. The secret is a UUID, and so is parsed as a `NodeID`.
   mutating func indexSecret(of node: Node) {
+    let name = node.links[Self.keyLink]
+    if secret(ofNode: node.id) == node.secretID, keyNames[node.id] == name { return }
     forgetSecret(of: node.id)
     if let secret = try? NodeID(node.secretID) { nodesBySecret.insert(node.id, into: secret) }
-    let record = node.packed
-    if let name = (try? record.bytes.field("Links", or: NameMap<String>()))?[Self.keyLink] {
-      keyNames.update(node.id, or: name) { $0 = name }
-    }
+    if let name { keyNames.update(node.id, or: name) { $0 = name } }
   }
 
   mutating func forgetSecret(of id: NodeID) {
-    if let secret = try? NodeID(nodes[id]?.secretID ?? "") { nodesBySecret.remove(id, from: secret) }
+    if let secret = try? NodeID(secret(ofNode: id) ?? "") { nodesBySecret.remove(id, from: secret) }
     _ = keyNames.remove(id)
   }
 
@@ -78,6 +77,9 @@ extension StateStore {
 
   /// The name of the client's key that has last registered this node; nil if none was recorded. O(log n).
   public func keyName(ofNode id: NodeID) -> String? { keyNames[id] }
+
+  /// One of the node's `Links`. Copies no record.
+  public func link(_ name: String, ofNode id: NodeID) -> String? { nodes.read(id) { $0.links }?[name] }
 
   /// The node that has this secret. O(log n).
   public func nodeID(withSecret text: String) -> NodeID? {

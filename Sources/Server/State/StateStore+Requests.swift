@@ -13,6 +13,8 @@ public struct PreparedChange: Hashable, Sendable {
   public var status = ""
   /// For `Node.Register`: the pool that the node joins.
   public var nodePool = ""
+  /// For `Node.Register`: the secret that the node will have.
+  public var secret = ""
   /// For `Node.Register`: the agent that registers.
   public var registrant: Registrant?
   /// The agent that registered the stored record, if it differs from `registrant`.

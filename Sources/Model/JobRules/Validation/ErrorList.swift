@@ -12,7 +12,7 @@ struct ErrorList {
   }
 
   mutating func add(_ text: String) { texts.append(text) }
-  mutating func add(_ text: String, if condition: Bool) { if condition { texts.append(text) } }
+  mutating func add(_ text: @autoclosure () -> String, if condition: Bool) { if condition { texts.append(text()) } }
   mutating func add(_ others: [String]) { texts += others }
 
   /// Wraps a part's errors in one error that names the part; none if there are none.

@@ -147,6 +147,12 @@ public struct Node: Record, Hashable, Sendable {
   /// One attribute by name; O(number of attributes).
   public func attribute(_ name: String) -> String? { try? readAttribute(name) }
 
+  /// The node's `Links`; empty if they cannot be decoded.
+  public var links: NameMap<String> {
+    let undeclared = rest.packed
+    return (try? undeclared.bytes.field("Links", or: NameMap<String>())) ?? [:]
+  }
+
   private func readAttribute(_ name: String) throws(WireError) -> String? {
     guard !attributes.isEmptyValue else { return nil }
     let bytes = attributes.bytes

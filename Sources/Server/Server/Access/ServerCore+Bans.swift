@@ -68,15 +68,16 @@ extension ServerCore {
   /// is remembered while an allocation runs whose identities it could fetch, so that a later ban of the key revokes
   /// those identities.
   func registrationWithFormerKeys(_ request: borrowing Request, of id: NodeID) throws(WireError) -> [UInt8]? {
-    let state = replica.state
+    let key = replica.state.keyName(ofNode: id)
     let lastIndex = region.raft.lastLogIndex.value
-    var former = state.formerKeys(ofNode: id)
+    var former = replica.state.formerKeys(ofNode: id)
     if !former.isEmpty {
-      let oldest = state.allocations(on: id).filter { !$0.clientStatus.hasEnded }.map(\.createIndex).min() ?? .max
+      let running = replica.state.allocations(on: id).filter { !$0.clientStatus.hasEnded }
+      let oldest = running.map(\.createIndex).min() ?? .max
       former.removeAll { $0.replacedAt < oldest }
     }
     return try Self.changingLinks(of: request, nilIfSame: true) { links in
-      if let key = state.keyName(ofNode: id), key != links[StateStore.keyLink] { former.append((key, lastIndex)) }
+      if let key, key != links[StateStore.keyLink] { former.append((key, lastIndex)) }
       let entries = former.map { "\($0.name):\($0.replacedAt)" }
       links[StateStore.formerKeysLink] = entries.isEmpty ? nil : entries.joined(separator: ",")
     }
@@ -101,11 +102,11 @@ extension ServerCore {
   }
 
   /// A patch writes its value at each occurrence of the key, so repeating the key would multiply a large value.
-  private static func requireAtMostOne(_ key: String, in map: RawSpan) throws(WireError) {
+  private static func requireAtMostOne(_ key: StaticString, in map: RawSpan) throws(WireError) {
     var reader = MessagePackReader(map)
     var count = 0
     for _ in 0..<(try reader.readMapHeader()) {
-      if try reader.readString() == key { count += 1 }
+      if try reader.readRaw().equals(key) { count += 1 }
       try reader.skip()
     }
     guard count <= 1 else { throw .malformed }
@@ -120,10 +121,7 @@ extension RequestError {
 
 extension Node {
   /// The name of the key that has registered this version of the node's record.
-  var keyName: String? {
-    let record = packed
-    return (try? record.bytes.field("Links", or: NameMap<String>()))?[StateStore.keyLink]
-  }
+  var keyName: String? { links[StateStore.keyLink] }
 }
 
 extension StateStore {
@@ -143,8 +141,7 @@ extension StateStore {
 
   /// The keys that have registered the node before its present one, each with the log index up to which it was used.
   fileprivate func formerKeys(ofNode id: NodeID) -> [(name: String, replacedAt: UInt64)] {
-    guard let record = node(id)?.packed else { return [] }
-    let text = (try? record.bytes.field("Links", or: NameMap<String>()))?[Self.formerKeysLink] ?? ""
+    guard let text = link(Self.formerKeysLink, ofNode: id) else { return [] }
     return text.split(separator: ",").compactMap { word in
       let parts = word.split(separator: ":")
       guard parts.count == 2, let index = UInt64(parts[1]) else { return nil }

@@ -281,7 +281,7 @@ struct JobAdmitter: Sendable {
     // The default identity is accepted by the API whatever its audience, and is recognised by this suffix of its `sub`
     // claim.
     var identities = job.groups.flatMap { $0.tasks }.flatMap { $0.identities }
-    for group in job.groups { identities += group.allServices.compactMap(\.identity) }
+    for group in job.groups { identities += group.allServices.compactMap { $0.identity } }
     for identity in identities where identity.name.hasSuffix(":default") {
       errors.append("the identity \(identity.name.quoted) would be mistaken for the default one; give it another name")
     }

@@ -23,7 +23,7 @@ enum JobFieldLimits {
   }
 
   private static func check(block: JSONObject, _ schema: BlockSchema, at path: String) throws(JobRejection) {
-    for member in block.members {
+    for member in block.members where member.value.hasSize {
       guard let field = schema.field(member.name) else { continue }
       guard let inner = field.kind.schema else {
         try check(value: member.value, isLarge: largeFields.contains(field.name), at: "\(path).\(field.name)")
@@ -52,8 +52,8 @@ enum JobFieldLimits {
     }
   }
 
-  private static func checkKeys(of object: JSONObject, at path: String) throws(JobRejection) {
-    for member in object.members { try limit(member.name.utf8.count, "bytes in a key", to: keyBytesMax, at: path) }
+  private static func checkKeys(of object: JSONObject, at path: @autoclosure () -> String) throws(JobRejection) {
+    for member in object.members { try limit(member.name.utf8.count, "bytes in a key", to: keyBytesMax, at: path()) }
   }
 
   private static func limit(

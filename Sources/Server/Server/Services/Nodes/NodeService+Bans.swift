@@ -98,6 +98,7 @@ extension NodeService {
 
   /// Refuses a registration that would make a banned node's secret valid again under another key.
   static func rejectBannedSecret(_ registration: RawSpan, _ state: StateStore) throws(RequestError) {
+    guard state.hasBans else { return }
     let names = try Names(ofRegistration: registration)
     guard let id = try? NodeID(names.id), state.isBanned(id), state.node(id)?.secretID == names.secret else { return }
     throw .refused(

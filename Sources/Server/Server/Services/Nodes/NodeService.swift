@@ -60,9 +60,8 @@ struct NodeService: Service {
     // While a new secret is proposed but not applied, the state still has the old one, which must no longer be
     // accepted.
     if let pending = clones.newSecrets[id], pending.index > state.lastIndex {
-      let secret = try Names(ofRegistration: request.body).secret
       let former = try request.body.field(NodeSecret.formerField, or: [String]())
-      guard secret == pending.secret || former.contains(pending.secret) else {
+      guard change.secret == pending.secret || former.contains(pending.secret) else {
         throw RequestError.refused("the secret of node \(id) is being replaced; try again")
       }
     }
@@ -191,13 +190,13 @@ struct NodeService: Service {
   ) {
     let before = core.region.raft.lastLogIndex
     let caller = request.caller
-    let secret = (try? Names(ofRegistration: request.body))?.secret ?? ""
+    let secret = change.secret
     let credential = Self.credential(forRegistrationWith: request.body.text(at: "AuthToken"), secret: secret, &core)
     propose(change, .update(change.nodeID, status: change.status, credential), caller, &core, &effects)
     // The log has grown only if Raft accepted the proposal.
     if let id = change.nodeID, core.region.raft.lastLogIndex > before {
       clones.registering[id] = change.registrant
-      if let stored = core.replica.state.node(id), stored.secretID != secret {
+      if let stored = core.replica.state.secret(ofNode: id), stored != secret {
         clones.newSecrets[id] = (secret, core.region.raft.lastLogIndex.value)
       }
     }
