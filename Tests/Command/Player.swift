@@ -132,8 +132,10 @@ final class Player {
     if !["http", "https"].contains(request.address.scheme) {
       throw TransportError(text: "unsupported protocol scheme \"\(request.address.scheme)\"")
     }
+    // Nomad's agents ignore this parameter.
+    let target = request.target.replacing("&until_exit=true", with: "")
     let position = unused.firstIndex {
-      $0["method"]?.string == request.method && $0["path"]?.string == request.target && $0["host"]?.string == host
+      $0["method"]?.string == request.method && $0["path"]?.string == target && $0["host"]?.string == host
     }
     guard let position else {
       if recording.isInterrupted { throw interrupt() }
