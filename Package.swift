@@ -142,7 +142,7 @@ let package = Package(
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
     module("Programs/SetUp", ["Daemon"]),
     executable("Programs/nomadd", ["SetUp"]),
-    module("Programs/APIClient", ["Archive", "Descriptors", "HTTP"]),
+    module("Programs/APIClient", ["Archive", "Descriptors", "Flags", "HTTP"]),
     module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile", "Workload"]),
     executable("Programs/nomad", ["Compose", "Flags", "Ingress", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
@@ -158,7 +158,7 @@ let package = Package(
     module("Harness", ["Crypto", "HTTP"], in: "Tools"),
     module("RaftSimulator", ["Raft"], in: "Tools"),
     module("Simulator", ["Agent"], in: "Tools"),
-    executable("nomad-bench", ["CAllocations", "CBench", "Flags", "Harness", "Reactor", "Server"], in: "Tools"),
+    executable("nomad-bench", ["APIClient", "CAllocations", "CBench", "Harness", "Reactor", "Server"], in: "Tools"),
     module("Distribution", ["Product", "nomad-bench"], in: "Tools"),
     executable("nomad-fuzz", ["Flags", "Harness", "Region"], in: "Tools"),
     executable("nomad-simulate", ["Flags", "RaftSimulator", "Simulator"], in: "Tools"),

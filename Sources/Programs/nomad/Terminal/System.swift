@@ -29,12 +29,6 @@ func writeBytes(_ bytes: [UInt8], to stream: StandardStream) -> Int32? {
   }
 }
 
-/// The value of an environment variable; `nil` when it is not set.
-func environment(_ name: String) -> String? {
-  guard let value = unsafe getenv(name) else { return nil }
-  return unsafe String(cString: value)
-}
-
 func isTerminal(_ descriptor: Int32) -> Bool { isatty(descriptor) == 1 }
 
 struct TerminalSize: Equatable {

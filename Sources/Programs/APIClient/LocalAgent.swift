@@ -1,8 +1,15 @@
+import Descriptors
 import Flags
 import Glibc
 
+/// The value of an environment variable; `nil` when it is not set.
+package func environment(_ name: String) -> String? {
+  guard let value = unsafe getenv(name) else { return nil }
+  return unsafe String(cString: value)
+}
+
 /// Whether the command line or the environment says where the agent is.
-func namesAddress(_ words: [String], _ environment: (String) -> String?) -> Bool {
+package func namesAddress(_ words: [String], _ environment: (String) -> String?) -> Bool {
   words.contains { $0.hasPrefix("-address") || $0.hasPrefix("--address") } || environment("NOMAD_ADDR") ?? "" != ""
 }
 
@@ -10,7 +17,7 @@ func namesAddress(_ words: [String], _ environment: (String) -> String?) -> Bool
 /// `nomadd env` would print for the default configuration directory, as far as its files are readable.
 ///
 /// The result is empty if an address is given, so that the token never goes to another agent.
-func variablesOfLocalAgent(for words: [String]) -> [String: String] {
+package func variablesOfLocalAgent(for words: [String]) -> [String: String] {
   guard !namesAddress(words, environment), environment(Invitation.variable) ?? "" == "" else { return [:] }
   if let file = Invitation.file(in: environment), fileExists(file) {
     // A file that cannot be read is reported as a damaged invitation, so that no other cluster is used in its place.

@@ -5,27 +5,40 @@ import HTTP
 
 /// Everything that a person or a CI system needs to use a cluster, as one string: `ni1.` and base64url of a JSON object
 /// and its CRC-32. It holds a token, so it is a secret.
-struct Invitation: Equatable {
+package struct Invitation: Equatable {
   /// The URL of a server's HTTP API.
-  var address: String
-  var token: String
+  package var address: String
+  package var token: String
   /// Empty if the server's certificate is verified against the system's CAs, or if there is no TLS.
-  var authorities: [Certificate] = []
+  package var authorities: [Certificate]
   /// The name that the certificate must have, such as `server.global.nomad`; empty for the host of the address.
-  var serverName = ""
+  package var serverName: String
   /// The namespace that commands use unless they name another; empty for `default`.
-  var namespace = ""
+  package var namespace: String
   /// The URLs to try if `address` does not answer.
-  var fallbacks: [String] = []
+  package var fallbacks: [String]
   /// The servers' HTTP port, with which further URLs follow from their Raft addresses; nil if the URLs are fixed.
-  var serverPort: UInt16?
+  package var serverPort: UInt16?
 
   /// The environment variable from which every command reads an invitation.
-  static let variable = "NOMAD_INVITATION"
+  package static let variable = "NOMAD_INVITATION"
   private static let prefix = "ni1."
 
+  package init(
+    address: String, token: String, authorities: [Certificate] = [], serverName: String = "", namespace: String = "",
+    fallbacks: [String] = [], serverPort: UInt16? = nil
+  ) {
+    self.address = address
+    self.token = token
+    self.authorities = authorities
+    self.serverName = serverName
+    self.namespace = namespace
+    self.fallbacks = fallbacks
+    self.serverPort = serverPort
+  }
+
   /// The encoded invitation. Treat it like a password.
-  var text: String {
+  package var text: String {
     let object: JSONValue = [
       "address": .string(address), "token": .string(token), "server_name": .string(serverName),
       "namespace": .string(namespace), "ca": .array(authorities.map { .string(Base64.encodeForURL($0.der)) }),
@@ -38,12 +51,12 @@ struct Invitation: Equatable {
   }
 
   /// The invitation's values, by the environment variable that each replaces.
-  var variables: [String: String] {
+  package var variables: [String: String] {
     ["NOMAD_ADDR": address, "NOMAD_TOKEN": token, "NOMAD_TLS_SERVER_NAME": serverName, "NOMAD_NAMESPACE": namespace]
   }
 
   /// Where `nomad acl accept` stores the invitation; nil for a user without a home.
-  static func file(in environment: (String) -> String?) -> String? {
+  package static func file(in environment: (String) -> String?) -> String? {
     let directory = SetUpFiles.directory(
       isRoot: false, configHome: environment("XDG_CONFIG_HOME"), home: environment("HOME"))
     return directory.map { $0 + "/invitation" }
@@ -52,7 +65,7 @@ struct Invitation: Equatable {
 
 extension Invitation {
   /// Parses an invitation without contacting an agent, and ignores white space. Errors never repeat the text.
-  init(_ text: String) throws(ClientError) {
+  package init(_ text: String) throws(ClientError) {
     let word = text.filter { !$0.isWhitespace }
     guard word.hasPrefix(Self.prefix) else {
       throw ClientError(
@@ -80,19 +93,5 @@ extension Invitation {
       }
       authorities.append(certificate)
     }
-  }
-}
-
-extension Invocation {
-  /// The invitation that this command uses. There is none once an address is named, so that its token never goes to
-  /// another agent.
-  func invitation() throws(ClientError) -> Invitation? {
-    guard let text = environment(Invitation.variable), !text.isEmpty else { return nil }
-    let namesURL = command.words == ["operator", "api"] && arguments.contains { $0.contains("://") }
-    guard !namesURL, flags.string(.address).isEmpty, environment("NOMAD_ADDR") ?? "" == "" else {
-      console.printHint("\(Invitation.variable) is not used, because NOMAD_ADDR, -address or a URL names an agent.")
-      return nil
-    }
-    return try Invitation(text)
   }
 }

@@ -1,5 +1,4 @@
 import Base
-import Glibc
 import HTTP
 
 /// Keeps an invitation working while servers fail, come and go.
@@ -8,7 +7,7 @@ extension Invitation {
   private static let fallbacksMax = 8
 
   /// Puts the servers with these Raft addresses first among the fallbacks, unless the URLs are fixed.
-  mutating func add(peers: JSONValue) {
+  package mutating func add(peers: JSONValue) {
     guard let serverPort else { return }
     let hosts = (peers.array ?? []).compactMap { SocketAddress($0.string ?? "")?.host }
     let urls = hosts.map { "\(address.prefix { $0 != ":" })://\(SocketAddress($0, port: serverPort))" }
@@ -18,7 +17,7 @@ extension Invitation {
 
   /// This invitation with the address of the first server that has a leader, or else of the first that can be reached.
   /// `client` supplies the transport and the TLS settings. No token is sent.
-  func locatingServer(like client: APIClient) -> Invitation {
+  package func locatingServer(like client: APIClient) -> Invitation {
     var reachable: String?
     for url in [address] + fallbacks {
       guard let candidate = try? Address(url) else { continue }
@@ -36,26 +35,5 @@ extension Invitation {
     copy.address = url
     copy.fallbacks = (fallbacks + [address]).filter { $0 != url }
     return copy
-  }
-}
-
-extension Invocation {
-  /// The URL of one of the invitation's servers that works. An accepted invitation remembers it, and learns of the
-  /// servers that have joined since.
-  func locateServer(of invitation: Invitation, like client: APIClient) throws(Address.Failure) -> Address {
-    var current = invitation.fallbacks.isEmpty ? invitation : invitation.locatingServer(like: client)
-    let address = try Address(current.address)
-    guard let file = Invitation.file(in: environment), (try? readFile(file)) == Array((invitation.text + "\n").utf8)
-    else { return address }
-    let probe = APIClient(address: address, transport: transport, tls: client.tls).withShortTimeouts
-    if current.serverPort != nil, let peers = try? probe.get("/v1/status/peers", [("stale", "")]) {
-      current.add(peers: peers)
-    }
-    // Commands may run side by side, so each has its own draft. They also work in a home that is read-only.
-    let draft = "\(file).\(getpid())"
-    if current != invitation, (try? writeFile(draft, Array((current.text + "\n").utf8))) != nil {
-      unsafe rename(draft, file)
-    }
-    return address
   }
 }
