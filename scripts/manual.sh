@@ -39,7 +39,9 @@ contents() {
 
 page nomadd
 pages
-for command in $("$programs/nomad-bench" -help | sed -n 's/^  nomad-bench //p'); do page nomad-bench "$command"; done
+for command in $("$programs/nomad-bench" help -all | sed -n 's/^  nomad-bench //p'); do
+  page nomad-bench "$command"
+done
 
 write nomad <<END
 .SH NAME

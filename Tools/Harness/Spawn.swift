@@ -2,8 +2,8 @@ import Glibc
 
 /// `posix_spawn` as the harness needs it: with a new process group and an empty signal mask. Descriptors are not
 /// inherited because everything that this process opens is close-on-exec.
-enum Spawn {
-  enum Stream {
+public enum Spawn {
+  public enum Stream {
     case null
     /// Appended to; created with mode 0644 if missing.
     case file(String)
@@ -12,7 +12,7 @@ enum Spawn {
 
   /// Starts `arguments[0]` (looked up in PATH when it has no slash) and returns its process ID, which is also the ID of
   /// its process group. `environment` is added to this process's own.
-  static func run(
+  public static func run(
     _ arguments: [String], environment: [String: String], input: Stream, output: Stream, error: Stream
   ) throws(HarnessError) -> Int32 {
     precondition(!arguments.isEmpty)

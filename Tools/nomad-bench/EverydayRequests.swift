@@ -102,7 +102,9 @@ struct EverydayRequests {
     let lists = try api.ask([.init("/v1/nodes"), .init("/v1/allocations?task_states=false")])
     var counts: [String: Int] = [:]
     for allocation in lists[1].elements { counts[allocation["NodeID"].text ?? "", default: 0] += 1 }
-    let nodes = lists[0].elements.compactMap { $0["ID"].text }
+    let nodes = lists[0].elements.filter { $0["Datacenter"].text == LoadRequests.datacenter }.compactMap {
+      $0["ID"].text
+    }
     guard let node = nodes.min(by: { counts[$0, default: 0] < counts[$1, default: 0] }) else {
       throw LoadFailure.refused("the server lists no node")
     }
@@ -180,7 +182,8 @@ struct EverydayRequests {
   /// Each gets the number of its round, so that no write repeats the one before.
   private func writes() throws -> [(String, (Int) -> HTTPLoad.Request)] {
     let parent = """
-      {"Job": {"ID": "on-demand-\(jobID)", "Type": "batch", "ParameterizedJob": {}, "TaskGroups": [{"Name": "g",
+      {"Job": {"ID": "on-demand-\(jobID)", "Type": "batch", "ParameterizedJob": {},
+      "Datacenters": ["\(LoadRequests.datacenter)"], "TaskGroups": [{"Name": "g",
       "Tasks": [{"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}}]}]}}
       """
     try api.ask([.init("/v1/jobs", posting: parent)])

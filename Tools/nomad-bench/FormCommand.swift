@@ -121,7 +121,7 @@ func tell(text: String, of report: Any, _ flags: Flags) throws {
 }
 
 /// A report as JSON, with the names of its properties as keys. Those that are nil are left out.
-private func properties(of value: Any) -> JSONValue {
+func properties(of value: Any) -> JSONValue {
   let mirror = Mirror(reflecting: value)
   let parts = mirror.children.map { JSONObject.Member(name: $0.label ?? "", value: properties(of: $0.value)) }
   switch mirror.displayStyle {

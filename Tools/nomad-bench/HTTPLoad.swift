@@ -120,7 +120,7 @@ final class HTTPLoad {
     case .waiting: return nil
     case .failed(let error): throw error
     case .answered(let answer):
-      guard answer.status == 200 else { throw LoadFailure.refused("\(answer.status) \(answer.text)") }
+      guard answer.status == 200 else { throw LoadFailure.refused("\(answer.status) \(answer.text.trimmed())") }
       return answer.body
     }
   }

@@ -7,6 +7,10 @@ import Workload
 struct LoadRequests {
   /// An index that is never reached, so that the server holds the query until its time is up.
   private static let lateIndex: UInt64 = 1 << 62
+  /// No real node is in it, so the jobs of `scale` run nowhere else.
+  static let datacenter = "nomad-bench"
+  static let leftovers =
+    "The fake nodes bench-* stay in the cluster; 'nomad system gc' removes them once they are down."
 
   let firstNode: Int
   let region: String
@@ -79,7 +83,7 @@ struct LoadRequests {
 
   private func node(_ number: Int) -> NodeDescription {
     var node = NodeDescription(
-      id: id(number), secretID: id(number), name: "bench-\(firstNode + number)", datacenter: "dc1",
+      id: id(number), secretID: id(number), name: "bench-\(firstNode + number)", datacenter: Self.datacenter,
       httpAddress: "127.0.0.1:4646")
     node.attributes = [
       NodeAttribute("cpu.arch", "amd64"), NodeAttribute("kernel.name", "linux"),

@@ -14,9 +14,12 @@ struct RPCCommand {
     help: """
       ping, heartbeat and register call in a closed loop: every stream sends its next
       request when it has the response to the last one. heartbeat and register use one
-      fake node per stream, so use a server that can be wiped. idle holds connections
-      of clients that wait for work, 100 from each address of 127.64.0.0/10, and with
-      -pid prints how much server memory they cost. Exits 1 if a call failed.
+      fake node per stream. idle holds connections of clients that wait for work, 100
+      from each address of 127.64.0.0/10, and prints what they cost the memory of -pid.
+      Exits 1 if a call failed.
+
+      All but ping leave their fake nodes behind, so use a server that can be wiped.
+      'nomad-bench load' is for a cluster that is in use.
       """,
     options: [
       Option("method", .choice(LoadMethod.allCases.map(\.rawValue)), "", default: "ping", "Requests to send."),
@@ -47,6 +50,9 @@ struct RPCCommand {
     guard let target = SocketAddress(flags.string("address")) else {
       throw FlagError.misuse("-address must be an IP address with a port")
     }
+    if method == .idle || flags.isGiven("pid"), residentBytes() == nil {
+      throw FlagError.misuse("-pid must name the server's process on this host, to measure its memory or CPU time")
+    }
     var report = RPCReport(self)
     if method == .idle {
       try measureIdle(target, &report)
@@ -69,12 +75,12 @@ struct RPCCommand {
     try load.open(connections: flags.integer("connections"), streams: flags.integer("streams"))
     load.writesEachCall = flags.bool("write-each")
     if method == .heartbeat { try load.callOnce(.register) }
-    load.call(method, for: flags.duration("warm-up"))
+    try load.call(method, for: flags.duration("warm-up"))
     load.forgetResults()
     if flags.isGiven("probe-disk") { report.disk = try DiskProbe(directory: flags.string("probe-disk")) }
     let start = MonotonicClock.now()
     let spent = processorTime()
-    load.call(method, for: flags.duration("duration"))
+    try load.call(method, for: flags.duration("duration"))
     report.fill(load, elapsed: MonotonicClock.now() - start)
     if let spent, let now = processorTime() { report.setProcessorTime(now - spent) }
   }

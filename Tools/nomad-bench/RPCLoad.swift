@@ -9,11 +9,15 @@ enum LoadFailure: Error, CustomStringConvertible {
   case connection(SocketAddress, StreamEnd)
   case timedOut(String)
   case refused(String)
+  case lost(SocketAddress, String)
 
   var description: String {
     switch self {
     case .connection(let address, .tls(let failure, _)): "cannot connect to \(address): \(failure)"
     case .connection(let address, let end): "cannot connect to \(address): \(end)"
+    case .lost(let address, let text):
+      "\(address) does not answer calls (\(text)); it must be an RPC port, usually 4647, and with TLS it needs "
+        + "-ca-cert, -client-cert and -client-key"
     case .timedOut(let what): "\(what) took too long"
     case .refused(let text): "the server refused: \(text)"
     }
@@ -122,15 +126,17 @@ final class RPCLoad: LoopDelegate {
     return places.prefix(bodies.count).map { lines[$0.0].streams[$0.1].reply }
   }
 
-  /// Keeps one call in flight on every stream for this long; returns after the last answer.
-  func call(_ method: LoadMethod, for time: Interval) {
+  /// Keeps one call in flight on every stream for this long; returns after the last answer. Throws if all have failed.
+  func call(_ method: LoadMethod, for time: Interval) throws(LoadFailure) {
     callUntil = MonotonicClock.now() + time
     start(method)
     if !loop.run(self, within: time + .seconds(10), until: { [self] in unanswered == 0 }) {
       note(error: "\(unanswered) calls without an answer")
       errors += unanswered
+      failure = failure ?? .lost(target, "timed out")
       unanswered = 0
     }
+    if times.count == 0 { throw failure ?? .refused(firstError ?? "no call was answered") }
   }
 
   /// Starts a query on every stream that the server answers much later.
@@ -156,8 +162,10 @@ final class RPCLoad: LoopDelegate {
     times.add(now - awaited.start)
   }
 
+  /// The errors stay if a connection was lost, because later calls cannot use it either.
   func forgetResults() {
     times.removeAll()
+    guard failure == nil else { return }
     errors = 0
     firstError = nil
   }
@@ -232,6 +240,7 @@ final class RPCLoad: LoopDelegate {
   private func lost(_ position: Int, _ text: String) {
     guard !lines[position].hasEnded else { return }
     lines[position].hasEnded = true
+    failure = failure ?? .lost(target, text)
     let count = lines[position].streams.count { $0.isBusy }
     errors += max(1, count)
     unanswered -= count

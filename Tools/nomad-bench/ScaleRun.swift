@@ -143,6 +143,10 @@ final class ScaleRun {
     let streams = min(size.nodes, 250)
     try nodes.open(connections: (size.nodes + streams - 1) / streams, streams: streams)
     try nodes.callOnce(.register)
+    if server == nil {
+      StandardError.print(
+        "\(LoadRequests.leftovers) The jobs and variables with \(name.quoted) in their names stay too.")
+    }
     try nodes.callOnce(.heartbeat)
     // Servers scale the TTL for 50 heartbeats a second, with a minimum of 10 s. That of our own is longer than a run.
     let interval = Interval.seconds(server == nil ? max(8, Int64(size.nodes / 60)) : 3)
@@ -191,7 +195,7 @@ final class ScaleRun {
   private func job(_ id: String, count: Int, priority: Int = 50) -> HTTPLoad.Request {
     let spread = flags.ifGiven("spread", flags.string).map { #"{"Attribute": "${\#($0)}", "Weight": 50}"# }
     let body = """
-      {"Job": {"ID": "\(id)", "Name": "\(id)", "Priority": \(priority), "Datacenters": ["dc1"],
+      {"Job": {"ID": "\(id)", "Name": "\(id)", "Priority": \(priority), "Datacenters": ["\(LoadRequests.datacenter)"],
       "Spreads": [\(spread ?? "")], "TaskGroups": [{"Name": "web", "Count": \(count), "Tasks": [{"Name": "server",
       "Driver": "raw_exec", "Config": {"command": "/bin/true"}, "Identity": {"Env": true},
       "Resources": {"CPU": 100, "MemoryMB": 128}}]}]}}

@@ -1,0 +1,243 @@
+import Base
+import Crypto
+import Reactor
+import Wire
+import Workload
+
+/// A simulated client agent. It makes the calls of a real one, but runs nothing.
+final class FleetClient {
+  /// The few fields of an allocation that decide what is reported.
+  private struct Assignment: Record {
+    var id = AllocationID.zero
+    var desiredStatus = ""
+    var clientStatus = ClientStatus.pending
+    var jobType = ""
+    var jobMeta = NameMap<String>()
+
+    mutating func declare(_ field: inout Fields) {
+      field("ClientStatus", &clientStatus)
+      field("DesiredStatus", &desiredStatus)
+      field("ID", &id)
+      field.group("Job") {
+        $0("Meta", &jobMeta)
+        $0("Type", &jobType)
+      }
+    }
+  }
+
+  /// After this time a service is healthy, and a batch task has finished.
+  private static let settlingTime = Interval.seconds(1)
+
+  let id: String
+  private unowned let fleet: SimulatedFleet
+  private let secret: String
+  /// The secret, or the identity that the servers have signed.
+  private var token: String
+  private var session: FleetSession?
+  /// The index at which each allocation was fetched.
+  private var fetched: [String: UInt64] = [:]
+  private var running: [AllocationID: AllocationReport] = [:]
+  private var unreported: [AllocationID: AllocationReport] = [:]
+  private var unreportedSince: Instant?
+  private var isReporting = false
+
+  init(of fleet: SimulatedFleet) {
+    self.fleet = fleet
+    id = fleet.loop.random.uuid()
+    // The servers refuse a node without a secret, which reports the failure.
+    secret = SecureRandom.uuid() ?? ""
+    token = secret
+  }
+
+  private var loop: BenchLoop { fleet.loop }
+
+  // MARK: The node
+
+  /// Registers the node, and calls `done` when it is ready.
+  func join(number: Int, slots: Int, introduction: String, then done: @escaping ReplyHandler) {
+    var options = writeOptions
+    options.authToken = introduction
+    var body: [UInt8] = []
+    fleet.scope.node(number, id: id, secret: secret, slots: slots, version: fleet.cluster.servers[0].build)
+      .encodeRegister(options, into: &body)
+    fleet.perform(nil, due: loop.now) { [self] answered in
+      call(.nodeRegister, body) { result in
+        answered(result.mapError { BenchFailure($0.description, isFinal: $0.description.contains("max_nodes")) })
+      }
+    } then: { [self] result in
+      guard take(result) != nil else { return done(result) }
+      fleet.perform(nil, due: loop.now, sendHeartbeat) { [self] result in
+        guard let reply = take(result) else { return done(result) }
+        // Real clients have not all started in the same second.
+        keepBeating(at: loop.now + loop.random.interval(.zero, period(after: reply)))
+        watch(after: 0)
+        done(result)
+      }
+    }
+  }
+
+  /// Sends one heartbeat. `done` gets nil if it has failed.
+  func beat(due: Instant, then done: @escaping (NodeUpdateResponse?) -> Void = { _ in }) {
+    // Heartbeats go on during the clean-up, so that no node goes down before it is removed.
+    guard !fleet.hasStopped else { return sendHeartbeat { [self] in done(take($0)) } }
+    fleet.perform(.heartbeat, due: due, sendHeartbeat) { [self] result in
+      let reply = take(result)
+      // A heartbeat is written to the log only if it changes the node's status or renews its identity.
+      if let reply, reply.nodeModifyIndex > 0, reply.signedIdentity.isEmpty { fleet.downNodes.insert(id) }
+      done(reply)
+    }
+  }
+
+  private func keepBeating(at due: Instant) {
+    loop.at(due) { [self] in beat(due: due) { [self] in keepBeating(at: loop.now + period(after: $0)) } }
+  }
+
+  private func period(after reply: NodeUpdateResponse?) -> Interval {
+    min(fleet.plan.heartbeatMax, max(.seconds(1), reply?.heartbeatTTL ?? .seconds(10)))
+  }
+
+  private func sendHeartbeat(then done: @escaping ReplyHandler) {
+    call(.nodeUpdateStatus, packed(NodeStatusUpdate(id, status: Node.ready), writeOptions), then: done)
+  }
+
+  private func take(_ result: Result<[UInt8], BenchFailure>) -> NodeUpdateResponse? {
+    guard let reply = decode(result, { try NodeUpdateResponse(decoding: $0.bytes) }) else { return nil }
+    if !reply.signedIdentity.isEmpty { token = reply.signedIdentity }
+    fleet.noteAnswer(ofLeader: reply.leaderRPCAddress)
+    return reply
+  }
+
+  // MARK: Allocations
+
+  /// The blocking query for the node's allocations.
+  private func watch(after index: UInt64) {
+    guard !fleet.hasStopped else { return }
+    let body = packed(NodeRequest(id, secretID: secret), queryOptions(after: index, wait: .minutes(5)))
+    call(.nodeGetClientAllocations, body, within: nil) { [self] result in
+      guard let listed = decode(result, { try $0.bytes.field("Allocs", or: NameMap<UInt64>()) }),
+        let next = decode(result, { try QueryMeta(decoding: $0.bytes).index })
+      else {
+        let pause = loop.random.interval(.milliseconds(100), SimulatedFleet.retryTime)
+        return loop.after(pause) { [self] in fleet.whenMayDial { self.watch(after: index) } }
+      }
+      if next > index { fetched = fetched.filter { listed[$0.key] != nil } }
+      fetch(NameMap(listed.filter { $0.value > fetched[$0.name, default: 0] })) { [self] isComplete in
+        loop.after(.milliseconds(20)) { [self] in watch(after: isComplete ? max(1, index, next) : index) }
+      }
+    }
+  }
+
+  private func fetch(_ changed: NameMap<UInt64>, then done: @escaping (_ isComplete: Bool) -> Void) {
+    guard let newest = changed.values.max() else { return done(true) }
+    let body = packed(EncodedFields("AllocIDs", changed.names), queryOptions(after: newest - 1, wait: .seconds(5)))
+    fleet.perform(.fetch, due: loop.now) { [self] in
+      call(.allocationGetAllocations, body, then: $0)
+    } then: { [self] result in
+      let assignments = decode(result) { try $0.bytes.field("Allocs", or: [Assignment]()) } ?? []
+      for assignment in assignments {
+        let name = assignment.id.description
+        follow(assignment, isNew: fetched.updateValue(changed[name] ?? newest, forKey: name) == nil)
+      }
+      sendReports()
+      done(assignments.count == changed.count)
+    }
+  }
+
+  private func follow(_ assignment: Assignment, isNew: Bool) {
+    guard !assignment.clientStatus.hasEnded else { return }
+    if isNew { start(assignment) }
+    if assignment.desiredStatus != DesiredStatus.run.rawValue { finish(assignment.id, TaskEventType.killed) }
+  }
+
+  private func start(_ assignment: Assignment) {
+    let now = Loop.wallNow()
+    var task = TaskState(.running)
+    task.startedAt = GoTime(now)
+    let events = [TaskEventType.received, TaskEventType.taskSetup, TaskEventType.started]
+    task.events = Encoded(events.map { TaskEvent($0, "Simulated by nomad-bench", at: now) })
+    var report = AllocationReport(id: assignment.id, nodeID: id)
+    report.status = .running
+    report.tasks[RunScope.task] = task
+    update(report)
+    if let ticket = assignment.jobMeta[RunScope.ticketKey].flatMap({ Int($0) }) { fleet.onStart(ticket) }
+    loop.after(Self.settlingTime) { [self] in
+      if assignment.jobType == "batch" { finish(assignment.id, TaskEventType.terminated) }
+      if var report = running[assignment.id] {
+        report.health = AllocationHealth()
+        report.health?.isHealthy = true
+        report.health?.timestamp = GoTime(Loop.wallNow())
+        update(report)
+      }
+      sendReports()
+    }
+  }
+
+  private func finish(_ allocation: AllocationID, _ event: String) {
+    guard var report = running[allocation] else { return }
+    report.status = .complete
+    report.tasks[RunScope.task]?.state = .dead
+    report.tasks[RunScope.task]?.finishedAt = GoTime(Loop.wallNow())
+    report.tasks[RunScope.task]?.append(TaskEvent(event, "Simulated by nomad-bench", at: Loop.wallNow()))
+    update(report)
+  }
+
+  private func update(_ report: AllocationReport) {
+    running[report.id] = report.status.hasEnded ? nil : report
+    unreported[report.id] = report
+    unreportedSince = unreportedSince ?? loop.now
+  }
+
+  /// Only one call is under way at a time, so that an older status cannot overtake a newer one.
+  private func sendReports() {
+    guard !isReporting, let due = unreportedSince.take() else { return }
+    let body = packed(EncodedFields("Alloc", Array(unreported.values)), writeOptions)
+    unreported = [:]
+    isReporting = true
+    fleet.perform(.report, due: due) { [self] in
+      call(.nodeUpdateAllocation, body, then: $0)
+    } then: { [self] _ in
+      isReporting = false
+      sendReports()
+    }
+  }
+
+  // MARK: Calls
+
+  private func call(
+    _ method: RPCMethod, _ body: [UInt8], within limit: Interval? = BenchLoop.attemptTimeout,
+    then done: @escaping ReplyHandler
+  ) {
+    if session == nil || session?.failure != nil { session = fleet.connect() }
+    guard let session else { return done(.failure(BenchFailure("no server answers"))) }
+    session.call(method, body, within: limit, then: done)
+  }
+
+  /// Nil if the call has failed. A reply that cannot be decoded ends the run.
+  private func decode<Value>(_ result: Result<[UInt8], BenchFailure>, _ read: ([UInt8]) throws -> Value) -> Value? {
+    guard case .success(let bytes) = result else { return nil }
+    do { return try read(bytes) } catch {
+      fleet.defect = BenchFailure("a server's reply cannot be decoded: \(error)")
+      return nil
+    }
+  }
+
+  private var writeOptions: WriteRequest {
+    var options = WriteRequest(region: fleet.cluster.region)
+    options.authToken = token
+    return options
+  }
+
+  private func queryOptions(after index: UInt64, wait: Interval) -> QueryOptions {
+    var options = QueryOptions(region: fleet.cluster.region, allowStale: true)
+    options.authToken = token
+    options.minQueryIndex = index
+    options.maxQueryTime = wait
+    return options
+  }
+
+  private func packed(_ request: some Record, _ options: some Record) -> [UInt8] {
+    var bytes: [UInt8] = []
+    request.pack(with: options, into: &bytes)
+    return bytes
+  }
+}
