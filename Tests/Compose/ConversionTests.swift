@@ -9,7 +9,7 @@ private struct Converted {
   let result: ComposeConversion
   let job: JSONObject
 
-  init(_ yaml: String, _ others: [String: String] = [:]) throws {
+  init(_ yaml: String, _ others: [String: String] = [:], namespace: String = "") throws {
     let files = Dictionary(
       uniqueKeysWithValues: others.map { ("/shop/" + $0, Array($1.utf8)) } + [("/shop/compose.yaml", Array(yaml.utf8))])
     @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "/shop/" + path }
@@ -20,7 +20,9 @@ private struct Converted {
       if let bytes = files[path] { return .file(bytes: bytes.count, isExecutable: false) }
       return below(path).isEmpty ? .missing : .folder(names: below(path))
     }
-    result = try .convert(["."], on: ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] })
+    var host = ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] }
+    host.namespace = namespace
+    result = try .convert(["."], on: host)
     var request = JobFileRequest(name: "job", bytes: Array(result.files[0].text.utf8), random: RandomSource(seed: 1))
     request.files = JobFileSystem(
       currentDirectory: "/shop", homeDirectory: "/",
@@ -37,6 +39,18 @@ private struct Converted {
 }
 
 @Suite struct ConversionTests {
+  @Test(arguments: [("", true), ("ports: ['81:81']", false)])
+  func `a release is reverted, and has a canary where two instances can run`(line: String, hasCanary: Bool) throws {
+    let labels = "labels: ['traefik.http.routers.a.rule=Host(`a.example.com`)']\n    expose: [80]\n    "
+    let text = try Converted(service: labels + line).text
+    #expect(text.contains("auto_revert") && text.contains("canary") == hasCanary)
+  }
+
+  @Test func `a volume has a name that its namespace's token may mount`() throws {
+    let yaml = "services: {db: {image: a, volumes: ['data:/data']}}\nvolumes: {data: {}}\n"
+    #expect(try Converted(yaml, namespace: "team").text.contains("\"team--shop-data\""))
+  }
+
   @Test(arguments: [
     ("${A}$A", "aa"), ("${EMPTY:-x}${EMPTY-y}", "x"), ("${NONE:-${A:+b}}", "b"), ("$${A} %{ $", "${A} %{ $"),
   ])

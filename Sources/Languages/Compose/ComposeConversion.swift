@@ -17,6 +17,8 @@ public struct ComposeHost {
   public var entry: (String) -> Entry
   /// Nil if the file cannot be read.
   public var read: (String) -> [UInt8]?
+  /// The namespace that the user works in, if one is set. A token limited to it mounts only `NAMESPACE--*`.
+  public var namespace = ""
   /// Why the ingress would refuse a Traefik tag; nil if it would not.
   public var refusalOfTag: (String) -> String? = { _ in nil }
 

@@ -78,7 +78,7 @@ struct DeploymentDiagnostics {
       !hasStarted ? "has not started" : allocation.isTerminal ? "did not become healthy" : "runs, but is not healthy"
     let group = allocation.group
     let hasChecks = ((group?.services ?? []) + (group?.tasks ?? []).flatMap(\.services)).contains { !$0.checks.isEmpty }
-    var explanation = hasStarted && hasChecks ? "Its checks have not passed." : reason.asSentence
+    var explanation = hasStarted && hasChecks && reason.isEmpty ? "Its checks have not passed." : reason.asSentence
     if let failing = allocation.failingChecks.first, failing.kind != .unready {
       explanation = "Its check \(failing.check.quoted) has not passed: \(failing.problem.asClause)."
     }

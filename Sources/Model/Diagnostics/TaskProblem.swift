@@ -321,12 +321,14 @@ final class TaskProblem {
     case .cannotStart(_, .artifact): "Check the artifact's source and checksum, and that the node reaches the source."
     case .cannotStart(_, .image):
       "Check the image's name, tag and command, and that the node reaches its registry. A private image needs an "
-        + "auth block, and one that you have built 'nomad image push'."
+        + "auth block, and one that you have built 'nomad image push' and then 'nomad job run'."
     case .cannotStart(_, .driver):
       "Check the task's config: its command, user and mounts must exist in its image or on the node, and be allowed."
     case .cannotStart(_, .preparation):
       "The task's program has not run yet. Check the template, volume, network or secret that the message names."
     case .template(_, let need?): "The task starts by itself once it has its data. " + remedy(for: need)
+    case .template where allocation.taskStates().values.contains(where: { $0.state == .running }):
+      "If a running task of its group writes what is missing, read that task's logs. Otherwise create it."
     case .template: "Create what is missing, or let the job read it if it exists. The task then starts by itself."
     case .prestartUnfinished: "Read its logs to see what it waits for."
     case .stoppedByDeadline(isExpired: true): "Read its logs to see where it hung, or raise max_run_duration."

@@ -71,7 +71,11 @@ def test_compose_with_redis(package, options):
 @marks.peers("compose", "postgres", "bun", "traefik")
 @marks.lasts(3)
 def test_compose_with_a_build_and_a_migration(package, options):
-    expect_in(compare(make_host(world.images(options)[:2]), options, "shop"), "Welcome, visitor 41 1 999")
+    host = make_host(world.images(options)[:2])
+    expect_in(compare(host, options, "shop"), "Welcome, visitor 41 1 999")
+    (host.root / "shop/migrations/1.sql").write_text("no such statement;")
+    expect_in(host.run("cd shop && nomad job run *.nomad.hcl", 1), "the former one runs again")
+    expect_in(answers(host, 8080)[0], "visitor 43")
 
 
 @marks.docker

@@ -13,6 +13,8 @@ extension ComposeConverter {
     group.set("count", service.count == 1 ? nil : service.count)
     group.set("shutdown_delay", tags.isEmpty ? "1s" : "5s")
     try writeRestart(of: service, to: &group)
+    let isExclusive = ports.contains { $0.published != nil } || !service.mounts.isEmpty
+    writeUpdate(of: service, hasCanary: !tags.isEmpty && !isExclusive, to: &group)
     group.block("network") { network in
       for port in ports {
         network.block("port", port.label) {
@@ -57,6 +59,20 @@ extension ComposeConverter {
     group.comment("Idles after \(service.name) has succeeded. Only then do others find this group's name.")
     group.block("task", "done".unlike([service.name])) {
       Self.writeScript("trap exit TERM; sleep 2000000000 & wait", to: &$0)
+    }
+  }
+
+  private func writeUpdate(of service: ComposeService, hasCanary: Bool, to group: inout JobText) {
+    if service.isOneShot {
+      group.comment("If \(service.name) fails, the job's former version returns without further waiting.")
+    } else if !hasCanary {
+      group.comment("A release stops each instance before its successor starts, as Compose does.")
+    }
+    group.block("update") {
+      $0.set("auto_revert", if: true)
+      guard !service.isOneShot else { return $0.set("progress_deadline", "0s") }
+      $0.set("canary", hasCanary ? 1 : nil)
+      $0.set("auto_promote", if: hasCanary)
     }
   }
 

@@ -86,7 +86,9 @@ extension ComposeConverter {
     return volume
   }
 
-  func name(of volume: ComposeVolume) -> String { "\(project.name)-\(volume.label)" }
+  func name(of volume: ComposeVolume) -> String {
+    (host.namespace.isEmpty ? "" : host.namespace + "--") + "\(project.name)-\(volume.label)"
+  }
 
   /// The earlier volume on whose node this one has to be, because a chain of services needs both.
   func companion(of volume: ComposeVolume) -> ComposeVolume? {

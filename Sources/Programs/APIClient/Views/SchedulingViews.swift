@@ -72,6 +72,7 @@ package final class NodeScoreView: ObjectView {
 }
 
 package final class DeploymentView: ObjectView, IndexedView {
+  package var namespace: String { json.text("Namespace") }
   package var id: String { json.text("ID") }
   package var jobID: String { json.text("JobID") }
   package var jobVersion: Int64 { json.integer("JobVersion") }

@@ -35,8 +35,13 @@ struct DeploymentMonitor {
         index = next
         try print(deployment)
         switch deployment.status {
-        // A deployment other than the original one is its rollback, so the original has failed.
-        case "successful": return currentID == originalID ? .successful : .unsuccessful
+        case "successful" where currentID == originalID: return .successful
+        // Any other deployment is the rollback, whose success must not be the last word.
+        case "successful":
+          if DiagnosticReport.print(job: deployment.jobID, in: deployment.namespace, client, call) != nil {
+            call.console.error("The new version has failed, and the former one runs again.")
+          }
+          return .unsuccessful
         case "failed":
           guard deployment.taskGroups.contains(where: { $0.value.autoRevert }) else {
             return .unsuccessful

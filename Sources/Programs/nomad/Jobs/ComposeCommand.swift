@@ -17,6 +17,8 @@ enum ComposeCommand {
       directory: call.system.currentDirectory, environment: call.system.environment(), entry: entry,
       read: { try? readFile($0) })
     host.refusalOfTag = { IngressProblem(ofTag: $0)?.description }
+    // The first of the printed commands reports an invitation that cannot be read.
+    host.namespace = call.environment("NOMAD_NAMESPACE") ?? (try? call.invitation())?.namespace ?? ""
     let conversion: ComposeConversion
     do {
       conversion = try ComposeConversion.convert(call.flags.strings(.from), jobFile: call.arguments.first, on: host)
