@@ -48,7 +48,7 @@ def wrong_check(server, name, canaries, plan, serving):
     nomad(server, "job stop -detach " + name)
 
 
-def canary(server):
+def checks_get_a_canary(server):
     """A wrong check reaches only the canary"""
     wrong_check(server, "bird", 1, "1 canary", 2)
 
@@ -147,7 +147,7 @@ def start(options):
 @marks.lasts(1)
 def test_rollouts(options):
     server = start(options)
-    side_by_side([canary, in_place, scale_back, second_crash, udp], server)
+    side_by_side([checks_get_a_canary, in_place, scale_back, second_crash, udp], server)
     in_turn([restarts], server)
 
 

@@ -52,16 +52,17 @@ job "shop" {
         image = "postgres:18.6"
       }
 
+      # The image declares this directory as its VOLUME.
       volume_mount {
         volume      = "data"
-        destination = "/data"
+        destination = "/var/lib/postgresql"
       }
 
       template {
         destination = "secrets/env"
         env         = true
         data        = <<-EOT
-          PGDATA=/data
+          PGDATA=/var/lib/postgresql
           POSTGRES_PASSWORD={{ with nomadVar "nomad/jobs/shop" }}{{ .password }}{{ end }}
         EOT
       }
