@@ -103,7 +103,8 @@ struct NetworkObservations {
     let outside = nodes.filter { $0.attribute(Attribute.range) == nil }
     let hasMembers = outside.count < nodes.count
     var names: [String: [String]] = [:]
-    for node in outside where node.status == Node.ready {
+    // The load tool's nodes run no tasks.
+    for node in outside where node.status == Node.ready && node.nodeClass != "nomad-bench" {
       let usual =
         node.attribute(NodeAttribute.nomaddMarker.name) == nil
         ? "Nomad's agent has no tunnel; replace it by nomadd" : "the agent has none configured; run 'nomadd join' again"

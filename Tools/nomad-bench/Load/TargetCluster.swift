@@ -94,6 +94,7 @@ struct TargetCluster {
 
   // MARK: Finding
 
+  private static let localRemedy = "or run this as root on a server, and name no address"
   private static let tokenRemedy = "set NOMAD_TOKEN to a management token, or run this as root on a server"
 
   private static func makeClient(_ overrides: [String: String]) throws -> APIClient {
@@ -128,8 +129,9 @@ struct TargetCluster {
       let remedy =
         switch error.code {
         case _ where error.isPermissionDenied: tokenRemedy
-        case .httpsRequired: "use an https:// address with NOMAD_CACERT, or run this as root on a server without one"
-        case .handshakeRejected: "check the HTTP port, NOMAD_CACERT, NOMAD_TLS_SERVER_NAME and NOMAD_CLIENT_CERT"
+        case .httpsRequired: "set an https:// NOMAD_ADDR and NOMAD_CACERT; \(localRemedy)"
+        case .handshakeRejected:
+          "check the HTTP port, NOMAD_CACERT, NOMAD_TLS_SERVER_NAME and NOMAD_CLIENT_CERT; \(localRemedy)"
         case .noLeader, .noPathToRegion: "see 'nomad server members'"
         default: "set NOMAD_ADDR to an agent's HTTP address, whose port is usually 4646"
         }
