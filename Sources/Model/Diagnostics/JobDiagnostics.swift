@@ -167,7 +167,9 @@ struct JobDiagnostics {
     var diagnostic = observed.diagnostic(
       taskProblem.isWaiting ? .stalled : .crashing, isMild ? .warning : .error, taskProblem.summary)
     taskProblem.attach(to: &diagnostic)
-    if taskProblem.isSlowStart, isDeploying(taskProblem.allocation), !taskProblem.allocation.hasMissedDeadline(at: now)
+    // Waiting does not help against a cause that is known.
+    if taskProblem.isSlowStart, isDeploying(taskProblem.allocation), !taskProblem.allocation.hasMissedDeadline(at: now),
+      unhealthyDriver(behind: taskProblem) == nil, missingVolume(of: taskProblem.allocation) == nil
     {
       diagnostic.severity = .notice
     }
