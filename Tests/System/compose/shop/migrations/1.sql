@@ -1,1 +1,1 @@
-create table visits as select 40 as count;
+create table if not exists visits as select 40 as count;
