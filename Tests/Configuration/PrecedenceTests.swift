@@ -30,7 +30,7 @@ import Testing
         #expect(outcome.configuration?.driverOptions.map(\.value) == ["false"], "\(path)")
         #expect(outcome.warnings.contains { $0.contains(path) })
       }
-      #expect(merged(plugin(path, "true"), option(row.names[0], "0")).text?.contains("differs from") == true)
+      #expect(merged(plugin(path, "true"), option(row.names[0], "0")).warnings.contains { $0.contains("replaces it") })
       #expect(merged(plugin(path, "true"), grant).configuration?.driverOptions.map(\.value) == ["true"])
     }
   }
@@ -39,15 +39,11 @@ import Testing
     for row in DriverOption.all where row.effect != .other {
       let path = try #require(row.pluginPath)
       let driver = path.prefix { $0 != "." }
-      let other = driver == "docker" ? "docker.pids_limit" : "\(driver).denied_host_uids"
+      let other = driver.hasSuffix("exec") ? "\(driver).denied_host_uids" : "\(driver).extra_labels"
       for earlier in [plugin(path, "true")] + row.names.map({ option($0, "true") }) {
         let outcome = merged(earlier, plugin(other, "7"))
-        if row.effect == .allowlist {
-          #expect(outcome.text?.contains("\(path) is ambiguous") == true)
-        } else {
-          #expect(outcome.configuration?.driverOptions.map(\.key) == [other], "\(path)")
-          #expect(outcome.warnings.contains { $0.hasPrefix("ignored: \(path)") })
-        }
+        #expect(outcome.configuration?.driverOptions.map(\.key) == [other], "\(path)")
+        #expect(outcome.warnings.contains { $0.hasPrefix("ignored: \(path)") })
       }
     }
   }

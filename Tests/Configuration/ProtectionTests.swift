@@ -13,10 +13,7 @@ import Testing
     "keyring": ("\"awskms\" { }", "\"aead\" { }"),
     "ui.content_security_policy": ("{ img_src = [\"'none'\"] }", "{ img_src = [\"'self'\", \"data:\"] }"),
     "client.cgroup_parent": ("= \"limited.slice\"", "= \"nomad.slice\""),
-    "client.nomad_service_discovery": ("= false", "= true"),
-    "client.artifact.disable_filesystem_isolation": ("= false", "= true"),
     "client.template.use_client_consul_token": ("= false", "= true"),
-    "consul.allow_unauthenticated": ("= false", "= true"), "vault.allow_unauthenticated": ("= \"false\"", "= true"),
     "consul.name": ("= \"other\"", "= \"default\""), "vault.name": ("= \"other\"", "= \"default\""),
     "consul.service_identity": ("{ aud = [\"consul.io\"] }", nil),
     "consul.task_identity": ("{ aud = [\"consul.io\"] }", nil),
@@ -27,6 +24,9 @@ import Testing
     let parts = path.split(separator: ".")
     return parts.joined(separator: " {\n") + " \(value)" + String(repeating: "\n}", count: parts.count - 1)
   }
+
+  /// The warnings of an agent that starts.
+  private func warnings(_ text: String) -> String { resolve(both, hcl: text).warnings.joined(separator: "\n") }
 
   @Test func `an agent that cannot give a protection does not start, and names the key`() throws {
     var refused: Set<String> = []
@@ -41,27 +41,24 @@ import Testing
   }
 
   @Test(arguments: ["driver.denylist", "driver.blacklist", "user.checked_drivers"])
-  func `a misspelt driver stops the start, and a foreign one is named`(key: String) {
+  func `a misspelt or foreign driver is named`(key: String) {
     func options(_ names: String) -> String { file("client.options", "= { \"\(key)\" = \"\(names)\" }") }
     for name in ["dokcer", "Docker", "raw-exec"] {
-      #expect(refusal(options("java," + name), both)?.contains("unknown driver \"\(name)\"") == true)
+      #expect(warnings(options("java," + name)).contains("did you mean"))
     }
     #expect(resolve(both, hcl: options("exec2, docker,lxc")).warnings.filter { $0.contains(key) }.count == 1)
   }
 
   @Test(arguments: ["env.denylist", "user.blacklist", "driver.denylist", "user.checked_drivers"])
-  func `a pattern in a list of names stops the start`(key: String) {
-    #expect(refusal(file("client.options", "= { \"\(key)\" = \"a*\" }"), both)?.contains("no patterns") == true)
+  func `a pattern in a list of names is named`(key: String) {
+    #expect(warnings(file("client.options", "= { \"\(key)\" = \"a*\" }")).contains("no patterns"))
   }
 
   @Test(arguments: [("raw-exec", true), ("Docker", true), ("nomad-driver-exec2", false), ("nomad-driver-pot", false)])
-  func `a misspelt plugin stops the start`(name: String, isRefused: Bool) throws {
+  func `a misspelt plugin grants nothing, and is named`(name: String, isMisspelt: Bool) throws {
     let text = "plugin \"\(name)\" {\nconfig {\nenabled = true\n}\n}"
-    if isRefused {
-      #expect(refusal(text, both)?.contains("unknown plugin") == true)
-    } else {
-      _ = try accepted(text, both)
-    }
+    #expect(try accepted(text, both).driverOptions == [])
+    #expect(warnings(text).contains("did you mean") == isMisspelt)
   }
 
   @Test(arguments: [("client.options", "\"user.denylist\""), ("plugin \"exec\".config", "denied_host_uids")])
@@ -84,11 +81,7 @@ import Testing
     }
   }
 
-  @Test func `a protection on the command line is enforced, or stops the start by its name`() throws {
-    for name in ["--consul-allow-unauthenticated", "--vault-allow-unauthenticated"] {
-      #expect(resolve(both + [name + "=false"]).text?.hasPrefix("\(name): false asks for a protection") == true)
-      #expect(resolve(both + [name]).configuration != nil)
-    }
+  @Test func `a protection on the command line is enforced`() throws {
     #expect(try accepted("", both + ["-consul-ssl", "-consul-token=t"]).client.rules.consul.address?.usesTLS == true)
     let lax = "vault { tls_skip_verify = true }"
     #expect(try !accepted(lax, both).client.rules.vault.tls.verifiesCertificate)
@@ -134,7 +127,7 @@ import Testing
   @Test(arguments: ["yes", "no", "on", ""])
   func `a switch of a driver that is neither true nor false stops the start`(word: String) throws {
     let switches = DriverOption.all.filter(\.isBoolean)
-    #expect(switches.count == 11)
+    #expect(switches.count == 13)
     for option in switches {
       let parts = try #require(option.pluginPath).split(separator: ".", maxSplits: 1)
       func plugin(_ value: String) -> String {
@@ -151,12 +144,13 @@ import Testing
 
   @Test func `an older name does not widen a list of what is allowed`() throws {
     let old = file("client.options", "= { \"docker.caps.whitelist\" = \"all\" }") + "\n"
-    #expect(refusal(old + "plugin \"docker\" { config { allow_caps = [] } }", both)?.contains("differs from") == true)
+    let narrowed = try accepted(old + "plugin \"docker\" { config { allow_caps = [] } }", both)
+    #expect(narrowed.driverOptions.map(\.value) == [""])
     _ = try accepted(old + "plugin \"docker\" { config { allow_caps = [\"all\"] } }", both)
     let drivers = file("client.options", "= { \"driver.whitelist\" = \"docker\", \"driver.allowlist\" = \"exec\" }")
     #expect(refusal(drivers, both)?.contains("older name") == true)
     let misplaced = file("client.options", "= { \"docker.allow_caps\" = \"kill\" }")
-    #expect(refusal(misplaced, both)?.contains("did you mean docker.caps.allowlist?") == true)
+    #expect(warnings(misplaced).contains("did you mean docker.caps.allowlist?"))
   }
 
   @Test func `an empty value withdraws what an earlier file has allowed`() throws {
@@ -175,11 +169,11 @@ import Testing
     #expect(outcome.warnings.contains { $0.contains("function_denylist") } == isNamed)
   }
 
-  @Test func `a misspelt restriction is not dropped`() {
+  @Test func `a misspelt restriction is named`() {
     let text = refusal("plugin \"exec\" { config { denied_host_uid = \"0\" } }", both)
     #expect(text?.contains("did you mean denied_host_uids?") == true)
-    let option = refusal("client { options = { \"user.denilist\" = \"app\" } }", both)
-    #expect(option?.contains("did you mean user.denylist?") == true)
+    let option = warnings("client { options = { \"user.denilist\" = \"app\" } }")
+    #expect(option.contains("did you mean user.denylist?"))
     let foreign = resolve(both, hcl: "client { options = { \"driver.java.enable\" = \"1\" } }")
     #expect(foreign.configuration != nil && foreign.warnings.contains { $0.contains("driver.java.enable") })
   }
@@ -301,12 +295,12 @@ import Testing
   }
 
   @Test(arguments: ["nomad-driver-podman", "podman"])
-  func `volumes cannot be off for Podman while they are on for Docker`(name: String) {
+  func `volumes can be off for Podman while they are on for Docker`(name: String) throws {
     let plugins = """
       plugin "docker" { config { volumes { enabled = true } } }
       plugin "\(name)" { config { volumes { enabled = false } } }
       """
-    #expect(refusal(plugins, both)?.contains("volumes.enabled") == true)
+    #expect(try accepted(plugins, both).driverOptions.map(\.value) == ["true", "false"])
   }
 
   @Test(arguments: [

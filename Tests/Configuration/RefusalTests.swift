@@ -32,10 +32,6 @@ import Testing
         "1:24: unknown key \"retryjoin\" in the server.server_join block: did you mean retry_join?"
       ),
       ("ports { htpp = 1 }", "1:9: unknown key \"htpp\" in the ports block: did you mean http?"),
-      (
-        "limits { rpc_max = 1 }",
-        "1:10: unknown key \"rpc_max\" in the limits block: remove it, or correct its spelling"
-      ),
     ]
     for (text, wanted) in cases { #expect(refusal(text) == "a.hcl:" + wanted) }
     #expect(refusal("{\"servre\": {}}") == "a.hcl:1:2: unknown key \"servre\" at the top level: did you mean server?")
@@ -67,7 +63,7 @@ import Testing
     ]
     for (text, wanted) in cases { #expect(refusal(text) == "a.hcl:" + wanted) }
     #expect(
-      refusal("{\"advertise\": [{\"http\": \"10.0.0.1\"}]}")
+      refusal("{\"advertise\": [\"10.0.0.1\"]}")
         == "a.hcl:1:15: advertise is a list, but must be a block; write advertise { ... }")
   }
 
@@ -95,7 +91,6 @@ import Testing
         "1:20: server.enabled is \"maybe\", which is neither true nor false; use one of them"
       ),
       ("ports { rpc = 99999 }", "1:15: ports.rpc is 99999, which is not a port; use a number from 1 to 65535"),
-      ("ports { rpc = 0 }", "1:15: ports.rpc is 0, which is not a port; use a number from 1 to 65535"),
       ("ports { rpc = 1.5 }", "1:15: ports.rpc is 1.5, which is not a port; use a number from 1 to 65535"),
       (
         "server { retry_interval = \"soon\" }",
@@ -222,7 +217,6 @@ import Testing
         "raft_snapshot_interval = \"1ms\"",
         "35: raft_snapshot_interval must be greater than 5ms; raise it, or remove it for 120s"
       ),
-      ("retry_interval = \"0s\"", "27: retry_interval is zero, which would retry in a tight loop; use \"1s\" or more"),
       (
         "encrypt = \"secret!\"",
         "20: Invalid encryption key: illegal base64 data; use 16, 24 or 32 random bytes in base64, such as the "
@@ -304,11 +298,9 @@ import Testing
     for (text, wanted) in cases { #expect(refusal(minimal + text) == "a.hcl:2:" + wanted) }
   }
 
-  @Test(arguments: [("verify_https_client", "http", "rpc"), ("verify_server_hostname", "rpc", "http")])
-  func `a check of certificates is refused without its TLS`(key: String, needed: String, other: String) {
-    for isOtherOn in [false, true] {
-      let text: String? = refusal(minimal + "tls { \(key) = true \(other) = \(isOtherOn) }")
-      #expect(text?.contains("tls.\(key) = true needs tls.\(needed) = true") == true)
-    }
+  @Test(arguments: [("verify_https_client", "http"), ("verify_server_hostname", "rpc")])
+  func `a check of certificates without its TLS is named`(key: String, needed: String) {
+    let warnings = resolve([], hcl: minimal + "tls { \(key) = true }").warnings
+    #expect(warnings.contains { $0.contains("tls.\(key) = true needs tls.\(needed) = true") })
   }
 }

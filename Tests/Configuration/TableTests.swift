@@ -126,14 +126,12 @@ import Testing
       ## Options of drivers
 
       `exec.allow_caps` stands for `plugin "exec" { config { allow_caps = [...] } }`. Any other key in the block of one
-      of these plugins is an error, and so is a key of `client.options` that looks like a slip for one of these. Other
-      plugins and keys are named in a warning.
+      of these plugins is an error. Other plugins, keys outside `config` and unknown `client.options` get a warning.
 
       As in Nomad, only the last block of a plugin grants anything, and `client.options` does so only for a plugin
       without a block. A grant elsewhere, such as `enabled`, `allow_privileged`, `volumes` or `auth`, is ignored with a
-      warning. Unlike in Nomad, restrictions and other settings from those places still apply. The agent does not start
-      if `allow_caps`, `allow_runtimes` or `allow_devices` is set only there, or if `client.options` contradicts a
-      block, unless the block turns a grant off. A later block without any setting changes nothing.
+      warning. Unlike in Nomad, restrictions and other settings from those places still apply.
+      The last block wins where they contradict it. A later block without any setting changes nothing.
 
       | in a `plugin` block | in `client.options` | meaning |
       |---|---|---|

@@ -23,6 +23,8 @@ extension Command {
         nomadd --client --servers 10.0.0.1
       Both in one process, to try it out:
         nomadd --dev
+      Whether the files of a Nomad cluster work here:
+        nomadd migrate check <folder>
       """,
     dashes: "--",
     options: [
@@ -35,7 +37,6 @@ extension Command {
         "servers", .strings, "<addresses>", "RPC addresses of the client's servers, separated by commas. Repeatable."),
       Option("meta", .strings, "<key>=<value>", "Metadata for this client node. Repeatable."),
     ] + joinSettings.map(\.value) + [Option("version", help: "Print the version.", aliases: ["v"])] + ignored + refused
-      + allowUnauthenticatedFlags.map { Option($0, help: "") }
   )
 
   /// Options that mirror configuration settings, keyed by setting path.
@@ -132,13 +133,10 @@ extension Command {
   private static let ignored: [Option] = {
     let reason = Option.Use.ignored("nomadd does not use this setting")
     let withValue = ["alloc-mounts-dir", "eventlog-level", "vault-token"]
-    let switches = ["log-include-location", "eventlog"]
+    let switches = ["log-include-location", "eventlog", "consul-allow-unauthenticated", "vault-allow-unauthenticated"]
     return withValue.map { Option($0, .string, "<value>", "", use: reason) }
       + switches.map { Option($0, .switch, "", "", use: reason) }
   }()
-
-  /// Switches that, if false, require job submitters to present a Consul or Vault token. nomadd supports only true.
-  static let allowUnauthenticatedFlags = ["consul-allow-unauthenticated", "vault-allow-unauthenticated"]
 
   /// Options that need other programs next to the agent.
   private static let refused = ["dev-connect", "dev-consul", "dev-vault"].map {

@@ -41,7 +41,7 @@ extension AgentConfiguration {
     if isServer { try completeServer(&settings) }
     if isClient { try completeClient(&settings, host: host) }
     unusedKeyFiles = settings.unusedKeyFiles
-    try checkTLS(settings)
+    try checkTLS(&settings)
     adopt(tls)
   }
 
@@ -59,13 +59,15 @@ extension AgentConfiguration {
     agent.description = answer
   }
 
-  private func checkTLS(_ settings: Settings) throws(ConfigurationError) {
+  private mutating func checkTLS(_ settings: inout Settings) throws(ConfigurationError) {
     for (path, needed, isDropped) in [
       ("tls.verify_https_client", "tls.http", tls.verifiesHTTPSClient && !tls.http),
       ("tls.verify_server_hostname", "tls.rpc", tls.verifiesServerHostname && !tls.rpc),
     ] where isDropped {
-      throw settings.invalidSetting("\(path) = true needs \(needed) = true; set that, or remove this key", path)
+      settings.warn("ignored: \(path) = true needs \(needed) = true; no certificate is checked without it")
     }
+    if !tls.http { tls.verifiesHTTPSClient = false }
+    if !tls.rpc { tls.verifiesServerHostname = false }
     guard tls.rpc || tls.http else { return }
     var files = [("cert_file", tls.certFile), ("key_file", tls.keyFile)]
     if tls.rpc || tls.verifiesHTTPSClient { files.insert(("ca_file", tls.caFile), at: 0) }

@@ -63,11 +63,6 @@ extension Settings {
         "the key is empty, so gossip would not be encrypted; omit the option if that is intended",
         at: .option("--encrypt"))
     }
-    for name in Command.allowUnauthenticatedFlags where flags.isSwitchedOff(name) {
-      throw ConfigurationError(
-        "false asks for a protection that this agent cannot give: nomadd asks for no token of that program from those "
-          + "who submit jobs; remove the option to start without", at: .option("--\(name)"))
-    }
     // Comes before the per-service options, which override it.
     if flags.isGiven("advertise") { try mergeAdvertise(flags.string("advertise")) }
     for (path, option) in Command.agentSettings { try merge(option, path, flags) }

@@ -20,7 +20,8 @@ struct PluginBlocks: Sendable {
 }
 
 /// Nomad 1.11.3 configures a driver from its last `plugin` block alone, and ignores earlier blocks and
-/// `client.options`. A grant in those places must therefore not take effect, while a restriction must not be dropped.
+/// `client.options`. A grant in those places must therefore not take effect, while a restriction that the last block
+/// does not replace still applies.
 extension Settings {
   /// Combines the `plugin` blocks with `client.options`, and stores the result there. Call this after the last file.
   mutating func resolvePlugins(developmentMode: Bool) throws(ConfigurationError) {
@@ -28,14 +29,14 @@ extension Settings {
     var resolved: [ConfiguredValue.Pair] = []
     let sorted = plugins.sorted { $0.key < $1.key }.map(\.value)
     for blocks in sorted {
-      for value in blocks.earlier where try takesEffect(value, missingFromBlockAt: blocks.place) {
+      for value in blocks.earlier where takesEffect(value, missingFromBlockAt: blocks.place) {
         resolved.append(value)
       }
       resolved += blocks.last
     }
     if case .map(let options)? = self["client.options"]?.content {
       let inBlocks = resolved
-      for option in options where try takesEffect(option, beside: inBlocks) { resolved.append(option) }
+      for option in options where takesEffect(option, beside: inBlocks) { resolved.append(option) }
     }
     // A block also replaces the default of development mode, which enables the driver.
     let rawExec = "driver.raw_exec.enable"
@@ -51,45 +52,34 @@ extension Settings {
     }
   }
 
-  /// Whether an entry of `client.options` takes effect. Throws if the entry contradicts a block.
-  private mutating func takesEffect(_ option: ConfiguredValue.Pair, beside inBlocks: [ConfiguredValue.Pair])
-    throws(ConfigurationError) -> Bool
-  {
+  /// Whether an entry of `client.options` takes effect.
+  private mutating func takesEffect(_ option: ConfiguredValue.Pair, beside inBlocks: [ConfiguredValue.Pair]) -> Bool {
     guard let definition = DriverOption.named(option.key), let path = definition.pluginPath else { return true }
     guard let blockValue = inBlocks.last(where: { $0.key == option.key || $0.key == definition.names[0] }) else {
       guard let blocks = plugins[String(path.prefix { $0 != "." })] else { return true }
-      return try takesEffect(option, missingFromBlockAt: blocks.place)
+      return takesEffect(option, missingFromBlockAt: blocks.place)
     }
     // An entry that repeats the block's value is redundant.
     if definition.isBoolean ? option.text.optionFlag == blockValue.text.optionFlag : option.text == blockValue.text {
       return false
     }
-    // The values differ. That is tolerated only if the block turns off a permission, which is the safe choice.
-    guard definition.effect == .grant, definition.isBoolean, blockValue.text.optionFlag == false else {
-      throw ConfigurationError(
-        "\(option.key) in client.options differs from \(path) in the plugin block at \(blockValue.place); "
-          + "keep one of them",
-        at: option.place)
-    }
-    warn("ignored: \(option.key) in client.options (\(option.place)): \(path) is false at \(blockValue.place)")
+    warn("ignored: \(option.key) in client.options (\(option.place)): \(path) at \(blockValue.place) replaces it")
     return false
   }
 
   /// Whether a value takes effect although the last block of its plugin does not set it.
   private mutating func takesEffect(_ value: ConfiguredValue.Pair, missingFromBlockAt place: ConfigurationLocation)
-    throws(ConfigurationError) -> Bool
+    -> Bool
   {
     guard let definition = DriverOption.named(value.key), let path = definition.pluginPath else { return true }
     let reason = "the plugin's last block, at \(place), does not set it; move it there, or remove it"
     switch definition.effect {
     case .other: return true
     case .grant where definition.isBoolean && value.text.optionFlag != true: return true
-    case .grant:
+    case .grant, .allowlist:
       if value.key == "docker.auth.config" { unusedKeyFiles.append(value.text) }
       warn("ignored: \(path) (\(value.place)): \(reason)")
       return false
-    case .allowlist:
-      throw ConfigurationError("\(path) is ambiguous, because \(reason)", at: value.place)
     }
   }
 }

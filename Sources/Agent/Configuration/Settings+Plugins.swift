@@ -24,7 +24,10 @@ extension Settings {
     // Accept `podman` as an alias of the plugin name `nomad-driver-podman`.
     let prefix = name == "podman" ? "nomad-driver-" : ""
     var options: [(path: String, value: ConfigurationValue)] = []
-    Self.collect(block, name, depth: 0, into: &options)
+    for item in block.items where item.key != "config" {
+      warn("ignored: \(item.key) of plugin \(name.quoted) (\(item.place)): only the keys inside config { } count")
+    }
+    Self.collect(Block(items: block.items.filter { $0.key == "config" }), name, depth: 0, into: &options)
     var values: [ConfiguredValue.Pair] = []
     var sockets: [String: [String]] = [:]
     for (given, var value) in options {
@@ -48,7 +51,7 @@ extension Settings {
     engineSockets.merge(sockets) { _, later in later }
     // An empty `config` replaces `client.options`, but not an earlier block.
     let isFirstConfig = plugins[prefix + name] == nil && block.items.contains { $0.key == "config" }
-    if isFirstConfig || block.items.contains(where: { $0.key != "args" && $0.value.asBlock?.items.isEmpty != true }) {
+    if isFirstConfig || block.items.contains(where: { $0.key == "config" && $0.value.asBlock?.items.isEmpty != true }) {
       plugins[prefix + name, default: PluginBlocks(at: body.place)].add(values, at: body.place)
     }
   }
@@ -61,15 +64,12 @@ extension Settings {
     let key = String(path.dropFirst(plugin.count + 1))
     let rows = DriverOption.all.filter { $0.pluginPath?.hasPrefix(plugin + ".") == true }
     guard !rows.isEmpty else {
-      if let suggestion = Self.driver(misspeltAs: String(plugin.trimmingPrefix("nomad-driver-"))) {
-        throw ConfigurationError("unknown plugin \(plugin.quoted): did you mean \(suggestion)?", at: place)
-      }
-      warn("ignored: \(key) of plugin \(plugin.quoted) (\(place)): nomadd does not have this plugin")
+      let hint = Self.hint(Self.driver(misspeltAs: String(plugin.trimmingPrefix("nomad-driver-"))))
+      warn("ignored: \(key) of plugin \(plugin.quoted) (\(place)): nomadd does not have this plugin\(hint)")
       return nil
     }
     let option = rows.first { DriverOption.matches(path, $0.pluginPath ?? "") }
-    // `args` is valid in any plugin block: it holds the arguments of an external plugin's executable.
-    guard option != nil || key == "args" else {
+    guard option != nil else {
       let keys = rows.compactMap { $0.pluginPath.map { String($0.dropFirst(plugin.count + 1)) } }
       let remedy = Spelling.nearest(to: key, among: keys).map { "did you mean \($0)?" }
       throw ConfigurationError(
@@ -86,10 +86,6 @@ extension Settings {
   mutating func checkDriverOptions(_ options: [KeyValue]) throws(ConfigurationError) {
     for option in options {
       let definition = DriverOption.named(option.key)
-      if definition == nil, let suggestion = DriverOption.misspelt(as: option.key) {
-        throw invalidSetting(
-          "unknown key \(option.key.quoted) in client.options: did you mean \(suggestion)?", "client.options")
-      }
       // Two denylists can be combined safely, but combining two allowlists would widen each of them.
       if let definition, definition.help != nil, case let name = definition.names[0], name.hasSuffix(".allowlist"),
         name != option.key,
@@ -103,7 +99,7 @@ extension Settings {
         throw invalidSetting(
           Self.notBoolean("\(option.key) in client.options is \(option.value.quoted)"), "client.options")
       }
-      if option.key == "docker.allowed_modes.network",
+      if option.key.hasSuffix(".allowed_modes.network"),
         let mode = option.value.split(separator: ",").first(where: { !$0.contains(":") && !$0.contains("*") })
       {
         throw invalidSetting(
@@ -112,17 +108,17 @@ extension Settings {
       }
       if DriverOption.unusedKeyFiles.contains(option.key) { unusedKeyFiles.append(option.value) }
       if definition?.help == nil {
-        warn("ignored: \(option.key.quoted) in client.options: nomadd does not use this setting")
+        let hint = Self.hint(definition == nil ? DriverOption.misspelt(as: option.key) : nil)
+        warn("ignored: \(option.key.quoted) in client.options: nomadd does not use this setting\(hint)")
       }
       if ["env.denylist", "user.denylist", "driver.denylist", "user.checked_drivers"].contains(
         definition?.names.first ?? ""),
         option.value.contains("*")
       {
-        throw invalidSetting(
-          "\(option.key) takes no patterns, so \"*\" would match nothing; list the names", "client.options")
+        warn("\(option.key) takes no patterns, so \"*\" matches nothing; list the names")
       }
       if ["driver.denylist", "driver.allowlist", "user.checked_drivers"].contains(definition?.names.first ?? "") {
-        try checkDriverNames(in: option)
+        checkDriverNames(in: option)
       }
       guard definition?.names.first == "fingerprint.denylist" else { continue }
       let names = option.value.split { $0 == "," || $0.isWhitespace }.filter { !$0.hasPrefix("env_") }
@@ -136,17 +132,9 @@ extension Settings {
         "there are different sockets in \(engineSockets.keys.sorted().joined(separator: " and ")), but nomadd has one "
           + "engine for all containers; keep one of them", "client.options")
     }
-    func isOn(_ key: String) -> Bool? { options.last { $0.key == key }?.value.optionFlag }
-    switch (isOn("nomad-driver-podman.volumes.enabled"), isOn("docker.volumes.enabled") ?? false) {
-    case (false?, true):
-      throw invalidSetting(
-        "volumes.enabled is false in plugin \"nomad-driver-podman\" and true in plugin \"docker\", but nomadd has one "
-          + "setting for both drivers; make them equal", "client.options")
-    case (true?, false):
-      warn("ignored: volumes.enabled of plugin \"nomad-driver-podman\": set it in plugin \"docker\", for both drivers")
-    default: break
-    }
   }
+
+  private static func hint(_ suggestion: String?) -> String { suggestion.map { "; did you mean \($0)?" } ?? "" }
 
   private static let builtInDrivers = ["docker", "podman", "exec", "raw_exec"]
   private static let unsupportedDrivers = ["exec2", "java", "qemu"]
@@ -157,16 +145,13 @@ extension Settings {
     return Spelling.nearest(to: name, among: builtInDrivers)
   }
 
-  /// Rejects misspelt driver names, because a typo would leave the intended driver unrestricted.
-  private mutating func checkDriverNames(in option: KeyValue) throws(ConfigurationError) {
+  /// Warns about unknown driver names, because a typo leaves the intended driver unrestricted.
+  private mutating func checkDriverNames(in option: KeyValue) {
     let builtIn = Self.builtInDrivers
     let names = option.value.split { $0 == "," || $0.isWhitespace }.map(String.init)
     for name in names where !(builtIn + Self.unsupportedDrivers).contains(name) {
-      if let suggestion = Self.driver(misspeltAs: name) {
-        throw invalidSetting(
-          "unknown driver \(name.quoted) in \(option.key): did you mean \(suggestion)?", "client.options")
-      }
-      warn("ignored: \(name.quoted) in \(option.key): nomadd has only \(builtIn.joined(separator: ", "))")
+      let hint = Self.hint(Self.driver(misspeltAs: name))
+      warn("ignored: \(name.quoted) in \(option.key): nomadd has only \(builtIn.joined(separator: ", "))\(hint)")
     }
   }
 
@@ -204,7 +189,7 @@ extension String {
 
 extension ConfigurationValue {
   /// Nil unless the value reads as true or false.
-  var flag: Bool? {
+  package var flag: Bool? {
     guard case .boolean(let flag)? = try? ConfiguredValue(self, kind: .overridableBoolean, path: "").content else {
       return nil
     }
@@ -213,7 +198,7 @@ extension ConfigurationValue {
 
   /// The value as a block. A list of blocks is merged into one, because tools that write JSON often wrap blocks in
   /// lists.
-  var asBlock: Block? {
+  package var asBlock: Block? {
     if case .block(let block) = kind { return block }
     guard case .list(let values) = kind else { return nil }
     let blocks = values.compactMap(\.asBlock)

@@ -16,7 +16,8 @@ struct Settings: Sendable {
   /// The `plugin` blocks by the plugin's name, for `resolvePlugins`.
   var plugins: [String: PluginBlocks] = [:]
 
-  /// Merges one document. Unknown keys, repeated keys and values of the wrong type are errors.
+  /// Merges one document. Values of the wrong type are errors. So are unknown and repeated keys, where Nomad refuses
+  /// them too.
   mutating func merge(_ document: Block) throws(ConfigurationError) {
     try merge(document, schema: .agent, path: "")
   }
@@ -71,13 +72,20 @@ struct Settings: Sendable {
 
   private mutating func merge(_ block: Block, schema: SettingBlock, path: String) throws(ConfigurationError) {
     var seen: [String: ConfigurationLocation] = [:]
-    for item in block.items {
-      guard let key = schema.key(item.key) else { throw Self.unknown(item, in: schema, path: path) }
+    for var item in block.items {
+      guard let key = schema.key(item.key) else {
+        try refuseUnlessLenient(Self.unknown(item, in: schema, path: path), in: path)
+        continue
+      }
       let inner = path.isEmpty ? key.name : "\(path).\(key.name)"
       if let first = seen[key.name], !key.repeats {
-        throw ConfigurationError("\(inner) is set twice in this file, first at \(first); keep one", at: item.place)
+        try refuseUnlessLenient(
+          ConfigurationError("\(inner) is set twice in this file, first at \(first); keep one", at: item.place),
+          in: path)
       }
       seen[key.name] = item.place
+      guard let value = item.value.normalized(for: key, at: inner) else { continue }
+      item.value = value
       switch key.use {
       case .silent: continue
       // A content security policy that is no stricter than the web UI's fixed one only causes a warning.

@@ -10,4 +10,12 @@ extension TaskFailure {
     }
     return TaskFailure(.driver, "\(text); in \(key), \(consent.remedy)")
   }
+
+  /// The checks of containers serve both drivers, and name Docker's block. A `podman` task is sent to its own.
+  func namingPlugin(of driver: String) -> TaskFailure {
+    guard driver == "podman" else { return self }
+    var result = self
+    result.text = text.replacing("plugin \"docker\"", with: "plugin \"\(DockerSettings.podmanPlugin)\"")
+    return result
+  }
 }

@@ -9,8 +9,9 @@ import subprocess
 import threading
 
 from conformance.task_replay import engine as relay
-from harness import Failure, eventually, expect, expect_in, fetch, sandbox, shell, wait
+from harness import Failure, eventually, expect, expect_in, fetch, shell, wait
 
+from .registry import PRIVATE
 from .site import BRIDGE, HOLD, container_task, shows
 
 MEGABYTE = 1 << 20
@@ -388,8 +389,7 @@ def keys_of_the_podman_driver(site):
     expect_in(job.finish().events(), "Ignored in config: auth.tls_verify")
 
 
-@shows("docker.endpoint", "nomad-driver-podman.socket_path", "nomad-driver-podman.socket.socket_path",
-       "nomad-driver-podman.volumes.enabled")
+@shows("docker.endpoint", "nomad-driver-podman.socket_path", "nomad-driver-podman.socket.socket_path")
 def settings_that_name_the_engine_count(site):
     absent = f'"unix://{site.home}/absent.sock"'
     for name, plugin, line in (("first", "docker", f"endpoint = {absent}"),
@@ -399,13 +399,36 @@ def settings_that_name_the_engine_count(site):
         agent = site.start_agent(name, setting, is_healthy=False)
         expect_in(agent.ask("nodes")[0]["Drivers"]["docker"]["HealthDescription"], "absent.sock")
         agent.kill()
-    file = site.home / "contrary.hcl"
-    file.write_text(f"""data_dir = "{sandbox.HOME}/unused"
-        client {{ enabled = true }}
-        plugin "docker" {{ config {{ volumes {{ enabled = true }} }} }}
-        plugin "nomad-driver-podman" {{ config {{ volumes {{ enabled = false }} }} }}""")
-    result = subprocess.run([f"{site.options.bin}/nomadd", "config", "validate", file], capture_output=True, text=True)
-    expect_in(result.stdout + result.stderr, "volumes.enabled is false")
+
+
+@shows("nomad-driver-podman.volumes.enabled", "nomad-driver-podman.volumes.selinuxlabel",
+       "nomad-driver-podman.allow_privileged", "nomad-driver-podman.allow_caps", "nomad-driver-podman.allow_runtimes",
+       "nomad-driver-podman.allow_devices", "nomad-driver-podman.allow_security_opts",
+       "nomad-driver-podman.allowed_modes.pid", "nomad-driver-podman.allowed_modes.ipc",
+       "nomad-driver-podman.allowed_modes.uts", "nomad-driver-podman.allowed_modes.userns",
+       "nomad-driver-podman.allowed_modes.cgroupns", "nomad-driver-podman.allowed_modes.network",
+       "nomad-driver-podman.auth.config", "nomad-driver-podman.auth.helper", "nomad-driver-podman.extra_labels",
+       "nomad-driver-podman.gc.container", "nomad-driver-podman.logging.driver",
+       "nomad-driver-podman.logging.options.*")
+def the_block_of_podman_counts_for_its_tasks_alone(site):
+    if not site.engine.is_podman:
+        return
+    (site.home / "note").write_text("of the host")
+    logins = site.home / "podman-logins.json"
+    logins.write_text("{}")
+    mount = {"volumes": [f"{site.home}/note:/note"]}
+    modes = {key: "host" for key in ("pid_mode", "ipc_mode", "uts_mode", "userns", "cgroupns")}
+    job = site.start("cat /note", "own", driver="podman", image=f"{PRIVATE}/private/own:1", cap_add=["sys_time"],
+                     devices=["/dev/kmsg"], security_opt=["seccomp=unconfined"], **mount, **modes).finish()
+    expect(job.output(), "of the host")
+    kept = site.engine.ask(f"/v4.0.0/libpod/containers/{job.container}/json")
+    expect(kept["Config"]["Labels"]["com.hashicorp.nomad.job_name"], job.name)
+    expect_in(json.dumps(kept["HostConfig"]["LogConfig"]), "33MB")
+    expect_in(site.refusal("own", **mount), 'volumes.enabled in the client\'s plugin "docker"')
+    for config in ({"privileged": True}, {"runtime": "runc"}, {"network_mode": "container:other"}):
+        expect_in(site.refusal("own", driver="podman", **config), 'plugin "nomad-driver-podman"')
+    logins.write_text("damaged")
+    expect_in(site.refusal("own", driver="podman", image=f"{PRIVATE}/private/next:1"), logins.name)
 
 
 ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits, what_cannot_be_done_is_named,
@@ -416,4 +439,4 @@ ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits
        an_empty_entrypoint_clears_that_of_the_image, the_hosts_gateway_is_an_address_or_refused,
        a_hardware_address_needs_consent, a_command_gets_its_arguments,
        name_servers_without_a_network_are_written_or_named, a_task_may_have_a_name_that_no_container_can_have,
-       a_seccomp_profile_counts]
+       a_seccomp_profile_counts, the_block_of_podman_counts_for_its_tasks_alone]

@@ -62,6 +62,23 @@ PLUGINS = {
           }
         }
         plugin "nomad-driver-podman" { config { disable_log_collection = true } }""",
+    "own": """
+        plugin "docker" { config { allow_privileged = true allowed_modes { network = ["container:*"] } } }
+        plugin "nomad-driver-podman" {
+          config {
+            volumes { enabled = true selinuxlabel = "z" }
+            allow_privileged = false
+            allow_caps = ["sys_time"]
+            allow_runtimes = []
+            allow_devices = ["/dev/kmsg"]
+            allow_security_opts = ["seccomp=unconfined"]
+            allowed_modes { pid = ["*"] ipc = ["*"] uts = ["*"] userns = ["*"] cgroupns = ["*"] network = [] }
+            auth { config = "HOME/podman-logins.json" helper = "ours" }
+            extra_labels = ["job_name"]
+            gc { container = false }
+            logging { driver = "k8s-file" options { max-size = "33m" } }
+          }
+        }""",
     "small": """
         plugin "docker" {
           config {

@@ -75,7 +75,7 @@ extension Setting {
   ]
 
   /// `JobGCThreshold` for `job_gc_threshold`.
-  fileprivate var apiName: String {
+  var apiName: String {
     apiNameOverride
       ?? name.split(separator: "_").map {
         Self.acronyms.contains($0) ? $0.uppercased() : $0.prefix(1).uppercased() + $0.dropFirst()

@@ -34,7 +34,7 @@ extension SettingBlock {
     Setting("meta", .meta, \.client.node.meta, "Values that constraints and tasks can use."),
     Setting("options", .pairs(), \.driverOptions, "[Options of drivers](#options-of-drivers).").secret,
     Setting("cgroup_parent", refused: .except(["", "nomad.slice", "/nomad"]), "has its own parent for control groups"),
-    Setting("nomad_service_discovery", refused: .equals(false), "lets every client register services"),
+    Setting("nomad_service_discovery", .overridableBoolean, "").withoutEffect("every client can register services"),
     Setting("intro_token", .text, \.introduction.token, "The introduction token that a new client registers with.")
       .secret,
   ]
@@ -181,7 +181,8 @@ extension SettingBlock {
       Setting(
         "set_environment_variables", .text, optional: \.artifactVariables,
         "The environment variables that a download gets, besides `PATH`, `HOME` and the proxies. Default: all."),
-      Setting("disable_filesystem_isolation", refused: .equals(false), "downloads with the agent's view of the files"),
+      Setting("disable_filesystem_isolation", .overridableBoolean, "")
+        .withoutEffect("downloads have the agent's view of the files"),
     ],
     ignoredWithWarning: [
       "gcs_timeout", "hg_timeout", "s3_timeout", "filesystem_isolation_extra_paths", "disable_artifact_inspection",

@@ -70,7 +70,8 @@ extension SettingBlock {
         "client_failures_before_warning", .integer, \.agent.consul.client.failuresBeforeWarning,
         "Failures until that check is `warning`."),
       Setting("name", refused: .except(["", "default"]), "has one Consul, and would merge this block into its own"),
-      Setting("allow_unauthenticated", refused: .equals(false), "asks no Consul token of those who submit jobs"),
+      Setting("allow_unauthenticated", .overridableBoolean, "")
+        .withoutEffect("as in Nomad 1.11, those who submit jobs need no Consul token"),
       Setting("service_identity", refused: .always, "registers every service with the agent's token"),
       Setting("task_identity", refused: .always, "reads Consul with the agent's token"),
     ],

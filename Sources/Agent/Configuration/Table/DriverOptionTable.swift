@@ -26,7 +26,7 @@ struct DriverOption: Sendable {
   /// block of such a driver is an error, because it may be a misspelt restriction.
   static let all = client + rawExec + exec + docker + podman
 
-  /// The ignored keys whose values are paths of secret files.
+  /// The keys whose values are paths of secret files, which are hidden from tasks even if the key has no effect.
   static let unusedKeyFiles = ["docker.tls.key", "nomad-driver-podman.auth.config"]
 
   /// The row for a key of `client.options`.
@@ -129,20 +129,27 @@ struct DriverOption: Sendable {
       "container_exists_attempts", "oom_score_adj", "windows_allow_insecure_container_admin",
     ].map { plugin("docker.\($0)", nil) }
 
-  /// Tasks of `podman` follow the settings of `docker`, since both use one engine.
+  /// Both drivers use one engine, so tasks of `podman` follow the settings of `docker` where their own block is silent.
   private static let podman: [DriverOption] =
     [
       plugin("nomad-driver-podman.socket_path", as: ["docker.endpoint"], "The engine's socket, as `unix://PATH`."),
       plugin("nomad-driver-podman.socket.socket_path", as: ["docker.endpoint"], "The same; there can be only one."),
-      flag(
-        "nomad-driver-podman.volumes.enabled",
-        "The setting of `docker` decides; this one must not be false if that is true."),
-      flag("nomad-driver-podman.disable_log_collection", "As for `docker`, for the tasks of `podman`."),
-    ]
-    + [
-      "socket.name", "volumes.selinuxlabel", "gc.container", "recover_stopped", "extra_labels",
-      "logging.*", "client_http_timeout", "dns_servers", "auth.*", "networking.*",
-    ].map { plugin("nomad-driver-podman.\($0)", nil) }
+      plugin("nomad-driver-podman.logging.driver", "The log driver for tasks without a `logging` block."),
+      plugin("nomad-driver-podman.logging.options.*", "Its options."),
+    ] + docker.compactMap(\.forPodman)
+    + ["socket.name", "recover_stopped", "client_http_timeout", "dns_servers", "networking.*"].map {
+      plugin("nomad-driver-podman.\($0)", nil)
+    }
+
+  /// The same key in Podman's block; nil for a key that both drivers must share.
+  private var forPodman: DriverOption? {
+    guard let key = pluginPath?.trimmingPrefix("docker."),
+      effect != .other || ["extra_labels", "disable_log_collection", "gc.container"].contains(key)
+    else { return nil }
+    return DriverOption(
+      pluginPath: "nomad-driver-podman.\(key)", names: ["nomad-driver-podman\(names[0].trimmingPrefix("docker"))"],
+      help: "As for `docker`, for the tasks of `podman`.", isBoolean: isBoolean, effect: effect)
+  }
 
   private static func option(_ names: [String], _ help: String?) -> DriverOption {
     DriverOption(pluginPath: nil, names: names, help: help)

@@ -58,7 +58,7 @@ extension SettingBlock {
   private static let raft: [Setting] = [
     Setting(
       "raft_protocol",
-      SettingType<Int>.integer.checked {
+      SettingType<Int>.integer.defaulting(at: 0).checked {
         $0 == 2 || $0 == 3 ? nil : "raft_protocol is \($0), but nomadd supports 2 and 3; use 3, or remove it"
       }, \.server.region.raftProtocol, "2 or 3."),
     Setting(
@@ -110,10 +110,12 @@ extension SettingBlock {
       "acl_token_gc_threshold", .durationShownAsText.zeroMeansDefault, \.acl.tokenGCThreshold,
       "The same for expired tokens."),
     Setting(
-      "job_max_priority", .integer.within(100...32766, "between 100 and 32766"), \.server.admission.priorityMax,
+      "job_max_priority", .integer.defaulting(at: 0).within(100...32766, "between 100 and 32766"),
+      \.server.admission.priorityMax,
       "The highest priority that a job may have."),
     Setting(
-      "job_default_priority", .integer, \.server.admission.defaultPriority, "The priority of jobs that set none."),
+      "job_default_priority", .integer.defaulting(at: 0), \.server.admission.defaultPriority,
+      "The priority of jobs that set none."),
     Setting(
       "image_quota", .size, \.server.retention.imageBytesMax,
       "The most bytes of pushed images in one namespace; 0: accept none."),

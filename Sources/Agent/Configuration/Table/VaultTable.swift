@@ -30,7 +30,8 @@ extension SettingBlock {
       Setting(
         "tls_skip_verify", .overridableBoolean.negated, \.client.rules.vault.tls.verifiesCertificate,
         "Do not verify Vault's certificate."),
-      Setting("allow_unauthenticated", refused: .equals(false), "asks no Vault token of those who submit jobs"),
+      Setting("allow_unauthenticated", .overridableBoolean, "")
+        .withoutEffect("as in Nomad 1.11, those who submit jobs need no Vault token"),
       Setting("default_identity", vaultIdentity, "What servers give a task that has no identity `vault_default`."),
     ],
     ignoredWithWarning: ["token", "task_token_ttl"])

@@ -59,7 +59,7 @@ extension DockerConfig {
     }
     try self.init(config)
     hostArchive = archive
-    expectsShortNames = true
+    driver = task.driver
     unusedKeys += unused
     securityOptions += security
     for (name, size) in sizes { numbers[name] = size }

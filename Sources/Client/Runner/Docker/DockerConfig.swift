@@ -27,6 +27,7 @@ struct DockerConfig {
     var permissions = ""
   }
 
+  var driver = "docker"
   var image = ""
   var command = ""
   var arguments: [String] = []
@@ -63,7 +64,7 @@ struct DockerConfig {
   /// The path in Podman's `docker-archive:PATH`. The image's name is known only once the archive is loaded.
   var hostArchive = ""
   /// The job was written for Podman, whose CLI looks up an image without a registry in `registries.conf`.
-  var expectsShortNames = false
+  var expectsShortNames: Bool { driver == "podman" }
   /// Keys that the job sets and that nomadd has no use for.
   var unusedKeys: [String] = []
 

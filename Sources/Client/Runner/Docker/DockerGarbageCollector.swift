@@ -137,7 +137,8 @@ final class DockerGarbageCollector {
     guard name.hasSuffix("-\(allocation)"),
       sources.contains(where: { $0.path(below: settings.allocations)?.contains("\(allocation)") == true })
     else { return false }
-    let isKept = !settings.docker.removesExitedContainers && container["State"]?.string == "exited"
+    let keepsExited = ["docker", "podman"].contains { !settings.docker.applying(to: $0).removesExitedContainers }
+    let isKept = keepsExited && container["State"]?.string == "exited"
     return !hasDirectory || (loop.now >= recoveryEndsAt && !isKept)
   }
 

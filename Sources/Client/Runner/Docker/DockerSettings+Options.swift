@@ -4,15 +4,19 @@ import Glibc
 import Workload
 
 extension DockerSettings {
-  /// Applies the options of `plugin "docker"`, under their `client.options` names.
+  static let podmanPlugin = "nomad-driver-podman"
+
+  /// Applies the options of the plugins of Docker and Podman, under their `client.options` names.
   public mutating func apply(_ options: NameMap<String>) throws(TaskFailure) {
     if options.names.contains(where: { $0.hasPrefix("docker.logging.") }) { logOptions = [:] }
-    for (driver, plugin) in [("docker", "docker"), ("podman", "nomad-driver-podman")]
+    for (driver, plugin) in [("docker", "docker"), ("podman", Self.podmanPlugin)]
     where options["\(plugin).disable_log_collection"]?.isOptionOn == true {
       driversWithoutLogs.insert(driver)
     }
+    for (key, text) in options where key.hasPrefix(Self.podmanPlugin + ".") {
+      podmanOptions[String(key.trimmingPrefix(Self.podmanPlugin + "."))] = text
+    }
     for (key, text) in options where key.hasPrefix("docker.") {
-      let list = text.optionList
       let isOn = text.isOptionOn
       func duration() throws(TaskFailure) -> Interval {
         guard let time = GoDuration.parse(text), time >= .zero else {
@@ -21,25 +25,13 @@ extension DockerSettings {
         return min(time, .hours(10 * 365 * 24))
       }
       switch String(key.dropFirst("docker.".count)) {
-      case "caps.allowlist", "caps.whitelist":
-        allowedCapabilities = list.map(Self.plainName)
-      case "volumes.enabled": allowsVolumes = isOn
-      case "privileged.enabled": allowsPrivileged = isOn
-      case "allow_devices": allowedDevices = list
-      case "allow_security_opts": allowedSecurityOptions = list
-      case "allow_runtimes": allowedRuntimes = list
-      case "extra_labels": extraLabels = list
-      case "volumes.selinuxlabel": selinuxLabel = text
       case "pids_limit":
         guard let limit = Int64(text) else {
           throw TaskFailure(.setup, "\(key) is \(text.quoted), which is not a number")
         }
         processLimit = limit
-      case "auth.config": credentialsFile = text
-      case "auth.helper": credentialsHelper = text
       case "image_pull_timeout": pullTimeout = try duration()
       case "pull_activity_timeout": pullActivityTimeout = try duration()
-      case "cleanup.container": removesExitedContainers = isOn
       case "cleanup.image": if !isOn { imageDelay = nil }
       case "cleanup.image.delay": if imageDelay != nil { imageDelay = try duration() }
       case "gc.dangling_containers.enabled": if !isOn { removesDanglingContainers = false }
@@ -47,10 +39,43 @@ extension DockerSettings {
       case "direct_output": wantsDirectOutput = isOn
       case "logging.type": logType = text
       case let name where name.hasPrefix("logging."): logOptions?[String(name.trimmingPrefix("logging."))] = text
-      case let name where name.hasPrefix("allowed_modes."):
-        allowedModes[String(name.trimmingPrefix("allowed_modes."))] = list
-      default: break
+      case let name: apply(driverOption: name, text)
       }
+    }
+  }
+
+  /// The settings for the tasks of one driver.
+  func applying(to driver: String) -> DockerSettings {
+    guard driver == "podman" else { return self }
+    var result = self
+    for (name, text) in podmanOptions { result.apply(driverOption: name, text) }
+    guard let type = podmanOptions["logging.driver"] else { return result }
+    // The driver `nomad` stands for the task's log files, which the default serves.
+    result.logType = type == "nomad" ? DockerSettings().logType : type
+    result.logOptions = type == "nomad" ? nil : [:]
+    for (name, text) in podmanOptions where name.hasPrefix("logging.options.") {
+      result.logOptions?[String(name.trimmingPrefix("logging.options."))] = text
+    }
+    return result
+  }
+
+  /// Applies an option that each of the two drivers can have for itself.
+  private mutating func apply(driverOption name: String, _ text: String) {
+    let list = text.optionList
+    switch name {
+    case "caps.allowlist", "caps.whitelist": allowedCapabilities = list.map(Self.plainName)
+    case "volumes.enabled": allowsVolumes = text.isOptionOn
+    case "privileged.enabled": allowsPrivileged = text.isOptionOn
+    case "allow_devices": allowedDevices = list
+    case "allow_security_opts": allowedSecurityOptions = list
+    case "allow_runtimes": allowedRuntimes = list
+    case "extra_labels": extraLabels = list
+    case "volumes.selinuxlabel": selinuxLabel = text
+    case "auth.config": credentialsFile = text
+    case "auth.helper": credentialsHelper = text
+    case "cleanup.container": removesExitedContainers = text.isOptionOn
+    case _ where name.hasPrefix("allowed_modes."): allowedModes[String(name.trimmingPrefix("allowed_modes."))] = list
+    default: break
     }
   }
 

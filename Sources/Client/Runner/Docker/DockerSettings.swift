@@ -49,6 +49,8 @@ public struct DockerSettings: Sendable {
   var removesDanglingContainers = true
   /// False: a container that has exited stays until its task runs again or its allocation is collected.
   var removesExitedContainers = true
+  /// The options of Podman's block, without the plugin's name. `applying(to:)` lays them over the others.
+  var podmanOptions: NameMap<String> = [:]
   /// Total MHz of all cores.
   public var cpuTotal: Int64 = 0
   /// The number of CPU cores of the host.

@@ -49,6 +49,8 @@ final class DockerTask: DriverTask {
     _ specification: TaskSpecification, _ settings: RunnerSettings, images: ImageStore, standby: StandbyLogger,
     networks: EngineNetworkWatch, dns: TaskDNS, on loop: Loop, report: @escaping (TaskReport) -> Void
   ) {
+    var settings = settings
+    settings.docker = settings.docker.applying(to: specification.driver)
     self.specification = specification
     self.settings = settings.docker
     let records = TaskRecords(settings, specification.id)
@@ -176,7 +178,8 @@ final class DockerTask: DriverTask {
       pins.release()
       // `docker cp` needs the mounts of a container that is kept.
       if case .exited = outcome, !settings.removesExitedContainers { direct.close() } else { direct.remove() }
-      report(outcome)
+      guard case .failed(let failure) = outcome else { return report(outcome) }
+      report(.failed(failure.namingPlugin(of: specification.driver)))
     }
   }
 

@@ -241,7 +241,8 @@ final class ImageStore {
     _ fail: @escaping (String) -> Void, _ finish: @escaping (String?) -> Void
   ) {
     let jobCredentials = RegistryCredentials(user: config.user, password: config.password)
-    loop.submitWork { [settings] () -> Result<RegistryCredentials, TaskFailure> in
+    let settings = settings.applying(to: config.driver)
+    loop.submitWork { () -> Result<RegistryCredentials, TaskFailure> in
       guard jobCredentials == RegistryCredentials() else { return .success(jobCredentials) }
       return Result { () throws(TaskFailure) in try RegistryCredentials.find(for: image, settings) }
     } completion: { [self] result in
