@@ -141,8 +141,9 @@ let package = Package(
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
     module("Programs/SetUp", ["Daemon"]),
-    executable("Programs/nomadd", ["SetUp"]),
     module("Programs/APIClient", ["Archive", "Descriptors", "Flags", "HTTP"]),
+    module("Programs/Migration", ["APIClient", "Daemon"]),
+    executable("Programs/nomadd", ["Migration", "SetUp"]),
     module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile", "Workload"]),
     executable("Programs/nomad", ["Compose", "Flags", "Ingress", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
@@ -196,6 +197,7 @@ let package = Package(
     tests("API", ["API", "Archive", "nomad"], excluding: ["Corpus"]),
     tests("Command", ["HTTP", "Policies", "nomad"], excluding: ["Corpus"]),
     tests("Ingress", ["Ingress"]),
+    tests("Migration", ["Migration"]),
     tests("Reactor", ["Reactor"]),
     // The program becomes the parent of the processes that the tests start.
     tests("Runner", ["HTTP", "Runner", "nomadd"], excluding: ["Corpus"] + testsWithoutEngine),
@@ -214,7 +216,7 @@ let package = Package(
 // No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
 let coldModules = [
   "APIClient", "Client", "Cloud", "Configuration", "Dashboard", "Flags", "Ingress", "Joining", "Runner", "SetUp",
-  "Templates", "Mesh", "Compose", "nomad",
+  "Templates", "Mesh", "Compose", "Migration", "nomad",
 ]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]

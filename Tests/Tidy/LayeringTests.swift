@@ -58,7 +58,7 @@ import Testing
   @Test func `machines do not import the platform`() {
     let withLibrary: Set<String> = [
       "Flags", "Reactor", "Runner", "Durable", "Logging", "Configuration", "Daemon", "nomadd", "nomad", "Harness",
-      "nomad-bench", "nomad-fuzz", "nomad-simulate", "Descriptors", "APIClient", "Ingress", "SetUp",
+      "nomad-bench", "nomad-fuzz", "nomad-simulate", "Descriptors", "APIClient", "Ingress", "SetUp", "Migration",
     ]
     for file in SourceTree.sources {
       for name in file.imports where Self.platform.contains(name) {

@@ -108,7 +108,7 @@ extension AgentConfiguration {
   }
 
   /// `client.options`, merged with the options of the `plugin` blocks.
-  var options: NameMap<String> { NameMap(driverOptions.map { (name: $0.key, value: $0.value) }) }
+  package var options: NameMap<String> { NameMap(driverOptions.map { (name: $0.key, value: $0.value) }) }
 
   /// The agent's environment without the variables of `env.denylist`, and without the keys for `retry_join`.
   var environmentForTasks: NameMap<String> {
@@ -128,7 +128,7 @@ extension AgentConfiguration {
   }
 
   /// The drivers' part of the runner's settings. Throws if a driver option would keep the client from starting.
-  func driverSettings() throws(StartFailure) -> RunnerSettings {
+  package func driverSettings() throws(StartFailure) -> RunnerSettings {
     var settings = RunnerSettings(allocations: "", records: "")
     do throws(TaskFailure) {
       try settings.restrictions.apply(options)

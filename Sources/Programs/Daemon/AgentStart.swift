@@ -352,10 +352,7 @@ struct AgentStart {
       in: result.region.federated(restored.region.gossipSnapshot),
       keepingFailed: restored.region.raft == RaftRestoredState())
     result.hostReport = configuration.hostReport
-    result.timeZones = TimeZones { name in
-      // An unreadable zone file counts as an unknown time zone, which is reported in the response to the job.
-      try? SmallFile(name == "Local" ? "/etc/localtime" : "/usr/share/zoneinfo/\(name)").read()
-    }
+    result.timeZones = .ofHost
     return result
   }
 
@@ -483,5 +480,12 @@ extension ServerStorage.RecoveryIdentity {
   init(_ raftProtocol: Int, id: String, _ resolved: ResolvedAddresses) {
     let address = "\(SocketAddress(resolved.advertiseSerf.host, port: resolved.advertiseRPC.port))"
     self.init(id: id, raftID: raftProtocol >= 3 ? id : address, address: address)
+  }
+}
+
+extension TimeZones {
+  /// An unreadable zone file counts as an unknown time zone, which is reported in the response to the job.
+  package static var ofHost: TimeZones {
+    TimeZones { try? SmallFile($0 == "Local" ? "/etc/localtime" : "/usr/share/zoneinfo/\($0)").read() }
   }
 }

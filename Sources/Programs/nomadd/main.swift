@@ -1,5 +1,6 @@
 import Daemon
 import Glibc
+import Migration
 import SetUp
 
 let words = CommandLine.arguments.dropFirst()
@@ -8,6 +9,7 @@ if words.first == "container-exec" { exit(runContainerRelay(arguments: words.dro
 if words.starts(with: ["operator", "raft", "recover"]) { exit(runRecover(arguments: words.dropFirst(3))) }
 if words.starts(with: ["operator", "discover"]) { exit(runDiscover(arguments: words.dropFirst(2))) }
 if words.starts(with: ["config", "validate"]) { exit(runValidate(arguments: words.dropFirst(2))) }
+if words.first == "migrate" { exit(runMigrationCheck(arguments: words.dropFirst())) }
 if words.first == "prepare-service" { exit(runServicePreparation(arguments: Array(words.dropFirst()))) }
 if words.first == "task-supervisor" { exit(runTaskSupervisor()) }
 if words.first == "container-logs" { exit(runStandbyLogger(arguments: words.dropFirst())) }

@@ -95,11 +95,9 @@ extension TaskPreparation {
       guard let volume = host.volumes.first(where: { $0.name == source }) else {
         throw TaskFailure(.setup, "volumes: host volume validation error: missing \(source)")
       }
-      let destination = replacing(mount.destination)
       return TaskMount(
-        source: volume.path, destination: destination.isAbsolutePath ? destination : "/" + destination,
-        isReadOnly: volume.isReadOnly || request.isReadOnly || mount.isReadOnly,
-        propagation: ["host-to-task": "rslave", "bidirectional": "rshared"][replacing(mount.propagation)] ?? "rprivate")
+        source: volume.path, destination: replacing(mount.destination),
+        isReadOnly: volume.isReadOnly || request.isReadOnly || mount.isReadOnly, mode: replacing(mount.propagation))
     }
   }
 }

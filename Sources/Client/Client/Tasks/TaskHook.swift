@@ -106,3 +106,12 @@ public struct TaskMount: Hashable, Sendable {
   /// `rprivate`, `rslave` or `rshared`.
   public let propagation: String
 }
+
+extension TaskMount {
+  /// The mount for a `volume_mount` block, whose `propagation_mode` is `mode`.
+  package init(source: String, destination: String, isReadOnly: Bool, mode: String) {
+    self.init(
+      source: source, destination: destination.isAbsolutePath ? destination : "/" + destination, isReadOnly: isReadOnly,
+      propagation: ["host-to-task": "rslave", "bidirectional": "rshared"][mode] ?? "rprivate")
+  }
+}

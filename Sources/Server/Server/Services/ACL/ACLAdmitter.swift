@@ -7,6 +7,9 @@ import Policies
 import State
 import Wire
 
+/// The one key in the `Config` of an auth method that Nomad has and nomadd refuses.
+package let unsupportedAuthKey = "OIDCClientAssertion"
+
 /// Checks a posted ACL object against the state, and fills in the fields that the server assigns.
 struct ACLAdmitter {
   private let access: ACLTables
@@ -198,7 +201,7 @@ struct ACLAdmitter {
           + "\(GoDuration.text(maxTTL)))"
       ),
     ])
-    guard posted.settings?.clientAssertion.isEmptyValue != false else { throw .unsupported("OIDCClientAssertion") }
+    guard posted.settings?.clientAssertion.isEmptyValue != false else { throw .unsupported(unsupportedAuthKey) }
     if method.isDefault, let other = access.authMethods.filter({ $0.isDefault && $0.name != method.name }).first {
       throw .invalid("default method already exists: \(other.name)")
     }

@@ -40,15 +40,19 @@ struct JobAdmitter: Sendable {
   private var random: RandomSource
 
   init(_ core: ServerCore, _ effects: inout Effects) {
-    state = core.replica.state
-    var settings = core.configuration.admission
+    self.init(core.replica.state, core.configuration, at: core.now.wall, seed: effects.random.next())
+  }
+
+  init(_ state: StateStore, _ configuration: ServerConfiguration, at now: WallTime, seed: UInt64) {
+    self.state = state
+    var settings = configuration.admission
     settings.allowsMemoryOversubscription = SchedulerSettings(state.scheduler).allowsMemoryOversubscription
-    settings.region = core.configuration.region.name
+    settings.region = configuration.region.name
     admission = Admission(settings: settings)
-    zones = core.configuration.timeZones
-    sourceBytesMax = core.configuration.retention.sourceBytesMax
-    now = core.now.wall
-    random = RandomSource(seed: effects.random.next())
+    zones = configuration.timeZones
+    sourceBytesMax = configuration.retention.sourceBytesMax
+    self.now = now
+    random = RandomSource(seed: seed)
   }
 
   /// Whether the records that admission may have read for `subjects` are the same in `current` as in this

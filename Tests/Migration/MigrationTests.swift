@@ -1,0 +1,104 @@
+import Testing
+
+@testable import Migration
+
+@Suite struct MigrationTests {
+  private static let agent = "server { enabled = true }\nclient { enabled = true }\nacl { enabled = true }\n"
+
+  private func check(_ files: [String: String], agent: String = agent) -> (status: Int32, text: String) {
+    var check = MigrationCheck()
+    check.read(RepositoryFile(path: "nomad/agent.hcl", text: agent))
+    for (path, text) in files.sorted(by: <) { check.read(RepositoryFile(path: path, text: text)) }
+    check.finish()
+    return (check.report.exitStatus, check.placeholders.restoring(check.report.text))
+  }
+
+  private func job(driver: String = "docker", config: String = "", task: String = "", group: String = "") -> String {
+    """
+    job "a" {
+      group "g" {
+        \(group)
+        task "t" {
+          driver = "\(driver)"
+          config {
+            image = "a"
+            \(config)
+          }
+          \(task)
+        }
+      }
+    }
+
+    """
+  }
+
+  @Test func `the files of other programs are left alone`() {
+    let result = check([
+      "a.hcl": job(), "policy.hcl": "namespace \"a\" {\npolicy = \"read\"\n}", "README.md": job(driver: "qemu"),
+      "other/consul.hcl": "server = true\ndata_dir = \"x\"\nacl {\nenabled = true\ndefault_policy = \"deny\"\n}",
+      "other/consul-template.hcl": "consul {\nssl { enabled = true }\n}",
+      "other/vault.hcl": "ui = true\nstorage \"raft\" {}\ntelemetry {}", "other/p.hcl": "node \"\" { policy = \"x\" }",
+    ])
+    #expect(result.status == 0 && result.text.hasSuffix("You can move.") && !result.text.contains("other/"))
+    #expect(result.text.contains("Works: 3."))
+  }
+
+  @Test func `every setting that stops the agent is listed with its line`() {
+    let result = check([:], agent: Self.agent + "keyring \"awskms\" {}\nodd = 1\nbind_addr = \"{{ GetOdd }}\"")
+    #expect(result.status == 2 && !result.text.contains("Works:"))
+    for line in 4...6 { #expect(result.text.contains("nomad/agent.hcl:\(line)")) }
+  }
+
+  @Test(arguments: [
+    "count = {{ n }}", "count = ${n}", "count = [[ .n ]]", "count = <%= @n %>", "count = __N__", "count = $N",
+    "{% if a %}\ncount = 1\n{% else %}\ncount = 2\n{% endif %}", "%{ for a in b }\ncount = 1\n%{ endfor }",
+  ])
+  func `a template hides no blocker, and causes none`(line: String) {
+    #expect(check(["a.hcl": job(group: line)]).status == 0)
+    #expect(check(["a.hcl": job(driver: "qemu", group: line)]).status == 2)
+  }
+
+  @Test func `a blocker is found in any branch, in a script, and behind unset variables`() {
+    let branches = "{% if a %}\n{% else %}\n{% if b %}\n{% elif c %}\nodd = 1\n{% else %}{% endif %}{% endif %}"
+    #expect(check([:], agent: Self.agent + branches).text.contains("agent.hcl:8"))
+    #expect(check(["a.sh": "cat >a <<EOF\n\(Self.agent)odd = 1\nEOF\n"]).text.contains("a.sh:5"))
+    let variable = "variable \"n\" {\ntype = number\n}\n"
+    #expect(check(["a.hcl": variable + job(group: "count = var.n")]).status == 0)
+    #expect(check(["a.hcl": variable + job(driver: "java", group: "count = var.n")]).status == 2)
+    #expect(check(["m.tf": "oidc_client_assertion {"]).status == 2)
+    #expect(check(["v.hcl": "type = \"csi\"\ncapability {\nattachment_mode = \"block-device\"\n}"]).status == 2)
+  }
+
+  @Test func `what cannot be known is not said to work`() {
+    for text in [job(driver: "{{ the_driver }}"), job(task: "{{ more_blocks }}"), job(task: "odd {")] {
+      let result = check(["a.hcl": text])
+      #expect(result.status == 3 && result.text.contains("Works: 1."), "\(result.text)")
+    }
+    #expect(check(["a.hcl": job()], agent: "").status == 3)
+  }
+
+  @Test(arguments: [
+    ("podman", #"userns = "keep-id:uid=1,gid=1""#, "userns"), ("podman", #"volumes = ["/a:/a"]"#, "volumes"),
+    ("docker", #"devices = [{ host_path = "/dev/sda" }]"#, "allow_devices"),
+    ("docker", #"cap_add = ["SYS_TIME"]"#, "allow_caps"), ("podman", "privileged = true", "allow_privileged"),
+  ])
+  func `the printed block is narrow, and enough`(driver: String, config: String, key: String) {
+    let files = ["a.hcl": job(driver: driver, config: config, task: "vault {}")]
+    let lines = check(files).text.numberedLines.filter { $0.hasPrefix("    ") }.joined(separator: "\n")
+    #expect(lines.contains(key) && lines.contains("privileged") == config.contains("privileged"))
+    #expect(check(files, agent: Self.agent + lines).text.hasSuffix("You can move."))
+  }
+
+  @Test func `a printed block keeps what old options grant`() {
+    let agent = Self.agent + "client { options { \"docker.volumes.enabled\" = \"1\" } }"
+    #expect(check(["a.hcl": job(config: "privileged = true")], agent: agent).text.contains("volumes { enabled = true"))
+  }
+
+  @Test func `names and networks come from the repository`() {
+    let files = [".envrc": "NOMAD_ADDR=http://192.168.7.2:4646", "proxy.yml": "rule: Host(`nomad.lab.test`)"]
+    let text = check(files, agent: "server { enabled = true }").text
+    #expect(text.contains(#"trusted_networks = ["192.168.7.0/24"]"#))
+    #expect(text.contains(#"http_api_hosts = ["nomad.lab.test"]"#))
+    #expect(!check(files).text.contains("trusted_networks"))
+  }
+}
