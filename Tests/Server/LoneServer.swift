@@ -26,6 +26,9 @@ final class LoneServer {
   private var nextCall: UInt64 = 1
   /// What there is outside the cluster; anything else is empty.
   var lookups: [Lookup: [UInt8]] = [:]
+  /// Answers for an OIDC provider. Without one, exchanges wait in `heldExchanges`.
+  var provider: CodeExchange.Send?
+  var heldExchanges: [CodeExchange] = []
   private(set) var streamed: [UInt8] = []
   /// The lists that have begun to come in pieces. Nobody reads them.
   private(set) var stalledLists: [LocalStreamID] = []
@@ -182,6 +185,9 @@ final class LoneServer {
     case .work(let work):
       if work.name == "list" { listsOffLoop += 1 }
       machine.finished(work.carryOut(), at: now, effects: &effects)
+    case .lookUp(.exchange(let exchange)):
+      guard let provider else { return heldExchanges.append(exchange) }
+      machine.lookedUp(.exchange(exchange), exchange.perform(provider), at: now, effects: &effects)
     case .lookUp(let lookup): machine.lookedUp(lookup, .success(lookups[lookup] ?? []), at: now, effects: &effects)
     case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)
     case .answeredInChunks(_, let stream):

@@ -101,7 +101,7 @@ def test_login(options):
     method("file", JWKSURL=f"file://{sandbox.HOME}/keys.json")
     pathlib.Path(sandbox.HOME, "keys.json").write_text(json.dumps({"keys": Provider.keys}))
     expect([login(name, keys[0].sign()) for name in ("untrusted", "other-issuer", "file")], [401] * 3)
-    eventually(lambda: expect_in(agent.log.read_text(), "cannot fetch the keys", "certificate"))
+    eventually(lambda: expect_in(agent.log.read_text(), "issuer of an auth method has failed", "certificate"))
     expect("hush" in agent.log.read_text(), False)
     print("ok  no keys from an unknown certificate, another issuer or a file")
 

@@ -131,6 +131,7 @@ extension RPCMethod {
 
     // ACLs.
     case .aclBootstrap, .aclResolveToken, .aclLogin, .aclExchangeOneTimeToken, .aclListAuthMethods: .anyone
+    case .aclOIDCAuthURL, .aclOIDCCompleteAuth: .anyone
     case .aclWhoAmI, .aclListPolicies, .aclGetPolicy, .aclGetPolicies, .aclGetClaimPolicies, .aclGetToken,
       .aclUpsertOneTimeToken, .aclListRoles, .aclGetRoleByID, .aclGetRoleByName, .aclGetRolesByID:
       .filtered

@@ -2,7 +2,7 @@ import Base
 import MessagePack
 import Records
 
-/// Configures an issuer whose JWTs can be exchanged for ACL tokens. Raft messages 55 and 56, snapshot record 26.
+/// Configures an issuer of JWTs, or an OIDC provider, for logins. Raft messages 55 and 56, snapshot record 26.
 public struct AuthMethod: ACLObject {
   public static let names = ACLNames(
     one: "AuthMethod", many: "AuthMethods", key: "MethodName", keys: "Names", deletedKeys: "Names")
@@ -30,7 +30,7 @@ public struct AuthMethod: ACLObject {
   public var modifyIndex: UInt64 = 0
   private var rest = EncodedFields()
 
-  /// Nomad's `Config`. nomadd has no OIDC login, and stores those settings only for Nomad's servers to use.
+  /// Nomad's `Config`.
   public struct Settings: Record, Hashable, Sendable {
     /// Static keys in PEM: an alternative to `keySetURL` and `discoveryURL`.
     public var publicKeys: [String] = []
@@ -58,11 +58,13 @@ public struct AuthMethod: ACLObject {
     public var clientID = ""
     /// Nomad's `OIDCClientSecret`.
     public var clientSecret = ""
-    /// Kept as it was encoded.
+    /// Kept as it was encoded, for Nomad's servers. nomadd refuses logins through a method that has one.
     public var clientAssertion = Encoded<Untyped>()
-    var redirectURIs: [String] = []
-    var scopes: [String] = []
-    var enablesPKCE = false, disablesUserInfo = false, logsVerbosely = false
+    /// Where the provider may send a browser back to.
+    public var redirectURIs: [String] = []
+    /// The scopes to request besides `openid`.
+    public var scopes: [String] = []
+    public var enablesPKCE = false, disablesUserInfo = false, logsVerbosely = false
     fileprivate var rest = EncodedFields()
 
     public init() {}

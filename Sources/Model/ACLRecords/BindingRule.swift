@@ -64,9 +64,6 @@ public struct BindingRule: ACLObject {
 
 /// The request `ACL.Login`.
 public struct LoginRequest: Record, Sendable {
-  /// The error for every attempt to log in by OIDC.
-  public static let oidcUnsupportedMessage = "nomadd has no login by OIDC; use an auth method of type JWT, or a token"
-
   /// The name of an auth method; the default one is not assumed.
   public var method = ""
   /// A JWT of the method's issuer.

@@ -9,7 +9,7 @@ extension RPCMethod {
   public var isAudited: Bool {
     switch self {
     case .nodeUpdateStatus, .statusPing: false
-    case .aclBootstrap, .aclLogin, .aclUpsertOneTimeToken, .aclExchangeOneTimeToken: true
+    case .aclBootstrap, .aclLogin, .aclOIDCCompleteAuth, .aclUpsertOneTimeToken, .aclExchangeOneTimeToken: true
     // These methods are privileged, but change nothing. A renewal only keeps a lock whose acquisition is recorded.
     case .jobPlan, .variablesList, .variablesRead, .variablesRenewLock, .namespaceGetNamespaces, .agentProfile,
       .operatorRaftGetConfiguration, .operatorSnapshotSave, .aclListTokens, .aclGetTokens, .aclGetAuthMethod,
@@ -79,7 +79,7 @@ extension RPCMethod {
     case .aclDeleteAuthMethods: ["auth_method": "Names"]
     case .aclUpsertBindingRules: ["auth_method": "ACLBindingRules.AuthMethod"]
     case .aclDeleteBindingRules: ["binding_rule": "ACLBindingRuleIDs"]
-    case .aclLogin: ["auth_method": "AuthMethodName"]
+    case .aclLogin, .aclOIDCCompleteAuth: ["auth_method": "AuthMethodName"]
     case .aclCreateClientIntroductionToken: ["node_name": "NodeName", "node_pool": "NodePool"]
     default: [:]
     }
@@ -95,7 +95,7 @@ extension RPCMethod {
         "accessor": "Tokens.AccessorID", "type": "Tokens.Type", "policies": "Tokens.Policies",
         "roles": "Tokens.Roles.Name",
       ]
-    case .aclLogin: ["token": "ACLToken.Name", "accessor": "ACLToken.AccessorID"]
+    case .aclLogin, .aclOIDCCompleteAuth: ["token": "ACLToken.Name", "accessor": "ACLToken.AccessorID"]
     case .aclExchangeOneTimeToken: ["token": "Token.Name", "accessor": "Token.AccessorID"]
     case .aclUpsertBindingRules: ["binding_rule": "ACLBindingRules.ID"]
     default: [:]

@@ -138,6 +138,8 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case aclResolveToken = "ACL.ResolveToken"
   case aclWhoAmI = "ACL.WhoAmI"
   case aclLogin = "ACL.Login"
+  case aclOIDCAuthURL = "ACL.OIDCAuthURL"
+  case aclOIDCCompleteAuth = "ACL.OIDCCompleteAuth"
   case aclCreateClientIntroductionToken = "ACL.CreateClientIntroductionToken"
   case aclUpsertPolicies = "ACL.UpsertPolicies"
   case aclDeletePolicies = "ACL.DeletePolicies"

@@ -66,8 +66,13 @@ extension APIRequest {
     Route(.get, "/v1/acl/binding-rule/:id", .rpc(.aclGetBindingRule, aclRules.show), "Shows a binding rule."),
     Route(.write, "/v1/acl/binding-rule/:id", .rpc(.aclUpsertBindingRules, aclRules.set), "Changes it."),
     Route(.delete, "/v1/acl/binding-rule/:id", .rpc(.aclDeleteBindingRules, aclRules.delete), "Deletes it."),
-    Route(.write, "/v1/acl/login", .rpc(.aclLogin, login), "Exchanges an external JWT for an ACL token."),
-    Route(.any, "/v1/acl/oidc/*rest", .agent(.anyone, failing(LoginRequest.oidcUnsupportedMessage, status: 501)), ""),
+    Route(.write, "/v1/acl/login", .rpc(.aclLogin, LoginEndpoints.jwt), "Exchanges an external JWT for an ACL token."),
+    Route(
+      .write, "/v1/acl/oidc/auth-url", .rpc(.aclOIDCAuthURL, LoginEndpoints.beginOIDC),
+      "Returns the URL at which a user logs in with an OIDC provider."),
+    Route(
+      .write, "/v1/acl/oidc/complete-auth", .rpc(.aclOIDCCompleteAuth, LoginEndpoints.completeOIDC),
+      "Exchanges that provider's code for an ACL token."),
   ]
 
   private static let aclTokens = ACLEndpoints<ACLToken>(noun: "token", keyNoun: "accessor")
@@ -80,8 +85,8 @@ extension APIRequest {
     guard settings.hasACLs else { throw APIFailure(RPCErrorCode.aclDisabled.rawValue, status: 400) }
   }
 
-  private static func failing(_ text: String, status: Int = 400) -> Route.Handler {
-    requiringACLs { request throws(APIFailure) in throw APIFailure(text, status: status) }
+  private static func failing(_ text: String) -> Route.Handler {
+    requiringACLs { request throws(APIFailure) in throw APIFailure(text, status: 400) }
   }
 
   private func unknownACLPath() throws(APIFailure) -> RouteAction {
@@ -141,11 +146,23 @@ extension APIRequest {
   private func createIntroductionToken() throws(APIFailure) -> RouteAction {
     try write(.whole(.any, .none), postedStrictly(NodeIntroduction.self, as: "ACLCreateClientIntroductionTokenRequest"))
   }
+}
 
-  private func login() throws(APIFailure) -> RouteAction {
-    try requireACLs()
-    return try write(.member(.aclToken, ACLToken.shape, .index, missing: nil), posted(LoginRequest.self))
+/// The endpoints at which a caller without a token gets one.
+private enum LoginEndpoints {
+  static let jwt = requiringACLs { request throws(APIFailure) in
+    try request.write(token, request.posted(LoginRequest.self))
   }
+
+  static let beginOIDC = requiringACLs { request throws(APIFailure) in
+    try request.write(.whole(OIDCAuthURL.shape, .none), request.posted(OIDCRequest.self))
+  }
+
+  static let completeOIDC = requiringACLs { request throws(APIFailure) in
+    try request.write(token, request.posted(OIDCRequest.self))
+  }
+
+  private static var token: Projection { .member(.aclToken, ACLToken.shape, .index, missing: nil) }
 }
 
 /// The four endpoints that each kind of ACL object has.

@@ -214,6 +214,12 @@ extension RPCMethod {
     case .aclBootstrap:
       .leader { server, request, effects in try server.acl.bootstrap(request, &server.core, &effects) }
     case .aclLogin: .leader { server, request, effects in try server.acl.login(request, &server.core, &effects) }
+    case .aclOIDCAuthURL:
+      .leader(needsRootKey: true) { server, request, effects in
+        try server.acl.beginOIDC(request, &server.core, &effects)
+      }
+    case .aclOIDCCompleteAuth:
+      .leader { server, request, effects in try server.acl.completeOIDC(request, &server.core, &effects) }
     case .aclUpsertOneTimeToken: .leader(ACLService.makeOneTimeToken)
     case .aclExchangeOneTimeToken: .leader(ACLService.exchange)
     case .aclExpireOneTimeTokens: .leader(ACLService.expireOneTimeTokens)

@@ -176,10 +176,8 @@ struct ACLAdmitter {
       method[keyPath: text] = posted[keyPath: text]
     }
     // The API redacts the secrets, so a caller who posts a fetched method back must not overwrite them.
-    if let known = old?.settings {
-      if ["", "redacted"].contains(method.settings?.clientSecret) {
-        method.settings?.clientSecret = known.clientSecret
-      }
+    if let known = old?.settings, ["", "redacted"].contains(method.settings?.clientSecret) {
+      method.settings?.clientSecret = known.clientSecret
       method.settings?.clientAssertion = known.clientAssertion
     }
     if posted.tokenTTL != .zero { method.tokenTTL = posted.tokenTTL }
@@ -211,8 +209,13 @@ struct ACLAdmitter {
   private static func validationError(of method: AuthMethod) -> String? {
     guard let settings = method.settings else { return "missing auth method Config" }
     if method.type == "OIDC" {
-      return settings.discoveryURL.isEmpty
-        ? "missing OIDCDiscoveryURL" : settings.clientID.isEmpty ? "missing OIDCClientID" : nil
+      if settings.discoveryURL.isEmpty { return "missing OIDCDiscoveryURL" }
+      if settings.clientID.isEmpty { return "missing OIDCClientID" }
+      if !settings.discoveryURL.isWebURL || settings.discoveryURL.contains("/.well-known/") {
+        return "OIDCDiscoveryURL must be the issuer, such as https://id.example.com, without /.well-known/..."
+      }
+      return settings.redirectURIs.isEmpty
+        ? "missing AllowedRedirectURIs; 'nomad login' needs http://localhost:4649/oidc/callback" : nil
     }
     if settings.publicKeys.isEmpty, settings.keySetURL.isEmpty, settings.discoveryURL.isEmpty {
       return "JWT auth method requires either OIDCDiscoveryURL, or JWKS URL, or JWTValidationPubKeys set"

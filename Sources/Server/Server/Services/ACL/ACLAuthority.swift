@@ -47,7 +47,8 @@ enum ACLAuthority {
     case .aclUpsertTokens: try ACLUpsert<ACLToken>(decoding: request.body).objects.contains(where: \.isGlobal)
     case .aclDeleteTokens:
       try ACLDeletion<ACLToken>(decoding: request.body).keys.contains { access.tokens[$0]?.isGlobal == true }
-    case .aclLogin: access.authMethods[try LoginRequest(decoding: request.body).method]?.tokenLocality == "global"
+    case .aclLogin, .aclOIDCAuthURL, .aclOIDCCompleteAuth:
+      access.authMethods[try LoginRequest(decoding: request.body).method]?.tokenLocality == "global"
     default: false
     }
   }
@@ -72,7 +73,7 @@ extension RPCMethod {
     case .aclUpsertRoles, .aclDeleteRolesByID: .roles
     case .aclUpsertAuthMethods, .aclDeleteAuthMethods: .authMethods
     case .aclUpsertBindingRules, .aclDeleteBindingRules: .bindingRules
-    case .aclUpsertTokens, .aclDeleteTokens, .aclLogin: .tokens
+    case .aclUpsertTokens, .aclDeleteTokens, .aclLogin, .aclOIDCCompleteAuth: .tokens
     default: nil
     }
   }

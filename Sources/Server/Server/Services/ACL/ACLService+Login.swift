@@ -13,6 +13,9 @@ extension ACLService {
   private static let tokensMax = 250_000
   /// An unknown key makes us fetch the JWKS again, in case the issuer has rotated its keys, but at most this often.
   private static let refetchPause = Interval.seconds(10)
+  private static let unknownKey = LoginJWT.refusal("no known key successfully validated the token signature")
+  private static let noKeys = LoginJWT.refusal(
+    "the keys of the auth method cannot be fetched; the leader's log says why")
 
   /// `ACL.Login`.
   mutating func login(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects) throws
@@ -22,27 +25,50 @@ extension ACLService {
     guard missing.isEmpty else {
       throw RequestError.invalid("invalid login request: \(RequestError.list(missing.map(\.1)))")
     }
-    // No token may follow the deletion of its auth method or binding rule in the log.
-    if core.deferIfWritePending(request, until: [.accessRules], &effects) { return }
-    // The auth method and its binding rules are replicated too, and may be just as stale as the tokens.
-    if let stop = core.replicationSuspension { throw RequestError.forbidden(stop.denial) }
-    let access = core.replica.state.access
-    guard let method = access.authMethods[login.method] else {
-      throw RequestError.invalid("auth-method \(login.method.quoted) not found")
-    }
-    guard method.type == "JWT", let settings = method.settings else {
-      throw RequestError.coded(501, LoginRequest.oidcUnsupportedMessage)
+    guard let (method, settings) = try Self.authMethod(login.method, ofType: "JWT", request, &core, &effects) else {
+      return
     }
     let jwt = try LoginJWT(login.token, settings)
-    var isSigned = jwt.isSigned(byOneOf: settings.publicKeys.map(JWK.pem))
-    // Try the cached JWKS first, and then a fresh one. If it has to be fetched, the request is served again later.
-    for age in [Lookups.lifeMax, Self.refetchPause] where !isSigned && settings.publicKeys.isEmpty {
-      guard let set = try keySet(of: method.name, settings, within: age, request, &core, &effects) else { return }
-      isSigned = jwt.isSigned(byOneOf: jwt.keys(in: set))
+    if settings.publicKeys.isEmpty {
+      guard let keys = try keySet(of: method, settings, request, &core, &effects),
+        try verify(jwt, withKeysAt: keys, of: method, request, &core, &effects)
+      else { return }
+    } else if !jwt.isSigned(byOneOf: settings.publicKeys.map(JWK.pem)) {
+      throw Self.unknownKey
     }
-    guard isSigned else { throw LoginJWT.refusal("no known key successfully validated the token signature") }
     try jwt.check(at: core.now.wall)
-    var token = try Self.token(for: jwt.mappedClaims(), by: method, access)
+    try Self.issueToken(for: jwt, by: method, request, &core, &effects)
+  }
+
+  /// The auth method of a login; nil if the request has to wait, and is served again later.
+  static func authMethod(
+    _ name: String, ofType type: String, _ request: borrowing AuthorizedRequest, _ core: inout ServerCore,
+    _ effects: inout Effects
+  ) throws(RequestError) -> (AuthMethod, AuthMethod.Settings)? {
+    // No token may follow the deletion of its auth method or binding rule in the log.
+    if core.deferIfWritePending(request, until: [.accessRules], &effects) { return nil }
+    // The auth method and its binding rules are replicated too, and may be just as stale as the tokens.
+    if let stop = core.replicationSuspension { throw .forbidden(stop.denial) }
+    guard let method = core.replica.state.access.authMethods[name] else {
+      throw .invalid("auth-method \(name.quoted) not found")
+    }
+    guard method.type == type, let settings = method.settings else {
+      throw .invalid("auth-method \(name.quoted) is of type \(method.type), and this login needs one of type \(type)")
+    }
+    return (method, settings)
+  }
+
+  /// Stores the token that a verified JWT earns, and answers the request with it.
+  static func issueToken(
+    for jwt: LoginJWT, by method: AuthMethod, _ request: borrowing AuthorizedRequest, _ core: inout ServerCore,
+    _ effects: inout Effects
+  ) throws {
+    if method.settings?.logsVerbosely == true {
+      effects.log.log(
+        .info, "nomad.acl", "the claims of a login", ["method": method.name, "claims": jwt.claims.text()])
+    }
+    let access = core.replica.state.access
+    var token = try Self.token(for: jwt.mappedClaims(allowingJSON: method.type == "OIDC"), by: method, access)
     guard access.tokens.count < Self.tokensMax else {
       throw RequestError.coded(
         429, "this region has \(Self.tokensMax) tokens; delete some, or run 'nomad system gc'")
@@ -86,43 +112,68 @@ extension ACLService {
     return token
   }
 
-  /// The auth method's JWKS; nil while it is being fetched.
-  private mutating func keySet(
-    of method: String, _ settings: AuthMethod.Settings, within age: Interval, _ request: borrowing AuthorizedRequest,
+  /// Throws unless a key of the JWKS has signed the JWT. Returns false while the keys are being fetched.
+  mutating func verify(
+    _ jwt: LoginJWT, withKeysAt keys: Lookup, of method: AuthMethod, _ request: borrowing AuthorizedRequest,
     _ core: inout ServerCore, _ effects: inout Effects
-  ) throws(RequestError) -> JSONValue? {
-    // The caller is unauthenticated, so the error reveals nothing about our network. The log omits the URL, which may
-    // contain a password or a signature.
+  ) throws(RequestError) -> Bool {
+    // Try the cached JWKS first, and then a fresh one.
+    for age in [Lookups.lifeMax, Self.refetchPause] {
+      guard let answer = try lookups.answer(to: keys, within: age, for: request, &core) else { return false }
+      guard let set = Self.parse(answer, "keys", of: method, core, &effects) else { throw Self.noKeys }
+      if jwt.isSigned(byOneOf: jwt.keys(in: set)) { return true }
+    }
+    throw Self.unknownKey
+  }
+
+  /// Where the JWKS of a JWT auth method is; nil while its discovery document is being fetched.
+  private mutating func keySet(
+    of method: AuthMethod, _ settings: AuthMethod.Settings, _ request: borrowing AuthorizedRequest,
+    _ core: inout ServerCore, _ effects: inout Effects
+  ) throws(RequestError) -> Lookup? {
     func failure(_ reason: String) -> RequestError {
-      effects.log.logRateLimited(
-        .warn, "nomad.acl", "cannot fetch the keys of an auth method", ["method": method, "error": reason],
-        at: core.now.instant)
-      return LoginJWT.refusal("the keys of the auth method cannot be fetched; the leader's log says why")
+      Self.logFailure(reason, "keys", of: method, core, &effects)
+      return Self.noKeys
     }
-    func fetch(_ url: String, _ authorities: String, within age: Interval) throws(RequestError) -> JSONValue? {
-      switch try lookups.answer(to: .document(url: url, authorities: authorities), within: age, for: request, &core) {
-      case nil: return nil
-      case .failure(let error): throw failure(error.text)
-      case .success(let bytes): do { return try JSONValue(parsing: bytes) } catch { throw failure(error.text) }
-      }
-    }
-    guard settings.keySetURL.isEmpty else {
-      return try fetch(settings.keySetURL, settings.keySetCA, within: age)
-    }
+    guard settings.keySetURL.isEmpty else { return .document(url: settings.keySetURL, authorities: settings.keySetCA) }
+    guard let answer = try lookups.answer(to: settings.discoveryDocument, within: Lookups.lifeMax, for: request, &core)
+    else { return nil }
+    guard let provider = Self.parse(answer, "keys", of: method, core, &effects) else { throw Self.noKeys }
     let issuer = settings.discoveryURL
-    let authorities = settings.discoveryCAs.joined(separator: "\n")
-    let url = (issuer.hasSuffix("/") ? issuer : issuer + "/") + ".well-known/openid-configuration"
-    guard let provider = try fetch(url, authorities, within: Lookups.lifeMax) else { return nil }
     guard provider["issuer"]?.string == issuer, let keys = provider["jwks_uri"]?.string else {
       throw failure("it must have a jwks_uri, and an issuer that equals OIDCDiscoveryURL")
     }
     // Whoever can replace the keys on their way can log in as anybody.
     guard keys.isHTTPS || !issuer.isHTTPS else { throw failure("its jwks_uri must use https, like OIDCDiscoveryURL") }
-    return try fetch(keys, authorities, within: age)
+    return .document(url: keys, authorities: settings.discoveryAuthorities)
+  }
+
+  /// The JSON of an answer, or nil after logging why there is none. `subject` says what was fetched.
+  static func parse(
+    _ answer: Lookup.Answer, _ subject: String, of method: AuthMethod, _ core: ServerCore, _ effects: inout Effects
+  ) -> JSONValue? {
+    switch answer {
+    case .failure(let error): logFailure(error.text, subject, of: method, core, &effects)
+    case .success(let bytes):
+      do { return try JSONValue(parsing: bytes) } catch { logFailure(error.text, subject, of: method, core, &effects) }
+    }
+    return nil
+  }
+
+  /// The caller is unauthenticated, so only the log has reasons that tell of our network. It omits the URL, which may
+  /// contain a password or a signature.
+  private static func logFailure(
+    _ reason: String, _ subject: String, of method: AuthMethod, _ core: ServerCore, _ effects: inout Effects
+  ) {
+    effects.log.logRateLimited(
+      .warn, "nomad.acl", "a request to the issuer of an auth method has failed",
+      ["method": method.name, "wanted": subject, "error": reason], at: core.now.instant)
   }
 }
 
 extension String {
   /// Whether this URL has the scheme `https`.
   var isHTTPS: Bool { lowercased().hasPrefix("https://") }
+  /// Whether this URL has the scheme `http` or `https`.
+  var isWebURL: Bool { isHTTPS || lowercased().hasPrefix("http://") }
 }

@@ -9,6 +9,7 @@ import Workload
 /// tokens, and replication from the authoritative region.
 struct ACLService: Service {
   var lookups = Lookups()
+  var exchanges = CodeExchanges()
   var replication = ACLReplication()
   /// Replaces the configuration's initial secrets, which follow from the CA that the server has started with.
   var rotatedSecrets: (management: String?, signIn: String?)?

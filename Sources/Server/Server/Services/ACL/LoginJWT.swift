@@ -14,6 +14,8 @@ struct LoginJWT {
 
   private let token: JWT
   private let settings: AuthMethod.Settings
+  /// Those of the token, and any that `add(userInfo:)` has put over them.
+  private(set) var claims: JSONValue
 
   /// The error for an invalid JWT.
   static func refusal(_ reason: String) -> RequestError {
@@ -24,6 +26,10 @@ struct LoginJWT {
     guard let token = JWT(text, bytesMax: Self.bytesMax), token.claims.object != nil else {
       throw Self.refusal("it is not a signed JWT of at most \(Self.bytesMax) bytes")
     }
+    guard !token.algorithm.hasPrefix("HS") else {
+      throw Self.refusal(
+        "it is signed with a shared secret, which SigningAlgs cannot allow; give the issuer a signing key")
+    }
     let allowed = settings.algorithms.isEmpty ? ["RS256"] : settings.algorithms
     guard allowed.contains(token.algorithm) else {
       throw Self.refusal("it is signed with \(token.algorithm.quoted), which is not in the method's SigningAlgs")
@@ -32,6 +38,7 @@ struct LoginJWT {
       throw Self.refusal("its header has critical extensions (crit), which are not supported; issue it without them")
     }
     self.token = token
+    claims = token.claims
     self.settings = settings
   }
 
@@ -61,13 +68,10 @@ struct LoginJWT {
 
   /// Checks issuer, audience and times. A missing `exp` or `nbf` is derived from the other time claims and a leeway.
   func check(at wall: WallTime) throws(RequestError) {
-    // RFC 7519, 7.3 compares code points, whereas `String` would take the Kelvin sign for a "K".
-    func isListed(_ claim: String, in names: [String]) -> Bool { names.contains { $0.utf8.elementsEqual(claim.utf8) } }
     let claims = token.claims
     guard settings.issuers.isEmpty || claims["iss"]?.string.map({ isListed($0, in: settings.issuers) }) == true else {
       throw Self.refusal("invalid issuer (iss) claim: it is not in the method's BoundIssuer")
     }
-    let audiences = (claims["aud"]?.array ?? [claims["aud"] ?? .null]).compactMap(\.string)
     guard settings.audiences.isEmpty || audiences.contains(where: { isListed($0, in: settings.audiences) }) else {
       throw Self.refusal("invalid audience (aud) claim: audience claim does not match any expected audience")
     }
@@ -95,13 +99,56 @@ struct LoginJWT {
     guard now - skew <= end else { throw Self.refusal("invalid expiration time (exp) claim: token is expired") }
   }
 
-  /// The claims that the method maps. Numbers and booleans become text, and a missing claim is empty.
-  func mappedClaims() throws(RequestError) -> MappedClaims {
+  /// The further checks of OpenID Connect Core 1.0, section 3.1.3.7.
+  func checkIDToken(nonce: String) throws(RequestError) {
+    let claims = token.claims
+    // Google documents both forms of its name.
+    let aliases = settings.discoveryURL == "https://accounts.google.com" ? ["accounts.google.com"] : []
+    guard isListed(claims["iss"]?.string ?? "", in: [settings.discoveryURL] + aliases) else {
+      throw Self.refusal("invalid issuer (iss) claim: it is not the method's OIDCDiscoveryURL")
+    }
+    let client = settings.clientID
+    guard isListed(client, in: audiences), isListed(claims["azp"]?.string ?? client, in: [client]) else {
+      throw Self.refusal("invalid audience (aud or azp) claim: it is not the method's OIDCClientID")
+    }
+    guard isListed(claims["nonce"]?.string ?? "", in: [nonce]) else {
+      throw Self.refusal("invalid nonce claim: the ID token belongs to another login")
+    }
+    guard claims["sub"]?.string?.isEmpty == false, claims["exp"]?.number != nil else {
+      throw Self.refusal("an ID token needs the claims sub and exp")
+    }
+  }
+
+  /// Adds the claims of the provider's UserInfo endpoint, which win over the token's, as in Nomad.
+  mutating func add(userInfo: JSONValue) throws(RequestError) {
+    guard let subject = userInfo["sub"]?.string, isListed(subject, in: [token.claims["sub"]?.string ?? ""]) else {
+      throw .coded(401, "failed to retrieve the user info claims: their subject (sub) is not that of the ID token")
+    }
+    let added = userInfo.object?.members ?? []
+    let names = Set(added.map { Array($0.name.utf8) })
+    let kept = (claims.object?.members ?? []).filter { !names.contains(Array($0.name.utf8)) }
+    claims = .object(JSONObject(members: kept + added))
+  }
+
+  private var audiences: [String] {
+    let claim = token.claims["aud"] ?? .null
+    return (claim.array ?? [claim]).compactMap(\.string)
+  }
+
+  /// RFC 7519, 7.3 compares code points, whereas `String` would take the Kelvin sign for a "K".
+  private func isListed(_ claim: String, in names: [String]) -> Bool {
+    names.contains { $0.utf8.elementsEqual(claim.utf8) }
+  }
+
+  /// The claims that the method maps. Numbers and booleans become text, and a missing claim is empty. A list or an
+  /// object in the place of a text is an error, or with `allowingJSON` its JSON text, as in Nomad's login by OIDC.
+  func mappedClaims(allowingJSON: Bool = false) throws(RequestError) -> MappedClaims {
     func text(_ value: JSONValue, of claim: String) throws(RequestError) -> String {
       switch value {
       case .null: return ""
       case .string(let text): return text
-      case .array, .object: throw .invalid("the claim \(claim.quoted) holds a list or an object where text is expected")
+      case .array where !allowingJSON, .object where !allowingJSON:
+        throw .invalid("the claim \(claim.quoted) holds a list or an object where text is expected")
       default: return value.text()
       }
     }
@@ -116,8 +163,8 @@ struct LoginJWT {
 
   /// Finds a claim by its name, or by a JSON pointer (RFC 6901).
   private subscript(claim: String) -> JSONValue {
-    guard claim.hasPrefix("/") else { return Self.member(claim, of: token.claims) }
-    return claim.split(separator: "/", omittingEmptySubsequences: false).dropFirst().reduce(token.claims) {
+    guard claim.hasPrefix("/") else { return Self.member(claim, of: claims) }
+    return claim.split(separator: "/", omittingEmptySubsequences: false).dropFirst().reduce(claims) {
       value, part in
       if let list = value.array, let position = Int(part), list.indices.contains(position) { return list[position] }
       return Self.member(String(part.replacing("~1", with: "/").replacing("~0", with: "~")), of: value)

@@ -8,6 +8,8 @@ public enum Lookup: Hashable, Sendable {
   case bootstrapReset
   /// The body of a GET. `authorities` are the certificates to trust, in PEM; empty for those of the system.
   case document(url: String, authorities: String)
+  /// What `CodeExchange.perform` returns.
+  indirect case exchange(CodeExchange)
 
   /// The bytes, or why there are none.
   public typealias Answer = Result<[UInt8], RPCErrorMessage>
@@ -73,8 +75,12 @@ extension ServerMachine {
   /// The answer to `.lookUp`.
   public mutating func lookedUp(_ lookup: Lookup, _ answer: Lookup.Answer, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
-    let waiting = acl.lookups.finish(lookup, answer, &core)
-    core.resume(waiting)
+    if case .exchange(let exchange) = lookup {
+      acl.exchanges.finish(exchange, answer, &core)
+    } else {
+      let waiting = acl.lookups.finish(lookup, answer, &core)
+      core.resume(waiting)
+    }
     processEvents(&effects)
   }
 }
