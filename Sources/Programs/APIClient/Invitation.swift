@@ -4,11 +4,13 @@ import Flags
 import HTTP
 
 /// Everything that a person or a CI system needs to use a cluster, as one string: `ni1.` and base64url of a JSON object
-/// and its CRC-32. It holds a token, so it is a secret.
+/// and its CRC-32. It is a secret if it holds a token.
 package struct Invitation: Equatable {
   /// The URL of a server's HTTP API.
   package var address: String
   package var token: String
+  /// The auth method from which `nomad login` gets `token`; empty if the invitation was made with its token.
+  package var authMethod = ""
   /// Empty if the server's certificate is verified against the system's CAs, or if there is no TLS.
   package var authorities: [Certificate]
   /// The name that the certificate must have, such as `server.global.nomad`; empty for the host of the address.
@@ -43,6 +45,7 @@ package struct Invitation: Equatable {
       "address": .string(address), "token": .string(token), "server_name": .string(serverName),
       "namespace": .string(namespace), "ca": .array(authorities.map { .string(Base64.encodeForURL($0.der)) }),
       "fallbacks": .array(fallbacks.map(JSONValue.string)), "server_port": .string(serverPort?.description ?? ""),
+      "auth_method": .string(authMethod),
     ]
     var bytes = Array(object.text().utf8)
     let checksum = CRC32.checksum(bytes.bytes)
@@ -78,14 +81,16 @@ extension Invitation {
     // The last four bytes are the CRC-32.
     let content = Array(bytes.dropLast(4))
     guard CRC32.checksum(content.bytes) == bytes.bytes.uint32(at: content.count),
-      let object = try? JSONValue(parsing: content), !object.text("address").isEmpty, !object.text("token").isEmpty
+      let object = try? JSONValue(parsing: content), !object.text("address").isEmpty,
+      !object.text("token").isEmpty || !object.text("auth_method").isEmpty
     else { throw damaged }
     self.init(
       address: object.text("address"), token: object.text("token"), serverName: object.text("server_name"),
       namespace: object.text("namespace"), fallbacks: object.texts("fallbacks"),
       serverPort: UInt16(object.text("server_port")))
+    authMethod = object.text("auth_method")
     // Allow only printable ASCII, because these values go into request headers and into messages.
-    let texts = fallbacks + variables.values
+    let texts = fallbacks + [authMethod] + variables.values
     guard texts.allSatisfy({ $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }) else { throw damaged }
     for encoded in object.texts("ca") {
       guard let der = try? Base64.decodeFromURL(encoded.utf8), let certificate = try? Certificate(der: der) else {

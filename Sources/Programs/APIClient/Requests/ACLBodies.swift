@@ -63,8 +63,13 @@ package enum ACLBootstrapField: String, BodyField {
   case bootstrapSecret = "BootstrapSecret"
 }
 
-/// A request to exchange a JWT for an ACL token.
+/// A request to log in, with a JWT or by OIDC.
 package enum LoginField: String, BodyField {
   case authMethodName = "AuthMethodName"
   case loginToken = "LoginToken"
+  case clientNonce = "ClientNonce"
+  case redirectURI = "RedirectURI"
+  case state = "State"
+  case code = "Code"
+  case issuer = "Iss"
 }

@@ -61,6 +61,10 @@ package final class BindingRuleView: ObjectView, ACLObjectView {
   package var modifyTime: String { json.text("ModifyTime").asGoTime }
 }
 
+package final class AuthURLView: ObjectView {
+  package var authURL: String { json.text("AuthURL") }
+}
+
 package final class OneTimeTokenReplyView: ObjectView {
   package var oneTimeToken: OneTimeTokenView { json.view("OneTimeToken") }
 }

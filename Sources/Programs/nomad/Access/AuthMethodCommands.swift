@@ -7,7 +7,7 @@ enum AuthMethodCommands {
   static var all: [Subcommand] {
     [
       kind.command(
-        "create", "Create a new ACL auth method", help: "Configures a JWT issuer for 'nomad login'.", takesKey: false,
+        "create", "Create a new ACL auth method", help: "Configures an issuer for 'nomad login'.", takesKey: false,
         options: [Option(.name, .string, "<name>", "Its name."), JobCommands.json] + options, run: create),
       kind.command(
         "update", "Update an existing ACL auth method", help: "Changes an auth method.", takesKey: true,
@@ -17,7 +17,7 @@ enum AuthMethodCommands {
   }
 
   private static let options = [
-    Option(.type, .string, "<type>", "JWT. Only Nomad's servers can use OIDC."),
+    Option(.type, .string, "<type>", "OIDC for people with a browser, or JWT for CI systems."),
     Option(.maxTokenTTL, .duration, "<duration>", "How long the token of a login lives."),
     Option(.tokenLocality, .string, "<locality>", "Whether such a token is local or global."),
     Option(.tokenNameFormat, .string, "<format>", "Its name. Default: ${auth_method_type}-${auth_method_name}"),

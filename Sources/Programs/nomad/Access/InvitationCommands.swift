@@ -17,9 +17,16 @@ enum InvitationCommands {
           Option(.ttl, .string, "<duration>", "Let the token expire after this time."),
           Option(.global, help: "Create a token that is valid in all regions."),
           Option(.url, .strings, "<url>", "A server's URL. May be repeated. Default: the advertised addresses."),
+          Option(.authMethod, .string, "<name>", "Instead of a policy and a name: everybody logs in by this method."),
           TokenCommands.force,
         ]
       ) { call in
+        if call.flags.isGiven(.authMethod) {
+          guard call.arguments.isEmpty, ![.policy, .ttl, .global].contains(where: call.flags.isGiven) else {
+            return call.failWithUsage("The auth method decides the token's name, -policy, -ttl and -global; omit them")
+          }
+          return call.withClient(inviteToLogIn)
+        }
         guard call.arguments.count == 1, !call.arguments[0].isEmpty else {
           return call.failWithUsage("This command takes one argument: the name of the person or the system")
         }
@@ -55,9 +62,7 @@ enum InvitationCommands {
     // Create the token last, so that a failure leaves no unused token behind.
     let namespace = try PolicyResolver.namespace(of: call)
     var invitation = try invitationWithoutToken(call, client)
-    for url in call.flags.isGiven(.url) ? [invitation.address] + invitation.fallbacks : [] {
-      try warnIfUnreachable(url, of: invitation, call, client)
-    }
+    try warnOfUnreachableURLs(of: invitation, call, client)
     var token = try TokenCommands.newToken(call)
     token[.name] = .string(call.arguments[0])
     let policies = try PolicyResolver(call: call, client: client).resolve()
@@ -71,6 +76,24 @@ enum InvitationCommands {
       \(invitation.address). Pass it on like a password.
       A person runs 'nomad acl accept -' and pastes it. For CI, put it into the variable \(Invitation.variable).
       To end it: nomad acl token delete \(createdToken.accessorID)
+
+      """
+    call.console.print(bytes: Array(note.utf8), to: .error)
+    call.console.print(invitation.text)
+    return 0
+  }
+
+  private static func inviteToLogIn(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
+    try call.refuseEmpty(.authMethod)
+    guard !call.flags.isGiven(.namespace) else {
+      throw ClientError(text: "-namespace would not limit these logins; the method's binding rules do that.")
+    }
+    var invitation = try invitationWithoutToken(call, client)
+    try warnOfUnreachableURLs(of: invitation, call, client)
+    invitation.authMethod = try LoginCommand.method(named: call.flags.string(.authMethod), client).name
+    let note = """
+      This invitation leads to \(invitation.address). It holds no token, so everybody can get the same one.
+      A person runs 'nomad acl accept -', pastes it, and runs 'nomad login'.
 
       """
     call.console.print(bytes: Array(note.utf8), to: .error)
@@ -140,17 +163,18 @@ enum InvitationCommands {
 
   /// Connects as the recipient will, but sends no token. A failure is only a warning, because the address may be
   /// reachable from the recipient's network alone.
-  private static func warnIfUnreachable(
-    _ url: String, of invitation: Invitation, _ call: Invocation, _ client: APIClient
-  )
-    throws(ClientError)
-  {
-    var probe = APIClient(address: try address(url), transport: client.transport).withShortTimeouts
-    probe.tls = client.tls
-    probe.tls.serverName = invitation.serverName
-    do throws(ClientError) { _ = try probe.get("/v1/status/leader", [("stale", "")]) } catch {
-      call.console.printHint(
-        "The invitation does not work from this host. Check that -url leads to a server of this region: \(error.text)")
+  private static func warnOfUnreachableURLs(
+    of invitation: Invitation, _ call: Invocation, _ client: APIClient
+  ) throws(ClientError) {
+    for url in call.flags.isGiven(.url) ? [invitation.address] + invitation.fallbacks : [] {
+      var probe = APIClient(address: try address(url), transport: client.transport).withShortTimeouts
+      probe.tls = client.tls
+      probe.tls.serverName = invitation.serverName
+      do throws(ClientError) { _ = try probe.get("/v1/status/leader", [("stale", "")]) } catch {
+        call.console.printHint(
+          "The invitation does not work from this host. Check that -url leads to a server of this region: "
+            + error.text)
+      }
     }
   }
 
@@ -191,22 +215,28 @@ enum InvitationCommands {
     client.tls.serverName = invitation.serverName
     if !invitation.fallbacks.isEmpty { invitation = invitation.locatingServer(like: client) }
     client.address = try address(invitation.address)
-    let token = try client.sendRequest(
-      "GET", "/v1/acl/token/self", failing: "The invitation does not work, and was not kept"
-    )
-    .as(ACLTokenView.self)
+    let outcome = try verify(invitation, client)
     makeDirectories(above: file)
     try writeFile(file, Array((invitation.text + "\n").utf8))
-    let policies = token.policies.joined(separator: " and ")
-    call.console.print(
-      "nomad now uses \(invitation.address) as \(token.name.quoted), with the policy \(policies.quoted).\n"
-        + "The invitation is kept in \(file); 'nomad acl accept -forget' removes it.")
+    call.console.print("\(outcome)\nThe invitation is kept in \(file); 'nomad acl accept -forget' removes it.")
     let variables = call.system.environment()
     for name in ["NOMAD_ADDR", "NOMAD_TOKEN", "NOMAD_CACERT", "NOMAD_CAPATH", "NOMAD_TLS_SERVER_NAME"]
     where variables[name]?.isEmpty == false {
       call.console.printHint("\(name) is set, and overrides the invitation; unset it.")
     }
     return 0
+  }
+
+  /// Tries the invitation's token or finds its auth method, and returns what to tell the user.
+  private static func verify(_ invitation: Invitation, _ client: APIClient) throws(ClientError) -> String {
+    if invitation.token.isEmpty {
+      let method = try LoginCommand.method(named: invitation.authMethod, client)
+      return "nomad now uses \(invitation.address). Run 'nomad login' to log in by \(method.name.quoted)."
+    }
+    let failure = "The invitation does not work, and was not kept"
+    let token = try client.sendRequest("GET", "/v1/acl/token/self", failing: failure).as(ACLTokenView.self)
+    let policies = token.policies.joined(separator: " and ")
+    return "nomad now uses \(invitation.address) as \(token.name.quoted), with the policy \(policies.quoted)."
   }
 
   private static func forget(_ file: String, _ call: Invocation) throws -> Int32 {

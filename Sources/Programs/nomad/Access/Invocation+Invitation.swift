@@ -3,12 +3,17 @@ import Glibc
 import HTTP
 
 extension Invocation {
+  /// Whether the command line or the environment says which agent to use.
+  var namesAgent: Bool {
+    let namesURL = command.words == ["operator", "api"] && arguments.contains { $0.contains("://") }
+    return namesURL || !flags.string(.address).isEmpty || environment("NOMAD_ADDR") ?? "" != ""
+  }
+
   /// The invitation that this command uses. There is none once an address is named, so that its token never goes to
   /// another agent.
   func invitation() throws(ClientError) -> Invitation? {
     guard let text = environment(Invitation.variable), !text.isEmpty else { return nil }
-    let namesURL = command.words == ["operator", "api"] && arguments.contains { $0.contains("://") }
-    guard !namesURL, flags.string(.address).isEmpty, environment("NOMAD_ADDR") ?? "" == "" else {
+    guard !namesAgent else {
       console.printHint("\(Invitation.variable) is not used, because NOMAD_ADDR, -address or a URL names an agent.")
       return nil
     }

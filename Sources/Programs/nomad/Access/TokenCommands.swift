@@ -2,7 +2,7 @@ import Base
 import Flags
 import HTTP
 
-/// `nomad acl bootstrap`, `nomad acl token` and `nomad login`.
+/// `nomad acl bootstrap` and `nomad acl token`.
 enum TokenCommands {
   static var force: Option { Option(.force, help: "Accept a policy or a namespace that does not exist yet.") }
 
@@ -35,20 +35,11 @@ enum TokenCommands {
       kind.command("self", "Lookup self ACL token", help: "Shows the token in use.", takesKey: false, run: showSelf),
       kind.list, kind.info(failing: "Error fetching token", options: []),
       kind.delete(failing: "Error deleting token") { "Token \($0) successfully deleted" },
-      Subcommand(
-        words: ["login"], synopsis: "Login to Nomad using an auth method", usage: "[options]",
-        help: "Exchanges a JWT of another issuer, such as a CI system, for a token.",
-        options: [
-          Option(.method, .string, "<name>", "The auth method, if it is not the default one."),
-          Option(.loginToken, .string, "<jwt>", "The JWT."),
-          Option(.oidcCallbackAddr, .string, "", "", use: .ignored("there is no login by OIDC")), JobCommands.json,
-        ],
-        run: { $0.arguments.isEmpty ? $0.withClient(login) : $0.failWithUsage("This command takes no arguments") }),
     ]
   }
 
   /// Describes tokens to `ACLKind`, which implements the subcommands that all ACL objects share.
-  private static var kind: ACLKind<ACLTokenView, ACLTokenField> {
+  static var kind: ACLKind<ACLTokenView, ACLTokenField> {
     ACLKind(
       word: "token", noun: "ACL token", argument: "<token_accessor_id>",
       columns: ["Name", "Type", "Global", "Accessor ID", "Expired"],
@@ -130,28 +121,5 @@ enum TokenCommands {
   private static func showSelf(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
     guard !client.token.isEmpty else { return call.fail("No token present in the environment or set via the CLI flag") }
     return kind.show(try client.sendRequest("GET", kind.path("self"), failing: "Error fetching self token"), call)
-  }
-
-  private static func login(_ call: Invocation, _ client: APIClient) throws(ClientError) -> Int32 {
-    let name = call.flags.string(.method)
-    let methods = try client.sendRequest("GET", "/v1/acl/auth-methods", failing: "Error listing ACL auth methods").list(
-      of: AuthMethodView.self)
-    guard let method = methods.first(where: { name.isEmpty ? $0.isDefault : $0.name == name }) else {
-      return call.fail(
-        name.isEmpty
-          ? "Must specify an auth method name, no default found"
-          : "Error: method \(name) not found in the state store. "
-      )
-    }
-    guard method.type == "JWT" else {
-      return call.fail("This program has no login by OIDC; use an auth method of type JWT, or a token.")
-    }
-    guard !call.flags.string(.loginToken).isEmpty else { return call.fail("You need to provide a login token.") }
-    let body: RequestBody<LoginField> = [
-      .authMethodName: .string(method.name), .loginToken: .string(call.flags.string(.loginToken)),
-    ]
-    let token = try client.sendRequest("PUT", "/v1/acl/login", body.bytes, failing: "Error performing login")
-    if !call.wantsJSONOrTemplate { call.console.print("Successfully logged in via JWT and \(method.name)\n") }
-    return kind.show(token, call)
   }
 }

@@ -7,6 +7,8 @@ import HTTP
 final class FailureAdvisor {
   private let transport: Transport
   private var wasAnswered = false
+  /// Whether the last response was a denial.
+  private var wasDenied = false
   private var firstFailure: (request: OutgoingRequest, error: TransportError)?
   /// The address that rejected plain HTTP because it requires HTTPS.
   private var httpsAddress: Address?
@@ -16,6 +18,8 @@ final class FailureAdvisor {
 
   /// Whether the address and the CA come from an invitation.
   var usesInvitation = false
+  /// Whether that invitation gets its token from `nomad login`.
+  var canLogIn = false
 
   init(_ transport: @escaping Transport) { self.transport = transport }
 
@@ -24,6 +28,7 @@ final class FailureAdvisor {
     do throws(TransportError) {
       let response = try transport(request, sink)
       wasAnswered = true
+      wasDenied = response.status == 403
       guard response.status >= 400 else { return response }
       switch ClientError(response).code {
       case .httpsRequired: httpsAddress = request.address
@@ -41,6 +46,7 @@ final class FailureAdvisor {
   /// Advice for a failed command; `nil` if the error message suffices. May send requests to the agent.
   var advice: String? {
     if let noLeaderRequest { return adviceOnQuorum(noLeaderRequest) }
+    if wasDenied, canLogIn { return "'nomad login' gets a new token, with the rights that you have now." }
     if invalidIDRequest?.target.hasPrefix("/v1/nodes?") == true {
       return "No node has this name or ID. 'nomad node status' lists the nodes."
     }

@@ -16,7 +16,7 @@ struct Dispatcher {
       + JobCommands.all + AllocationCommands.all + EvaluationCommands.all + DeploymentCommands.all
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
       + ImageCommands.all
-      + TLSCommands.all + InvitationCommands.all + IngressCommands.all
+      + TLSCommands.all + InvitationCommands.all + LoginCommand.all + IngressCommands.all
       + TokenCommands.all + PolicyCommands.all + RoleCommands.all + AuthMethodCommands.all + BindingRuleCommands.all
   }
 
@@ -31,6 +31,9 @@ struct Dispatcher {
     advisor.usesInvitation =
       arguments.starts(with: ["acl", "accept"])
       || environment(Invitation.variable)?.isEmpty == false && !namesAddress(arguments, environment)
+    advisor.canLogIn =
+      advisor.usesInvitation && arguments.first != "login"
+      && (try? Invitation(environment(Invitation.variable) ?? ""))?.authMethod.isEmpty == false
     var observed = self
     observed.transport = { request, sink throws(TransportError) in try advisor.exchange(request, sink) }
     let code = observed.dispatch(arguments)
