@@ -5,7 +5,7 @@ import {goLive, showTitle} from './core/live.js';
 import {focusContent, link, parameter, segments} from './core/router.js';
 import {mustSignIn} from './core/session.js';
 import {drawNow, drawWith, redraw, state} from './core/store.js';
-import {signIn, useOneTimeLink} from './pages/account.js';
+import {signIn, useOneTimeLink, useProviderReply} from './pages/account.js';
 import {closeDialog, dialogView, openDialog} from './parts/dialog.js';
 import {icon} from './parts/icons.js';
 import {PLACES, openHelp, openSearch} from './parts/keys.js';
@@ -139,6 +139,7 @@ document.querySelector('link[rel=icon]').href = link('icon.svg');
 addEventListener('storage', showTheme);
 showTheme();
 useOneTimeLink();
+useProviderReply();
 goLive();
 drawNow();
 // Updates ages and countdowns, and triggers polling.

@@ -1,5 +1,5 @@
 // Signing in, and who is signed in.
-import {call, connect, setToken, token} from '../core/api.js';
+import {call, connect, load, setToken, token} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {goLive} from '../core/live.js';
 import {go, link, root, segments, withQuery} from '../core/router.js';
@@ -9,7 +9,7 @@ import {actionButton, closeDialog, openDialog} from '../parts/dialog.js';
 import {verdictList} from '../parts/verdicts.js';
 import {button, checkbox, command, facts, field, heading, notice, section, table, tag, when} from '../parts/widgets.js';
 
-const form = {secret: '', lasts: false, error: null};
+const form = {secret: '', lasts: false, error: null, isCompleting: false};
 
 /** Stores a one-time secret until there is a leader to exchange it, such as after `nomadd init` for three servers. */
 const LINK = 'nomadd.link';
@@ -52,6 +52,69 @@ export function useOneTimeLink() {
   if (sessionStorage.getItem(LINK)) exchange();
 }
 
+/** The login by OIDC that this tab has begun. A reply to any other would sign the user in as whoever made its link. */
+const ATTEMPT = 'nomadd.oidc';
+/** The address that Nomad's web UI uses too, so that providers and auth methods need no change. */
+const CALLBACK = new URL('settings/tokens', root);
+
+async function visitProvider(AuthMethodName) {
+  const ClientNonce = crypto.getRandomValues(new Uint32Array(5)).join('-');
+  const body = {AuthMethodName, ClientNonce, RedirectURI: CALLBACK.href};
+  try {
+    const url = new URL((await call('acl/oidc/auth-url', {method: 'POST', body, secret: ''})).AuthURL);
+    if (!/^https?:$/.test(url.protocol)) throw new Error('The address of the provider is not a web page.');
+    body.State = url.searchParams.get('state');
+    sessionStorage.setItem(ATTEMPT, JSON.stringify({body, lasts: form.lasts, page: location.href}));
+    location.assign(url);
+  } catch (error) {
+    change(form, {error: error.message});
+  }
+}
+
+/** Waits out an election. Other failures are final, because the provider takes a code only once. */
+async function redeem(body, lasts, until = Date.now() + 30000) {
+  try {
+    setToken((await call('acl/oidc/complete-auth', {method: 'POST', body, secret: ''})).SecretID, lasts);
+  } catch (error) {
+    const isPassing = !error.status || /No cluster leader|dial tcp/.test(error.message);
+    if (isPassing && Date.now() < until) return setTimeout(redeem, 1000, body, lasts, until);
+    return change(form, {isCompleting: false, error: `The login has failed: ${error.message}`});
+  }
+  if (segments()[0] === 'settings') history.replaceState(null, '', root);
+  // Loading the page again forgets all that a former token has seen.
+  location.reload();
+}
+
+/** Completes a login when the provider has sent the browser back, and returns to the page where it began. */
+export function useProviderReply() {
+  const reply = Object.fromEntries(new URLSearchParams(location.search));
+  if (location.pathname !== CALLBACK.pathname || !reply.code && !reply.error) return;
+  const attempt = JSON.parse(sessionStorage.getItem(ATTEMPT));
+  sessionStorage.removeItem(ATTEMPT);
+  // Some providers leave the state out of a refusal.
+  const isOwn = attempt && (reply.state === attempt.body.State || reply.error && !reply.state);
+  history.replaceState(null, '', isOwn ? attempt.page : CALLBACK);
+  if (!isOwn) {
+    form.error = 'This login was not begun in this tab. Sign in again.';
+  } else if (reply.error) {
+    const reason = [reply.error, reply.error_description].filter(Boolean).join(': ');
+    form.error = `The provider has refused the login: ${reason}`;
+  } else {
+    form.isCompleting = true;
+    redeem({...attempt.body, Code: reply.code, Iss: reply.iss}, attempt.lasts);
+  }
+}
+
+/** A button for each OIDC auth method, the default one first. */
+function providerButtons() {
+  const {agent, overview} = state;
+  if (agent && agent.Access !== 'acl' || overview && overview.Cluster.State !== 'ready') return [];
+  const methods = load('acl/auth-methods', '', path => call(path, {secret: ''})).data ?? [];
+  return methods.filter(({Type}) => Type === 'OIDC').sort((a, b) => b.Default - a.Default).map(({Name}) =>
+    h('button.button.primary', {key: Name, type: 'button', onclick: () => visitProvider(Name)},
+      `Sign in with ${Name}`));
+}
+
 /** Without ACLs anybody may read, so only the socket's `hello` shows whether a secret is the operator token. */
 const checkOperator = secret => new Promise((resolve, reject) => {
   const socket = connect('overview/live', {}, {
@@ -87,12 +150,13 @@ function signOut() {
   location.assign(root);
 }
 
-const tokenForm = autofocus => h('form.card.form', {onsubmit: submit},
+const tokenForm = (autofocus, providers = providerButtons()) => h('form.card.form', {onsubmit: submit},
+  providers,
   field(state.agent?.Access === 'operator_token' ? 'Operator token' : 'Token (its secret ID)', form, 'secret',
     {type: 'password', required: true, autofocus}),
   checkbox('Stay signed in after this tab is closed', form, 'lasts'),
   form.error && notice('bad', form.error),
-  h('button.button.primary', 'Sign in'),
+  h('button.button', {class: !providers.length && 'primary'}, 'Sign in'),
   state.agent?.Access !== 'operator_token' && [
     h('p.quiet', 'Or get a link that signs you in, where your command has a token:'),
     command('nomad ui -authenticate'),
@@ -100,6 +164,7 @@ const tokenForm = autofocus => h('form.card.form', {onsubmit: submit},
 
 /** The sign-in form. It is rendered in place of the current page, so the URL and any draft job file are kept. */
 export function signIn() {
+  if (form.isCompleting) return h('.narrow', heading({title: 'Signing in…'}));
   const content = sessionStorage.getItem(LINK)
     ? heading({title: 'Signing in…', details: ['Your link works as soon as the cluster has a leader.']})
     : [
@@ -111,6 +176,7 @@ export function signIn() {
 }
 
 export function account() {
+  if (form.isCompleting) return signIn();
   const {Identity, Name, ExpiresAt, IsManagement, Node, Agent, Operator, Namespaces} = state.overview.Rights;
   const {Access, IsOperator} = state.agent;
   const top = heading({title: 'Access', actions: token() && [
