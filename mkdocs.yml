@@ -63,6 +63,7 @@ nav:
       - docs/guide/secure.md
       - docs/security/hardening.md
       - docs/guide/access.md
+      - docs/guide/login.md
       - docs/guide/tls.md
       - docs/guide/audit.md
       - docs/guide/open-clusters.md

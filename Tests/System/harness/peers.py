@@ -11,6 +11,7 @@ PACKAGES = {
     "postgres": "postgresql 18.6 postgres", "prometheus": "prometheus 2.34.0", "promtool": "prometheus debian promtool",
     "redis": "redis-server 8.8.0", "traefik": "traefik 3.7.1", "vault": "vault 2.0.1",
     "moto": "moto 5.2.7 moto_server pypi flask flask-cors", "restic": "restic 0.18.1",
+    "oidc_mock": "oidc-provider-mock 0.3.4 oidc-provider-mock pypi authlib<1.6",
     "rclone": "rclone debian", "seaweedfs": "seaweedfs 4.18 weed",
     "compose": "docker-compose 5.5.1",
 }
