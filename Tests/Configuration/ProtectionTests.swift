@@ -13,10 +13,7 @@ import Testing
     "keyring": ("\"awskms\" { }", "\"aead\" { }"),
     "ui.content_security_policy": ("{ img_src = [\"'none'\"] }", "{ img_src = [\"'self'\", \"data:\"] }"),
     "client.cgroup_parent": ("= \"limited.slice\"", "= \"nomad.slice\""),
-    "client.template.use_client_consul_token": ("= false", "= true"),
     "consul.name": ("= \"other\"", "= \"default\""), "vault.name": ("= \"other\"", "= \"default\""),
-    "consul.service_identity": ("{ aud = [\"consul.io\"] }", nil),
-    "consul.task_identity": ("{ aud = [\"consul.io\"] }", nil),
     "server.default_scheduler_config.reject_job_registration": ("= true", "= false"),
   ]
 
@@ -38,6 +35,14 @@ import Testing
       #expect(refusal(file(path, example.asking), both)?.contains("\(path) asks for a protection") == true, "\(path)")
       if let harmless = example.harmless { _ = try accepted(file(path, harmless), both) }
     }
+  }
+
+  @Test func `templates lose the agent's Consul token on request, and where identities are set up`() throws {
+    let identity = file("consul.task_identity.aud", "= [\"consul.io\"]") + "\n"
+    let key = "client.template.use_client_consul_token"
+    let texts = ["", file(key, "= false"), identity, identity + file(key, "= true")]
+    let shares = try texts.map { try accepted($0, both).client.rules.consul.sharesTokenWithTemplates }
+    #expect(shares == [true, false, false, true])
   }
 
   @Test(arguments: ["driver.denylist", "driver.blacklist", "user.checked_drivers"])

@@ -33,7 +33,6 @@ import Testing
   @Test(
     arguments: [
       (["Services": [["Name": "s", "Provider": "nomad", "Weights": ["Passing": 5]]]], "does not use: weights"),
-      (["Services": [["Name": "s", "Identity": ["Audience": ["a"]]]]], "do not use its identity"),
       (["Services": [["Name": "s", "Kind": "other"]]], "kind must be one of"),
       (["Consul": ["Namespace": "n"]], "consul.namespace needs Nomad Enterprise"),
       (["Consul": ["Cluster": "c"]], "non-default Consul cluster"),

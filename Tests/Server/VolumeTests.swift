@@ -107,6 +107,7 @@ import Workload
     (["Artifacts": [["GetterSource": "https://b.s3.amazonaws.com/k"]]], ""),
     (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"{{- range connect "db" }}{{ end }}"#]]], "Consul Connect"),
     (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"connect {{/* connect */}}{{ .connect }}"#]]], ""),
+    (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"{{ "a" | plugin }}"#]]], #"the template function "plugin""#),
     (["KillSignal": "SIGNONE"], #"the signal "SIGNONE""#), (["KillSignal": "SIGHUP"], ""),
     (["Resources": ["Devices": [["Name": "gpu"]]]], #"a plugin for the device "gpu""#),
   ]

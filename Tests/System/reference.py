@@ -218,6 +218,7 @@ VARIABLES = """
     NOMAD_PARENT_CGROUP: Always `nomad.slice`.
     NOMAD_TOKEN NOMAD_UNIX_ADDR: With `identity { env = true }`, the task's token and the socket of the API.
     NOMAD_TOKEN_<name>: The token of a named `identity` with `env = true`.
+    CONSUL_TOKEN CONSUL_HTTP_TOKEN: With [an identity for Consul](../guide/consul.md#workload-identities), its token.
     VAULT_TOKEN VAULT_NAMESPACE: With a [`vault` block](../guide/vault.md), its token and namespace."""
 
 
@@ -457,6 +458,9 @@ The names are those of consul-template. Those that begin with `sprig_` come from
 {sections}
 
 ## Functions that are refused
+
+`job validate` and `job run` refuse a template whose `data` calls one of these, or a step of `sockaddr` that nomadd
+lacks, unless the region has a Nomad client. A template from a `source` file fails its task instead.
 
 {listed(refused + ["sprig_" + name for name in quoted(sprig)])}
 """

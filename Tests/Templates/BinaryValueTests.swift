@@ -25,8 +25,13 @@ import Testing
     #expect(try render(text).get() == output)
   }
 
+  @Test func `bytes reach the file unchanged, and so does text that looks like their escapes`() throws {
+    let output = try render(#"{{key "app/store"}}é{{"\ufdd1"}}{{base64Decode "gA=="}}"#).get()
+    #expect(TemplateOutput.bytes(of: output) == [0xFF, 0, 0xFE, 0xC3, 0xA9, 0xEF, 0xB7, 0x91, 0x80])
+  }
+
   @Test(arguments: [
-    #"{{key "app/store"}}"#, #"{{ls "app"}}"#, #"{{key "app/store" | printf "%s"}}"#,
+    #"{{ls "app"}}"#, #"{{key "app/store" | printf "%s"}}"#,
     #"{{tree "app" | explode | toJSON}}"#, #"{{key "app/store" | toUpper}}"#,
   ])
   func `bytes are never turned into other text`(text: String) throws {

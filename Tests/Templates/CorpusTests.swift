@@ -74,6 +74,7 @@ import Testing
     var inputs = TemplateInputs()
     inputs.failsOnMissingKey = example["options"]?["error_on_missing_key"]?.bool == true
     inputs.usesConsul = true
+    inputs.deniedFunctions = ["executeTemplate"]  // As on the recorded client.
     inputs.environment = { $0 == "attr.consul.datacenter" ? "dc1" : given["env"]?[$0]?.string }
     inputs.time = WallTime(unixNanoseconds: Self.now * 1_000_000_000)
     inputs.resolveFilePath = { $0.hasPrefix("ALLOC/t/") ? $0 : nil }
@@ -115,7 +116,7 @@ import Testing
       services[record["Name"]?.string ?? "", default: []].append(.object(record))
     }
     switch query.kind {
-    case .identity, .vaultToken, .vaultList, .vaultCertificate: return .null
+    case .identity, .consulToken, .vaultToken, .vaultList, .vaultCertificate: return .null
     case .vaultRead, .vaultWrite:
       let versioned = query.name.replacing("/", with: "/data/", maxReplacements: 1)
       return ["data": given["vault"]?[query.name] ?? given["vault"]?[versioned] ?? .null]

@@ -254,6 +254,11 @@ extension AgentConfiguration {
         settings.boolean("consul." + $0) == true
       }
     consul.isEnabled = consul.isConfigured || isAskedFor || !isSetUp
+    // Otherwise a job could get the agent's rights by leaving out its `consul` block.
+    let identityKeys = ["service_identity.aud", "task_identity.aud", "service_auth_method", "task_auth_method"]
+    consul.sharesTokenWithTemplates =
+      settings.boolean("client.template.use_client_consul_token")
+      ?? identityKeys.allSatisfy { settings["consul." + $0] == nil }
     consul.proxies = EndpointProxies(environment: host.environment, isForVault: false)
     client.rules.consul = consul
   }

@@ -70,7 +70,7 @@ final class HookRunner {
       } completion: { [weak self] in
         self?.report(id, .answered(query, $0))
       }
-    case .callVault: preconditionFailure("the runner calls Vault itself")
+    case .callVault, .callConsul, .watchConsul: preconditionFailure("the runner calls Vault and Consul itself")
     case .render, .cancelRendering: preconditionFailure("the interpreters belong to TaskRunner")
     case .runScript(let script): run(script, for: id, in: task)
     case .keepLogs: removal.keepLogs(of: id)

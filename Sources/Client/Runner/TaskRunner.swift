@@ -285,13 +285,15 @@ public final class TaskRunner {
       do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {
         report(id, .notWritten(error))
       }
-    case .hook(let id, .answer(let query)) where query.kind == .consul:
+    case .hook(let id, .watchConsul(let query, let token)):
       let notify = { [report] (answer: ConsulReader.Answer) in report(id, .hook(.readFromConsul(query, answer))) }
-      guard let consul else {
-        return notify(
-          .failure(TaskFailure(.setup, "no Consul address is configured; set consul.address on the client")))
-      }
-      consul.reader.follow(query.name, for: .init(task: id, query: "\(query)"), notify: notify)
+      guard let consul else { return notify(.failure(TaskFailure(.setup, ConsulAgent.absenceText))) }
+      consul.reader.follow(
+        .init(path: query.name, token: token), for: .init(task: id, query: "\(query)"), notify: notify)
+    case .hook(let id, .callConsul(let identity, let call)):
+      let notify = { [report] (reply: ConsulMachine.Reply) in report(id, .hook(.calledConsul(identity, reply))) }
+      guard let consul else { return notify(.failure(status: 0, ConsulAgent.absenceText)) }
+      consul.perform(call, completion: notify)
     case .hook(let id, .synchronise): records.synchronise { [report] in report(id, .hook(.synchronised)) }
     case .hook(let id, .callVault(let call)):
       let notify = { [report] (reply: VaultReply) in report(id, .hook(.calledVault(call.number, reply))) }

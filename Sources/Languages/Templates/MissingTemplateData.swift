@@ -23,7 +23,7 @@ extension Template.Pipeline {
       ["nomadService", "service"].contains(function), case .literal(.string(let name))? = commands[0].last,
       function == "nomadService" || commands[0].count == 2
     else { return nil }
-    return name
+    return String(name.prefix { $0 != "~" })
   }
 }
 

@@ -52,7 +52,7 @@ public struct Template: Sendable {
 
   /// The outcome of one run: the text or the error, and the data that the template asked for.
   public struct Rendering: Equatable, Sendable {
-    /// Meaningless unless `unansweredQueries` is empty.
+    /// Meaningless unless `unansweredQueries` is empty. `TemplateOutput` turns the text into a file's bytes.
     public let result: Result<String, TemplateError>
     /// Every query that the template made.
     public let queries: Set<TemplateQuery>

@@ -86,11 +86,15 @@ extension TemplateFunction {
     return .list(found.map { service($0, fields: instanceFields) })
   }
 
-  /// Consul's `service` on a node without Consul, from the built-in catalog.
-  static func builtInInstances(of name: String, isPassingOnly: Bool, _ run: inout TemplateRun) throws(TemplateError)
+  /// Consul's `service` on a node without Consul, from the built-in catalog. That knows no distances, so `~_agent`
+  /// only puts this node's instances first.
+  static func builtInInstances(of name: ConsulName, isPassingOnly: Bool, _ run: inout TemplateRun) throws(TemplateError)
     -> TemplateValue
   {
-    let found = try registrations(of: name, isPassingOnly: isPassingOnly, &run)
+    var found = try registrations(of: name.name, isPassingOnly: isPassingOnly, &run)
+    if name.near == "_agent", let own = try run.task().environment("node.unique.id") {
+      found = found.filter { $0["NodeID"]?.string == own } + found.filter { $0["NodeID"]?.string != own }
+    }
     for record in found { try run.charge(TemplateRun.stepCost, times: record["Meta"]?.object?.members.count ?? 0) }
     return .list(
       found.map { record in
@@ -165,7 +169,9 @@ extension TemplateRun {
     guard query.name.utf8.count <= TemplateQuery.byteCountMax else { throw TemplateError("the argument is too long") }
     let answer = try lookUp(query, blocksIfEmpty: false)
     if let error = answer["Error"]?.string { throw TemplateError(error) }
-    return .string(answer.string ?? "")
+    // The file may be the output of another template.
+    let text = answer.string ?? ""
+    return TemplateOutput.hasEscapes(text) ? TemplateValue(bytes: TemplateOutput.bytes(of: text)) : .string(text)
   }
 
   /// Records the query as a dependency and returns its result, or null if there is none yet. The template always waits

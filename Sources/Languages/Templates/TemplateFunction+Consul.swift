@@ -50,7 +50,8 @@ extension TemplateFunction {
       return .list(reachable)
     },
     "nodes": strings(0, to: 1) { given, run throws(TemplateError) in
-      .list(sorted(try catalog("nodes", given, &run).array ?? [], by: "Node").map(node))
+      let all = try catalog("nodes", given, &run).array ?? []
+      return .list((given.first?.contains("~") == true ? all : sorted(all, by: "Node")).map(node))
     },
     "node": strings(0, to: 1) { given, run throws(TemplateError) in
       var name = try ConsulName(given.first ?? "")
@@ -85,12 +86,12 @@ extension TemplateFunction {
   private static func catalog(_ noun: String, _ given: [String], _ run: inout TemplateRun) throws(TemplateError)
     -> JSONValue
   {
-    let name = try ConsulName(given.first ?? "")
-    guard name.name.isEmpty, !name.text.contains("~") else { throw TemplateError("only @datacenter is supported") }
+    let name = try ConsulName(given.first ?? "", isSortable: noun == "nodes")
+    guard name.name.isEmpty else { throw TemplateError("invalid format") }
     return try run.lookUp(name.query("catalog/\(noun)", label: "catalog.\(noun)"), blocksIfEmpty: false)
   }
 
-  /// `tag.name@datacenter|passing,warning`
+  /// `tag.name@datacenter~near|passing,warning`
   private static func healthyInstances(_ given: [String], _ run: inout TemplateRun) throws(TemplateError)
     -> TemplateValue
   {
@@ -104,13 +105,12 @@ extension TemplateFunction {
       throw TemplateError("invalid filter")
     }
     let wanted = filter.contains("any") ? states : filter
-    var name = try ConsulName(String(parts[0]))
+    var name = try ConsulName(String(parts[0]), isSortable: true)
     guard !name.text.isEmpty else { return .list([]) }
-    guard !name.text.contains(" ") else { throw TemplateError("invalid format") }
-    guard !name.text.contains("~") else { throw TemplateError("sorting by distance is not supported") }
+    guard !name.name.isEmpty, !name.text.contains(" ") else { throw TemplateError("invalid format") }
     // The built-in catalog can leave out the failing instances, but cannot list only those.
     if name.parameters.isEmpty, wanted.contains("passing"), try !hasConsul(run) {
-      return try builtInInstances(of: name.name, isPassingOnly: !wanted.contains("critical"), &run)
+      return try builtInInstances(of: name, isPassingOnly: !wanted.contains("critical"), &run)
     }
     name.text += "|" + filter.sorted().joined(separator: ",")
     if let dot = name.name.lastIndex(of: ".") {
@@ -122,7 +122,8 @@ extension TemplateFunction {
     func order(_ entry: JSONValue) -> (String, String) {
       (entry["Node"]?["Node"]?.string ?? "", entry["Service"]?["ID"]?.string ?? "")
     }
-    return .list(all.filter { wanted.contains(state($0)) }.sorted { order($0) < order($1) }.map(instance))
+    let chosen = all.filter { wanted.contains(state($0)) }
+    return .list((name.near == nil ? chosen.sorted { order($0) < order($1) } : chosen).map(instance))
   }
 
   /// The worst state of an instance's checks.

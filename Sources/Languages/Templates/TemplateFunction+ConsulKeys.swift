@@ -46,8 +46,7 @@ extension TemplateFunction {
   private static func value(of pair: JSONValue, _ run: inout TemplateRun) throws(TemplateError) -> TemplateValue {
     let text = pair["Value"]?.string ?? ""
     try run.charge(text.utf8.count)
-    let bytes = try decodedBytes(text)
-    return String(validating: bytes, as: UTF8.self).map { .string($0.streamSafe) } ?? .binary(bytes)
+    return TemplateValue(bytes: try decodedBytes(text))
   }
 
   private static func pairs(isDeep: Bool, blocksIfEmpty: Bool) -> Self {
@@ -74,26 +73,47 @@ extension TemplateFunction {
   }
 }
 
-/// The argument of a Consul function: `name@datacenter`.
+/// The argument of a Consul function: `name?key=value@datacenter~near`.
 struct ConsulName {
   /// The argument as task events show it.
   var text: String
   var name: String
   var parameters: [String]
+  /// The node by whose distance Consul sorts the answer, or `_agent` for its own.
+  private(set) var near: String?
 
-  init(_ argument: String) throws(TemplateError) {
+  /// A template must not pass other parameters, such as `token`.
+  private static let scopeKeys = ["ns", "partition", "peer", "sameness-group"]
+
+  /// Unless the answer `isSortable`, a `~` is part of the name.
+  init(_ argument: String, isSortable: Bool = false) throws(TemplateError) {
     text = String(argument.drop { $0 == "/" })
-    let parts = text.split(separator: "@", maxSplits: 2, omittingEmptySubsequences: false).map(String.init)
-    guard parts.count <= 2, text.utf8.count <= TemplateQuery.byteCountMax else { throw TemplateError("invalid format") }
-    guard !text.contains("?") else { throw TemplateError("namespaces, partitions and peers are not supported") }
+    guard text.utf8.count <= TemplateQuery.byteCountMax else { throw TemplateError("invalid format") }
+    name = text
+    parameters = []
+    if isSortable { near = try takeSuffix(after: "~") }
+    if let datacenter = try takeSuffix(after: "@") { parameters.append("dc=" + datacenter.percentEncoded()) }
+    for pair in try takeSuffix(after: "?")?.split(separator: "&") ?? [] {
+      let parts = pair.split(separator: "=").map(String.init)
+      guard parts.count == 2, Self.scopeKeys.contains(parts[0]) else {
+        throw TemplateError("invalid query parameter; use " + Self.scopeKeys.joined(separator: ", "))
+      }
+      parameters.append(parts[0] + "=" + parts[1].percentEncoded())
+    }
+  }
+
+  private mutating func takeSuffix(after mark: Character) throws(TemplateError) -> String? {
+    let parts = name.split(separator: mark, maxSplits: 2, omittingEmptySubsequences: false).map(String.init)
+    guard parts.count <= 2 else { throw TemplateError("invalid format") }
     name = parts[0]
-    parameters = parts.dropFirst().map { "dc=" + $0.percentEncoded() }
+    return parts.dropFirst().first
   }
 
   func query(_ path: String, label: String) throws(TemplateError) -> TemplateQuery {
     let encoded = name.percentEncoded(isPath: true)
-    // The request carries the agent's token, so it must not reach other endpoints.
+    // The request may carry the agent's token, so it must not reach other endpoints.
     guard !encoded.split(separator: "/").contains("..") else { throw TemplateError("invalid format") }
+    let parameters = parameters + (near.map { ["near=" + $0.percentEncoded()] } ?? [])
     var query = TemplateQuery(.consul, "\(path)\(encoded)?\(parameters.joined(separator: "&"))")
     query.label = text.isEmpty ? label : "\(label)(\(text))"
     return query

@@ -11,6 +11,12 @@ extension TemplateFunction {
     "hmacSHA256Hex": strings(2) { given, _ throws(TemplateError) in
       try hex(Digest.sha256.hmac(of: Array(given[0].utf8), key: Array(given[1].utf8)))
     },
+    "sprig_bcrypt": strings(1) { given, run throws(TemplateError) in .string(try run.bcrypt(given[0])) },
+    "sprig_htpasswd": strings(2) { given, run throws(TemplateError) in
+      // Sprig prints the error instead of failing.
+      if given[0].contains(":") { return .string("invalid username: \(given[0])") }
+      return .string("\(given[0]):\(try run.bcrypt(given[1]))")
+    },
     "sprig_adler32sum": text { text in
       var low = 1
       var high = 0
@@ -105,5 +111,20 @@ extension TemplateFunction {
   private static func hex(_ bytes: [UInt8]?) throws(TemplateError) -> TemplateValue {
     guard let bytes else { throw TemplateError("this digest is not available") }
     return .string(bytes.hexadecimal)
+  }
+}
+
+extension TemplateRun {
+  /// The salt follows from the run's seed, so that rendering again does not restart the task.
+  fileprivate mutating func bcrypt(_ password: String) throws(TemplateError) -> String {
+    try charge(Template.workMax / 16)
+    guard password.utf8.count <= 72, !password.utf8.contains(0) else {
+      throw TemplateError("a password can have at most 72 bytes, and no zero byte")
+    }
+    let salt = (0..<16).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+    guard let hash = Secrets.bcrypt(password, cost: 10, salt: salt) else {
+      throw TemplateError("this digest is not available")
+    }
+    return hash
   }
 }

@@ -55,16 +55,17 @@ extension TemplateFunction {
     "sprig_cat": words { $0 }, "sprig_quote": words { GoFormat.quoted($0) }, "sprig_squote": words { "'\($0)'" },
     "sprig_toString": Self(1) { given, _ in .string(given[0].text) },
     "base64Encode": base64Encoder(forURLs: false), "sprig_b64enc": base64Encoder(forURLs: false),
-    "base64Decode": text(decoded),
-    "sprig_b64dec": text { text throws(TemplateError) in
+    "base64Decode": strings(1) { given, _ throws(TemplateError) in TemplateValue(bytes: try decodedBytes(given[0])) },
+    "sprig_b64dec": strings(1) { given, _ in
       // Sprig prints the error instead of failing.
-      let bytes: [UInt8]
-      do throws(TemplateError) { bytes = try decodedBytes(text) } catch { return error.text }
-      return try utf8Text(bytes)
+      do throws(TemplateError) { return TemplateValue(bytes: try decodedBytes(given[0])) } catch {
+        return .string(error.text)
+      }
     },
     "base64URLEncode": base64Encoder(forURLs: true),
-    "base64URLDecode": text { text throws(TemplateError) in
-      try decoded(String(text.lazy.map { (c: Character) -> Character in c == "-" ? "+" : c == "_" ? "/" : c }))
+    "base64URLDecode": strings(1) { given, _ throws(TemplateError) in
+      let text = String(given[0].lazy.map { (c: Character) -> Character in c == "-" ? "+" : c == "_" ? "/" : c })
+      return TemplateValue(bytes: try decodedBytes(text))
     },
     "urlquery": Self(0, to: .max) { given, run throws(TemplateError) in
       // The text can triple before it is searched.
@@ -179,17 +180,6 @@ extension TemplateFunction {
     do throws(Base64Error) { return try Base64.decode(text) } catch {
       throw TemplateError("illegal base64 data at input byte \(error.offset)")
     }
-  }
-
-  static func decoded(_ text: String) throws(TemplateError) -> String {
-    try utf8Text(decodedBytes(text))
-  }
-
-  private static func utf8Text(_ bytes: [UInt8]) throws(TemplateError) -> String {
-    guard let result = String(validating: bytes, as: UTF8.self) else {
-      throw TemplateError("data that is not UTF-8 text is not supported")
-    }
-    return result
   }
 
   // MARK: Regular expressions

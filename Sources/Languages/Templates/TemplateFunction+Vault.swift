@@ -4,7 +4,8 @@ import JSON
 /// Functions that read Vault. Their queries are answered with Vault's JSON.
 extension TemplateFunction {
   static let vault: Table = [
-    "secret": strings(1, to: .max) { given, run throws(TemplateError) in
+    "secret": strings(0, to: .max) { given, run throws(TemplateError) in
+      if given.isEmpty { return .null }
       let answer = try run.queryVault(given.count == 1 ? .vaultRead : .vaultWrite, given)
       guard !answer.isNull else { return .null }
       var fields = members(of: answer, ["RequestID": "request_id", "LeaseID": "lease_id", "Warnings": "warnings"])
@@ -111,6 +112,6 @@ extension TemplateQuery {
   /// Whether the query's result must stay out of errors and must not be stored in plaintext.
   public var isSecret: Bool {
     if kind == .consul { return name.hasPrefix("kv/") }
-    return isVault || kind == .variable || kind == .file || kind == .identity
+    return isVault || kind == .variable || kind == .file || kind == .identity || kind == .consulToken
   }
 }

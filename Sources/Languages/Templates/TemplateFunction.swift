@@ -67,14 +67,14 @@ struct TemplateFunction: Sendable {
     Self(0, to: .max) { _, _ throws(TemplateError) in throw TemplateError(text) }
   }
 
-  private static let needingConnect = ["connect", "caLeaf", "caRoots"]
-  private static let disabled = ["executeTemplate", "plugin", "writeToFile"]
+  static let needingConnect = ["connect", "caLeaf", "caRoots"]
+  static let disabled = ["plugin", "writeToFile"]
 
-  /// Generating keys and hashing passwords takes long, and most give different output on every render.
-  private static let unsupported =
-    ["call", "spew_dump", "spew_sdump", "spew_printf"]
+  /// Servers refuse a job that names one of these, or of the two lists above (`TemplateFeatures`).
+  static let unsupported =
+    ["call", "spew_sdump", "peerings", "partitions", "exportedServices", "importedServices"]
     + [
-      "bcrypt", "htpasswd", "derivePassword", "encryptAES", "decryptAES", "buildCustomCert", "genPrivateKey", "genCA",
+      "derivePassword", "encryptAES", "decryptAES", "buildCustomCert", "genPrivateKey", "genCA",
       "genCAWithKey", "genSelfSignedCert", "genSelfSignedCertWithKey", "genSignedCert", "genSignedCertWithKey",
     ].map { "sprig_" + $0 }
 
@@ -132,6 +132,12 @@ struct TemplateFunction: Sendable {
       return .list(Array(try given[0].list()[start..<end]))
     },
     "print": Self(0, to: .max) { given, _ in .string(GoFormat.print(given)) },
+    "executeTemplate": Self(1, to: 2) { given, run throws(TemplateError) in
+      try run.output(ofTemplate: given[0].string(), given.count > 1 ? given[1] : .null)
+    },
+    // Nomad prints the arguments of these two to the agent's output, where a secret does not belong.
+    "spew_dump": Self(0, to: .max) { _, _ in .string("") },
+    "spew_printf": Self(1, to: .max) { _, _ in .string("") },
     "println": Self(0, to: .max) { given, _ in .string(given.map(\.text).joined(separator: " ") + "\n") },
     "printf": Self(1, to: .max) { given, run throws(TemplateError) in
       .string(try GoFormat.printf(given[0].string(), given.dropFirst(), &run))

@@ -68,6 +68,7 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
     case variables = "nomad.var.list"
     case service = "nomad.service"
     case services = "nomad.services"
+    case consulToken = "consul.token"
     case vaultToken = "vault.token"
     case vaultRead = "vault.read"
     case vaultWrite = "vault.write"
@@ -100,7 +101,7 @@ public struct TemplateQuery: Hashable, Comparable, Sendable, CustomStringConvert
   /// The query's name in events and logs. It has no hash of a write's body, from which a password could be guessed.
   public var description: String {
     if kind == .consul { return label }
-    if kind == .vaultToken { return kind.rawValue }
+    if kind == .vaultToken || kind == .consulToken { return kind.rawValue }
     if isLocal || isVault || kind == .identity { return "\(kind.rawValue)(\(name))" }
     return "\(kind.rawValue)(\(name)@\(kind == .variable || kind == .variables ? namespace + "." : "")\(region))"
   }

@@ -31,7 +31,7 @@ struct TemplateRun {
   /// The limit on cached regular expressions, each of which may take several megabytes.
   private static let patternsMax = 16
   private static let notTextMessage =
-    "a value is not UTF-8 text; pass it through base64Encode, and decode it in the task"
+    "a value is not UTF-8 text; print it as it is, or pass it through base64Encode"
 
   init(_ template: Template, _ inputs: TemplateInputs?, budget: Int, byteCountMax: Int) {
     self.template = template
@@ -106,11 +106,16 @@ struct TemplateRun {
   }
 
   private mutating func write(_ value: TemplateValue) throws(TemplateError) {
+    if case .binary(let bytes) = value, inputs != nil { return try append(TemplateOutput.escaped(bytes)) }
     guard !value.hasBinary else { throw TemplateError(Self.notTextMessage) }
     try write(value == .null ? "<no value>" : value.text)
   }
 
   private mutating func write(_ text: String) throws(TemplateError) {
+    try append(inputs != nil && TemplateOutput.hasEscapes(text) ? TemplateOutput.escaped(text.utf8) : text)
+  }
+
+  private mutating func append(_ text: String) throws(TemplateError) {
     guard output.utf8.count + text.utf8.count <= byteCountMax else {
       throw TemplateError("the output is larger than \(byteCountMax >> 20) MiB")
     }
@@ -149,17 +154,37 @@ struct TemplateRun {
         jump = try walk(otherwise, dot)
       case .template(let name, let pipeline):
         let value = try evaluate(pipeline, dot)
-        try charge(name.utf8.count)
-        guard let body = template.definitions[name] else { throw TemplateError("template \"\(name)\" not defined") }
-        let saved = variables
-        variables = [("$", value)]
-        _ = try walk(body, value)
-        variables = saved
+        try walk(template: name, value)
       }
       variables.removeSubrange(outer...)
       if let jump { return jump }
     }
     return nil
+  }
+
+  private mutating func walk(template name: String, _ dot: TemplateValue) throws(TemplateError) {
+    try charge(name.utf8.count)
+    guard let body = template.definitions[name] else { throw TemplateError("template \"\(name)\" not defined") }
+    let saved = variables
+    variables = [("$", dot)]
+    _ = try walk(body, dot)
+    variables = saved
+  }
+
+  /// Runs a defined template, and returns what it would have written.
+  mutating func output(ofTemplate name: String, _ dot: TemplateValue) throws(TemplateError) -> TemplateValue {
+    // This name is computed, and may be a secret.
+    guard template.definitions[name] != nil else { throw TemplateError("no such template is defined") }
+    let outer = (output: output, depth: depth)
+    defer {
+      output = outer.output
+      depth = outer.depth
+    }
+    output = ""
+    // The call may be deep in a pipeline, which takes stack too.
+    depth += Self.nestingMax / 8
+    try walk(template: name, dot)
+    return TemplateValue(bytes: TemplateOutput.bytes(of: output))
   }
 
   /// Runs a `range` loop. Returns false if there was nothing to iterate over.

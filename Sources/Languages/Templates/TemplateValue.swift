@@ -7,8 +7,8 @@ enum TemplateValue: Hashable, Sendable {
   case integer(Int64)
   case number(Double)
   case string(String)
-  /// A Go string that is not UTF-8, such as a keystore among Consul's keys. It can be iterated past, measured, compared
-  /// and encoded. `TemplateRun` lets it reach no other function and no output, which both work on text.
+  /// A Go string that is not UTF-8, such as a keystore among Consul's keys. It can be passed over, measured, compared,
+  /// encoded and written to a task's file. `TemplateRun` lets it reach no other function, since those work on text.
   case binary([UInt8])
   case list([TemplateValue])
   case map([String: TemplateValue])
@@ -36,6 +36,10 @@ enum TemplateValue: Hashable, Sendable {
     case .integer, .unsigned, .number:
       self = if !hasOnlyFloats, let whole = json.integer { .integer(whole) } else { .number(json.number ?? 0) }
     }
+  }
+
+  init(bytes: [UInt8]) {
+    self = String(validating: bytes, as: UTF8.self).map { .string($0.streamSafe) } ?? .binary(bytes)
   }
 
   static func item(_ key: String, _ value: String) -> TemplateValue {

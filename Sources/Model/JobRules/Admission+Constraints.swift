@@ -32,32 +32,6 @@ extension Admission {
     }
   }
 
-  /// Every task with a `vault` block gets the server's default Vault identity; nodes too old to support workload
-  /// identities are excluded.
-  func addImplicitIdentities(_ job: inout JobDefinition) {
-    job.changeEach(\.groups) { group in
-      group.changeEach(\.tasks) { task in
-        let identity = settings.vaultIdentity
-        guard !identity.audience.isEmpty, let name = task.vault?.identityName,
-          !task.identities.contains(where: { $0.name == name })
-        else { return }
-        let added = IdentityBlock {
-          $0.name = name
-          $0.audience = identity.audience
-          $0.lifetime = identity.lifetime
-          $0.isInEnvironment = identity.isInEnvironment
-          $0.isInFile = identity.isInFile
-          $0.path = identity.path
-        }
-        // `stored()` fills in the defaults of all fields that are still unset.
-        task.identities.append(added.stored())
-      }
-      if group.tasks.contains(where: { !$0.identities.isEmpty }) {
-        group.require("${attr.nomad.version}", "semver", ">= 1.7.0-a", exactly: true)
-      }
-    }
-  }
-
   private static let consul = Constraint(left: "${attr.consul.version}", operand: "semver", right: ">= 1.8.0")
 
   private static func usesConsul(_ services: [ServiceBlock]) -> Bool { services.contains { $0.provider == "consul" } }
@@ -72,7 +46,7 @@ extension Admission {
 }
 
 extension JobGroup {
-  fileprivate mutating func require(_ attribute: String, _ operand: String, _ value: String, exactly: Bool = false) {
+  mutating func require(_ attribute: String, _ operand: String, _ value: String, exactly: Bool = false) {
     self.constraints.require(Constraint(left: attribute, operand: operand, right: value), exactly: exactly)
   }
 }

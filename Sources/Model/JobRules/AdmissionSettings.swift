@@ -2,7 +2,7 @@ import Base
 
 /// The server settings that affect job admission.
 public struct AdmissionSettings: Sendable {
-  /// A workload identity that every task with a `vault` block gets.
+  /// A workload identity for the tasks or services that use Vault or Consul, and have none of their own.
   public struct DefaultIdentity: Sendable {
     /// The token's `aud` claim. While it is empty, no identity is added.
     public var audience: [String] = []
@@ -30,6 +30,8 @@ public struct AdmissionSettings: Sendable {
   public var isVaultEnabled = false
   /// The block `default_identity`.
   public var vaultIdentity = DefaultIdentity()
+  /// The blocks `service_identity` and `task_identity`.
+  public var consulServiceIdentity = DefaultIdentity(), consulTaskIdentity = DefaultIdentity()
   /// From the scheduler's configuration.
   public var allowsMemoryOversubscription = false
 

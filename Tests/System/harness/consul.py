@@ -47,10 +47,11 @@ class Consul:
         return self.ask(f"health/service/{service}?passing")
 
 
-def start_proxy_for_nomad(consul):
+def start_proxy_for_nomad(consul, intercept=lambda method, path, token, body: None):
     """Returns an address at which Consul 1.7.3 passes for 1.8.3.
 
     Nomad 1.11.3 places no service beside an older Consul, and sends empty fields that 1.7.3 refuses as unknown.
+    `intercept` sees each request, and may return a status and a text to answer it in Consul's place.
     """
     def without_empty(value):
         if isinstance(value, list):
@@ -63,8 +64,13 @@ def start_proxy_for_nomad(consul):
         def do_GET(self):
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             body = without_empty(json.loads(body)) if body.startswith(b"{") else body
+            token = self.headers.get("X-Consul-Token", "")
             try:
-                status, headers, data = request(consul.url + self.path, body, self.command, timeout=600)
+                if answer := intercept(self.command, self.path, token, body):
+                    status, headers, data = answer[0], {}, answer[1].encode()
+                else:
+                    status, headers, data = request(
+                        consul.url + self.path, body, self.command, {"X-Consul-Token": token}, timeout=600)
             except Failure:
                 return self.send_error(502)
             self.send_response(status)
@@ -76,7 +82,7 @@ def start_proxy_for_nomad(consul):
                 self.end_headers()
                 self.wfile.write(data.replace(b'"1.7.3"', b'"1.8.3"'))
 
-        do_PUT = do_GET
+        do_POST = do_PUT = do_GET
 
         def log_message(self, *arguments):
             pass

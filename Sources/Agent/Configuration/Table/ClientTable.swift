@@ -217,7 +217,9 @@ extension SettingBlock {
       Setting("wait_bounds", templateBounds, "Bounds for the `wait` of any template."),
       Setting("nomad_retry", templateRetry, "Retries of a template's failed queries."),
       Setting("vault_retry", vaultRetry, "Retries of failed calls to Vault."),
-      Setting("use_client_consul_token", refused: .equals(false), "reads Consul with the agent's token"),
+      Setting(
+        "use_client_consul_token", .overridableBoolean, \.client.rules.consul.sharesTokenWithTemplates,
+        "Tasks without an identity read Consul with the agent's token. Off if `consul` has a key for identities."),
     ],
     ignoredSilently: ["max_stale"], ignoredWithWarning: ["consul_retry"])
 

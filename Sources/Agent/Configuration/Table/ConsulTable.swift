@@ -37,6 +37,16 @@ extension SettingBlock {
       Setting(
         "timeout", .duration.zeroMeansDefault, \.client.rules.consul.timeout,
         "How long Consul may take to answer a call about services and checks."),
+      Setting(
+        "service_identity", consulIdentity(.consulService),
+        "What servers give a service that has no `identity`."),
+      Setting(
+        "task_identity", consulIdentity(.consulTask),
+        "What servers give a task with a `consul` block that has no identity `consul_default`."),
+      Setting("service_auth_method", .text, \.client.rules.consul.serviceAuthMethod, "Where services log in.")
+        .shown(as: "ServiceIdentityAuthMethod"),
+      Setting("task_auth_method", .text, \.client.rules.consul.taskAuthMethod, "Where tasks log in.")
+        .shown(as: "TaskIdentityAuthMethod"),
       Setting("auto_advertise", .overridableBoolean, \.agent.consul.advertises, "Register this agent in Consul."),
       Setting("tags", .list(of: .text), \.agent.consul.tags, "Further tags of this agent's services."),
       Setting(
@@ -72,10 +82,12 @@ extension SettingBlock {
       Setting("name", refused: .except(["", "default"]), "has one Consul, and would merge this block into its own"),
       Setting("allow_unauthenticated", .overridableBoolean, "")
         .withoutEffect("as in Nomad 1.11, those who submit jobs need no Consul token"),
-      Setting("service_identity", refused: .always, "registers every service with the agent's token"),
-      Setting("task_identity", refused: .always, "reads Consul with the agent's token"),
     ],
-    ignoredWithWarning: [
-      "grpc_address", "grpc_ca_file", "namespace", "service_auth_method", "share_ssl", "task_auth_method",
-    ])
+    ignoredWithWarning: ["grpc_address", "grpc_ca_file", "namespace", "share_ssl"])
+
+  private static func consulIdentity(_ identity: DefaultIdentityKind) -> SettingBlock {
+    SettingBlock(
+      identitySettings(identity, audience: "The `BoundAudiences` of the auth method."),
+      ignoredWithWarning: ["extra_claims"])
+  }
 }

@@ -36,23 +36,31 @@ extension SettingBlock {
     ],
     ignoredWithWarning: ["token", "task_token_ttl"])
 
-  private static let vaultIdentity = SettingBlock([
-    Setting(
-      "aud", .list(of: .text), \.server.admission.vaultIdentity.audience,
-      "The `bound_audiences` of Vault's roles. Without it there is no default identity."
-    ).shown(as: "Audience"),
-    Setting(
-      "ttl", .duration.zeroMeansDefault, \.server.admission.vaultIdentity.lifetime, "Default: it does not expire."),
-    Setting(
-      "env", .overridableBoolean, \.server.admission.vaultIdentity.isInEnvironment,
-      "The task gets the JWT in an environment variable."),
-    Setting("file", .overridableBoolean, \.server.admission.vaultIdentity.isInFile, "The task gets the JWT in a file."),
-    Setting("filepath", .text, \.server.admission.vaultIdentity.path, "The path of that file."),
-    Setting(
-      "extra_claims", .map({ (name: $0, value: $1) }, { ($0.name, $0.value) }),
-      \.server.admission.vaultIdentity.extraClaims,
-      "Added to the JWT's `extra_claims`. Values can use variables such as `${job.id}`."),
-  ])
+  /// The keys of a block that defines a default workload identity. `audience` says what `aud` must match.
+  static func identitySettings(
+    _ identity: DefaultIdentityKind, audience: String
+  ) -> [Setting] {
+    [
+      Setting(
+        "aud", .list(of: .text), \.server.admission[identity].audience,
+        audience + " Without it there is no default identity."
+      ).shown(as: "Audience"),
+      Setting("ttl", .duration.zeroMeansDefault, \.server.admission[identity].lifetime, "Default: it does not expire."),
+      Setting(
+        "env", .overridableBoolean, \.server.admission[identity].isInEnvironment,
+        "The task gets the JWT in an environment variable."),
+      Setting("file", .overridableBoolean, \.server.admission[identity].isInFile, "The task gets the JWT in a file."),
+      Setting("filepath", .text, \.server.admission[identity].path, "The path of that file."),
+    ]
+  }
+
+  private static let vaultIdentity = SettingBlock(
+    identitySettings(.vault, audience: "The `bound_audiences` of Vault's roles.") + [
+      Setting(
+        "extra_claims", .map({ (name: $0, value: $1) }, { ($0.name, $0.value) }),
+        \.server.admission.vaultIdentity.extraClaims,
+        "Added to the JWT's `extra_claims`. Values can use variables such as `${job.id}`.")
+    ])
 
   static let vaultRetry = SettingBlock([
     Setting(
@@ -64,6 +72,26 @@ extension SettingBlock {
     Setting(
       "max_backoff", .duration.zeroMeansDefault, \.client.rules.vault.backoffMax, "The longest delay between retries."),
   ])
+}
+
+/// Selects one of the servers' default identities. A key path cannot do that, since an appended one is not `Sendable`.
+enum DefaultIdentityKind {
+  case vault, consulService, consulTask
+
+  fileprivate var path: WritableKeyPath<AdmissionSettings, AdmissionSettings.DefaultIdentity> {
+    switch self {
+    case .vault: \.vaultIdentity
+    case .consulService: \.consulServiceIdentity
+    case .consulTask: \.consulTaskIdentity
+    }
+  }
+}
+
+extension AdmissionSettings {
+  fileprivate subscript(kind: DefaultIdentityKind) -> DefaultIdentity {
+    get { self[keyPath: kind.path] }
+    set { self[keyPath: kind.path] = newValue }
+  }
 }
 
 extension SettingType where Value == String {

@@ -9,6 +9,7 @@ extension AllocationMachine {
     defer {
       releaseNetwork(into: &out)
       logEvents(to: &effects.log)
+      ConsulLogins.advance(in: &self, at: now.instant, into: &out)
     }
     isPostponed = false
     startBarrier = findStartBarrier(context)

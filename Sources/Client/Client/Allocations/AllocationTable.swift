@@ -193,6 +193,12 @@ struct AllocationTable: Sendable {
       return relieveDisk(capacityMB: capacity, usedMB: used, at: now)
     }
     let id = task.allocation
+    if case .hook(.calledConsul(let request, let reply)) = report {
+      let settings = host.rules.consul
+      machines[id]?.services.consul.logins.handle(
+        reply, for: request, settings, at: now.instant, using: &effects.random)
+      return
+    }
     // The allocation continues once no sync of its record is needed or in flight.
     if report == .hook(.synchronised) {
       recordSyncs[id]?.pending -= 1
@@ -211,6 +217,7 @@ struct AllocationTable: Sendable {
   mutating func deferAdvancing(after report: TaskReport, of id: AllocationID, at now: Instant) -> Bool {
     switch report {
     case .checked, .openPorts, .consulStatuses: checks.wake(id, at: now)
+    case .hook(.calledConsul): advancesAt = now
     case .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault), .hook(.rendered):
       advancesAt = now
     default: return false

@@ -64,17 +64,19 @@ private struct StoredAllocation: Record {
   }
 }
 
-/// The data of one task that must not be stored in plaintext.
+/// The data of one task that must not be stored in plaintext. That of the whole allocation has an empty name.
 private struct StoredSecrets: Record {
   var rendered: [String: String] = [:]
   var vault: [VaultSession.Stored] = []
   /// The secret values that templates have read, kept for redacting them from events.
   var values: [String] = []
+  var consul: [ConsulLogins.Stored] = []
 
   mutating func declare(_ field: inout Fields) {
     field("Rendered", &rendered)
     field("Vault", &vault)
     field("Values", &values)
+    field("Consul", &consul)
   }
 }
 
@@ -105,6 +107,7 @@ extension AllocationMachine {
         stored.rendered[run.task.name] = texts
       }
     }
+    if case let tokens = services.consul.logins.stored, !tokens.isEmpty { secrets[""] = StoredSecrets(consul: tokens) }
     stored.seal(secrets, with: rules.secretsKey)
     return stored.packed
   }
@@ -126,6 +129,7 @@ extension AllocationMachine {
     self.rules = rules
     let states = allocation.taskStates()
     let secrets = try stored.secrets(with: rules.secretsKey)
+    services.consul.logins = ConsulLogins(restoring: secrets[""]?.consul ?? [])
     for index in tasks.indices {
       let name = tasks[index].task.name
       guard let state = states[name] else { continue }

@@ -9,6 +9,7 @@ struct AllocationConsul: Sendable {
   var isUsed = false
   /// Whether Consul has been fingerprinted, so that services can interpolate its node attributes.
   var hasConsulAttributes = false
+  var logins = ConsulLogins()
   /// Keyed by service ID.
   var statuses: [String: ConsulStatus] = [:]
   /// The problem with the allocation's services in Consul, as reported to the servers.

@@ -13,6 +13,7 @@ import Workload
 /// `takeEvents` after either. There is one call at a time, so that a deregistration cannot overtake its registration.
 /// Call `nextCatalogPath` before each `nextCall`. Catalog requests run concurrently with the others, because they can
 /// hang while Consul has no leader, and `check_restart` must not count a result that has gone stale meanwhile.
+/// The same goes for `nextLogout`, which is called after `nextCall`.
 public struct ConsulMachine: Sendable {
   /// One request to Consul's HTTP API.
   public struct Call: Hashable, Sendable {
@@ -20,6 +21,8 @@ public struct ConsulMachine: Sendable {
     public let path: String
     /// With a body the method is PUT, otherwise GET. JSON null stands for an empty body.
     public var body: JSONValue? = .none
+    /// The service's own token; nil for the agent's.
+    public var token: String?
   }
 
   /// The outcome of a `Call`.
@@ -85,6 +88,7 @@ public struct ConsulMachine: Sendable {
   private var sentResults: [String: (result: JSONValue, expiresAt: Instant)] = [:]
   private var results = ConsulCheckResults()
   private var catalog = ConsulCatalog()
+  private var logouts = ConsulLogouts()
   /// The name of Consul's node; nil if the token may not read the agent.
   private var nodeName: String?
   /// A service was updated since the last round began. The update inherits tags, maintenance and check states from the
@@ -93,8 +97,9 @@ public struct ConsulMachine: Sendable {
   /// The IDs of listed services that the client has withdrawn. A service that returns before it was deregistered is
   /// still removed first, because its check states belong to the task's previous run.
   private var withdrawn: Set<String> = []
-  /// The IDs of the services that were sent with the current ACL token; nil if the client has never had a token.
-  private var sentWithToken: Set<String>?
+  /// The token with which each listed service was sent, by its ID. It is empty for the agent's current token.
+  private var sentTokens: [String: String] = [:]
+  private var hasAgentToken = false
   /// The request that is in flight.
   private var step: Step?
   /// The next step of the round that is under way.
@@ -150,7 +155,11 @@ public struct ConsulMachine: Sendable {
 
   /// Replaces the desired set of services.
   public mutating func announce(_ wanted: ConsulAnnouncement, at now: Instant) {
+    logouts.take(wanted, after: announcement)
     announcement = wanted
+    if wanted.services.contains(where: { services[$0.id] != nil && entries[$0.id]?.service.token != $0.token }) {
+      needsFreshLists = true
+    }
     let formerIDs = entries.names
     let changed = wanted.services.filter { entries[$0.id]?.service.revision != $0.revision }
     entries = NameMap(
@@ -176,7 +185,8 @@ public struct ConsulMachine: Sendable {
   /// An agent of Consul 1.7.3 syncs a service with the token that registered it. Once that token is deleted, the
   /// catalog learns of neither failing checks nor the service's removal.
   public mutating func handleNewToken() {
-    sentWithToken = []
+    hasAgentToken = true
+    sentTokens = sentTokens.filter { !$0.value.isEmpty }
     needsFreshLists = true
   }
 
@@ -193,14 +203,14 @@ public struct ConsulMachine: Sendable {
     }
     step = next
     // This is recorded before the reply, because the token may change while the request is in flight.
-    if case .registering(let service) = next { sentWithToken?.insert(service.id) }
+    if case .registering(let service) = next { sentTokens[service.id] = service.token ?? "" }
     return call
   }
 
   /// Handles the reply to the last call.
   public mutating func handle(_ reply: Reply, at now: Instant) {
     guard let step = step.take() else { return }
-    if case .registering(let service) = step, case .failure = reply { sentWithToken?.remove(service.id) }
+    if case .registering(let service) = step, case .failure = reply { sentTokens[service.id] = nil }
     switch (step, reply) {
     case (_, .failure(0, let reason)): fail(reason, at: now)
     case (.describing, .success(let answer)):
@@ -265,6 +275,17 @@ public struct ConsulMachine: Sendable {
   /// Handles the response to the last catalog request.
   public mutating func handleCatalog(_ reply: Reply, at now: Instant) { catalog.handle(reply, at: now) }
 
+  /// The logout that is due, if any. Its reply goes to `handleLogout`. A token outlives its services, because Consul's
+  /// agent needs it to remove them from the catalog.
+  public mutating func nextLogout(at now: Instant) -> ConsulTokenCall? {
+    isAvailable && step == nil ? logouts.nextCall(inUse: sentTokens.values, at: now) : nil
+  }
+
+  /// Handles the reply to the last logout.
+  public mutating func handleLogout(_ reply: Reply, at now: Instant) {
+    if let error = logouts.handle(reply, at: now) { events.append(.warning("cannot log out of a token: \(error)")) }
+  }
+
   // MARK: Rounds
 
   private var interval: Interval {
@@ -286,7 +307,7 @@ public struct ConsulMachine: Sendable {
     listing = nil
     nextRoundAt = now + interval
     withdrawn = withdrawn.filter { services[$0] != nil }
-    sentWithToken = sentWithToken?.filter { services[$0] != nil }
+    sentTokens = sentTokens.filter { services[$0.key] != nil }
     sentResults = sentResults.filter { checks[$0.key] != nil && $0.value.expiresAt > now }
     results.update(from: checks, of: entries.values.map(\.service), at: now)
     retryReversedTags()
@@ -423,7 +444,10 @@ public struct ConsulMachine: Sendable {
     let listed = services[service.id]
     let isBackingOff = now < entry.backoffUntil
     if isBackingOff, entry.refusal != nil { return nil }
-    let needsToken = listed != nil && sentWithToken?.contains(service.id) == false
+    // A service with an identity never gets the agent's rights.
+    if service.identity != nil, service.token == nil { return nil }
+    let sent = sentTokens[service.id] ?? (hasAgentToken ? nil : "")
+    let needsToken = listed != nil && sent != service.token ?? ""
     if needsToken || (!matches(entry) && !isBackingOff) {
       var body = service.definition
       if !entry.hasNewTags, let former = listed ?? predecessor(of: service).flatMap({ services[$0] }),
@@ -434,12 +458,12 @@ public struct ConsulMachine: Sendable {
       var all = service.checks.names.map { JSONValue.object(definition(ofCheck: $0, of: service, as: "CheckID")) }
       if let maintenance = inheritedMaintenance(of: service) { all.append(maintenance) }
       body["Checks"] = .array(all)
-      return (.registering(service), Call(path: "service/register", body: .object(body)))
+      return (.registering(service), Call(path: "service/register", body: .object(body), token: service.token))
     }
     guard listed != nil, let id = service.checks.names.first(where: { checks[$0] == nil }) else { return nil }
     var body = definition(ofCheck: id, of: service, as: "ID")
     body["ServiceID"] = .string(service.id)
-    return (.addingCheck(service, id: id), Call(path: "check/register", body: .object(body)))
+    return (.addingCheck(service, id: id), Call(path: "check/register", body: .object(body), token: service.token))
   }
 
   private func definition(ofCheck id: String, of service: ConsulService, as key: String) -> JSONObject {
@@ -510,6 +534,7 @@ public struct ConsulMachine: Sendable {
 
   private func state(of entry: Entry) -> ConsulStatus.State? {
     if let problem { return .unavailable(problem) }
+    if let problem = entry.service.loginProblem { return .refused(problem, isFinal: false) }
     guard isRegistered(entry), !withdrawn.contains(entry.service.id) else { return entry.refusal }
     var states: [String: ConsulCheck] = [:]
     for id in entry.service.checks.names {

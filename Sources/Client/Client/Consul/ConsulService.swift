@@ -26,6 +26,10 @@ struct ConsulService: Hashable, Sendable {
   /// The highest `CheckRun.number` of its allocation so far. Statuses repeat it, so that those from before a task's
   /// restart can be ignored.
   var lastRunNumber = 0
+  /// The workload identity that it logs in with; nil if it is registered with the agent's token.
+  let identity: IdentityRequest?
+  /// The valid token from that login, or why there is none.
+  var token: String?, loginProblem: String?
 
   /// The `Meta` key that distinguishes this client's services from others on the same Consul agent.
   static let ownerKey = "nomadd-node"
@@ -47,6 +51,13 @@ struct ConsulService: Hashable, Sendable {
   init(_ service: ResolvedService, _ block: ServiceBlock, _ preparation: TaskPreparation, text: (String) -> String) {
     id = service.id
     allocation = service.owner.allocation
+    identity = block.identity.map { identity in
+      var request = NamedIdentity.request(for: identity.name, of: service.owner)
+      request.workload = block.name
+      request.interpolatedWorkload = service.name
+      request.workloadType = 1
+      return request
+    }
     let isCanary = preparation.allocation.health?.isCanary == true && !block.canaryMeta.isEmpty
     var meta: JSONObject = [Self.sourceKey: "nomad"]
     for (key, value) in isCanary ? block.canaryMeta : block.meta { meta[text(key)] = .string(text(value)) }

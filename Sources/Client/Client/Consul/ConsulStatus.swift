@@ -86,6 +86,8 @@ public struct ConsulAnnouncement: Hashable, Sendable {
   /// The IDs of services that their jobs still have, but whose tasks do not run. A new service with the same name or
   /// port is not taken for their replacement.
   var paused: Set<String> = []
+  /// The tokens that live allocations have logged in for, and those of allocations that have ended.
+  var tokens: Set<String> = [], endedTokens: Set<String> = []
 
   /// Whether an entry of `/v1/agent/services` is this client's. Other clients may use the same Consul agent.
   func owns(_ listed: JSONValue) -> Bool {

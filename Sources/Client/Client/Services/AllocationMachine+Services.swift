@@ -74,6 +74,10 @@ struct AllocationServices: Sendable {
       var result = service.consul
       result?.isWatched = isAwaited || service.checks.contains { $0.restartLimit > 0 || isAwaitedAfterRestart($0.id) }
       result?.lastRunNumber = nextNumber
+      if let login = service.consul?.identity.flatMap({ consul.logins[$0] }) {
+        result?.token = login.phase == .valid ? login.secret : nil
+        result?.loginProblem = login.problem
+      }
       for check in outcomes.isEmpty ? [] : service.checks {
         if let outcome = outcomes[check.id] { result?.setScriptResult(outcome, of: check) }
       }
@@ -88,7 +92,7 @@ struct AllocationServices: Sendable {
 
   /// The checks that the client runs have `nextCheckAt` instead.
   var deadline: Instant? {
-    let due = earliest(consul.problemChangesAt, overlapEndsAt)
+    let due = earliest(earliest(consul.problemChangesAt, overlapEndsAt), consul.logins.deadline)
     return checks.reduce(due) { earliest($0, $1.isRunByClient ? nil : $1.nextAt) }
   }
 

@@ -27,11 +27,15 @@ struct ServiceCatalog: Sendable {
     let services: [ConsulService]
     let paused: Set<String>
     let isUndecided: Bool
+    let tokens: Set<String>
+    let hasEnded: Bool
 
     init(_ machine: AllocationMachine) {
       services = machine.services.forConsul(isAwaited: machine.health != nil || machine.restartTurn != .none)
       paused = machine.services.pausedIDs
       isUndecided = machine.services.isStale && !machine.hasEnded
+      tokens = machine.services.consul.logins.tokens
+      hasEnded = machine.hasEnded
     }
   }
 
@@ -73,6 +77,11 @@ struct ServiceCatalog: Sendable {
       wanted.services += registration.services
       wanted.paused.formUnion(registration.paused)
       if registration.isUndecided { wanted.undecided.insert(id) }
+      if registration.hasEnded {
+        wanted.endedTokens.formUnion(registration.tokens)
+      } else {
+        wanted.tokens.formUnion(registration.tokens)
+      }
     }
     wanted.services.sort { $0.id < $1.id }
     guard wanted != announced else { return }

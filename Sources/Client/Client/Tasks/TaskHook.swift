@@ -12,11 +12,15 @@ public enum TaskHook: Hashable, Sendable {
   case fetchDisk(url: String, token: String, nodeKey: String, tasks: [String])
   /// Cancels a `download` or a `fetchDisk`, without an outcome.
   case cancelFetch
-  /// Answers a template's query about this host: `.answered`. For Consul it starts a watch that sends `.readFromConsul`
-  /// on every change, and that ends unless this hook is repeated every minute.
+  /// Answers a template's query about this host: `.answered`.
   case answer(TemplateQuery)
   /// Like `answer`, but for a file anywhere on the host, which the operator has allowed.
   case readHostFile(TemplateQuery)
+  /// Starts a watch that sends `.readFromConsul` on every change, and that ends unless this hook is repeated every
+  /// minute. `token` is nil for the agent's, and empty for none.
+  case watchConsul(TemplateQuery, token: String?)
+  /// Sends a request about the token of this identity. `.calledConsul` follows even if the request fails.
+  case callConsul(IdentityRequest, ConsulTokenCall)
   /// Sends a request to Vault. `.calledVault` follows even if the request fails.
   case callVault(VaultCall)
   /// Evaluates a task's templates in another process: `.rendered`. The I/O layer should share that time fairly among
@@ -40,6 +44,7 @@ public enum HookOutcome: Hashable, Sendable {
   case diskFetched(failure: String?)
   case answered(TemplateQuery, Result<String, TaskFailure>)
   case readFromConsul(TemplateQuery, Result<JSONValue, TaskFailure>)
+  case calledConsul(IdentityRequest, ConsulMachine.Reply)
   /// The number is the `VaultCall.number` of the request.
   case calledVault(UInt64, VaultReply)
   case rendered(TemplateWork.Outcome)

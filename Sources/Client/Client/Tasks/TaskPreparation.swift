@@ -1,4 +1,5 @@
 import Base
+import Templates
 import Wire
 import Workload
 
@@ -147,11 +148,15 @@ struct TaskPreparation {
     return list
   }
 
-  /// Adds the Vault token to `list`, and the values of the `secret` blocks to `secrets`.
+  /// Adds the tokens of Vault and Consul to `list`, and the values of the `secret` blocks to `secrets`.
   private mutating func addPrerequisites(_ rendered: [Int: String]?, to list: inout Variables) {
     for (position, definition) in TemplateDefinition.all(of: task).enumerated() where definition.isPrerequisite {
       guard let text = rendered?[position], meter.admits(8 * text.utf8.count) else { continue }
       for (name, value) in definition.secrets(in: text) { secrets[name] = value }
+      if definition.origin == .consulToken {
+        list["CONSUL_TOKEN"] = text
+        list["CONSUL_HTTP_TOKEN"] = text
+      }
       guard case .vaultToken(let vault) = definition.origin, vault.isInEnvironment else { continue }
       list["VAULT_TOKEN"] = text
       if !host.rules.vault.namespace.isEmpty { list["VAULT_NAMESPACE"] = host.rules.vault.namespace }
@@ -301,7 +306,7 @@ struct TaskPreparation {
 
   func files(of template: TemplateDefinition, _ text: String) -> [TaskSpecification.File] {
     let block = template.block
-    var file = TaskSpecification.File(path: taskRelativePath(block.destination), bytes: Array(text.utf8))
+    var file = TaskSpecification.File(path: taskRelativePath(block.destination), bytes: TemplateOutput.bytes(of: text))
     let depth = file.path.utf8.count { $0 == UInt8(ascii: "/") }
     guard meter.admits(Self.directoryCost * max(0, depth - Self.ordinaryDepth)) else { return [] }
     // A job chooses the content and the owner, so a set-ID bit would give it a program with any rights on the host.
@@ -312,6 +317,10 @@ struct TaskPreparation {
     switch template.origin {
     case .template: return [file]
     case .secret: return []
+    case .consulToken:
+      file.permissions = 0o640
+      file.soleReader = hostUser
+      return [file]
     case .identity(let identity):
       file.soleReader = hostUser
       return identity.isInFile ? [file] : []

@@ -92,7 +92,7 @@ extension TaskRun {
       values += definition.secrets(in: output).map(\.value)
       // Output that cannot be parsed has failed the task before it could be interpolated.
       values += ((try? TaskTemplate.variables(of: definition, in: output)) ?? []).map(\.value)
-      if case .vaultToken = definition.origin { values.append(output) }
+      if definition.isPrerequisite, definition.token != nil { values.append(output) }
     }
     return values
   }

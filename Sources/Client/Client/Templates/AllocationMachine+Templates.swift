@@ -38,6 +38,7 @@ extension AllocationMachine {
         guard var state = templates[name], !state.list.isEmpty else { continue }
         if let failure = state.failure { throw TaskFailure(.setup, failure) }
         refresh(&state, of: index, at: now.instant)
+        services.consul.logins.answer(&state, of: TaskID(allocation: id, task: name))
         // Renders if no rendering is in flight and an input has changed (nil means all). The allocation's services must
         // be resolved first, since a template may read them. A new task also waits until each query has an answer.
         if state.work == nil, state.changed?.isEmpty != true, !services.isStale,

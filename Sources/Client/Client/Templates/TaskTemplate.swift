@@ -173,6 +173,7 @@ struct TaskTemplate: Sendable {
     }
     let block = template.block
     guard block.setsEnvironment else { return [] }
+    guard !TemplateOutput.hasEscapes(text) else { throw failure(block, "environment variables must be UTF-8 text") }
     do throws(TemplateError) { return try EnvironmentFile.parse(text) } catch {
       throw failure(block, "cannot read environment variables: line \(error.line): \(error.text)")
     }

@@ -3,7 +3,7 @@ import JSON
 import Templates
 import Workload
 
-/// A `template` block, or an identity, Vault token or secret that is handled like one: the task waits for its output,
+/// A `template` block, or an identity, token or secret that is handled like one: the task waits for its output,
 /// the output is kept across agent restarts, and a change triggers a `change_mode`.
 struct TemplateDefinition: Hashable, Sendable {
   enum Origin: Hashable {
@@ -12,6 +12,8 @@ struct TemplateDefinition: Hashable, Sendable {
     case identity(IdentityBlock)
     /// The output is the task's Vault token.
     case vaultToken(VaultBlock)
+    /// The output is the task's Consul token.
+    case consulToken
     /// The output has the values of a `secret` block, for `secrets(in:)`.
     case secret(JobBlock<SecretFields>)
   }
@@ -19,7 +21,7 @@ struct TemplateDefinition: Hashable, Sendable {
   var block: TemplateBlock
   var origin = Origin.template
 
-  /// The templates of a task, then its identities, its Vault token and its secrets. The order must not change, because
+  /// The templates of a task, then its identities, its tokens and its secrets. The order must not change, because
   /// outputs are stored on disk by their position.
   static func all(of task: JobTask) -> [TemplateDefinition] {
     var all = task.templates.map { TemplateDefinition(block: $0) }
@@ -31,6 +33,7 @@ struct TemplateDefinition: Hashable, Sendable {
       let path = vault.disablesFile ? TaskSpecification.vaultTokenPath : "secrets/vault_token"
       all.append(Self(.vaultToken(vault), path, mode: vault.changeMode, signal: vault.changeSignal))
     }
+    if task.logsInToConsul { all.append(Self(.consulToken, "secrets/consul_token", mode: "", signal: "")) }
     for secret in task.secrets {
       all.append(Self(.secret(secret), "secret \(secret.name.quoted)", mode: "", signal: ""))
       all[all.count - 1].block.isOnce = true
@@ -42,7 +45,7 @@ struct TemplateDefinition: Hashable, Sendable {
   var isPrerequisite: Bool {
     switch origin {
     case .template, .identity: false
-    case .vaultToken, .secret: true
+    case .vaultToken, .consulToken, .secret: true
     }
   }
 
@@ -53,6 +56,7 @@ struct TemplateDefinition: Hashable, Sendable {
     case .identity(let identity):
       (TemplateQuery(.identity, identity.name), "Identity[\(identity.name)]: new Identity token acquired")
     case .vaultToken: (VaultSession.tokenQuery, "Vault: new Vault token acquired")
+    case .consulToken: (ConsulLogins.tokenQuery, "Consul: new Consul token acquired")
     }
   }
 
@@ -96,5 +100,5 @@ extension TemplateDefinition {
 
 extension JobTask {
   /// Whether any of its `TemplateDefinition`s is a prerequisite.
-  var hasPrerequisites: Bool { self.has(\.vault) || !self.secrets.isEmpty }
+  var hasPrerequisites: Bool { self.has(\.vault) || !self.secrets.isEmpty || logsInToConsul }
 }

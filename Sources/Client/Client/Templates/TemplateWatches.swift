@@ -6,6 +6,7 @@ import Wire
 import Workload
 
 /// A repeated query for a task's templates. Not shared between tasks, because each uses its own identity.
+/// The identities for an allocation's logins to Consul are watched under an empty task name.
 struct TemplateWatch: Sendable {
   struct Key: Hashable, Comparable {
     let task: TaskID
@@ -28,6 +29,8 @@ struct TemplateWatch: Sendable {
   var failures = 0
   /// Set while an identity is renewed early because it is invalid by this host's clock: when it was originally due.
   var regularRenewal: Instant?
+  /// The task's own token with which a Consul query was last sent.
+  var consulToken: String?
 
   var deadline: Instant? { isThrottled ? nil : query.nextAt }
 
@@ -152,7 +155,15 @@ struct TemplateWatches: Sendable {
     for machine in core.allocations.machines.values {
       for (name, templates) in machine.templates {
         let task = TaskID(allocation: machine.id, task: name)
-        for query in templates.queries where !query.isVault { wanted.insert(.init(task: task, query: query)) }
+        let token = machine.services.consul.logins[task]?.secret
+        for query in templates.queries where !query.isVault && query.kind != .consulToken {
+          let key = TemplateWatch.Key(task: task, query: query)
+          wanted.insert(key)
+          if query.kind == .consul, watches[key]?.consulToken != token { watches[key]?.query.nextAt = core.now }
+        }
+      }
+      for query in machine.services.consul.logins.identityQueries.keys {
+        wanted.insert(.init(task: TaskID(allocation: machine.id, task: ""), query: query))
       }
     }
     for key in watches.keys.filter({ !wanted.contains($0) }).sorted() {
@@ -165,7 +176,7 @@ struct TemplateWatches: Sendable {
   private mutating func addWatch(_ key: TemplateWatch.Key, _ counts: inout [JobKey: Int], _ core: inout ClientCore) {
     guard let machine = core.allocations.machines[key.task.allocation] else { return }
     let rules = core.allocations.host.rules.templates
-    guard counts[machine.owner] ?? 0 < rules.queriesPerJobMax else {
+    guard counts[machine.owner] ?? 0 < rules.queriesPerJobMax || key.task.task.isEmpty else {
       let text = "a job can watch at most \(rules.queriesPerJobMax) variables, services and files on one node"
       return failTemplates(of: key.task, TemplateRules.exceeded(text, setting: "max_queries_per_job"), &core)
     }
@@ -190,8 +201,17 @@ struct TemplateWatches: Sendable {
     _ watch: inout TemplateWatch, _ key: TemplateWatch.Key, _ core: inout ClientCore, _ effects: inout Effects
   ) {
     let rules = core.allocations.host.rules.templates
+    let logins = core.allocations.machines[key.task.allocation]?.services.consul.logins
     if key.query.isLocal {
       watch.query.nextAt = core.now + (key.query.kind == .file ? watch.pause : TemplateWatch.renewal)
+      if key.query.kind == .consul {
+        let login = logins?[key.task]
+        watch.consulToken = login?.secret
+        // With any other token than the task's own, Consul could silently list too much or too little.
+        guard login == nil || watch.consulToken != nil else { return }
+        let token = watch.consulToken ?? (core.allocations.host.rules.consul.sharesTokenWithTemplates ? nil : "")
+        return core.emit(.task(.hook(key.task, .watchConsul(key.query, token: token))))
+      }
       let isOnHost = key.query.isHostFile && !rules.isSandboxed
       return core.emit(.task(.hook(key.task, isOnHost ? .readHostFile(key.query) : .answer(key.query))))
     }
@@ -211,6 +231,7 @@ struct TemplateWatches: Sendable {
       case .file, .addresses, .consul: preconditionFailure("the shell answers local queries")
       case .vaultToken, .vaultRead, .vaultWrite, .vaultList, .vaultCertificate:
         preconditionFailure("Vault is not watched")
+      case .consulToken: preconditionFailure("the allocation has its Consul tokens")
       case .variable: ("Variables.Read", [("Path", query.name)])
       case .variables: ("Variables.List", [])
       case .service: ("ServiceRegistration.GetService", [("ServiceName", query.name), ("Choose", query.choice)])
@@ -222,7 +243,8 @@ struct TemplateWatches: Sendable {
     ) { options, bytes in
       var request = EncodedFields()
       if query.kind == .identity {
-        request.append("Identities", [NamedIdentity.request(for: query.name, of: key.task)])
+        let wanted = logins?.identityQueries[query] ?? NamedIdentity.request(for: query.name, of: key.task)
+        request.append("Identities", [wanted])
       }
       for (name, text) in fields { request.append(name, text) }
       if query.isPassingOnly { request.append("PassingOnly", true) }
@@ -262,13 +284,15 @@ struct TemplateWatches: Sendable {
       // The query's path may contain a secret, so only its kind is logged for a task that has secrets.
       let run = core.allocations.machines[key.task.allocation]?.tasks.first { $0.task.name == key.task.task }
       let query = run?.holdsSecrets == false ? "\(key.query)" : key.query.kind.rawValue
+      let text = key.task.task.isEmpty ? error.text : run?.redacted(error.text) ?? "the task is gone"
       effects.log.logRateLimited(
         .warn, ClientCore.logModule, "error querying for a template",
-        ["query": query, "error": run?.redacted(error.text) ?? "the task is gone"], at: core.now)
+        ["query": query, "error": text], at: core.now)
     }
     watches[key] = watch
     core.allocations.change(key.task.allocation) { [now = core.now] in
       $0.handle(result, to: key.query, of: key.task.task, isDenied: answer.isDenial)
+      $0.services.consul.logins.handle(result, to: key.query, at: now)
       $0.handleLoginIdentity(result, to: key.query, of: key.task.task, at: now)
     }
     // Answers that arrive together are rendered together.

@@ -58,7 +58,7 @@ public struct TemplateWork: Hashable, Sendable {
     var due = Set(list.indices.filter { state.changed?.isDisjoint(with: list[$0].queries) != true })
     var outputs: [Int: TaskTemplate.Output] = [:]
     var hasNewToken = false
-    // The Vault token and the `secret` blocks come first, because they define variables for the other templates.
+    // The tokens and the `secret` blocks come first, because they define variables for the other templates.
     let prerequisites = list.indices.filter { list[$0].definition.isPrerequisite }
     if !prerequisites.isEmpty {
       var machine = machine

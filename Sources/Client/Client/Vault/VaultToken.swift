@@ -39,39 +39,29 @@ struct VaultToken: Hashable, Sendable {
   private let loginPath: String
   private let role: String
   private let allowsExpiration: Bool
-  private let identityName: String
-  private var identity: String?
-  private var identityEndsAt = Instant.start
-  /// The number of workload identities that have been discarded.
-  private var discardedIdentityCount = 0
+  private var identity: LoginIdentity
   private var loggedInAt: Instant?
   /// The backoff between logins after revocations, since each new token may restart the task.
   private var loginBackoff = Backoff(minimum: .seconds(1), maximum: .minutes(1))
 
-  /// How long an identity without `exp` is used. Vault accepts one for about three minutes.
-  private static let identityLife = Interval.minutes(1)
   private static let verificationTimeout = Interval.seconds(10)
 
   init(_ block: VaultBlock, _ settings: VaultSettings) {
     loginPath = "auth/\(settings.authPath.pathParts.joined(separator: "/").percentEncoded(isPath: true))/login"
     role = block.role.isEmpty ? settings.role : block.role
     allowsExpiration = block.allowsExpiration
-    identityName = block.identityName
+    identity = LoginIdentity(block.identityName)
     schedule = VaultSchedule(settings)
   }
 
   /// The token to call Vault with.
   var usable: String? { isRevoked ? nil : secret }
   var deadline: Instant? { earliest(nextCallAt, verificationEndsAt) }
-  private var nextCallAt: Instant? { schedule.renews || identity != nil ? schedule.dueAt : nil }
+  private var nextCallAt: Instant? { schedule.renews || identity.isPresent ? schedule.dueAt : nil }
 
   /// The query for the workload identity (JWT) to log in with. It is always watched, so that a login needs no Nomad
-  /// server. `choice` serves as a cache key here: it changes with each discarded identity, which fetches a fresh JWT.
-  var identityQuery: TemplateQuery {
-    var query = TemplateQuery(.identity, identityName)
-    query.choice = "login \(discardedIdentityCount)"
-    return query
-  }
+  /// server.
+  var identityQuery: TemplateQuery { identity.query }
 
   /// Restores the token after an agent restart. Renewals are not stored, so the first one is due at once.
   mutating func restore(_ secret: String, _ lease: VaultLease?, expiry: VaultLease?) {
@@ -82,11 +72,7 @@ struct VaultToken: Hashable, Sendable {
     schedule.dueAt = lease == nil ? nil : .start
   }
 
-  mutating func handle(identity token: String, at now: Instant) {
-    identity = token
-    // Use the JWT for 90% of its lifetime; `timeToRenewal` is 50%.
-    identityEndsAt = now + (NamedIdentity.timeToRenewal(of: token).map { $0 * 1.8 } ?? Self.identityLife)
-  }
+  mutating func handle(identity token: String, at now: Instant) { identity.take(token, at: now) }
 
   /// Whether the task may start with `written`, the token that it has been given. A token that is not renewed must last
   /// through startup. If under half its TTL remains, it is replaced first, at most once per start.
@@ -128,10 +114,7 @@ struct VaultToken: Hashable, Sendable {
       let call = VaultCall("auth/token/renew-self", token: secret, body: .object(lease.increment))
       return schedule.send(call, at: now, using: &random)
     }
-    guard let jwt = identity, now < identityEndsAt else {
-      dropIdentity()
-      return nil
-    }
+    guard let jwt = identity.use(at: now) else { return nil }
     return schedule.send(
       VaultCall(loginPath, body: ["jwt": .string(jwt), "role": .string(role)]), at: now, using: &random)
   }
@@ -167,21 +150,19 @@ struct VaultToken: Hashable, Sendable {
     let verb = schedule.renews ? "renew the token" : "log in"
     let isNewError = schedule.retry(after: reply, lease, at: now, using: &random)
     if reply.isRefusal {
-      dropIdentity()
+      identity.discard()
       if secret == nil, reply.loginErrorCode == .denied { return .refused(reply.problem) }
     }
     return isNewError ? .delayed("cannot \(verb), and will keep trying: \(reply.problem)") : .nothing
   }
-
-  private mutating func dropIdentity() {
-    identity = nil
-    discardedIdentityCount += 1
-  }
 }
 
 extension JSONValue {
-  /// The token in the `auth` of Vault's answer. It goes into a header, so it must be one word.
-  var clientToken: String? {
-    self["client_token"]?.string.flatMap { !$0.isEmpty && $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } ? $0 : nil }
+  /// The token in the `auth` of Vault's answer.
+  var clientToken: String? { self["client_token"]?.headerToken }
+
+  /// The value as a token of Vault or Consul. It goes into a header, so it must be one word.
+  var headerToken: String? {
+    string.flatMap { !$0.isEmpty && $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } ? $0 : nil }
   }
 }

@@ -15,13 +15,19 @@ public final class ConsulAgent {
   private var registeredServices = Series()
   private var registeredChecks = Series()
   private var timer: DelayedCall?
+  private var waitingCalls: [(call: ConsulTokenCall, completion: (ConsulMachine.Reply) -> Void)] = []
+  private var tokenCallCount = 0
+
+  static let absenceText = "no Consul address is configured; set consul.address on the client"
+  /// Consul accepts 200 connections per address, and a restarted agent verifies all its tokens at once.
+  private static let tokenCallsMax = 16
 
   /// Makes the first request in the next turn of the loop.
   public init(_ connection: ConsulConnection, on loop: Loop, notify: @escaping (ConsulMachine.Event) -> Void) {
     self.loop = loop
     self.connection = connection
     self.notify = notify
-    reader = ConsulReader(connection.endpoint, on: loop)
+    reader = ConsulReader(connection, on: loop)
     machine = ConsulMachine(isNamed: connection.settings.isConfigured)
     if !connection.token.isEmpty { machine.handleNewToken() }
     advance(after: .zero)
@@ -49,7 +55,26 @@ public final class ConsulAgent {
     advance(after: .zero)
   }
 
+  /// Sends a request about a token when its turn has come. Each token has one request at a time.
+  func perform(_ call: ConsulTokenCall, completion: @escaping (ConsulMachine.Reply) -> Void) {
+    waitingCalls.append((call, completion))
+    advance(after: .zero)
+  }
+
+  private func sendTokenCalls() {
+    while tokenCallCount < Self.tokenCallsMax, !waitingCalls.isEmpty {
+      let (call, completion) = waitingCalls.removeFirst()
+      tokenCallCount += 1
+      connection.send("acl/" + call.path, body: call.body, method: "POST", token: call.token) { [self] reply in
+        tokenCallCount -= 1
+        completion(reply)
+        advance(after: .zero)
+      }
+    }
+  }
+
   func close() {
+    waitingCalls = []
     reader.close()
     timer?.cancel()
   }
@@ -75,8 +100,12 @@ public final class ConsulAgent {
       }
       notify(event)
     }
+    if let logout = machine.nextLogout(at: loop.now) {
+      perform(logout) { [self] in machine.handleLogout($0, at: loop.now) }
+    }
+    sendTokenCalls()
     guard let call else { return }
-    connection.send("agent/" + call.path, body: call.body) { [self] reply in
+    connection.send("agent/" + call.path, body: call.body, token: call.token) { [self] reply in
       machine.handle(reply, at: loop.now)
       advance(after: .zero)
     }

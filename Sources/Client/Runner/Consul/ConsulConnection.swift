@@ -32,9 +32,8 @@ public final class ConsulConnection {
       fresh = text.split(whereSeparator: \.isWhitespace).joined()
     }
     try endpoint.readCertificates()
-    endpoint.headers = fresh.isEmpty ? [] : [HTTPHeader("X-Consul-Token", fresh)]
     // Marks the request as an agent's, in case the address leads to nomadd's own Consul-compatible API.
-    endpoint.headers.append(HTTPHeader(DiscoveryMachine.agentHeader, "true"))
+    endpoint.headers = [HTTPHeader(DiscoveryMachine.agentHeader, "true")]
     if !settings.credentials.isEmpty {
       let pair = Array((settings.credentials + (settings.credentials.contains(":") ? "" : ":")).utf8)
       endpoint.headers.append(HTTPHeader("Authorization", "Basic " + Base64.encode(pair.bytes)))
@@ -43,13 +42,22 @@ public final class ConsulConnection {
     return fresh != token
   }
 
-  /// Requests a percent-encoded path below `/v1/`: with GET if there is no body, and otherwise with PUT. JSON null
-  /// stands for an empty body. The completion may be called at once.
-  public func send(_ path: String, body: JSONValue? = .none, completion: @escaping (ConsulMachine.Reply) -> Void) {
+  /// Requests a percent-encoded path below `/v1/`: with GET if there is no body, and otherwise with `method`. JSON
+  /// null stands for an empty body. `token` is nil for the agent's, and empty for none. The completion may be called at
+  /// once.
+  public func send(
+    _ path: String, body: JSONValue? = .none, method: String = "PUT", token: String? = nil,
+    completion: @escaping (ConsulMachine.Reply) -> Void
+  ) {
     let bytes = body.map { $0.isNull ? [] : $0.serialized }
-    endpoint.send(bytes == nil ? "GET" : "PUT", "/v1/" + path, body: bytes ?? [], within: settings.timeout) {
-      completion(Self.reply($0))
-    }
+    endpoint.send(
+      bytes == nil ? "GET" : method, "/v1/" + path, headers: headers(for: token), body: bytes ?? [],
+      within: settings.timeout
+    ) { completion(Self.reply($0)) }
+  }
+
+  func headers(for own: String?) -> [HTTPHeader] {
+    (own ?? token).isEmpty ? [] : [HTTPHeader("X-Consul-Token", own ?? token)]
   }
 
   /// Cancels all requests without calling their completion handlers.

@@ -4,9 +4,16 @@ import HTTP
 import Reactor
 import Templates
 
-/// Watches what templates read from Consul. Tasks with the same query share one blocking request.
+/// Watches what templates read from Consul. Tasks with the same query and token share one blocking request.
 final class ConsulReader {
   typealias Answer = Result<JSONValue, TaskFailure>
+
+  struct Source: Hashable {
+    /// What follows `/v1/`. It must end with a query string, which may be empty.
+    let path: String
+    /// Nil for the agent's token, and empty for none.
+    let token: String?
+  }
 
   struct Reader: Hashable {
     let task: TaskID
@@ -22,8 +29,8 @@ final class ConsulReader {
   }
 
   private let loop: Loop
-  private let endpoint: HTTPEndpoint
-  private var watches: [String: Watch] = [:]
+  private let connection: ConsulConnection
+  private var watches: [Source: Watch] = [:]
   private var blockingCount = 0
 
   /// A reader expires after this long. The client renews its queries every minute.
@@ -33,19 +40,18 @@ final class ConsulReader {
   private static let pollInterval = Interval.seconds(5)
   private static let byteCountMax = 4 << 20
 
-  init(_ endpoint: HTTPEndpoint, on loop: Loop) {
+  init(_ connection: ConsulConnection, on loop: Loop) {
     self.loop = loop
-    self.endpoint = endpoint
+    self.connection = connection
   }
 
-  /// Calls `notify` with the result of `/v1/PATH`, and again whenever it changes. `path` must end with a query string,
-  /// which may be empty.
-  func follow(_ path: String, for reader: Reader, notify: @escaping (Answer) -> Void) {
-    let watch = watches[path] ?? Watch()
+  /// Calls `notify` with Consul's answer, and again whenever it changes.
+  func follow(_ source: Source, for reader: Reader, notify: @escaping (Answer) -> Void) {
+    let watch = watches[source] ?? Watch()
     watch.readers.removeAll { $0.id == reader }
     watch.readers.append((reader, loop.now + Self.readerLifetime, notify))
     if let answer = watch.answer { notify(answer) }
-    if watches.updateValue(watch, forKey: path) == nil { sendQuery(path) }
+    if watches.updateValue(watch, forKey: source) == nil { sendQuery(source) }
   }
 
   func close() {
@@ -53,25 +59,26 @@ final class ConsulReader {
     watches = [:]
   }
 
-  private func sendQuery(_ path: String) {
-    guard let watch = watches[path] else { return }
+  private func sendQuery(_ source: Source) {
+    guard let watch = watches[source] else { return }
     watch.readers.removeAll { $0.expiresAt < loop.now }
     guard !watch.readers.isEmpty else {
-      watches[path] = nil
+      watches[source] = nil
       return
     }
     let blocks = watch.index > 0 && blockingCount < Self.blockingMax
     if blocks { blockingCount += 1 }
-    let target = "/v1/\(path)" + (blocks ? "&index=\(watch.index)&wait=60s" : "")
-    endpoint.send("GET", target, within: .seconds(blocks ? 75 : 15)) { [self] result in
+    let target = "/v1/\(source.path)" + (blocks ? "&index=\(watch.index)&wait=60s" : "")
+    let headers = connection.headers(for: source.token)
+    connection.endpoint.send("GET", target, headers: headers, within: .seconds(blocks ? 75 : 15)) { [self] result in
       if blocks { blockingCount -= 1 }
-      finish(path, result)
+      finish(source, result)
     }
   }
 
-  private func finish(_ path: String, _ result: Result<HTTPResponse, HTTPRequestFailure>) {
-    guard let watch = watches[path] else { return }
-    let answer = Self.answer(result, to: path)
+  private func finish(_ source: Source, _ result: Result<HTTPResponse, HTTPRequestFailure>) {
+    guard let watch = watches[source] else { return }
+    let answer = Self.answer(result, to: source.path)
     watch.index = 0
     if case .success = answer, case .success(let response) = result {
       watch.index =
@@ -79,7 +86,7 @@ final class ConsulReader {
     }
     let canBlock = watch.index > 0 && blockingCount < Self.blockingMax
     watch.timer = DelayedCall(on: loop, after: canBlock ? .milliseconds(250) : Self.pollInterval) { [weak self] in
-      self?.sendQuery(path)
+      self?.sendQuery(source)
     }
     guard answer != watch.answer else { return }
     watch.answer = answer

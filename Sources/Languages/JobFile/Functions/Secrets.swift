@@ -1,8 +1,9 @@
 import CJobFile
 
 /// Password hashing and RSA decryption for the functions `bcrypt` and `rsadecrypt`, using the system libraries.
-enum Secrets {
-  static func bcrypt(_ password: String, cost: Int, salt: [UInt8]) -> String? {
+package enum Secrets {
+  /// Hashes with 2^`cost` rounds and 16 bytes of `salt`; nil if the system's library cannot.
+  package static func bcrypt(_ password: String, cost: Int, salt: [UInt8]) -> String? {
     // A bcrypt hash has 60 characters, followed here by a terminating zero.
     var hash = [CChar](repeating: 0, count: 61)
     guard unsafe cjobfile_bcrypt(password, Int32(cost), salt, &hash) != 0 else { return nil }

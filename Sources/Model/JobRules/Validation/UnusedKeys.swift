@@ -21,8 +21,6 @@ public struct UnusedKeys {
 
   /// The directories of the host that an `exec` task has unless its client's `chroot_env` says otherwise.
   private static let hostDirectories = ["bin", "etc", "lib", "lib32", "lib64", "sbin", "usr"]
-  /// Under Nomad, a `consul` block or an identity for Consul gives a task a token of its own.
-  private static let consulTokenAdvice = "tasks get no CONSUL_TOKEN, and templates read with the agent's token"
 
   /// Scans a job in linear time.
   public init(in job: JobDefinition) {
@@ -95,12 +93,6 @@ public struct UnusedKeys {
     if group.legacyPreventsReplacement {
       reportUnused("group.prevent_reschedule_on_lost", place, "use disconnect { replace = false }")
     }
-    // Warn only of an empty `consul {}` that the author wrote. The block that servers and API libraries add to every
-    // group has the cluster `default`, or no cluster field.
-    if let consul = group.consul, consul.has(\.cluster), (consul.cluster + consul.namespace + consul.partition).isEmpty
-    {
-      reportUnused("group.consul", place, Self.consulTokenAdvice)
-    }
     for volume in group.volumes.values where !["host", "csi"].contains(volume.type) {
       reportUnused("volume \(volume.name.quoted)", place, "give it type = \"host\"")
     }
@@ -139,7 +131,6 @@ public struct UnusedKeys {
     if task.vault?.policies.isEmpty == false {
       reportUnused("vault.policies", place, "policies come from the Vault role")
     }
-    if task.consul?.partition.isEmpty == true { reportUnused("task.consul", place, Self.consulTokenAdvice) }
     if task.lifecycle?.hook == .poststop, task.lifecycle?.isSidecar == true {
       reportUnused("lifecycle.sidecar", place, "a poststop task runs once, after all others")
     }
@@ -212,8 +203,8 @@ public struct UnusedKeys {
       if !identity.serviceName.isEmpty {
         reportUnused("identity.service_name", place, "a task's identity names no service")
       }
-      if identity.name.hasPrefix("consul_"), !identity.isExposed {
-        reportUnused("identity \(identity.name.quoted)", place, Self.consulTokenAdvice)
+      if identity.name.hasPrefix("consul_"), identity.name != Admission.consulIdentityName, !identity.isExposed {
+        reportUnused("identity \(identity.name.quoted)", place, "name it \"consul_default\"")
       }
       // Nomad's servers copy their own claims into the identities for Vault.
       if !identity.extraClaims.isEmpty, !identity.name.hasPrefix("vault_") {

@@ -12,8 +12,6 @@ extension Validation {
       if service.provider == "nomad" {
         let keys = service.consulOnlyKeys.joined(separator: ", ")
         if !keys.isEmpty { warnings.append("\(subject) has the provider \"nomad\", which does not use: \(keys)") }
-      } else if service.has(\.identity), !service.has(\.connect) {
-        warnings.append("\(subject): nomadd clients do not use its identity, but the agent's Consul token")
       }
       if !service.has(\.connect), service.checks.contains(where: { $0.isExposed }) {
         warnings.append("\(subject): expose has no effect without a connect block")
@@ -23,6 +21,12 @@ extension Validation {
       !["", "default"].contains($0?.namespace ?? "")
     }) {
       warnings.append("\(place): consul.namespace needs Nomad Enterprise; the default namespace of Consul is used")
+    }
+    // A group's block gets no such warning, because older API libraries add one to every group.
+    for task in group.tasks where task.consul?.partition.isEmpty == true {
+      if task.identities.contains(where: { $0.name == Admission.consulIdentityName }) { continue }
+      warnings.append(
+        "task \(task.name.quoted) in \(place) gets no CONSUL_TOKEN; add task_identity to the servers' consul block")
     }
     for task in group.tasks where task.templates.contains(where: { $0.vaultGrace > .zero }) {
       warnings.append("task \(task.name.quoted) in \(place): a template's vault_grace has no effect; remove it")

@@ -43,7 +43,7 @@ public final class ServiceFields: BlockFields {
   public let task = text("TaskName", "task").zero.inPlace
   /// Inherited by the checks.
   public let onUpdate = text("OnUpdate", "on_update").zero.defaultIfEmpty("require_healthy").inPlace
-  /// The workload identity with which Nomad clients register the service in Consul.
+  /// The workload identity with which the service logs in to Consul.
   public let identity = block("Identity", "identity", IdentityFields.self).inPlace
   /// The service's weights in Consul's DNS.
   public let weights = block("Weights", "weights", WeightsFields.self).inPlace

@@ -4,6 +4,8 @@ import Workload
 /// A feature that Nomad clients have and nomadd clients lack, and that no node attribute or driver advertises.
 public enum NomadOnlyFeature: Hashable, Sendable {
   case connect, ipv6Address, storagePlugin, unsupportedArtifact
+  /// The name of a template function, or a step of `sockaddr`.
+  case template(String)
 
   /// The features that the group's services need.
   public static func needed(byServicesOf group: JobGroup) -> [Self] {
@@ -16,7 +18,7 @@ public enum NomadOnlyFeature: Hashable, Sendable {
   public static func needed(by task: JobTask) -> [Self] {
     var features: [Self] = task.has(\.storagePlugin) ? [.storagePlugin] : []
     if task.artifacts.contains(where: { isUnsupported(source: $0.source) }) { features.append(.unsupportedArtifact) }
-    if task.templates.contains(where: callsConnectFunction) { features.append(.connect) }
+    features += task.templates.compactMap(TemplateFeatures.firstMissing)
     return features
   }
 
@@ -31,19 +33,5 @@ public enum NomadOnlyFeature: Hashable, Sendable {
     let host = source.prefix { $0 != "/" }
     return ["s3:", "gcs::", "hg::"].contains(where: source.hasPrefix)
       || (!host.contains(":") && [".amazonaws.com", ".googleapis.com"].contains(where: host.hasSuffix))
-  }
-
-  /// Whether the template calls a Connect function. Parsing is too slow for the event loop, so each action is only
-  /// scanned up to its first string or comment. There are no false positives; a missed call fails its task later.
-  private static func callsConnectFunction(_ template: TemplateBlock) -> Bool {
-    guard template.leftDelimiter == "{{", template.rightDelimiter == "}}" else { return false }
-    let text = Array(template.data.utf8)
-    let ends = Array("{}\"`/".utf8)
-    let separators = Array(" \t\n()|-".utf8)
-    return text.indices.dropFirst(2).contains { start in
-      guard text[start - 2] == UInt8(ascii: "{"), text[start - 1] == UInt8(ascii: "{") else { return false }
-      let words = text[start...].prefix(128).prefix { !ends.contains($0) }.split(whereSeparator: separators.contains)
-      return words.contains { word in ["connect", "caLeaf", "caRoots"].contains { word.elementsEqual($0.utf8) } }
-    }
   }
 }

@@ -93,6 +93,10 @@ enum RequiredFeature: Hashable {
       "the secret provider \(name.quoted), \(lacking); use \"nomad\" or \"vault\", or add a Nomad client that has it"
     case .feature(.connect): "Consul Connect, \(lacking); do without it, or add a Nomad client with Consul"
     case .signal(let name): "the signal \(name.quoted), which no node of this region knows; write it like \"SIGHUP\""
+    case .feature(.template(let name)):
+      "the template function \(name.quoted), \(lacking); "
+        + (name == "writeToFile" ? "give each file a template of its own" : "do its work in a prestart task")
+        + ", or add a Nomad client"
     case .feature(.ipv6Address):
       "the address mode \"alloc_ipv6\", \(lacking); use \"alloc\" or \"host\", or add a Nomad client"
     case .feature(.storagePlugin): "support for CSI plugins, \(lacking); use host volumes, or add a Nomad client"
