@@ -72,6 +72,7 @@ let package = Package(
     library("CMPFR", "libmpfr-dev"),
     library("CRE2", "libre2-dev"),
     library("CYAML", "libyaml-dev"),
+    library("CNghttp2", "libnghttp2-dev"),
     shim("CSystem", linking: ["resolv"]),
     shim("CSupervisor", ["CSystem"], linking: []),
     shim("CSubreaper", linking: []),
@@ -97,9 +98,10 @@ let package = Package(
     module("Model/Audit", ["ACL", "JSON"]),
     module("Model/JobSchema", ["JSON", "Records"]),
     module("Model/Workload", ["JobSchema", "Wire"]),
+    module("Model/CSI", ["Workload"]),
     module("Model/JobRules", ["JobSchema"]),
     module("Model/IngressRecords", ["JSON"]),
-    module("Model/Diagnostics", ["ACL", "IngressRecords", "JobRules", "Workload"]),
+    module("Model/Diagnostics", ["ACL", "CSI", "IngressRecords", "JobRules", "Workload"]),
 
     module("Protocols/Gossip", ["MessagePack", "Metrics"]),
     module("Protocols/Membership", ["Gossip", "Patterns"]),
@@ -108,6 +110,7 @@ let package = Package(
     module("Protocols/Joining", ["Crypto", "Records"]),
     module("Protocols/Cloud", ["Crypto", "JSON"]),
     module("Protocols/HTTP", ["JSON", "CHTTPParser"]),
+    module("Protocols/GRPC", ["HTTP", "CNghttp2"]),
     module("Protocols/Archive", ["Crypto", "JSON", "Raft", "CZlib"]),
 
     module("Languages/HCL", ["JSON"]),
@@ -117,8 +120,8 @@ let package = Package(
     module("Languages/Templates", ["JobFile"]),
 
     module("Server/Region", ["Crypto", "Membership", "Raft", "Wire"]),
-    module("Server/State", ["ACLRecords", "Policies", "Raft", "Workload"]),
-    module("Server/Scheduler", ["Patterns", "Workload"]),
+    module("Server/State", ["ACLRecords", "CSI", "Policies", "Raft", "Workload"]),
+    module("Server/Scheduler", ["CSI", "Patterns"]),
     module(
       "Server/Server",
       ["Archive", "Audit", "Diagnostics", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State"]),
@@ -126,12 +129,12 @@ let package = Package(
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto", "Descriptors"]),
     module("System/Durable", ["Base", "CLMDB", "Descriptors"]),
 
-    module("Client/Client", ["ACLRecords", "Audit", "Policies", "JobFile", "Metrics", "RPC", "Templates", "Workload"]),
+    module("Client/Client", ["ACLRecords", "Audit", "Policies", "JobFile", "Metrics", "RPC", "Templates", "CSI"]),
     module("Client/Discovery", ["HTTP", "Workload"]),
     module("Client/Mesh", ["Workload"]),
-    module("Client/Runner", ["Archive", "Client", "Descriptors", "Discovery", "HTTP", "Mesh", "Reactor"]),
+    module("Client/Runner", ["Archive", "Client", "Descriptors", "Discovery", "GRPC", "Mesh", "Reactor"]),
 
-    module("Agent/API", ["ACLRecords", "Audit", "Crypto", "HTTP", "JobRules", "Workload"]),
+    module("Agent/API", ["ACLRecords", "Audit", "Crypto", "CSI", "HTTP", "JobRules"]),
     // The files of the web page, as constants.
     .target(name: "CPage", path: "Sources/Agent/Page", exclude: ["Files"]),
     module("Agent/Dashboard", ["API", "CPage", "Diagnostics"]),
@@ -145,7 +148,7 @@ let package = Package(
     module("Programs/Migration", ["APIClient", "Daemon"]),
     executable("Programs/nomadd", ["Migration", "SetUp"]),
     module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile", "Workload"]),
-    executable("Programs/nomad", ["Compose", "Flags", "Ingress", "JobRules", "Subreaper", "Templates"]),
+    executable("Programs/nomad", ["Compose", "Flags", "HCL", "Ingress", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
     .executableTarget(
       name: "nomadd-entrypoint", path: "Sources/Programs/nomadd-entrypoint",
@@ -176,7 +179,7 @@ let package = Package(
     tests("Crypto", ["Crypto", "Region"]),
     tests("Joining", ["Joining"]),
     tests("Cloud", ["Cloud"]),
-    tests("HTTP", ["HTTP"]),
+    tests("HTTP", ["GRPC"]),
     tests("Patterns", ["Patterns"]),
     tests("JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),
     tests("Templates", ["Configuration", "Templates"], excluding: ["Corpus"]),
@@ -216,7 +219,7 @@ let package = Package(
 // No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
 let coldModules = [
   "APIClient", "Client", "Cloud", "Configuration", "Dashboard", "Flags", "Ingress", "Joining", "Runner", "SetUp",
-  "Templates", "Mesh", "Compose", "Migration", "nomad",
+  "Templates", "Mesh", "Compose", "Migration", "CSI", "GRPC", "nomad",
 ]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]

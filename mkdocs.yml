@@ -41,6 +41,7 @@ nav:
       - docs/guide/recipes.md
       - docs/guide/database.md
       - docs/guide/volumes.md
+      - docs/guide/csi.md
       - docs/guide/backups.md
       - docs/guide/network.md
       - docs/guide/discovery.md
@@ -109,6 +110,7 @@ nav:
       - docs/internals/client.md
       - docs/internals/private-network.md
       - docs/internals/volume-data.md
+      - docs/internals/csi.md
       - docs/internals/images.md
       - docs/internals/page.md
       - docs/internals/tls.md

@@ -12,7 +12,9 @@ scripts=$(dirname "$0")
 archives=$(mktemp -d)
 trap 'rm -rf "$archives"' EXIT
 locate() { realpath -e "$(clang -print-file-name="lib$1.a")"; }
-for name in lmdb ssl crypto http_parser z mpfr gmp re2 yaml crypt stdc++; do ln -s "$(locate $name)" "$archives"; done
+for name in lmdb ssl crypto http_parser z mpfr gmp re2 yaml nghttp2 crypt stdc++; do
+  ln -s "$(locate $name)" "$archives"
+done
 ln -s "$(locate uv_a)" "$archives/libuv.a"
 clang -O2 -fPIC -Wall -Wextra -Werror -c -o "$archives/portable.o" "$scripts/portable.c"
 

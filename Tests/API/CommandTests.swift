@@ -141,7 +141,7 @@ struct CommandBench {
       "server members -client-cert x", 1,
       "Error initializing client: Both client cert and client key must be provided\n"
     ),
-    ("plugin status", 1, "\"nomad plugin\" is not available in this program.\n"),
+    ("quota status", 1, "\"nomad quota\" is not available in this program.\n"),
   ])
   func `error messages match Nomad's`(line: String, code: Int32, errors: String) {
     var bench = CommandBench()

@@ -11,7 +11,7 @@ import Testing
     ("job stauts", 1, #"Unknown command "nomad job stauts"; did you mean "nomad job status"?"#),
     ("job list", 1, #"did you mean "nomad job status"?"#), ("frobnicate", 127, #"Unknown command "nomad frobnicate"."#),
     ("operator debug", 1, #""nomad operator debug" is not available"#),
-    ("volume detach", 1, #""nomad volume detach" is not available"#),
+    ("volume snapshot", 1, #""nomad volume snapshot" is not available"#),
     ("status", 1, "Hint: No agent listens on 127.0.0.1:4646. Start one ('nomadd --dev'"),
     (
       "status -address=http://s1:4647", 1,

@@ -20,8 +20,7 @@ enum JobKeyEvidence {
 
   /// Blocks that nomadd refuses or warns about as a whole.
   static let closedBlocks = [
-    "job.multiregion", "job.ui", "task.schedule", "task.csi_plugin", "service.connect", "resources.device",
-    "volume.mount_options",
+    "job.multiregion", "job.ui", "task.schedule", "service.connect", "resources.device",
   ]
 
   /// The name of a test, and the keys whose effect it shows.
@@ -74,6 +73,11 @@ enum JobKeyEvidence {
     // Containers.
     "containers_of_a_group_have_a_name_server_and_one_host_name": "network.hostname",
     "ports_are_published": "resources.network",
+    // CSI.
+    "a_volume_follows_its_job_through_a_drain": "volume.mount_options mount_options.fs_type mount_options.mount_flags",
+    "a_share_needs_no_controller": "csi_plugin.stage_publish_base_dir",
+    "a_plugin_that_is_not_ready_in_time_is_restarted":
+      "task.csi_plugin csi_plugin.id csi_plugin.type csi_plugin.mount_dir csi_plugin.health_timeout",
     // Vault.
     "a_task_gets_a_token_that_names_it": "task.vault",
     "a_token_can_be_hidden_from_its_task": "vault.env vault.disable_file",
@@ -97,7 +101,6 @@ enum JobKeyEvidence {
       Unused("group.stop_after_client_disconnect", group: #"stop_after_client_disconnect = "5s""#),
       Unused("group.max_client_disconnect", group: #"max_client_disconnect = "5s""#),
       Unused("group.prevent_reschedule_on_lost", group: "prevent_reschedule_on_lost = true"),
-      Unused("volume.mount_options", group: #"volume "v" {;type = "host";mount_options {};}"#, words: "mount options"),
       Unused("network.device", group: #"network { device = "eth1" }"#),
       Unused("network.cidr", group: #"network { cidr = "10.0.0.0/8" }"#),
       Unused("network.mbits", group: "network { mbits = 10 }"),
@@ -130,6 +133,7 @@ enum JobKeyEvidence {
     Unused("group.spread", job: #"type = "sysbatch""#, group: #"spread { attribute = "a" }"#),
     Unused("group.network", group: "network {};network {}", words: "second network"),
     Unused("volume.type", group: #"volume "v" { source = "v" }"#),
+    Unused("volume.mount_options", group: #"volume "v" {;type = "host";mount_options {};}"#, words: "mount options"),
     Unused("network.cni", group: #"network {;cni { args = { a = "b" } };}"#),
     Unused("network.hostname", group: #"network {;mode = "bridge";hostname = "a";}"#),
     Unused("resources.network", task: #"resources {;network { mode = "bridge" };}"#, words: "resources.network"),

@@ -124,7 +124,7 @@ import Workload
     // No server waits for the dead one.
     #expect(story.simulation.now - died < .seconds(4))
     #expect(try story.ask(story.servers[1], .jobDeregister, ("JobID", "web")).errorText?.contains("501,") == true)
-    let sentence = "with volumes or keys that nomadd does not model"
+    let sentence = "with data that nomadd does not model"
     try story.wait("it says what is missing") { !story.logs(sentence).isEmpty }
     story.run(.minutes(1))
     #expect(story.logs(sentence).count == 1)

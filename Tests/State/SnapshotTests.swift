@@ -52,7 +52,7 @@ import Workload
 
   @Test func `foreign records are written back in order`() throws {
     var bytes: [UInt8] = [0x80]
-    for type in [UInt8(18), 40, 18, 200, 18] { bytes += [type, 0x81, 0xA1, 0x41, type & 0x7F] }
+    for type in [UInt8(15), 40, 15, 200, 15] { bytes += [type, 0x81, 0xA1, 0x41, type & 0x7F] }
     let state = try StateStore(snapshot: bytes, at: 5)
     #expect(state.hasUnsupportedData && state.canSnapshot)
     let again = state.encodedSnapshot()

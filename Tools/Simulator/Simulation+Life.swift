@@ -38,7 +38,7 @@ extension Simulation {
     var client: ClientMachine?
     if let plan = agent.plan.client, let state = agent.disk.client {
       var configuration = agent.plan.clientConfiguration(plan, state)
-      if agent.runner != nil {
+      if agent.runner != nil || agent.plugin != nil {
         configuration.node.attributes.append(NodeAttribute(NodeIDTaken.bootAttribute, "boot \(agent.reboots)"))
       }
       client = ClientMachine(configuration: configuration, restoring: state, at: now, effects: &effects)

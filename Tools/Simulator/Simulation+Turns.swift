@@ -85,6 +85,7 @@ extension Simulation {
     case .storeAllocation(let id, let record):
       if let runner = agent.runner { runner.store(id, record) } else { agent.disk.allocations[id] = record }
     case .files, .image: break
+    case .csi(let directive): agent.plugin?(directive)
     case .volume(let directive):
       var volume = directive.volume
       if directive.action == .create { volume.path = "/volumes/" + volume.id }

@@ -54,6 +54,8 @@ public final class VirtualAgent {
   var tasks: Set<TaskID> = []
   /// Carries out starts and stops, with faults; nil: they always succeed.
   var runner: VirtualRunner?
+  /// Gets the calls to the CSI plugins on its machine.
+  var plugin: ((CSIDirective) -> Void)?
   var streams: [ConnectionID: VirtualStream.Handle] = [:]
   /// Stopped, as by SIGSTOP or a CPU-starved host.
   var frozenUntil: Instant?

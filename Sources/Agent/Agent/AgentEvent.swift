@@ -48,6 +48,8 @@ public indirect enum AgentEvent: Sendable {
   case files(FileDirective)
   /// Act on a dynamic host volume, then call `handleVolume`.
   case volume(VolumeDirective)
+  /// Carry this out and answer with `handleCSI`.
+  case csi(CSIDirective)
   /// Carry out this encoded `ImageOrder`, and call `answerImageOrder`.
   case image(RequestID, [UInt8])
 

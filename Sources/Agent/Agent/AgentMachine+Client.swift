@@ -46,6 +46,7 @@ extension AgentMachine {
     case .audited(let entry): attributeAndEnqueue(entry)
     case .files(let directive): events.append(.files(directive))
     case .volume(let directive): events.append(.volume(directive))
+    case .csi(let directive): events.append(.csi(directive))
     case .image(let request, let order): events.append(.image(request, order))
     case .task(let directive): events.append(.task(directive))
     case .storeAllocation(let id, let record): events.append(.storeAllocation(id, record))
@@ -71,6 +72,12 @@ extension AgentMachine {
   public mutating func handleVolume(_ id: String, _ outcome: VolumeOutcome, at now: Moment) {
     self.now = now
     client?.handleVolume(id, outcome, at: now.instant, effects: &effects)
+  }
+
+  /// Reports the result of a `.csi` directive.
+  public mutating func handleCSI(_ number: Int, _ outcome: CSIOutcome, at now: Moment) {
+    self.now = now
+    client?.handleCSI(number, outcome, at: now.instant, effects: &effects)
   }
 
   /// Answers an `.image` event.

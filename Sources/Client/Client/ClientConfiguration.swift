@@ -37,6 +37,8 @@ public struct ClientConfiguration: Sendable {
   public var isAudited = false
   /// Contains a directory for each allocation; tasks find it in their environment.
   public var allocationsDirectory = ""
+  /// Holds the sockets of CSI plugins and the mounts of their volumes. It has no symbolic links.
+  public var csiDirectory = ""
   /// The agent's own environment, which tasks without an isolated file system inherit.
   public var environment: NameMap<String> = [:]
   /// Limits and timeouts of the connections to servers.

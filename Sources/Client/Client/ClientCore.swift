@@ -11,6 +11,8 @@ enum ClientCallPurpose: Hashable, Sendable {
   case peerQuery(AllocationID)
   /// The catalog entry with this ID.
   case service(String)
+  /// The mount with this key.
+  case csi(String)
   case watch(TemplateWatch.Key)
   case forward(ForwardID)
   /// A step in resolving this ACL token.
@@ -28,6 +30,7 @@ struct ClientCore: Sendable {
   var dynamicVolumes: [NodeVolume] = []
   /// The versions of the operator's host volume plugins.
   var volumePlugins: [NodeAttribute] = []
+  var csiPlugins = NodePlugins()
   var isStopped = false
   /// A server has said that this client's key is banned, and none has accepted the node since.
   var isBanned = false
@@ -255,6 +258,7 @@ struct ClientCore: Sendable {
     host.volumes = node.volumes
     host.rules = configuration.rules
     host.allocationsDirectory = configuration.allocationsDirectory
+    host.csiDirectory = configuration.csiDirectory
     host.environment = configuration.environment
     return host
   }
@@ -286,6 +290,17 @@ extension ClientMachine {
     let draining = configuration.shutdownDrain.map { DrainProgress.requestTime + $0.timeMax(configuration.rules) }
     return drain?.shutdownTimeMax ?? draining
   }
+
+  /// A snapshot of the client's metrics.
+  public var metrics: ClientMetrics {
+    ClientMetrics(core: core, eligibility: heartbeats.eligibility, restartTimes: restarts.times)
+  }
+
+  /// Whether the connection belongs to this state machine.
+  public func owns(_ id: ConnectionID) -> Bool { core.rpc.owns(id) || heartbeats.probes.owns(id) }
+
+  /// True from `beginDrain` or `stopTasks` until `.drained`.
+  public var isDraining: Bool { drain != nil }
 
   /// Whether a streaming RPC is about this node or one of its allocations, so that `openStream` needs no server.
   public func serves(_ method: RPCMethod, request: [UInt8]) -> Bool { core.servesStream(method, request: request) }

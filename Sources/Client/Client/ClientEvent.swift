@@ -46,6 +46,8 @@ public enum ClientEvent: Hashable, Sendable {
   case task(TaskDirective)
   /// Carry this out and answer with `handleVolume`.
   case volume(VolumeDirective)
+  /// Carry this out and answer with `handleCSI`.
+  indirect case csi(CSIDirective)
   /// A server has called `Image.Work` with this encoded `ImageOrder`. Pass the reply to `ClientMachine.answer`.
   case image(RequestID, [UInt8])
   /// Write this record to disk before handling later events; nil removes it. `restore` reads it back.

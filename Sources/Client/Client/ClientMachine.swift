@@ -30,6 +30,7 @@ public struct ClientMachine: Sendable {
   private var servedStreams = ServedStreams()
   private(set) var access = AccessCheck()
   private var volumes: HostVolumes
+  private var csi: CSIMounts
   private var batch = RPCEventBatch()
 
   /// The first round is due immediately. Known servers are the configured addresses and the persisted list; the first
@@ -40,12 +41,8 @@ public struct ClientMachine: Sendable {
   ) {
     core = ClientCore(configuration, persisted, at: now)
     volumes = HostVolumes(&core)
+    csi = CSIMounts(&core)
     heartbeats = Heartbeats(&core, &effects)
-  }
-
-  /// A snapshot of the client's metrics.
-  public var metrics: ClientMetrics {
-    ClientMetrics(core: core, eligibility: heartbeats.eligibility, restartTimes: restarts.times)
   }
 
   /// Removes and returns the events that the I/O layer must handle, in order.
@@ -67,11 +64,10 @@ public struct ClientMachine: Sendable {
     // A call can fail immediately, and its event must not wait for the next packet.
     if core.rpc.hasEvents { return core.now }
     let allocations = core.allocations.deadline
-    return earliest(of: [allocations, peerQueries.deadline, watches.deadline, restarts.deadline, volumes.deadline])
+    return earliest(of: [
+      allocations, peerQueries.deadline, watches.deadline, restarts.deadline, volumes.deadline, csi.deadline,
+    ])
   }
-
-  /// Whether the connection belongs to this state machine.
-  public func owns(_ id: ConnectionID) -> Bool { core.rpc.owns(id) || heartbeats.probes.owns(id) }
 
   // MARK: Input
 
@@ -189,9 +185,6 @@ public struct ClientMachine: Sendable {
     heartbeats.setServers(list, &core, &effects)
   }
 
-  /// True from `beginDrain` or `stopTasks` until `.drained`.
-  public var isDraining: Bool { drain != nil }
-
   /// Starts `drain_on_shutdown`, and `.drained` follows. Returns false if that is not configured, or if the servers
   /// reject this agent as a duplicate of its node.
   public mutating func beginDrain(at now: Instant, effects: inout Effects) -> Bool {
@@ -214,6 +207,7 @@ public struct ClientMachine: Sendable {
     poll.stop(&core, &effects)
     pull.cancel(&core, &effects)
     peerQueries.stop(&core, &effects)
+    csi.cancelCalls(&core, &effects)
     reports.stop(&core, &effects)
     catalog.stop(&core, &effects)
     watches.stop(&core, &effects)
@@ -288,6 +282,13 @@ public struct ClientMachine: Sendable {
     advanceAllocations(&effects)
   }
 
+  /// Handles the outcome of the `.csi` directive with this number.
+  public mutating func handleCSI(_ number: Int, _ outcome: CSIOutcome, at now: Instant, effects: inout Effects) {
+    guard advanceClock(at: now) else { return }
+    csi.finish(number, outcome, &core, &effects)
+    advanceAllocations(&effects)
+  }
+
   // MARK: Requests
 
   /// Resolves `token` from the cache. On a miss, returns nil, and `.tokenResolved` follows.
@@ -311,16 +312,6 @@ public struct ClientMachine: Sendable {
     core.advance(to: now)
     core.answer(request, answer, &effects)
     dispatchRPCEvents(at: now, effects: &effects)
-  }
-
-  /// The answer to `.ask`: the encoded reply, or a failure.
-  public mutating func answerFiles(
-    _ id: FileQueryID, _ result: Result<[UInt8], FileFailure>, at now: Instant, effects: inout Effects
-  ) {
-    switch result {
-    case .success(let reply): answer(id.request, .reply(reply), at: now, effects: &effects)
-    case .failure(let error): answer(id.request, .failure(error), at: now, effects: &effects)
-    }
   }
 
   // MARK: Streams
@@ -410,7 +401,7 @@ public struct ClientMachine: Sendable {
     if configuration.has(.skipsRestartPauses) { core.allocations.skipRestartPauses(at: core.now) }
     core.emit(core.allocations.advanceAllocations(only: only, at: core.clock, &effects))
     volumes.advance(&core, &effects)
-    if volumes.isChanged { heartbeats.markNodeChanged(core) }
+    if csi.advance(only: only, &core, &effects) || volumes.isChanged { heartbeats.markNodeChanged(core) }
     volumes.isChanged = false
     peerQueries.update(&core, &effects)
     publishChanges(of: only.map { [$0] }, &effects)
@@ -472,6 +463,7 @@ public struct ClientMachine: Sendable {
         // Requests that were waiting for a server, or are pending at the previous one, go to this server.
         if !poll.requiresLeader { pull.resume(&core, &effects) }
         reports.resume(core)
+        csi.cancelCalls(&core, &effects)
         advanceAllocations(&effects)
       case .failed:
         poll.failure.resetUnlessPersistent()
@@ -505,6 +497,7 @@ public struct ClientMachine: Sendable {
     case .drain: follow(drain?.finish(answer, core, &effects), &effects)
     case .peerQuery(let id):
       peerQueries.finish(id, answer, migrateToken: poll.migrateTokens["\(id)"] ?? "", &core, &effects)
+    case .csi(let key): csi.finish(key, answer, &core)
     case .service(let id): catalog.finish(id, answer, &core, &effects)
     case .rootKeys: if rootKeys.finish(answer, &watches, &core, &effects) { pull.follow(&core, &effects) }
     case .watch(let key):
@@ -556,6 +549,8 @@ public struct ClientMachine: Sendable {
     case .request(let request, _, let method, let body) where HostVolumes.methods.contains(method) && !core.isStopped:
       let refusal = volumes.serve(method, batch.bytes(body), as: request, &core)
       if let refusal { core.answer(request, .error(refusal), &effects) } else { advanceAllocations(&effects) }
+    case .request(let request, _, let method, let body) where CSIMounts.serves(method) && !core.isStopped:
+      if let reply = csi.serve(method, batch.bytes(body), as: request, &core) { core.answer(request, reply, &effects) }
     case .request(let request, _, .imageWork, let body): core.emit(.image(request, batch.bytes(body).copy()))
     case .request(let request, let session, let method, let body) where core.serves(method):
       core.beginAudit(.call(request), method, batch.bytes(body), from: session)

@@ -29,6 +29,7 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
   var appliedMeta: NameMap<String?> = [:]
   /// The node's dynamic host volumes, sorted by ID.
   var volumes: [HostVolumeConfig] = []
+  var csiMounts: [CSIMount] = []
   /// Name, HTTP address and machine ID with which the servers last accepted the node; empty if they never have.
   var acceptedAs = ""
   /// The servers have rejected this agent as a duplicate of its node, and have not accepted it since.
@@ -99,6 +100,7 @@ public struct ClientPersistedState: Record, Hashable, Sendable {
     field("JoinedThrough", &joinedThrough)
     field("Meta", &appliedMeta)
     field("Volumes", &volumes, .sparse)
+    field("CSIMounts", &csiMounts, .sparse)
     field("AcceptedAs", &acceptedAs, .sparse)
     field("IsRefused", &isRefused, .sparse)
     field("IsLockedOut", &isLockedOut, .sparse)

@@ -13,6 +13,8 @@ public struct RunnerSettings: Sendable {
   public var records: String
   /// The directory of `AllocationRecords`.
   public var allocationRecords: String
+  /// Holds the sockets of CSI plugins and the mounts of their volumes.
+  public var csiDirectory = ""
   /// The path of a `MemoryDirectory`, for files with the environment of tasks. If nil, they go into `records`.
   public var memory: String?
   /// The operator keeps these cores free of tasks.
@@ -96,6 +98,8 @@ protocol DriverTask: AnyObject {
 
 /// The I/O layer for tasks: carries out the client's decisions with processes, containers and files. Decides nothing.
 public final class TaskRunner {
+  /// The calls to CSI plugins.
+  public private(set) lazy var csi = CSICalls(on: loop)
   private let loop: Loop
   private var settings: RunnerSettings
   private let portSearch = PortSearch()
@@ -242,6 +246,7 @@ public final class TaskRunner {
       chooseNameServers(for: &specification)
       do throws(TaskFailure) {
         try settings.restrictions.check(specification)
+        try CSICalls.prepare(specification, in: settings.csiDirectory)
         let directory = TaskDirectory(settings.allocations, specification.id)
         if settings.confinesTasks { try directory.mountSecrets(megabytes: specification.secretsMB) }
         if settings.confinesTasks, specification.files.contains(where: { $0.path == TaskSpecification.vaultTokenPath })
@@ -305,6 +310,7 @@ public final class TaskRunner {
     case .moveData(let from, let to, let names): moveDisk(from: from, to: to, tasks: names)
     case .removeDirectory(let id):
       diskFailures[id] = nil
+      CSICalls.removeSockets(of: id, in: settings.csiDirectory)
       networks.disconnect(id)
       standby.remove(allocation: id)
       removing[id] = []
@@ -403,6 +409,7 @@ public final class TaskRunner {
   /// that could not recover them later.
   public func close(killingTasks: Bool = false) {
     hooks.close()
+    csi.close()
     interpreters.close()
     records.close()
     removal.close()

@@ -15,6 +15,9 @@ extension RPCMethod {
       .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete, .clientCheckCertificate,
       .hostVolumeWork, .clientHostVolumeWork, .imageWork, .clientImageWork, .unrecognized:
       .server
+    case .csiCreate, .csiValidate, .csiAttach, .csiDetach, .csiDelete, .csiUnmount,
+      .clientCSICreate, .clientCSIValidate, .clientCSIAttach, .clientCSIDetach, .clientCSIDelete, .clientCSIUnmount:
+      .server
 
     // From clients.
     case .nodeRegister: .registration
@@ -127,6 +130,15 @@ extension RPCMethod {
     case .hostVolumeRegister: .namespace([.hostVolumeRegister], of: .content)
     case .hostVolumeDelete, .volumeClaimDelete: .namespace([.hostVolumeDelete])
     case .csiVolumeList: .namespace([.listJobs, .csiListVolume, .csiReadVolume, .csiMountVolume])
+    case .csiVolumeGet: .namespace([.readJob, .csiReadVolume, .csiMountVolume])
+    case .csiVolumeCreate, .csiVolumeRegister:
+      .allOf([.namespace([.csiWriteVolume], of: .content), .level(.read, on: .plugin)])
+    case .csiVolumeDelete: .allOf([.namespace([.csiWriteVolume]), .level(.read, on: .plugin)])
+    case .csiVolumeDeregister: .namespace([.csiWriteVolume])
+    case .csiVolumeClaim: .node
+    // The handler lets a node release only its own claims.
+    case .csiVolumeUnpublish: .anyOf([Self.csiVolumeDelete.permission, .node])
+    case .csiPluginGet: .level(.read, on: .plugin)
     case .csiPluginList: .level(.list, on: .plugin)
 
     // ACLs.
@@ -150,7 +162,9 @@ extension RPCMethod {
     case .keyringGet, .nomaddUseJoinToken, .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete,
       .clientHostVolumeWork, .clientImageWork:
       .servers
-    case .nomaddReadImage: .members
+    case .clientCSICreate, .clientCSIValidate, .clientCSIAttach, .clientCSIDetach, .clientCSIDelete, .clientCSIUnmount:
+      .servers
+    case .nomaddReadImage, .csiVolumeUnpublish: .members
     case .operatorRaftGetConfiguration: .anyone
     // The ACL management methods only respond that ACLs are disabled, so anyone may call them.
     default: permission == .management && service == .acl ? .anyone : permission.audience

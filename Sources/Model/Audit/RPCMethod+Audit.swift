@@ -17,6 +17,7 @@ extension RPCMethod {
       false
     // The push is recorded, and fixes the content of its chunks.
     case .nomaddUploadImage: false
+    case .csiVolumeUnpublish: true
     default: permission.audience != .anyone
     }
   }
@@ -61,6 +62,10 @@ extension RPCMethod {
     case .hostVolumeCreate, .hostVolumeRegister:
       ["namespace": "Namespace", "namespace": "Volume.Namespace", "volume": "Volume.ID", "name": "Volume.Name"]
     case .hostVolumeDelete: ["namespace": "Namespace", "volume": "VolumeID"]
+    case .csiVolumeCreate, .csiVolumeRegister:
+      ["namespace": "Namespace", "namespace": "Volumes.Namespace", "volume": "Volumes.ID"]
+    case .csiVolumeDelete, .csiVolumeDeregister: ["namespace": "Namespace", "volume": "VolumeIDs"]
+    case .csiVolumeUnpublish: ["namespace": "Namespace", "volume": "VolumeID", "node": "Claim.NodeID"]
     case .nomaddChangeVolume:
       ["namespace": "Namespace", "volume": "VolumeID", "operation": "Action", "node": "NodeID", "name": "Name"]
     case .nomaddPushImage, .nomaddDeleteImage: ["namespace": "Namespace", "image": "Name"]

@@ -43,6 +43,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case instancesUnknown = "instances-unknown"
     case outOfMemory = "out-of-memory"
     case volumeChanged = "volume-changed"
+    case volumeHeld = "volume-held"
     case volumeLost = "volume-lost"
     case volumeBackupFailing = "volume-backup-failing"
     case volumeBackupOld = "volume-backup-old"
@@ -131,7 +132,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
   public var taskRunKey = ""
   /// The objects that the diagnostic is about; each is empty if it does not apply.
   public var namespace = "", jobID = "", group = "", allocationID = "", task = "", deploymentID = "", nodeID = ""
-  /// The volume whose backup the diagnostic is about; empty for none.
+  /// The volume that the diagnostic is about; empty for none.
   public var volumeID = ""
   /// The periodic child job that the diagnostic is about; empty for none.
   public var childID = ""

@@ -26,6 +26,7 @@ extension AgentShell {
       allocations: configuration.allocationsDirectory(storage), records: storage.taskRecords)
     settings.allocationRecords = storage.allocationRecords
     settings.memory = agent.client.flatMap { storage.memoryDirectory($0.persisted) }
+    settings.csiDirectory = AgentConfiguration.csiDirectory(storage)
     settings.reservedCores = configuration.node.reservedCores
     configuration.apply(to: &settings)
     if let directory = configuration.dataDirectory { makeTraversableByTasks(through: directory) }
@@ -128,6 +129,11 @@ extension AgentConfiguration {
   func allocationsDirectory(_ storage: ClientStorage) -> String {
     let home = (storage.keepsTasks ? dataDirectory : nil) ?? storage.taskDirectory
     return Self.resolvingLinks(in: allocationDirectory ?? home + "/alloc")
+  }
+
+  /// In development mode this lies beside the temporary directory, whose removal would reach into mounted volumes.
+  static func csiDirectory(_ storage: ClientStorage) -> String {
+    resolvingLinks(in: storage.taskDirectory + (storage.keepsTasks ? "/csi" : "-csi"))
   }
 
   /// Resolves the symbolic links in `path`, whose last components need not exist yet.

@@ -300,6 +300,8 @@ final class AgentShell: LoopDelegate {
       } else {
         volumes?.perform(directive, completion: finish)
       }
+    case .csi(let directive):
+      runner?.csi.perform(directive) { [unowned self] in agent.handleCSI(directive.number, $0, at: loop.moment) }
     case .image(let request, let body):
       let finish = { [unowned self] in agent.answerImageOrder(request, $0, at: loop.moment) }
       guard let runner, let order = try? ImageOrder(decoding: body.bytes) else {

@@ -431,6 +431,7 @@ struct AgentStart {
         if !result.serverNames.contains(entry.text) { result.serverNames.append(entry.text) }
       }
     }
+    result.csiDirectory = AgentConfiguration.csiDirectory(storage)
     result.allocationsDirectory = configuration.allocationsDirectory(storage)
     result.environment = configuration.environmentForTasks
     result.rules.withheldVariables = try configuration.withheldVariables()

@@ -29,6 +29,7 @@ public enum SnapshotState {
   /// Secrets are left out, because people paste this output into tickets.
   static let secrets: Set<String> = [
     "SecretID", "Secret", "LeaderACL", "KeyEncryptionKey", "OIDCClientSecret", "PemKey", "OneTimeSecretID",
+    "MountFlags",
   ]
   static let hidden = JSONValue.string("<hidden>")
 
@@ -155,7 +156,10 @@ public enum SnapshotState {
       for _ in 0..<(try reader.readMapHeader()) {
         let name = try key(&reader)
         let member = try value(&reader, depth: depth + 1)
-        let isSecret = secrets.contains(name) && member != .null && member != .string("")
+        // The `Secrets` of a CSI volume are a map. Those of a task are a list, and only say where secrets are.
+        let isSecret =
+          (secrets.contains(name) || name == "Secrets" && member.object != nil) && member != .null
+          && member != .string("")
         members.append(JSONObject.Member(name: name, value: isSecret ? hidden : member))
       }
       return .object(JSONObject(members: members))

@@ -102,7 +102,7 @@ extension RegionMachine {
       leaderState?.isFallbackLeader = true
       effects.log.log(
         .warn, "nomad",
-        "this server leads a region with volumes or keys that nomadd does not model: start a Nomad server. "
+        "this server leads a region with data that nomadd does not model: start a Nomad server. "
           + "Running tasks continue; nothing is scheduled while a Nomad server is still a member")
     }
   }

@@ -1,3 +1,4 @@
+import CSI
 import Workload
 
 /// The state as it would be with another version of one job: for `job plan`, which must not write.
@@ -28,4 +29,6 @@ public struct DryRunSnapshot<Base: SchedulerSnapshot>: SchedulerSnapshot {
   public func evaluation(_ id: EvaluationID) -> Evaluation? { base.evaluation(id) }
   /// The stored claims, unaffected by the substitution.
   public func volumeClaims(of job: JobKey) -> [VolumeClaim] { base.volumeClaims(of: job) }
+  /// The stored volume, unaffected by the substitution.
+  public func csiOffer(_ key: ScopedName) -> CSIOffer? { base.csiOffer(key) }
 }

@@ -1,4 +1,5 @@
 import Base
+import CSI
 import Workload
 
 /// A region of one node, in which allocations are placed on trial to learn whether they could move there.
@@ -17,6 +18,7 @@ public struct NodeTrial {
     func latestDeployment(of job: JobKey) -> Deployment? { nil }
     func evaluation(_ id: EvaluationID) -> Evaluation? { nil }
     func volumeClaims(of job: JobKey) -> [VolumeClaim] { claims }
+    func csiOffer(_ key: ScopedName) -> CSIOffer? { nil }
   }
 
   private let node: NodeProfile

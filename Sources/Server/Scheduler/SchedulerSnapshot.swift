@@ -1,3 +1,4 @@
+import CSI
 import Workload
 
 /// The state at one index, as an evaluation sees it. The store provides it without copying.
@@ -20,4 +21,11 @@ public protocol SchedulerSnapshot {
   func evaluation(_ id: EvaluationID) -> Evaluation?
   /// The host volumes to which the job's groups are tied by `sticky = true`.
   func volumeClaims(of job: JobKey) -> [VolumeClaim]
+  /// A CSI volume with its plugin; nil if such volumes are not to be checked.
+  func csiOffer(_ key: ScopedName) -> CSIOffer?
+}
+
+extension SchedulerSnapshot {
+  /// By default there are no CSI volumes.
+  public func csiOffer(_ key: ScopedName) -> CSIOffer? { CSIOffer() }
 }

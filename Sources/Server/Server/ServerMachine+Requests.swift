@@ -86,7 +86,9 @@ extension ServerMachine {
       try handler(&self, authorized, &effects)
     case .client(let method):
       let authorized = try core.authorize(request)
-      try callClient(method, of: request.body.text(at: .nodeID), authorized, &effects)
+      let isForController = method.name.hasPrefix("CSI.Controller")
+      let node = isForController ? request.body.text(at: "ControllerNodeID") : request.body.text(at: .nodeID)
+      try callClient(method, of: node, authorized, &effects)
     case .clientOfAllocation(let method):
       let authorized = try core.authorize(request)
       let node = try core.replica.state.node(ofAllocation: request.body.text(at: .allocationID))

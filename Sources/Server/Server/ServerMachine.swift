@@ -32,6 +32,7 @@ public struct ServerMachine {
   var acl = ACLService()
   var volumes = VolumeService()
   var volumeData = VolumeDataService()
+  var csi = CSIService()
   var images = ImageService()
   var backups = BackupService()
   var pings = NodePingService()

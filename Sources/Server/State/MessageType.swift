@@ -53,6 +53,14 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   public static let jobBatchDeregister = MessageType(rawValue: 26)
   /// The body is a `TransitionUpdate`.
   public static let allocationTransition = MessageType(rawValue: 27)
+  /// The body is a `CSIRequest`.
+  public static let csiVolumeRegister = MessageType(rawValue: 35)
+  /// The body is a `CSIRequest`.
+  public static let csiVolumeDeregister = MessageType(rawValue: 36)
+  /// The body is a `CSIClaimChange`.
+  public static let csiVolumeClaim = MessageType(rawValue: 37)
+  /// The body has a list of `CSIClaimChange`. Only Nomad writes it.
+  public static let csiVolumeClaims = MessageType(rawValue: 39)
   /// The body is a `ScalingEventChange`.
   public static let scalingEvent = MessageType(rawValue: 38)
   /// The other messages about ACLs are in `ACLStorage`.
@@ -112,13 +120,14 @@ public struct MessageType: RawRepresentable, Hashable, Sendable {
   var unsupported: UnsupportedEffect {
     // The numbers are Nomad's message types, most of which have no constant here.
     switch rawValue {
-    case 41...43, 127: .noEffect
+    // Type 40 deletes an unused CSI plugin, which here is derived from nodes and volumes.
+    case 40...43, 127: .noEffect
     // Deletions.
-    case 12, 34, 36, 40, 52: .shrinks
+    case 12, 34, 52: .shrinks
     // Written by very old plans.
     case 8: .grows(.allocations)
     case 50: .grows(.variables)
-    case 11, 33, 35, 37, 39, 63, 66...74: .grows(.other)
+    case 11, 33, 63, 66...74: .grows(.other)
     default: .unknown
     }
   }

@@ -95,6 +95,7 @@ public struct SnapshotDecoder: Sendable {
       do throws(NodeIDError) { _ = try NodeID(node.idAsRegistered) } catch { throw .invalidNode(error.text) }
       state.indexSecret(of: node)
       state.nodes.store(node)
+      state.catalog.csi.update(node.id, from: node)
     case SnapshotRecord.index:
       let index = try Self.read(IndexRecord.self, record.encoded)
       if let submission = try SnapshotError.decoding(index.submission.decoded) {

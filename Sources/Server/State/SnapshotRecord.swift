@@ -37,7 +37,7 @@ public struct SnapshotRecord: Hashable, Sendable {
   var unsupportedTables: UnsupportedTables {
     switch type {
     case Self.timeTable: []
-    case 8, 15, 17, 18, 20: .other
+    case 8, 15, 20: .other
     default: .all
     }
   }

@@ -23,6 +23,7 @@ extension StateStore {
         for volume in hostVolumes(on: id) { removeVolume(volume.key, &change) }
       }
       updateVolumeStates(on: id, &change)
+      if catalog.csi.update(id, from: nil) { touchCSI(&change) }
       change.touchNode(id)
     }
     indexes[TableIndexes.nodes] = change.index
@@ -89,6 +90,7 @@ extension StateStore {
       touch(CatalogTable.services, &change)
     }
     nodes.store(node)
+    if catalog.csi.update(node.id, from: node, isRegistration: false) { touchCSI(&change) }
     indexes[TableIndexes.nodes] = change.index
     change.touchNode(node.id)
   }

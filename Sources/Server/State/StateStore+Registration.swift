@@ -52,6 +52,7 @@ extension StateStore {
     indexSecret(of: node)
     store(node, &change)
     updateVolumeStates(on: node.id, &change)
+    if catalog.csi.update(node.id, from: node) { touchCSI(&change) }
     if message.createsPool { ensureNodePool(node.nodePool, &change) }
     indexes[TableIndexes.csiPlugins] = change.index
   }

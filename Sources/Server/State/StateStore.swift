@@ -195,6 +195,8 @@ public struct StateStore: Hashable, Sendable {
       records.append(.node(id))
     }
 
+    mutating func touchStorage() { records.append(.storage) }
+
     mutating func touchVolumes(of node: NodeID) { records.append(.volumes(node)) }
 
     mutating func touch(_ job: JobKey) {

@@ -5,7 +5,7 @@ public struct UnsupportedTables: OptionSet, Hashable, Sendable {
 
   /// The state models everything that the region has.
   public static let none: UnsupportedTables = []
-  /// CSI volumes and their plugins, and the accessors of Vault and Consul tokens.
+  /// Such as the accessors of Vault and Consul tokens.
   public static let other = UnsupportedTables(rawValue: 2)
   /// Allocations in a format that this store cannot read.
   public static let allocations = UnsupportedTables(rawValue: 4)

@@ -245,6 +245,8 @@ public enum RecordChange: Sendable {
   case node(NodeID)
   /// The record of a volume on this node.
   case volumes(NodeID)
+  /// A CSI volume or plugin.
+  case storage
   case job(JobKey)
   indirect case evaluation(Evaluation)
   indirect case evaluationDeleted(Evaluation)

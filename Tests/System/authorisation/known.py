@@ -3,7 +3,8 @@ import re
 
 # Calls, the columns concerned, and the reason.
 DIFFERENCES = [
-    (r"\w+ /v1/(volume/csi/|volumes/(external|snapshot)|volumes$)", "", "no CSI: 501 for everybody"),
+    (r"\w+ /v1/volumes/(external|snapshot)", "", "no external lists and no snapshots: 501 for everybody"),
+    ("DELETE /v1/volume/csi/v/detach", "node|peer|stranger", "a node may release only its own claims"),
     ("(PUT /v1/acl/token/onetime|GET /v1/acl/role)", "none|node-jwt|workload", "refused with 403, not with 500"),
     (r"\w+ /v1/(agent/|client/(stats|metadata|identity)|nodes|node/.*/allocations|search|event/)", "node|peer",
      "a node may not list the others, or read agents"),

@@ -48,7 +48,7 @@ EXCEPTIONS = {
 # The keys to send to the routes that refuse unknown ones, which they do before the token is checked.
 STRICT_BODIES = {
     "acl/token": ["AccessorID"], "acl/policy": ["Name"], "acl/role": ["ID"], "acl/auth-method": ["Name"],
-    "acl/binding-rule": ["ID"], "acl/identity": [], "volume/host": [], "volumes/": [],
+    "acl/binding-rule": ["ID"], "acl/identity": [], "volume": [],
 }
 PAGE_SOCKETS = ("/v1/overview/live", "/v1/logs/*id")
 Row = collections.namedtuple("Row", "verb path needs answerer")
@@ -116,6 +116,7 @@ def is_refused(place, agent, row, token):
     thing = place.fill(next(thing for start, thing in THINGS.items() if row.path[4:].startswith(start)))
     path, _, query = row.path.partition("?")
     query += "&task=t&path=/a&offset=0&version=0&allocID=<alloc>&action=a" + ("&type=stdout" if "/fs/" in path else "")
+    query += "&node=<node>" if path.startswith("/v1/volume/csi/") else ""
     query += "&id=none" if "/raft/" in path and not query.startswith("address") else ""
     query += "&node_id=<node>" if path.startswith("/v1/client/") and agent is place.agent else ""
     body = dict.fromkeys(("JobID", "DeploymentID", "Name", "ID", "AccessorID"), thing)

@@ -369,7 +369,7 @@ def volumes(browser, cluster, folder):
     looks.show(browser, "volume", folder)
     identifier = cluster.first.ask("volumes?type=host")[0]["ID"]
     browser.act("Delete", f"nomad volume delete -type=host {identifier}")
-    browser.sees("No volumes")
+    browser.sees("No host volumes")
     return "status of 404"
 
 

@@ -249,10 +249,8 @@ def a_task_overrides_the_restart_policy_of_its_group(desk):
     expect((int(restarting["Details"]["start_delay"]) // 10**9, waited > 0.9e9), (1, True))
 
 
-@shows("task.csi_plugin", "resources.device", "service.connect")
+@shows("resources.device", "service.connect")
 def what_no_node_has_is_refused(desk):
-    plugin = block("csi_plugin", 'id = "a"', 'type = "node"', 'mount_dir = "/csi"')
-    expect_in(desk.run(task(FOREVER, more=plugin), status=1), "CSI plugins")
     expect_in(desk.run(task(FOREVER).replace("cpu = 20", 'device "gpu" {}'), status=1), 'the device "gpu"')
     meshed = block("service", 'name = "meshed"', 'port = "80"', block("connect", "native = true"), 'task = "main"')
     expect_in(desk.run(BRIDGE_PORT + meshed + task(FOREVER), status=1), "needs Consul Connect")

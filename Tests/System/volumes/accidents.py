@@ -105,8 +105,8 @@ def what_no_node_can_run_is_refused(region):
         'the device "nvidia/gpu"': 'task "t" {\n%s\nresources {\ndevice "nvidia/gpu" {}\n}\n}',
         'the secret provider "aws"': 'task "t" {\n%s\nsecret "s" {\nprovider = "aws"\npath = "p"\n}\n}',
         'the network "cni/mesh"': 'network { mode = "cni/mesh" }\ntask "t" {\n%s\n}',
-        "a CSI volume": 'volume "v" {\ntype = "csi"\nsource = "s"\naccess_mode = "single-node-writer"\n'
-                        'attachment_mode = "file-system"\n}\ntask "t" {\n%s\n}',
+        "block-device": 'volume "v" {\ntype = "csi"\nsource = "s"\naccess_mode = "single-node-writer"\n'
+                        'attachment_mode = "block-device"\n}\ntask "t" {\n%s\n}',
         "Consul Connect": 'network { mode = "bridge" }\nservice {\nname = "s"\nport = 80\n'
                           'connect {\nsidecar_service {}\n}\n}\ntask "t" {\n%s\n}',
     }

@@ -1,11 +1,13 @@
 import ACL
+import CSI
 import HTTP
 import Wire
 import Workload
 
-/// Dynamic host volumes, and empty lists for CSI.
+/// Dynamic host volumes, and the lists that name no type.
 extension APIRequest {
-  static let volumeRoutes: [Route] = [
+  static let volumeRoutes = CSIRoutes.all + hostVolumeRoutes
+  private static let hostVolumeRoutes: [Route] = [
     Route(.get, "/v1/volumes?type=host", .rpc(.hostVolumeList, hostVolumes), "Lists dynamic host volumes."),
     Route(.write, "/v1/volume/host/create", .rpc(.hostVolumeCreate, setVolume), "Creates one with a plugin."),
     Route(.write, "/v1/volume/host/register", .rpc(.hostVolumeRegister, setVolume), "Registers a directory."),
@@ -18,15 +20,9 @@ extension APIRequest {
     Route(.get, "/v1/volumes/backups", .rpc(.nomaddVolumeBackups, backups), "Lists backups of volumes, and changes."),
     Route(.write, "/v1/volumes/backups", .rpc(.nomaddConfigureBackups, setBackups), "Sets repository and schedule."),
     Route(.write, "/v1/volumes/changes", .rpc(.nomaddChangeVolume, changeVolume), "Begins a backup, move or restore."),
-    Route(.get, "/v1/plugins?type=csi", .rpc(.csiPluginList, plugins), "Lists CSI plugins."),
     Route(.get, "/v1/plugins", .agent(.anyone, otherPlugins), "Lists nothing."),
-    Route(.get, "/v1/volumes?type=csi", .rpc(.csiVolumeList, csiVolumes), "Lists CSI volumes."),
     Route(refusing: "/v1/volumes?type", .get, with: .notFound),
-    Route(.get, "/v1/volumes", .rpc(.csiVolumeList, volumesWithoutType), "The same."),
-    Route(refusing: "/v1/volumes", .write, with: .noCSI),
-    Route(refusing: "/v1/volumes/external", with: .noCSI),
-    Route(refusing: "/v1/volumes/snapshot", with: .noCSI),
-    Route(refusing: "/v1/volume/csi/*rest", with: .noCSI),
+    Route(.get, "/v1/volumes", .rpc(.csiVolumeList, volumesWithoutType), "Lists CSI volumes."),
   ]
 
   private static let volumeShape = HostVolume.shape
@@ -84,19 +80,12 @@ extension APIRequest {
     try write(.whole(.any, .none), postedStrictly(VolumeChange.self))
   }
 
-  private func plugins() throws(APIFailure) -> RouteAction { try list(.plugins) }
-  private func csiVolumes() throws(APIFailure) -> RouteAction { try list(.volumes) }
-
   private func otherPlugins() throws(APIFailure) -> RouteAction {
     query.first("type") == nil ? .json([]) : .response(HTTPResponse(status: 200))
   }
 
   /// Nomad sends no query metadata for a volume list without `type`.
   private func volumesWithoutType() throws(APIFailure) -> RouteAction {
-    try read(.member(.volumes, .rows(.any), .none, missing: nil))
+    try read(.member(.volumes, .rows(CSIVolumeStub.shape), .none, missing: nil))
   }
-}
-
-extension APIFailure {
-  fileprivate static let noCSI = APIFailure("nomadd does not support CSI; use dynamic host volumes", status: 501)
 }

@@ -72,6 +72,7 @@ const ROUTES = [
   ['variables/path/*', redirect((...names) => link('variables', {search: names.join('/')}))],
   ['variables/*', page('variables')],
   ['storage/volumes/dynamic/:', page('volumes', 'volume')],
+  ['storage/volumes/csi/:', page('volumes', 'csiVolume')],
   ['storage/*', page('volumes')],
   ['csi/*', page('volumes')],
   ['settings/*', account],

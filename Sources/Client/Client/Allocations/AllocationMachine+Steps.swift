@@ -52,7 +52,7 @@ extension AllocationMachine {
     var before: [TaskRun.Phase]
     repeat {
       before = tasks.map(\.phase)
-      findReasonToStop(at: now)
+      if !context.isNeededAsPlugin { findReasonToStop(at: now) }
       awaitDeregistration(context, at: now.instant)
       endTasks(at: now, into: &out)
       restartAllTasks(at: now, into: &out)
@@ -65,7 +65,7 @@ extension AllocationMachine {
   /// Restarts running tasks. A task that has several reasons reports the first.
   private mutating func advanceRestarts(_ context: Context, at now: Moment, into out: inout [TaskDirective]) {
     if context.isNodeIDTaken { stopForDuplicateNode(at: now, into: &out) }
-    if context.isHostShuttingDown { stopForShutdown(at: now, into: &out) }
+    if context.isHostShuttingDown, !context.isNeededAsPlugin { stopForShutdown(at: now, into: &out) }
     restartStrandedTasks(at: now, into: &out)
     restartUnhealthy(at: now, into: &out)
     resumeRestarts(at: now, into: &out)
@@ -222,7 +222,7 @@ extension AllocationMachine {
       case .starting, .running, .recovering, .delayed, .lost, .dead: continue
       }
       guard mayWork() else { continue }
-      guard hasVolumes(on: context.host), prepareNetwork(context.host, into: &out),
+      guard context.host.hasVolumes(of: self), prepareNetwork(context.host, into: &out),
         download(for: index, context.host, at: now, into: &out),
         takeLatestOutput(of: index), hasLiveToken(index, at: now)
       else {

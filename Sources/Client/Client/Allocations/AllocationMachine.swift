@@ -27,6 +27,8 @@ struct AllocationMachine: Sendable {
     /// Another agent has registered as this node, so the tasks here must stop.
     var isNodeIDTaken = false
     var isHostShuttingDown = false
+    /// Volumes of this allocation's CSI plugin have yet to be unmounted.
+    var isNeededAsPlugin = false
     /// Another allocation holds a port that this one has yet to take.
     var portConflict: PortConflict?
     /// The allocations on this node that may have this allocation's sticky disk, oldest first.
@@ -62,6 +64,8 @@ struct AllocationMachine: Sendable {
   var job: Job
   var group: JobGroup
   var tasks: [TaskRun]
+  /// Whether the group has a CSI volume or plugin.
+  let usesCSI: Bool
   /// Nil until the allocation has to stop.
   var ending: Ending?
   /// Set while the allocation's health is still undecided.
@@ -118,6 +122,7 @@ struct AllocationMachine: Sendable {
     self.allocation = allocation
     self.job = job
     self.group = group
+    usesCSI = group.volumes.values.contains { $0.type == "csi" } || group.tasks.contains { $0.has(\.storagePlugin) }
     tasks = group.tasks.map { TaskRun($0, at: now.instant) }
     guard !allocation.isTerminal else {
       // The allocation became terminal in an earlier run of the agent.

@@ -49,7 +49,7 @@ extension AllocationMachine {
     group.volumes.values.compactMap { request in
       let name = request.sourceName(forIndex: allocation.index ?? 0)
       let volume = host.volumes.first { $0.name == name }
-      guard !request.isReadOnly, volume?.isReadOnly != true else { return nil }
+      guard request.type != "csi", !request.isReadOnly, volume?.isReadOnly != true else { return nil }
       return (volume?.path.canonicalPath ?? name, request.accessMode == "single-node-multi-writer")
     }
   }

@@ -352,7 +352,7 @@ struct AllocationTable: Sendable {
       isPreviousLocal: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalog: inCatalog.contains(machine.id), nextContact: nextContact,
       isIdentityUnconfirmed: isIdentityUnconfirmed, isNodeIDTaken: isNodeIDTaken,
-      isHostShuttingDown: isHostShuttingDown,
+      isHostShuttingDown: isHostShuttingDown, isNeededAsPlugin: isNeededAsPlugin(machine),
       portConflict: portConflict(of: machine), diskSources: holders, isDiskMissing: isDiskMissing(among: holders))
   }
 

@@ -113,3 +113,15 @@ extension RPCMethod {
     }
   }
 }
+
+extension ClientMachine {
+  /// The answer to `.ask`: the encoded reply, or a failure.
+  public mutating func answerFiles(
+    _ id: FileQueryID, _ result: Result<[UInt8], FileFailure>, at now: Instant, effects: inout Effects
+  ) {
+    switch result {
+    case .success(let reply): answer(id.request, .reply(reply), at: now, effects: &effects)
+    case .failure(let error): answer(id.request, .failure(error), at: now, effects: &effects)
+    }
+  }
+}

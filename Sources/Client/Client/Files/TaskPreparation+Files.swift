@@ -88,12 +88,12 @@ extension TaskPreparation {
       guard let request = requests[name] else {
         throw TaskFailure(.setup, "volumes: the group has no volume \(name.quoted)")
       }
-      guard request.type != "csi" else {
-        throw TaskFailure(.setup, "volumes: \(name.quoted) is a CSI volume, which this client does not support")
-      }
       let source = request.sourceName(forIndex: allocation.index ?? 0)
-      guard let volume = host.volumes.first(where: { $0.name == source }) else {
-        throw TaskFailure(.setup, "volumes: host volume validation error: missing \(source)")
+      let mounted = host.path(ofVolume: source, for: allocation.id).map {
+        NodeVolume(name: source, path: $0, isReadOnly: request.accessMode.hasSuffix("reader-only"))
+      }
+      guard let volume = request.type == "csi" ? mounted : host.volumes.first(where: { $0.name == source }) else {
+        throw TaskFailure(.setup, "volumes: \(request.type) volume validation error: missing \(source)")
       }
       return TaskMount(
         source: volume.path, destination: replacing(mount.destination),

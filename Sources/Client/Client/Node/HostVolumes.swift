@@ -1,4 +1,5 @@
 import Base
+import CSI
 import RPC
 import Wire
 import Workload
@@ -238,11 +239,18 @@ public enum VolumeOutcome: Hashable, Sendable {
 
 extension AllocationMachine {
   /// The names of the host volumes that the allocation requests.
-  var volumeNames: [String] { group.volumes.values.map { $0.sourceName(forIndex: allocation.index ?? 0) } }
+  var volumeNames: [String] {
+    group.volumes.values.filter { $0.type != "csi" }.map { $0.sourceName(forIndex: allocation.index ?? 0) }
+  }
+}
 
+extension TaskHost {
   /// Whether the allocation's volumes are ready for its tasks. An allocation that is stopping does not wait.
-  func hasVolumes(on host: TaskHost) -> Bool {
-    host.busyVolumes.isEmpty || ending != nil || host.busyVolumes.isDisjoint(with: volumeNames)
+  func hasVolumes(of machine: AllocationMachine) -> Bool {
+    if machine.ending != nil { return true }
+    let needed = machine.usesCSI ? machine.allocation.csiClaims.names : []
+    return needed.allSatisfy { path(ofVolume: $0, for: machine.id) != nil }
+      && (busyVolumes.isEmpty || busyVolumes.isDisjoint(with: machine.volumeNames))
   }
 }
 

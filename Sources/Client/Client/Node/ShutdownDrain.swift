@@ -90,6 +90,8 @@ struct DrainProgress: Sendable {
   mutating func advance(isReporting: Bool, _ core: inout ClientCore, _ effects: inout Effects) -> Step {
     if case .shuttingDown(let deregisteredBy) = stage {
       nextAt = core.now + Self.pollInterval
+      // CSI plugins wait for the tasks of other allocations.
+      if !core.persisted.csiMounts.isEmpty { core.allocations.advancesAt = core.now }
       if core.allocations.machines.values.contains(where: { $0.tasks.contains(where: \.isActiveInDriver) }) {
         return core.now < endsAt
           ? .inProgress : .finished(failure: "some tasks have not exited after their kill_timeout")

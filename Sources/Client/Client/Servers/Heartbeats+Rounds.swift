@@ -112,6 +112,7 @@ extension Heartbeats {
     node.attributes += found
     node.attributes += core.volumePlugins
     node.volumes += core.dynamicVolumes
+    node.plugins = core.csiPlugins
     node.id = core.persisted.nodeID
     node.secretID = core.persisted.secretID
     node.meta = core.meta.map { NodeAttribute($0.name, $0.value) }

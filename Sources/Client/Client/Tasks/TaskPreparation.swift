@@ -70,6 +70,7 @@ struct TaskPreparation {
     result.driver = task.driver
     result.user = task.user
     result.mounts = try mounts()
+    try addPlugin(to: &result)
     result.hasExposedPaths = hasExposedPaths
     result.cpu = allocated.cpu
     result.cores = allocated.cores
@@ -166,6 +167,7 @@ struct TaskPreparation {
   private func taskVariables(over given: Variables) -> Variables {
     var list = given
     add(meta: [task.meta], to: &list)
+    list["CSI_ENDPOINT"] = CSIPaths(task, of: allocation, on: host).map { "unix://\($0.socketInTask)/csi.sock" }
     if driver.runsOnHost {
       let withheld = host.rules.withheldVariables[task.driver] ?? []
       for (name, value) in host.environment where list[name] == nil && !withheld.contains(name) {

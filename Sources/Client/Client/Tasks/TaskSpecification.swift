@@ -53,8 +53,10 @@ public struct TaskSpecification: Hashable, Sendable {
   public var environment: NameMap<String> = [:]
   /// Written before the task starts.
   public var files: [File] = []
-  /// The host volumes that the task mounts.
+  /// The volumes that the task mounts.
   public var mounts: [TaskMount] = []
+  /// Nil unless the task is a CSI plugin.
+  public var plugin: CSIPaths?
   /// Whether another task could swap a directory that this one mounts for a symbolic link while it starts.
   public var hasExposedPaths = false
   /// MHz.
@@ -121,6 +123,8 @@ public struct TaskHost: Hashable, Sendable {
   public var volumes: [NodeVolume] = []
   /// The names of the volumes that a plugin is working on, or that could not be restored. No task starts on them.
   var busyVolumes: Set<String> = []
+  var csiMounts: [CSIMount] = []
+  var csiDirectory = ""
   /// The operator's limits on what allocations may do.
   public var rules = AllocationRules()
   /// Contains a directory for each allocation.

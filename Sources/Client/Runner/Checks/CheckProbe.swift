@@ -1,6 +1,7 @@
 import Base
 import Client
 import Crypto
+import GRPC
 import HTTP
 import Reactor
 import Workload
@@ -24,6 +25,7 @@ final class CheckProbe {
   private var completion: ((CheckOutcome) -> Void)?
   private var connection: PipeEndpoint?
   private var tls: TLSSession?
+  private var grpc: GRPCCall?
   /// The request bytes, buffered until the TLS handshake is done.
   private var unsent: [UInt8] = []
   private let contexts: CheckContexts
@@ -94,7 +96,12 @@ final class CheckProbe {
   private func sendRequest() {
     otherHosts = []
     guard request.kind != .tcp else { return finish(.connected) }
-    let bytes = request.kind == .grpc ? GRPCHealth.encode(request) : httpRequest
+    if request.kind == .grpc {
+      grpc = GRPCCall(
+        "/grpc.health.v1.Health/Check", Protobuf { $0.add(1, request.grpcService) }, authority: request.address,
+        usesTLS: request.usesTLS)
+    }
+    let bytes = grpc?.exchange() ?? httpRequest
     guard request.usesTLS else {
       connection?.write(bytes)
       return
@@ -147,16 +154,25 @@ final class CheckProbe {
     if let tls {
       var ciphertext: [UInt8] = []
       tls.receive(bytes.bytes, into: &answer, replying: &ciphertext)
+      if let grpc { unsent += grpc.exchange(exchange(&answer, with: [])) }
       // The peer is known once the handshake is complete.
       if tls.peer != nil {
         tls.send(unsent.bytes, into: &ciphertext)
         unsent = []
       }
       connection?.write(ciphertext)
+    } else if let grpc {
+      connection?.write(grpc.exchange(bytes))
     } else {
       answer += bytes
     }
-    if request.kind == .grpc, let outcome = GRPCHealth.outcome(answer) { return finish(outcome) }
+    switch grpc?.outcome {
+    // Field 1 is the status, and 1 is SERVING.
+    case .success(let reply):
+      return finish(reply.number(1) == 1 ? .connected : .failed("the gRPC service is not serving"))
+    case .failure(let failure): return end(String(failure.text.prefix(256)))
+    case nil: break
+    }
     switch tls?.ending {
     case .closed: return end("closed without an answer")
     case .failed(let failure): return end("tls: \(failure)")

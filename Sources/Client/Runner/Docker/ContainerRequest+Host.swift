@@ -34,7 +34,11 @@ extension ContainerRequest {
     host.add("Tmpfs", try podmanTmpfs())
     let ownTargets = binds.map { $0.fields(separatedBy: ":")[1] } + config.mounts.map(\.target)
     let targets = (ownTargets + specification.mounts.map(\.destination)).map(\.canonicalPath)
-    for volume in specification.mounts { mounts += self.mounts(of: volume, beside: targets) }
+    // The jobs of CSI plugins often mount /dev themselves, and the engines refuse two mounts with one target.
+    let hasDevices = specification.plugin != nil && ownTargets.contains { $0.canonicalPath == "/dev" }
+    for volume in specification.mounts where !hasDevices || volume.destination != "/dev" {
+      mounts += self.mounts(of: volume, beside: targets)
+    }
     if hasResolver, !hasOwnMount(at: HostResolver.path) {
       // A `resolv.conf` that points to the client's DNS is writable, like the engine's, because some images rewrite it.
       mounts.append([

@@ -52,6 +52,10 @@ final class DockerTask: DriverTask {
     var settings = settings
     settings.docker = settings.docker.applying(to: specification.driver)
     self.specification = specification
+    // A privileged container could mount anything by itself, so that permission covers what a CSI plugin is given.
+    if specification.plugin?.mountsVolumes == true, settings.docker.allowsPrivileged {
+      settings.docker.allowsVolumes = true
+    }
     self.settings = settings.docker
     let records = TaskRecords(settings, specification.id)
     record = ContainerRecord(path: records.path(specification.run))
@@ -364,6 +368,9 @@ final class DockerTask: DriverTask {
   }
 
   private func prepare() throws(TaskFailure) {
+    guard specification.plugin?.mountsVolumes != true || settings.allowsVolumes else {
+      throw TaskFailure(.driver, "a CSI plugin that mounts volumes needs allow_privileged in the client's plugin block")
+    }
     try settings.requireOperatorOptIn(to: specification.mounts)
     try directory.build(specification.files)
     let config = try DockerConfig(of: specification)

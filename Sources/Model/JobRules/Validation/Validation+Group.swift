@@ -29,7 +29,7 @@ extension Validation {
       let hasCanaries = group.update?[exact: \.canary] ?? 0 > 0
       list.add(
         "Task group volume validation for \(volume.name) failed",
-        Self.errors(inVolume: volume.value, hasCanaries: hasCanaries))
+        Self.errors(inVolume: volume.value, count: group.count, hasCanaries: hasCanaries))
     }
     list.add("Task group service validation failed", errors(inServicesOf: group))
     list.add("Task group service check validation failed", Self.errors(inScriptChecksOf: group))
@@ -186,7 +186,7 @@ extension Validation {
     return list
   }
 
-  private static func errors(inVolume volume: VolumeRequest, hasCanaries: Bool) -> ErrorList {
+  private static func errors(inVolume volume: VolumeRequest, count: Int, hasCanaries: Bool) -> ErrorList {
     var list = ErrorList()
     list.add("volume has an empty source", if: volume.source.isEmpty)
     let isPerAlloc = volume.isPerAllocation
@@ -201,6 +201,9 @@ extension Validation {
     } else {
       list.add("CSI volumes must have an attachment mode", if: volume.attachmentMode.isEmpty)
       list.add("CSI volumes must have an access mode", if: volume.accessMode.isEmpty)
+      list.add(
+        "volume with single-node-writer access mode allows only one reader or writer",
+        if: volume.accessMode == "single-node-writer" && count > 1 && !isPerAlloc && !volume.isReadOnly)
     }
     return list
   }

@@ -113,7 +113,7 @@ public final class VolumeFields: BlockFields {
   public let name = blockLabel("Name")
   /// `host` or `csi`; a volume of any other type is dropped.
   public let type = text("Type", "type").zero
-  /// The volume's name on the node.
+  /// The name of a host volume, or the ID of a CSI volume.
   public let source = text("Source", "source").zero
   /// No task may write to the volume.
   public let isReadOnly = flag("ReadOnly", "read_only").zero
@@ -126,10 +126,17 @@ public final class VolumeFields: BlockFields {
   /// The source's name ends in the allocation's index, `data[0]`.
   public let isPerAllocation = flag("PerAlloc", "per_alloc").zero
   /// Only for CSI volumes.
-  public let mountOptions = value("MountOptions", "mount_options", .block(mountOptionsSchema))
+  public let mountOptions = block("MountOptions", "mount_options", MountOptionFields.self)
+}
 
-  private static let mountOptionsSchema = BlockSchema(
-    "CSIMountOptions", [text("FSType", "fs_type").zero, texts("MountFlags", "mount_flags")])
+/// Replaces the mount options of a CSI volume.
+public final class MountOptionFields: BlockFields {
+  public static let declaration = BlockDeclaration(MountOptionFields(), "CSIMountOptions")
+
+  /// Such as `ext4`.
+  public let fileSystem = text("FSType", "fs_type").zero
+  /// Such as `noatime`.
+  public let flags = texts("MountFlags", "mount_flags")
 }
 
 /// The `scaling` block of a group or a task.

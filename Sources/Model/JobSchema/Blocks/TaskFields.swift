@@ -53,8 +53,8 @@ public final class TaskFields: BlockFields {
   public let dispatchPayload = block("DispatchPayload", "dispatch_payload", PayloadFields.self).inPlace.diff(6)
   /// Where the task finds the group's volumes.
   public let volumeMounts = blocks("VolumeMounts", "volume_mount", MountFields.self).diff(16, as: "VolumeMount")
-  /// Makes the task a CSI plugin, which only Nomad clients support.
-  public let storagePlugin = value("CSIPluginConfig", "csi_plugin", .block(storagePluginSchema)).omitted
+  /// Makes the task a CSI plugin.
+  public let storagePlugin = block("CSIPluginConfig", "csi_plugin", StoragePluginFields.self).omitted
   /// When the leader task ends, the other tasks are stopped.
   public let isLeader = flag("Leader", "leader").zero.inPlace
   /// The time between deregistering the task's services and stopping it.
@@ -82,13 +82,6 @@ public final class TaskFields: BlockFields {
   /// Rejected, because task schedules need Nomad Enterprise.
   public let schedule = value("Schedule", "schedule", .block(scheduleSchema)).passthrough.inPlace.diff(17)
 
-  private static let storagePluginSchema = BlockSchema(
-    "TaskCSIPluginConfig",
-    [
-      text("ID", "id").zero, text("Type", "type").zero, text("MountDir", "mount_dir").zero,
-      text("StagePublishBaseDir", "stage_publish_base_dir").zero.defaultIfEmpty("/local/csi"),
-      duration("HealthTimeout", "health_timeout").zero.defaultIfEmpty(.seconds(30)),
-    ])
   private static let scheduleSchema = BlockSchema("TaskSchedule", [value("Cron", "cron", .block(cronSchema))])
   private static let cronSchema = BlockSchema(
     "TaskScheduleCron", [text("Start", "start").zero, text("End", "end").zero, text("Timezone", "timezone").zero])
@@ -349,4 +342,20 @@ public final class SecretFields: BlockFields {
   public let config = tree("Config", "config")
   /// The environment of a plugin.
   public let environment = textMap("Env", "env")
+}
+
+/// How the client reaches a task that is a CSI plugin.
+public final class StoragePluginFields: BlockFields {
+  public static let declaration = BlockDeclaration(StoragePluginFields(), "TaskCSIPluginConfig")
+
+  /// The name that volumes give as `plugin_id`.
+  public let id = text("ID", "id").zero
+  /// `node`, `controller`, or `monolith` for both.
+  public let type = text("Type", "type").zero
+  /// Where the plugin creates `csi.sock`; `/csi` if empty.
+  public let socketDirectory = text("MountDir", "mount_dir").zero
+  /// Where the plugin mounts volumes.
+  public let mountsDirectory = text("StagePublishBaseDir", "stage_publish_base_dir").zero.defaultIfEmpty("/local/csi")
+  /// The task is restarted if the plugin is not ready within this time.
+  public let healthTimeout = duration("HealthTimeout", "health_timeout").zero.defaultIfEmpty(.seconds(30))
 }

@@ -83,7 +83,9 @@ public struct ReplyField: Sendable {
   public static let overview = Self(name: "Overview")
   /// The plan for restarting a job.
   public static let plan = Self(name: "Plan")
-  /// The CSI plugins, of which nomadd has none.
+  /// One CSI plugin.
+  public static let plugin = Self(name: "Plugin")
+  /// A list of CSI plugins.
   public static let plugins = Self(name: "Plugins")
   /// A list of scaling policy stubs.
   public static let policies = Self(name: "Policies")
@@ -107,7 +109,7 @@ public struct ReplyField: Sendable {
   public static let varMeta = Self(name: "VarMeta")
   /// The stored versions of a job.
   public static let versions = Self(name: "Versions")
-  /// One host volume.
+  /// One volume.
   public static let volume = Self(name: "Volume")
   /// A list of volume stubs.
   public static let volumes = Self(name: "Volumes")

@@ -153,6 +153,12 @@ public struct Node: Record, Hashable, Sendable {
     return (try? undeclared.bytes.field("Links", or: NameMap<String>())) ?? [:]
   }
 
+  /// The node's CSI plugins; none if they cannot be decoded.
+  public var plugins: NodePlugins {
+    let undeclared = rest.packed
+    return (try? NodePlugins(decoding: undeclared.bytes)) ?? NodePlugins()
+  }
+
   private func readAttribute(_ name: String) throws(WireError) -> String? {
     guard !attributes.isEmptyValue else { return nil }
     let bytes = attributes.bytes
@@ -191,8 +197,9 @@ extension Node {
   public static let ineligible = "ineligible"
 }
 
-/// The fields of a node that no server reads. `Node` keeps them encoded, together with any unknown fields.
+/// The fields of a node that servers seldom read. `Node` keeps them encoded, together with any unknown fields.
 struct NodeExtras: Record {
+  var plugins = NodePlugins()
   var links = Encoded<NameMap<String>>()
   var hostNetworks: NameMap<NamedNetwork> = [:]
   var legacyCapacity: LegacyResources?
@@ -200,8 +207,7 @@ struct NodeExtras: Record {
   var isTLSEnabled = false
 
   mutating func declare(_ field: inout Fields) {
-    field.derived("CSIControllerPlugins", Encoded<NameMap<Untyped>>(), .neverNil)
-    field.derived("CSINodePlugins", Encoded<NameMap<Untyped>>(), .neverNil)
+    field.embed(&plugins)
     field.unread("CgroupParent", String.self)
     field("HostNetworks", &hostNetworks, .sparse)
     field.unread("IdentitySigningKeyID", String.self)

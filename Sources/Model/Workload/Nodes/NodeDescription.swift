@@ -37,6 +37,7 @@ public struct NodeDescription: Hashable, Sendable {
   public var reserved = NodeReservation()
   /// The directories of the host that jobs may mount.
   public var volumes: [NodeVolume] = []
+  public var plugins = NodePlugins()
   /// `gc_volumes_on_node_gc`
   public var gcVolumesOnNodeGC = false
   /// Nil: the scheduler's default.
@@ -78,6 +79,7 @@ public struct NodeDescription: Hashable, Sendable {
     node.status = status
     node.eligibility = Node.eligible
     extras.isTLSEnabled = isTLSEnabled
+    extras.plugins = plugins
     node.attributes = Self.encoded(attributes + drivers.flatMap(\.nodeAttributes))
     if !links.isEmpty { extras.links = Self.encoded(links) }
     node.meta = Self.encoded(meta)

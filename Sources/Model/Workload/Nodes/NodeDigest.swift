@@ -66,7 +66,9 @@ extension Node {
 
   /// A checksum of what a client changes by registering again: attributes, metadata and dynamic volumes.
   public var registrationChecksum: UInt64 {
-    let maps = [attributes, meta].map { (try? $0.decoded()) ?? [:] } + [volumeIDs]
+    let maps =
+      [attributes, meta].map { (try? $0.decoded()) ?? [:] } + [volumeIDs]
+      + [plugins.controllers, plugins.nodes].map { $0.mapValues { $0.isHealthy ? $0.allocationID : "" } }
     return checksum(of: maps.packed + [datacenter, nodeClass].packed)
   }
 }

@@ -41,6 +41,7 @@ package enum NodePoolField: String, BodyField {
 /// A request to create or register a dynamic host volume.
 package enum VolumeRequestField: String, BodyField {
   case volume = "Volume"
+  case volumes = "Volumes"
 }
 
 /// A dynamic host volume, including its `capability` and `constraint` blocks.

@@ -12,9 +12,42 @@ package final class VolumeView: ObjectView {
   package var schedulable: String { json.text("Schedulable") }
   package var accessMode: String { json.text("AccessMode") }
   package var hostPath: String { json.text("HostPath") }
-  package var capacityBytes: UInt64 { json["CapacityBytes"]?.unsigned ?? 0 }
+  package var capacityBytes: UInt64 { (json["CapacityBytes"] ?? json["Capacity"])?.unsigned ?? 0 }
+  package var externalID: String { json.text("ExternalID") }
+  package var providerVersion: String { json.text("ProviderVersion") }
+  package var attachmentMode: String { json.text("AttachmentMode") }
+  package var fileSystem: String { json["MountOptions"]?.text("FSType") ?? "" }
+  package var mountFlags: [String] { json["MountOptions"]?["MountFlags"]?.array?.compactMap { $0.string } ?? [] }
+  package var topologies: [TopologyView] { json.views("Topologies") }
   package var requestedCapabilities: [VolumeCapabilityView] { json.views("RequestedCapabilities") }
   package var allocations: [AllocationView] { json.views("Allocations") }
+}
+
+/// A CSI plugin, or what a volume says about its plugin.
+package final class PluginView: ObjectView {
+  package var id: String { json.text("ID") }
+  package var provider: String { json.text("Provider") }
+  package var version: String { json.text("Version") }
+  package var allocations: [AllocationView] { json.views("Allocations") }
+  package var counts: [(kind: String, healthy: Int64, expected: Int64)] {
+    ["Controllers", "Nodes"].map { ($0, json.integer($0 + "Healthy"), json.integer($0 + "Expected")) }
+  }
+  /// Each with the ID of its node.
+  package var instances: [(name: String, value: PluginInstanceView)] {
+    ["Controllers", "Nodes"].flatMap { json[$0]?.object?.members ?? [] }.map { ($0.name, .init(json: $0.value)) }
+  }
+}
+
+package final class PluginInstanceView: ObjectView {
+  package var isHealthy: Bool { json.flag("Healthy") }
+  package var healthDescription: String { json.text("HealthDescription") }
+  package var topology: TopologyView { (json["NodeInfo"] ?? .null).view("AccessibleTopology") }
+}
+
+package final class TopologyView: ObjectView {
+  package var text: String {
+    (json["Segments"]?.object?.members ?? []).map { "\($0.name)=\($0.value.string ?? "")" }.joined(separator: ", ")
+  }
 }
 
 package final class VolumeCapabilityView: ObjectView {
@@ -24,6 +57,7 @@ package final class VolumeCapabilityView: ObjectView {
 
 package final class VolumeReplyView: ObjectView {
   package var volume: VolumeView { json.view("Volume") }
+  package var volumes: [VolumeView] { json.views("Volumes") }
   package var warnings: String { json.text("Warnings") }
 }
 

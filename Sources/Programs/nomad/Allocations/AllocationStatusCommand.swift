@@ -278,11 +278,13 @@ private struct AllocationStatusOutput {
 
   private func printVolumes(_ mounts: [VolumeMountView]) {
     let group = allocation.job.taskGroups.first { $0.name == allocation.taskGroup }
-    let rows = mounts.compactMap { mount -> [String]? in
-      guard let request = group?.volumes[mount.volume], request.type == "host" else { return nil }
-      return [mount.volume, "\(request.readOnly || mount.readOnly)"]
+    for (type, title) in [("host", "Host"), ("csi", "CSI")] {
+      let rows = mounts.compactMap { mount -> [String]? in
+        guard let request = group?.volumes[mount.volume], request.type == type else { return nil }
+        return [mount.volume, "\(request.readOnly || mount.readOnly)"]
+      }
+      if !rows.isEmpty { call.console.print("\n\(title) Volumes:\n" + table([["ID", "Read Only"]] + rows)) }
     }
-    if !rows.isEmpty { call.console.print("\nHost Volumes:\n" + table([["ID", "Read Only"]] + rows)) }
   }
 
   private func printPlacementMetrics() {

@@ -150,11 +150,11 @@ struct Dispatcher {
 
   /// Nomad's commands that are not implemented here, each with what to use instead.
   private static let unavailableCommands: KeyValuePairs<String, String> = [
-    "plugin": "", "quota": "", "recommendation": "", "sentinel": "", "license": "",
+    "quota": "", "recommendation": "", "sentinel": "", "license": "",
     "setup vault": " The few commands that Vault needs are in docs/guide/vault.md.",
     "setup": "", "operator client-state": "",
     "operator utilization": "", "operator snapshot redact": "",
-    "volume deregister": "", "volume detach": "", "volume snapshot": "",
+    "volume snapshot": "",
     "operator debug": " See 'nomad operator quorum', 'nomad agent-info' and 'nomad monitor'.",
     "operator raft info": " See 'nomad agent-info'.", "operator raft logs": "",
     "operator raft state": " See 'nomad operator snapshot state'.",
@@ -205,7 +205,8 @@ struct Dispatcher {
     "operator autopilot": "Provides tools for modifying Autopilot configuration",
     "operator root": "Provides access to root encryption keys", "operator root keyring": "Manages root encryption keys",
     "operator snapshot": "Saves, restores and inspects snapshots of the cluster state",
-    "volume": "Interact with dynamic host volumes", "volume claim": "Interact with the claims of sticky groups",
+    "plugin": "Inspect CSI plugins", "volume": "Interact with volumes",
+    "volume claim": "Interact with the claims of sticky groups",
     "volume backup": "Back up volumes to a restic repository", "image": "Push container images to the cluster",
     "config": "Interact with configurations", "ingress": "Serve applications over HTTPS",
     "tls": "Create a CA and certificates", "tls ca": "Manage certificate authorities",

@@ -147,6 +147,7 @@ enum FlagName: String, CustomStringConvertible {
   case perPage = "per-page"
   case policy
   case policyOverride = "policy-override"
+  case secret
   case postalCode = "postal-code"
   case preemptBatchScheduler = "preempt-batch-scheduler"
   case preemptServiceScheduler = "preempt-service-scheduler"

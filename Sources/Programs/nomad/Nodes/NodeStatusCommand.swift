@@ -135,7 +135,9 @@ enum NodeStatusCommand {
     if !isVerbose {
       pairs.append(("Host Volumes", node.hostVolumes.map(\.name).joined(separator: ",")))
       pairs.append(("Host Networks", node.hostNetworks.map(\.name).joined(separator: ",")))
-      pairs.append(("CSI Volumes", ""))
+      // A token that may read the node need not be allowed to list volumes.
+      let mounted = node.csiNodePlugins.isEmpty ? [] : try? VolumeKind.csi.list(client, [("node_id", node.id)])
+      pairs.append(("CSI Volumes", mounted?.map(\.name).joined(separator: ",") ?? "<unknown>"))
       pairs.append(("Driver Status", driverStatus(node)))
     }
     call.console.print(keyValues(pairs))

@@ -74,7 +74,9 @@ struct ImpactWarnings {
         let siblings = try instances(of: job)
         for allocation in allocations {
           let group = allocation.taskGroup
-          let volumes = job.taskGroups.first { $0.name == group }?.volumes.map(\.value.source) ?? []
+          let volumes =
+            job.taskGroups.first { $0.name == group }?.volumes.filter { $0.value.type != "csi" }.map(\.value.source)
+            ?? []
           let isMovable = !volumes.isEmpty && volumes.allSatisfy(dynamicNames.contains)
           if isMovable, call.flags.isGiven(.moveVolumes) {
             sentences.insert("\(Self.subject(of: allocation)) is down while the last changes to its volumes move.")
@@ -253,6 +255,8 @@ struct ImpactWarnings {
     let written = group.volumes.map(\.value).filter { !$0.readOnly && !$0.perAlloc }
     return written.compactMap { volume in
       switch volume.accessMode {
+      case "single-node-writer" where volume.type == "csi":
+        "The volume \(volume.source) allows one writer, so no further instance of group \(name) can be placed."
       case "", "single-node-writer":
         "Instances of group \(name) on one node all write to the volume \(volume.source), which corrupts a database."
       case "single-node-single-writer":

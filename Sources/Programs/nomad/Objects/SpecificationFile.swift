@@ -11,12 +11,20 @@ enum SpecificationFile {
   /// Reads the file with this name, or standard input for `-`. The content is parsed as JSON if `-json` is given, or if
   /// `guessesJSON` is set and it begins with a brace; otherwise as HCL.
   static func content(_ name: String, _ call: Invocation, guessesJSON: Bool = false) throws(Failure) -> JSONValue {
-    let bytes: [UInt8]
+    try content(bytes(name, call), name: name, call, guessesJSON: guessesJSON)
+  }
+
+  static func bytes(_ name: String, _ call: Invocation) throws(Failure) -> [UInt8] {
     do throws(SystemError) {
-      bytes = name == "-" ? call.system.standardInput() : try call.system.read(name)
+      return name == "-" ? call.system.standardInput() : try call.system.read(name)
     } catch {
       throw Failure(text: "Failed to read file \(name.goQuoted): \(error.text)")
     }
+  }
+
+  static func content(_ bytes: [UInt8], name: String, _ call: Invocation, guessesJSON: Bool) throws(Failure)
+    -> JSONValue
+  {
     // Bytes up to 0x20 are skipped as white space.
     let isJSON = call.flags.bool(.json) || (guessesJSON && bytes.first { $0 > 0x20 } == UInt8(ascii: "{"))
     guard isJSON else { return try read(bytes, name: name) }

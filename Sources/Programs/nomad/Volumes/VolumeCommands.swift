@@ -2,7 +2,7 @@ import Base
 import Flags
 import HTTP
 
-/// The subcommands of `nomad volume`. CSI volumes are only shown.
+/// The subcommands of `nomad volume`.
 enum VolumeCommands {
   static var all: [Subcommand] {
     let yes = Option(.yes, help: "Do not ask for confirmation after a warning.")
@@ -10,10 +10,10 @@ enum VolumeCommands {
       Option(.id, .string, "<prefix>", "Update the volume that has this ID or name."), yes,
       Option(.policyOverride, .switch, "", "", use: .ignored("there are no Sentinel policies")),
     ]
-    return VolumeClaimCommands.all + VolumeDataCommands.all + [
+    return VolumeClaimCommands.all + VolumeDataCommands.all + CSICommands.all + [
       VolumeStatusCommand.make(),
       Subcommand(
-        words: ["volume", "create"], synopsis: "Create a dynamic host volume", usage: "[options] <input>",
+        words: ["volume", "create"], synopsis: "Create a volume", usage: "[options] <input>",
         help: "Creates the volume described in a file, using its plugin. Use - to read from standard input.",
         options: [
           Option(.detach, help: "Do not wait for the volume to be ready."), JobCommands.verbose,
@@ -21,16 +21,17 @@ enum VolumeCommands {
         ] + shared
       ) { submit(isNew: true, $0) },
       Subcommand(
-        words: ["volume", "register"], synopsis: "Register a directory as a dynamic host volume",
+        words: ["volume", "register"], synopsis: "Register an existing directory or CSI volume",
         usage: "[options] <input>",
         help: "Registers the volume described in a file. Use - to read from standard input.", options: shared
       ) { submit(isNew: false, $0) },
       Subcommand(
-        words: ["volume", "delete"], synopsis: "Delete a dynamic host volume", usage: "-type host [options] <vol id>",
+        words: ["volume", "delete"], synopsis: "Delete a volume", usage: "[options] <vol id>",
         help: "Deletes a volume and its data, unless an allocation uses it. A registered directory stays.",
         options: [
-          Option(.type, .choice(["host", "csi"]), "<type>", default: "csi", "Only host is supported."),
-          Option(.force, help: "Forget the volume even if its node is gone or cannot be reached."), yes,
+          Option(.type, .choice(["host", "csi"]), "<type>", default: "csi", "The type of the volume."),
+          Option(.secret, .strings, "<key=value>", "A further secret for the CSI plugin."),
+          Option(.force, help: "Forget a host volume even if its node is gone or cannot be reached."), yes,
         ], run: delete),
       Subcommand(
         words: ["volume", "init"], synopsis: "Create an example volume specification file", usage: "[options] [<file>]",
@@ -42,15 +43,17 @@ enum VolumeCommands {
     ]
   }
 
-  private static let unsupportedType = "This command only supports volumes of type \"host\""
-
   /// Runs `volume create` if `isNew` is set, and `volume register` otherwise.
   private static func submit(isNew: Bool, _ call: Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <input>") }
     var wanted: RequestBody<VolumeField>
     do throws(SpecificationFile.Failure) {
-      let file = try SpecificationFile.content(call.arguments[0], call, guessesJSON: true)
-      guard file.text("type") == "host" else { return call.fail(unsupportedType) }
+      let bytes = try SpecificationFile.bytes(call.arguments[0], call)
+      if let file = try CSIVolumeFile(bytes, name: call.arguments[0]) {
+        return CSICommands.submit(file, isNew: isNew, call)
+      }
+      let file = try SpecificationFile.content(bytes, name: call.arguments[0], call, guessesJSON: true)
+      guard file.text("type") == "host" else { return call.fail("The type of a volume must be \"host\" or \"csi\"") }
       wanted = try fields(of: file.without("type"), names: volumeFields)
     } catch {
       return call.fail("Error decoding the volume definition: \(error.text)")
@@ -125,12 +128,21 @@ enum VolumeCommands {
       let isFullID = kind == .host && client.namespace != "*" && Self.isUUID(call.arguments[0])
       let found = isFullID ? (call.arguments[0], client) : try kind.find(call.arguments[0], client, call)
       guard let (id, client) = found else { return 1 }
-      guard kind == .host else { return call.fail(unsupportedType) }
       guard
-        ImpactWarnings(client, call).confirm({ check throws(ClientError) in try check.warningsForDeleting(volume: id) })
+        kind == .csi
+          || ImpactWarnings(client, call).confirm({ check throws(ClientError) in
+            try check.warningsForDeleting(volume: id)
+          })
       else { return 1 }
       failure = "Error deleting volume"
-      try client.delete(kind.path(id), call.flags.bool(.force) ? [("force", "true")] : [])
+      if kind == .csi {
+        let secrets = HTTPHeader("X-Nomad-CSI-Secrets", call.flags.strings(.secret).joined(separator: ","))
+        let response = try client.sendUnchecked(
+          "DELETE", kind.path(id) + "/delete", headers: secrets.value.isEmpty ? [] : [secrets])
+        guard response.status == 200 else { throw ClientError(response) }
+      } else {
+        try client.delete(kind.path(id), call.flags.bool(.force) ? [("force", "true")] : [])
+      }
       call.console.print("Successfully deleted volume \(id.goQuoted)!")
       return 0
     } catch {
@@ -139,7 +151,7 @@ enum VolumeCommands {
     }
   }
 
-  private static func isUUID(_ text: String) -> Bool {
+  static func isUUID(_ text: String) -> Bool {
     text.split(separator: "-").map { $0.count(where: \.isHexDigit) } == [8, 4, 4, 4, 12] && text.count == 36
   }
 

@@ -73,13 +73,15 @@ struct VolumeStatusCommand {
   }
 
   private func print(_ volume: VolumeView, _ kind: VolumeKind) {
-    var pairs = Array(zip(kind.columns, kind.cells(of: volume)))
+    var pairs = kind == .csi ? CSICommands.facts(of: volume) : Array(zip(kind.columns, kind.cells(of: volume)))
     if kind == .host {
       pairs.insert(("Capacity", binarySize(volume.capacityBytes)), at: pairs.count - 1)
       pairs.append(("Host Path", volume.hostPath))
     }
     call.console.print(keyValues(pairs))
     if call.flags.bool(.short) { return }
+    let places = volume.topologies.enumerated().map { [($0 < 10 ? "0" : "") + "\($0)", $1.text] }.filter { $0[1] != "" }
+    if !places.isEmpty { call.console.section("Topologies", table([["Topology", "Segments"]] + places)) }
     let modes = volume.requestedCapabilities.map { [$0.accessMode, $0.attachmentMode] }
     call.console.section("Capabilities", table([["Access Mode", "Attachment Mode"]] + modes))
     let allocations = volume.allocations

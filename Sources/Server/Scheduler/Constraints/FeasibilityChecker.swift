@@ -155,8 +155,6 @@ struct FeasibilityChecker {
   }
 
   private func volumeFilterReason(on kind: NodeKind, _ allocation: Int) -> FilterReason? {
-    let storage = volumes.filter { $0.type == "csi" }.map { $0.source }
-    if !storage.isEmpty { return .storage(storage) }
     for volume in volumes where volume.type == "host" {
       let name = volume.sourceName(forIndex: allocation)
       guard let isReadOnly = kind.hostVolumes[name], volume.isReadOnly || !isReadOnly else {

@@ -3,7 +3,7 @@ import Workload
 
 /// A feature that Nomad clients have and nomadd clients lack, and that no node attribute or driver advertises.
 public enum NomadOnlyFeature: Hashable, Sendable {
-  case connect, ipv6Address, storagePlugin, unsupportedArtifact
+  case connect, ipv6Address, unsupportedArtifact
   /// The name of a template function, or a step of `sockaddr`.
   case template(String)
 
@@ -16,7 +16,7 @@ public enum NomadOnlyFeature: Hashable, Sendable {
 
   /// The features that a task needs, apart from its services. O(bytes of its templates).
   public static func needed(by task: JobTask) -> [Self] {
-    var features: [Self] = task.has(\.storagePlugin) ? [.storagePlugin] : []
+    var features: [Self] = []
     if task.artifacts.contains(where: { isUnsupported(source: $0.source) }) { features.append(.unsupportedArtifact) }
     features += task.templates.compactMap(TemplateFeatures.firstMissing)
     return features

@@ -36,13 +36,18 @@ struct VolumeRules {
   private var unsatisfiable: VolumeRequirement?
   /// The names of all volumes of the fleet. Filled when needed.
   private var fleetVolumeNames: Set<String>?
+  /// The current group's CSI volumes.
+  private var storage: [VolumeRequest] = []
+  private var csi = CSIRules()
 
   /// Whether the last `VolumeRequirement` depended on the allocation's name.
-  var dependsOnNameIndex: Bool { current?.perAllocation.isEmpty == false }
+  var dependsOnNameIndex: Bool { current?.perAllocation.isEmpty == false || storage.contains { $0.isPerAllocation } }
 
   /// The cost of computing the last `VolumeRequirement`, for `WorkBudget`. `allocations` are the job's, stored and
   /// planned.
-  func cost(nodes: Int, allocations: Int) -> Int { (current?.guarded.count ?? 0) * (200 * nodes + 500 * allocations) }
+  func cost(nodes: Int, allocations: Int) -> Int {
+    ((current?.guarded.count ?? 0) + storage.count) * (200 * nodes + 500 * allocations)
+  }
 
   /// `plan` holds the decisions so far. O(nodes + allocations) for a group with sticky or single-writer volumes.
   mutating func volumeRequirement(
@@ -51,7 +56,9 @@ struct VolumeRules {
     var volumeRequirement = VolumeRequirement()
     let fleet = snapshot.fleet
     if current?.version != request.job.version || current?.group != group.name {
-      let all = group.volumes.values.filter { $0.type == "host" }
+      let requests = group.volumes.values
+      storage = requests.filter { $0.type == "csi" }
+      let all = requests.filter { $0.type == "host" }
       let guarded = all.filter { $0.isSticky || $0.accessMode == HostVolume.Capability.singleWriter }
       current = (group.name, request.job.version, all.filter { $0.isPerAllocation }, guarded)
       unsatisfiable = nil
@@ -66,6 +73,7 @@ struct VolumeRules {
         return volumeRequirement
       }
     }
+    if !storage.isEmpty { volumeRequirement.exclusions = csi.exclusions(for: request, of: group, plan, on: snapshot) }
     for volume in current?.guarded ?? [] {
       let isExclusive = volume.accessMode == HostVolume.Capability.singleWriter
       let name = volume.sourceName(forIndex: volumeRequirement.index)

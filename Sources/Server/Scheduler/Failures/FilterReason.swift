@@ -8,8 +8,8 @@ public enum FilterReason: Hashable, Sendable {
   case hostNetwork(String, port: String)
   case hostVolume(String)
   case dynamicVolume(String, VolumeProblem)
-  /// CSI volumes, which this server does not attach.
-  case storage([String])
+  /// The CSI volume with this ID.
+  indirect case storage(String, CSIProblem)
   /// Another allocation is there, and the job requires distinct hosts.
   case distinctHosts
   /// This many allocations run on nodes with the same value, and the job allows no more.
@@ -27,7 +27,7 @@ public enum FilterReason: Hashable, Sendable {
     case .networkMode: "missing network"
     case .hostNetwork(let name, let port): "missing host network \"\(name)\" for port \"\(port)\""
     case .hostVolume, .dynamicVolume: "missing compatible host volumes"
-    case .storage(let names): "missing CSI volume(s) \(names.joined(separator: ", "))"
+    case .storage(let id, let problem): problem.metric(of: id)
     case .distinctHosts: "distinct_hosts"
     case .distinctProperty(let name, let value, let allocations):
       "distinct_property: \(name)=\(value) used by \(allocations) allocs"
@@ -43,8 +43,8 @@ public enum FilterReason: Hashable, Sendable {
     switch self {
     case .condition: 0
     case .driver: 1
-    case .device, .networkMode, .hostNetwork, .hostVolume, .storage: 2
-    case .missingProperty, .distinctProperty, .distinctHosts, .dynamicVolume: 3
+    case .device, .networkMode, .hostNetwork, .hostVolume, .storage(_, .noPlugin): 2
+    case .missingProperty, .distinctProperty, .distinctHosts, .dynamicVolume, .storage: 3
     case .shortage(.cpu), .shortage(.memory), .shortage(.disk): 5
     case .shortage: 4
     }

@@ -123,7 +123,7 @@ extension PlacementFailure.Reason: CustomStringConvertible {
       return "needs the host volume \"\(name)\", which \(nearest) lacks or offers read-only"
     case .dynamicVolume(let name, let problem):
       return "needs the host volume \"\(name)\", which on \(nearest) \(text(problem))"
-    case .storage(let names): return "needs storage volumes, which are not supported: \(names.joined(separator: ", "))"
+    case .storage(let id, let problem): return "needs the CSI volume \"\(id)\", \(problem.explanation(on: nearest))"
     case .distinctHosts: return "needs distinct hosts, and every suitable node already has an allocation"
     case .distinctProperty(let name, let value, let allocations):
       return "needs distinct values of \(name), and \(allocations) allocations run where it is \"\(value)\""

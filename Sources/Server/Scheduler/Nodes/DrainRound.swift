@@ -1,4 +1,5 @@
 import Base
+import CSI
 import Workload
 
 /// One pass over all draining nodes that picks the allocations to migrate now. Allocations are only marked; the
@@ -23,13 +24,19 @@ public struct DrainRound: Sendable {
 
   public init(at now: WallTime) { self.now = now }
 
-  /// `allocations` are those on the node; `group` returns all allocations of a group, on any node.
+  /// `allocations` are those on the node; `group` returns all allocations of a group, on any node. `hasMounts`
+  /// says whether CSI volumes may still be mounted on the node.
   public mutating func decide(
-    _ node: NodeProfile, allocations: [Allocation], group: (JobKey, String) -> [Allocation]
+    _ node: NodeProfile, allocations: [Allocation], hasMounts: Bool = false, group: (JobKey, String) -> [Allocation]
   ) -> Decision {
     var decision = Decision()
     guard let drain = node.drain else { return decision }
-    let left = allocations.filter { !$0.isTerminal && !(drain.ignoresSystemJobs && $0.type.runsEverywhere) }
+    var left = allocations.filter { !$0.isTerminal && !(drain.ignoresSystemJobs && $0.type.runsEverywhere) }
+    let isEmpty = left.isEmpty
+    // CSI plugins stay to unmount the volumes. After the deadline, they stay only until the others are told to stop.
+    if hasMounts, !drain.isForced(at: now) || left.contains(where: { $0.nodePluginIDs.isEmpty }) {
+      left.removeAll { !$0.nodePluginIDs.isEmpty }
+    }
     let nonSystem = left.filter { !$0.type.runsEverywhere }
     if drain.isForced(at: now) {
       for allocation in left where !allocation.isLeaving {
@@ -41,7 +48,7 @@ public struct DrainRound: Sendable {
     // System allocations support the others, so they are drained last.
     if nonSystem.isEmpty {
       for allocation in left where !allocation.isLeaving { mark(allocation, in: &decision, isReplaced: true) }
-      decision.isDone = left.isEmpty
+      decision.isDone = isEmpty
       return decision
     }
     for allocation in nonSystem where allocation.type == .service && !isLeaving(allocation) {

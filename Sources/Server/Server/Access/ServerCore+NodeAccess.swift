@@ -13,8 +13,9 @@ extension ServerCore {
   ) throws(RequestError) -> Caller {
     let caller = try? caller(presenting: token, from: origin)
     if let caller, caller.identity == .unchecked {
-      // Even without ACLs, the identities of tasks are given to their own node only.
-      guard method == .allocationGetAllocations || method == .allocationSignIdentities else { return caller }
+      // Even without ACLs, the identities of tasks and the secrets of volumes are given to their own node only.
+      guard method == .allocationGetAllocations || method == .allocationSignIdentities || method == .csiVolumeClaim
+      else { return caller }
       for id in try nodes(referencedIn: body) where !authenticator.isCredential(token, of: id, in: replica.state) {
         throw .denied
       }

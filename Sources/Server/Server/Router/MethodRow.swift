@@ -187,12 +187,6 @@ extension MethodRow {
     }
   }
 
-  /// A list of objects that nomadd does not support, such as CSI volumes. The reply is empty, provided that the region
-  /// holds no such data.
-  static func empty(_ field: ReplyField, index: UInt64) -> MethodRow {
-    read(of: .other) { _ in PreparedRead(nil, index: index) { EncodedFields(reply: field, Untyped()) } }
-  }
-
   static func write(_ prepare: @escaping (StateQuery) throws -> PreparedWrite) -> MethodRow {
     .leader { server, request, effects in
       let prepared = try prepare(StateQuery(request, server.core))

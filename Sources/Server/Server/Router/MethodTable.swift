@@ -278,6 +278,22 @@ extension RPCMethod {
     case .volumeClaimList: .read(of: .allocations, VolumeReads.claims)
     case .volumeClaimDelete: .write(VolumeService.deleteClaim)
 
+    // MARK: CSI
+    case .csiVolumeList: .read(of: .allocations, CSIReads.volumes)
+    case .csiVolumeGet: .read(.csiVolumes, of: .allocations, CSIReads.volume)
+    case .csiPluginList: .read(.csiPlugins, of: .allocations, CSIReads.plugins)
+    case .csiPluginGet: .read(.csiPlugins, of: .allocations, CSIReads.plugin)
+    case .csiVolumeCreate, .csiVolumeRegister, .csiVolumeDelete, .csiVolumeDeregister, .csiVolumeClaim,
+      .csiVolumeUnpublish:
+      .leader { server, request, effects in try server.csi.begin(request, &server.core, &effects) }
+    case .clientCSICreate: .client(as: .csiCreate)
+    case .clientCSIValidate: .client(as: .csiValidate)
+    case .clientCSIAttach: .client(as: .csiAttach)
+    case .clientCSIDetach: .client(as: .csiDetach)
+    case .clientCSIDelete: .client(as: .csiDelete)
+    case .clientCSIUnmount: .client(as: .csiUnmount)
+    case .csiCreate, .csiValidate, .csiAttach, .csiDetach, .csiDelete, .csiUnmount: .nobody
+
     // MARK: Images
     case .nomaddPushImage:
       .leader(needsRootKey: true) { server, request, effects in try server.images.push(request, &server.core, &effects)
@@ -290,8 +306,6 @@ extension RPCMethod {
     case .clientImageWork: .client(as: .imageWork)
 
     // MARK: Not served
-    case .csiVolumeList: .empty(.volumes, index: 0)
-    case .csiPluginList: .empty(.plugins, index: 0)
     case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap,
       .jobBatchDeregister, .allocationUpdateDesiredTransition, .keyringUpdate, .agentProfile,
       .unrecognized:

@@ -14,6 +14,10 @@ extension RPCMethod {
     // The last chunk of a layer is answered when the whole layer is verified and flushed.
     case .clientImageWork: .seconds(45)
     case .nomaddPushImage, .nomaddUploadImage, .nomaddReadImage: .seconds(100)
+    // A CSI controller has two minutes for a call.
+    case .clientCSICreate, .clientCSIValidate, .clientCSIAttach, .clientCSIDetach, .clientCSIDelete, .clientCSIUnmount:
+      .seconds(110)
+    case .csiVolumeCreate, .csiVolumeRegister, .csiVolumeDelete, .csiVolumeClaim, .csiVolumeUnpublish: .seconds(130)
     default: .zero
     }
   }

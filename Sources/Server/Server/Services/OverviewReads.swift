@@ -58,6 +58,7 @@ enum OverviewReads {
     }
     var overview = scan.finish(grants.showsServers ? cluster : cluster.redacted, allocation: state.allocation)
     overview.add(VolumeBackupObservations(in: state, rights: rights, at: query.now))
+    overview.add(diagnostics: CSIReads.diagnostics(in: state, rights: rights, at: query.now))
     overview.index = state.lastIndex
     overview.grants = grants
     overview.needsNomadLists = needsNomadLists

@@ -75,6 +75,7 @@ extension ServerMachine {
     visit(
       { $0.volumeData.deadline($0.core) },
       { server, event, effects in server.volumeData.handle(event, &server.core, &effects) })
+    visit({ $0.csi.deadline($0.core) }, { server, event, effects in server.csi.handle(event, &server.core, &effects) })
     visit(
       { $0.images.deadline($0.core) },
       { server, event, effects in server.images.handle(event, &server.core, &effects) })

@@ -1,4 +1,5 @@
 import Base
+import CSI
 import Wire
 import Workload
 
@@ -13,9 +14,13 @@ public enum CatalogTable: String, CaseIterable, Sendable {
   case submissions = "job_submission"
   case hostVolumes = "host_volumes"
   case volumeClaims = "task_volume"
+  case csiPlugins = "csi_plugins"
+  case csiVolumes = "csi_volumes"
 
   var snapshotType: UInt8 {
     switch self {
+    case .csiPlugins: 17
+    case .csiVolumes: 18
     case .scalingEvents: 19
     case .services: 21
     case .variables: 22
@@ -42,6 +47,7 @@ struct CatalogTables: Hashable, Sendable {
   var scalingEvents = Table<JobScalingEvents>()
   var submissions = Table<JobSubmission>()
   var storage = VolumeTables()
+  var csi = CSITables()
   private(set) var services = Table<ServiceRegistration>()
   private(set) var servicesByName = GroupIndex<ScopedName, ScopedName>()
   private(set) var servicesOfAllocation = GroupIndex<AllocationID, ScopedName>()
@@ -77,6 +83,8 @@ struct CatalogTables: Hashable, Sendable {
     case .submissions: pick(submissions)
     case .hostVolumes: pick(storage.volumes)
     case .volumeClaims: pick(storage.claims)
+    case .csiVolumes: pick(csi.table)
+    case .csiPlugins: csi.pluginIDs.dropFirst(position).first.map { csi.plugin($0).packed }
     }
   }
 }
@@ -144,6 +152,9 @@ extension StateStore {
     case .variables: catalog.variables.store(try VariableRecord(&reader))
     case .hostVolumes: catalog.storage.store(try HostVolume(&reader))
     case .volumeClaims: return false
+    case .csiVolumes: catalog.csi.restore(try CSIVolume(&reader))
+    // Plugins follow from the nodes, and are written only for Nomad.
+    case .csiPlugins: break
     case .rootKeys:
       var key = try WrappedRootKey(&reader)
       key.isLegacy = isLegacyKey
@@ -157,6 +168,9 @@ extension StateStore {
 
   /// The log index of the table's last change; at least 1, like every index in a reply.
   public func index(ofCatalog table: CatalogTable) -> UInt64 { max(1, indexes[table.rawValue]) }
+
+  /// CSI volumes and plugins.
+  public var csi: CSITables { catalog.csi }
 
   /// All namespaces, copied into a new array.
   public var namespaces: [Namespace] { catalog.namespaces.all }

@@ -49,6 +49,10 @@ extension StateStore {
     case .hostVolumeDelete:
       let message = try VolumeDeletion(decoding: body)
       removeVolume(ScopedName(message.volumeID, in: message.namespace), &change)
+    case .csiVolumeRegister, .csiVolumeDeregister, .csiVolumeClaim, .csiVolumeClaims:
+      let result = try catalog.csi.apply(type, body, at: change.index)
+      touchCSI(&change)
+      return result
     case .volumeClaimDelete:
       let message = try VolumeDeletion(decoding: body)
       guard let claim = volumeClaim(ScopedName(message.claimID, in: message.namespace)) else {
@@ -64,6 +68,13 @@ extension StateStore {
   mutating func touch(_ table: CatalogTable, _ change: inout Change) {
     indexes[table.rawValue] = change.index
     change.touch(.catalog(table))
+  }
+
+  /// Volumes show the health of their plugins, and plugins exist while they have volumes, so both change together.
+  mutating func touchCSI(_ change: inout Change) {
+    touch(.csiPlugins, &change)
+    touch(.csiVolumes, &change)
+    change.touchStorage()
   }
 
   /// A client may name a pool that does not exist yet.

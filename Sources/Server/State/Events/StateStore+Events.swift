@@ -19,7 +19,7 @@ extension StateStore {
         if old == nil, let previous = new.previousAllocation { replaced.insert(previous) }
         events.append(.allocation(new))
         if message == .allocationClientUpdate, let node = new.nodeID { nodeIDs.insert(NodeID(node)) }
-      case .allocation, .job, .evaluationDeleted, .volumes: break
+      case .allocation, .job, .evaluationDeleted, .volumes, .storage: break
       }
     }
     if !replaced.isEmpty {

@@ -84,7 +84,7 @@ KNOWN = {
     "jobs": [
         ("*", "has a vault block", "needs Vault, which is not installed"),
         ("*", r"attr\.consul\.grpc|needs Consul Connect", "needs Consul Connect"),
-        ("*", "needs support for CSI plugins", "on purpose: a CSI plugin is refused, as nomadd has no CSI"),
+        ("*", "not a shared mount|CSI plugin", "a CSI plugin needs shared mounts, and cannot be replaced by `sleep`"),
         ("0927 0930 0957", "bind source path does not exist", "mounts a path that only its owner's machine has"),
         ("0927", "looking up container to share net", "joins the network of a sibling that has not been created"),
     ],

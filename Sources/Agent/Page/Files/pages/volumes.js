@@ -1,4 +1,4 @@
-// Dynamic host volumes: directories on a node that outlive the allocations that use them.
+// Dynamic host volumes, which are directories on a node, and CSI volumes, which plugins attach to any node.
 import {call, load, remove, within} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {bytes, capital, commandLine, instanceName, plural, short} from '../core/format.js';
@@ -66,9 +66,65 @@ const destroy = volume => ({
   run: () => remove(within(volume, path`volume/host/${volume.ID}`)).then(() => go(link('storage'))),
 });
 
+const csiStatus = ({Schedulable, AccessMode}) =>
+  Schedulable ? status('good', AccessMode ? 'In use' : 'Ready') : status('bad', 'Plugin not healthy');
+const pluginHealth = volume => [volume.ControllerRequired && 'Controllers', 'Nodes'].filter(Boolean)
+  .map(kind => `${volume[`${kind}Healthy`]} of ${volume[`${kind}Expected`]} ${kind.toLowerCase()}`).join(', ');
+
+/** Nothing for a cluster without CSI volumes. */
+function csiVolumes() {
+  if (!has(capability({Namespace: '*'}, 'list-jobs', 'csi-list-volume', 'csi-read-volume', 'csi-mount-volume'))) {
+    return null;
+  }
+  const {data} = load('volumes?type=csi&namespace=*', state.overview.Index);
+  if (!data?.length) return null;
+  return section('CSI volumes', null, table('CSI volumes', filtered(inNamespace(data), each => each.ID), [
+    {title: 'Volume', order: each => each.ID, cell: each => [
+      anchor(link(path`storage/volumes/csi/${each.ID}@${each.Namespace}`), each.ID),
+      each.Namespace !== 'default' && tag(each.Namespace),
+    ]},
+    {title: 'State', cell: csiStatus}, {title: 'Plugin', cell: each => each.PluginID},
+    {title: 'Healthy', cell: pluginHealth},
+  ], {none: 'No volume matches'}));
+}
+
+const destroyCSI = volume => ({
+  ...destroy({...volume, Name: volume.ID}), needs: capability(volume, 'csi-write-volume'), warnings: undefined,
+  command: () => nomad(volume, 'volume delete', volume.ID),
+  run: () => remove(within(volume, path`volume/csi/${volume.ID}/delete`)).then(() => go(link('storage'))),
+});
+
+const holders = volume => section('Mounted now', null, table('Instances', volume.Allocations ?? [], [
+  {title: 'Instance', cell: each => anchor(allocationLink(each.ID), instanceName(each))},
+  !volume.NodeID && {title: 'Node', cell: nodeOf},
+  {title: 'State', cell: each => status(...allocationState(each))},
+], {none: volume.AccessMode ? 'An instance that is removed or hidden holds it' : 'No instance has it mounted'}));
+
+export function csiVolume(name) {
+  const named = qualified(name);
+  const result = load(within(named, path`volume/csi/${named.ID}`), state.overview.Index), found = result.data;
+  return [
+    heading({
+      title: named.ID, trail: [['Volumes', link('storage')]], badge: found && csiStatus(found),
+      actions: found && actionButton(destroyCSI(found)), details: [`Namespace ${named.Namespace}`],
+    }),
+    loaded(result, () => [
+      facts([
+        ['External ID', h('code', found.ExternalID)], ['Plugin', found.PluginID], ['Healthy', pluginHealth(found)],
+        ['Provider', `${found.Provider} ${found.ProviderVersion}`],
+        ['Size', found.Capacity > 0 && bytes(found.Capacity)],
+        ['Access', found.RequestedCapabilities?.map(each => each.AccessMode).join(', ')],
+        ['Topology', found.Topologies.map(each => Object.values(each.Segments).join(' ')).join(', ')],
+      ]),
+      holders(found),
+    ]),
+    command(nomad(named, 'volume status', named.ID)),
+  ];
+}
+
 export function volumes() {
   if (!has(capability({Namespace: '*'}, 'host-volume-read'))) {
-    return [heading({title: 'Volumes'}), hidden('host-volume-read')];
+    return [heading({title: 'Volumes'}), hidden('host-volume-read'), csiVolumes()];
   }
   const result = load('volumes?type=host&namespace=*', state.overview.Index);
   return [
@@ -85,8 +141,9 @@ export function volumes() {
       all?.some(size) && {title: 'Size', class: 'number', cell: size},
       {title: 'Last backup', cell: each => lastBackup(historyOf(backups(), each))},
       {title: 'Created', class: 'number', order: each => each.CreateTime, cell: each => when(each.CreateTime)},
-    ], {none: visible('No volumes')})),
-    command('nomad volume status -type=host'),
+    ], {none: visible('No host volumes')})),
+    csiVolumes(),
+    command('nomad volume status'),
   ];
 }
 
@@ -108,10 +165,7 @@ export function volume(name) {
       ]),
       section('Named by', null, has(capability(found, 'read-job'))
         ? users(jobsOfVolume(found, state.overview.Index), 'No job names it') : hidden('read-job')),
-      section('Mounted now', null, table('Instances', found.Allocations ?? [], [
-        {title: 'Instance', cell: each => anchor(allocationLink(each.ID), instanceName(each))},
-        {title: 'State', cell: each => status(...allocationState(each))},
-      ], {none: 'No instance has it mounted'})),
+      holders(found),
       snapshots(backups(), found),
     ]),
     command(nomad(named, 'volume status', '-type=host', short(named.ID))),

@@ -36,6 +36,7 @@ struct HealthScan: Sendable {
 
   private var volumeDiagnostics: [Diagnostic] {
     VolumeBackupObservations(in: state, rights: .management, at: now).diagnostics
+      + CSIReads.diagnostics(in: state, rights: .management, at: now)
   }
 
   /// Adds the health metrics. Anybody can read them without a token, so they hold only kinds, IDs and counts, and never

@@ -1,4 +1,5 @@
 import Base
+import CSI
 import Scheduler
 import State
 import Wire
@@ -14,7 +15,7 @@ enum RequiredFeature: Hashable {
   case secretProvider(String)
   case signal(String)
   case feature(NomadOnlyFeature)
-  case storageVolume
+  case storageMode(String)
 
   private static let builtInDrivers = ["docker", "podman", "exec", "raw_exec"]
   private static let builtInNetworks = ["", "host", "bridge", "none"]
@@ -39,7 +40,10 @@ enum RequiredFeature: Hashable {
     var features: [RequiredFeature] = group.networks.map { $0.mode }.filter { !builtInNetworks.contains($0) }.map {
       .network($0)
     }
-    if group.volumes.values.contains(where: { $0.type == "csi" }) { features.append(.storageVolume) }
+    for volume in group.volumes.values where volume.type == "csi" {
+      if volume.attachmentMode != "file-system" { features.append(.storageMode(volume.attachmentMode)) }
+      if !CSIClaim.accessModes.contains(volume.accessMode) { features.append(.storageMode(volume.accessMode)) }
+    }
     features += NomadOnlyFeature.needed(byServicesOf: group).map { .feature($0) }
     // Admission appends the constraint with the tasks' signals. The scheduler still checks any others.
     let signals =
@@ -72,7 +76,7 @@ enum RequiredFeature: Hashable {
     case .feature(.connect): isNomad && node.attributes["consul.version"] != nil
     case .signal(let name): node.attributes["os.signals"]?.split(separator: ",").contains { $0 == name } ?? true
     case .feature: isNomad
-    case .storageVolume: false
+    case .storageMode: false
     }
   }
 
@@ -99,10 +103,11 @@ enum RequiredFeature: Hashable {
         + ", or add a Nomad client"
     case .feature(.ipv6Address):
       "the address mode \"alloc_ipv6\", \(lacking); use \"alloc\" or \"host\", or add a Nomad client"
-    case .feature(.storagePlugin): "support for CSI plugins, \(lacking); use host volumes, or add a Nomad client"
     case .feature(.unsupportedArtifact):
       "an artifact from S3, GCS or Mercurial, \(lacking); use an https:// or git:: source, or add a Nomad client"
-    case .storageVolume: "a CSI volume, which nomadd's servers cannot attach; use a host volume ('nomad volume create')"
+    case .storageMode(let mode):
+      "a CSI volume as \(mode.quoted), which nomadd does not support; use \"file-system\" with one of "
+        + CSIClaim.accessModes.joined(separator: ", ")
     }
   }
 }

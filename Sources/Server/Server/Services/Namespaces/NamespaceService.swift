@@ -98,6 +98,7 @@ struct NamespaceService {
     }
     // Nomad allows this deletion, and keeps volumes that no job can use.
     if query.state.hostVolumes.contains(where: { $0.config.namespace == name }) { contents.append("host volumes") }
+    if query.state.csi.volumes.contains(where: { $0.key.namespace == name }) { contents.append("volumes") }
     return contents
   }
 }

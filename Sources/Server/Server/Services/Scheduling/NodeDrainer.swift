@@ -1,4 +1,5 @@
 import Base
+import CSI
 import Scheduler
 import State
 import Wire
@@ -103,9 +104,11 @@ public struct DrainStep: Sendable {
   init(_ nodes: [NodeProfile], in state: StateStore, at now: WallTime) {
     self.nodes = nodes
     var round = DrainRound(at: now)
+    let mounting = Set(state.csi.volumes.flatMap { $0.claims.values }.filter { $0.mayBeMounted }.map { $0.nodeID })
     for node in nodes {
       let allocations = state.allocations(on: NodeID(node.id))
-      let decision = round.decide(node, allocations: allocations) { key, group in
+      let hasMounts = node.status == .ready && mounting.contains("\(node.id)")
+      let decision = round.decide(node, allocations: allocations, hasMounts: hasMounts) { key, group in
         state.allocations(of: key).filter { $0.groupName == group }
       }
       marks += decision.marks.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }

@@ -1,4 +1,5 @@
 import Base
+import CSI
 import Scheduler
 import State
 import Wire
@@ -35,6 +36,7 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
   func latestDeployment(of job: JobKey) -> Deployment? { state.latestDeployment(of: job) }
   func evaluation(_ id: EvaluationID) -> Evaluation? { state.evaluation(id) }
   func volumeClaims(of job: JobKey) -> [VolumeClaim] { state.volumeClaims(of: job) }
+  func csiOffer(_ key: ScopedName) -> CSIOffer? { CSIReads.offer(key, in: state) }
 }
 
 extension Fleet {

@@ -152,6 +152,9 @@ struct PlanningService: Service {
     for change in core.replica.watches.takeChanges() {
       switch change {
       case .node(let id), .volumes(let id): changedNodes.append(id)
+      case .storage:
+        broker.unblock()
+        drainer.recheck()
       case .job(let key):
         let job = core.replica.state.job(key)
         if job?.type == .system, job?.isStopped == false { systemJobs.insert(key) } else { systemJobs.remove(key) }

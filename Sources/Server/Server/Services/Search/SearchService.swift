@@ -38,7 +38,7 @@ struct SearchService {
       case .nodes, .nodePools, .namespaces: []
       case .allocations, .jobs, .evaluations, .deployment, .scalingPolicy, .hostVolumes: .allocations
       case .variables: .secrets
-      case .plugins, .volumes: .other
+      case .plugins, .volumes: .allocations
       }
     }
 
@@ -259,8 +259,8 @@ struct SearchService {
     case .hostVolumes:
       let volumes = query.state.hostVolumes.filter { query.shows($0.config.namespace, to: .hostVolumeRead) }
       visit(names: volumes.map(\.config.id))
-    // `contexts` has verified that the region has none.
-    case .plugins, .volumes: break
+    case .plugins: visit(names: query.state.csi.pluginIDs)
+    case .volumes: visit(names: CSIReads.visibleVolumes(query).map { $0.key.name })
     }
   }
 }
