@@ -40,6 +40,7 @@ final class FleetClient {
   private var unreported: [AllocationID: AllocationReport] = [:]
   private var unreportedSince: Instant?
   private var isReporting = false
+  private var nextBeat: Instant?
 
   init(of fleet: SimulatedFleet) {
     self.fleet = fleet
@@ -76,8 +77,9 @@ final class FleetClient {
     }
   }
 
-  /// Sends one heartbeat. `done` gets nil if it has failed.
-  func beat(due: Instant, then done: @escaping (NodeUpdateResponse?) -> Void = { _ in }) {
+  /// Sends one heartbeat, and sees to it that the next one is in time for the reply.
+  func beat(due: Instant) {
+    func done(_ reply: NodeUpdateResponse?) { keepBeating(at: loop.now + period(after: reply)) }
     // Heartbeats go on during the clean-up, so that no node goes down before it is removed.
     guard !fleet.hasStopped else { return sendHeartbeat { [self] in done(take($0)) } }
     fleet.perform(.heartbeat, due: due, sendHeartbeat) { [self] result in
@@ -88,8 +90,15 @@ final class FleetClient {
     }
   }
 
+  /// Every reply has a random time to live, so that of an extra heartbeat may end before the next regular one.
   private func keepBeating(at due: Instant) {
-    loop.at(due) { [self] in beat(due: due) { [self] in keepBeating(at: loop.now + period(after: $0)) } }
+    if let nextBeat, nextBeat <= due { return }
+    nextBeat = due
+    loop.at(due) { [self] in
+      guard nextBeat == due else { return }
+      nextBeat = nil
+      beat(due: due)
+    }
   }
 
   private func period(after reply: NodeUpdateResponse?) -> Interval {
