@@ -67,7 +67,20 @@ import Workload
     story.run(.seconds(10))
     let statuses = zip(followers, reads).compactMap { follower, read in follower.responses[read]?.status }
     #expect(statuses == [200, 200])
-    #expect(followers[0].responses[write]?.status != 200)
+    #expect(followers[0].responses[write]?.status == 500)
+  }
+
+  @Test func `a blocking query moves from a frozen leader to the next`() throws {
+    try story.form()
+    let leader = try #require(story.leader)
+    let followers = story.followers
+    let reads = followers.compactMap { story.simulation.request($0, "GET", "/v1/namespaces?index=1") }
+    story.run(.seconds(1))
+    story.simulation.freeze(leader, for: .minutes(1))
+    story.run(.seconds(10))
+    #expect(try story.request(followers[0], "PUT", "/v1/namespace/a", #"{"Name": "a"}"#).status == 200)
+    story.run(.seconds(1))
+    #expect(zip(followers, reads).compactMap { follower, read in follower.responses[read]?.status } == [200, 200])
   }
 
   /// The connection to the leader times out at some point after the cut, perhaps with the read on it.

@@ -125,6 +125,11 @@ public struct RPCMachine: Sendable {
     close(slot, .ended, effects: &effects)
   }
 
+  /// Closes the pooled connection to an address. Its calls fail with `.ended`, and the next one dials again.
+  public mutating func disconnect(from address: SocketAddress, effects: inout Effects) {
+    if let slot = pool[address], connections[slot].stage == .multiplexed { close(slot, .ended, effects: &effects) }
+  }
+
   /// Closes every connection, also those that are still being dialed. The resulting events are reported to the owner.
   public mutating func closeAll(effects: inout Effects) {
     for slot in slots.values.sorted() { close(slot, .ended, effects: &effects) }

@@ -22,6 +22,7 @@ extension ServerMachine {
         core.events.append(.leaderChanged(leader?.address))
         operators.leaderChanged(&core, &effects)
         for read in core.takeReadsOfFormerLeaders(&effects) { queue(read, .held, &effects) }
+        core.probeFormerLeaders(&effects)
         retryHeld(&effects)
       case .proposalsFailed(let range): failProposals(range, &effects)
       case .snapshotWanted: core.snapshotWanted(&effects)

@@ -39,4 +39,9 @@ struct Relay: Sendable {
   var weight: Int { body.count / 1024 }
 
   init(for caller: CallerID) { self.caller = caller }
+
+  /// The request, to be routed again.
+  func retained(until: Instant) -> RequestTable.RetainedRequest {
+    RequestTable.RetainedRequest(caller: caller, host: host, method: method, name: name, body: body, until: until)
+  }
 }

@@ -1,6 +1,8 @@
 import ACL
 import Base
 import RPC
+import Region
+import Wire
 
 /// Limits the reads that are forwarded to other servers. Each occupies a stream of the multiplexed connection, for
 /// minutes if it is a blocking query, and some streams must stay free for heartbeats and other callers.
@@ -59,12 +61,22 @@ extension ServerCore {
         relay.region.isEmpty, relay.tried.last != leader
       else { continue }
       cancelForwardedRead(of: .init(relay.caller), &effects)
-      reads.append(
-        RequestTable.RetainedRequest(
-          caller: relay.caller, host: relay.host, method: relay.method, name: relay.name, body: relay.body,
-          until: now.instant + Self.rpcHoldTimeout))
+      reads.append(relay.retained(until: now.instant + Self.rpcHoldTimeout))
     }
     return reads
+  }
+
+  /// Ends the other requests that wait for a former leader, unless it answers a ping: one that is alive may still
+  /// know the outcome of a write.
+  mutating func probeFormerLeaders(_ effects: inout Effects) {
+    guard let leader = parsedLeader?.address else { return }
+    var former: Set<SocketAddress> = []
+    for case .relay(let relay) in calls.values where relay.region.isEmpty { former.formUnion(relay.tried.suffix(1)) }
+    for address in former.sorted(by: { "\($0)" < "\($1)" }) where address != leader {
+      call(.statusPing, to: address, within: .seconds(2), QueryOptions().packed, &effects) { server, answer, effects in
+        if case .none = answer { server.core.rpc.disconnect(from: address, effects: &effects) }
+      }
+    }
   }
 
   mutating func release(_ relay: Relay) {

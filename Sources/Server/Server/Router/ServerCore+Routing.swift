@@ -124,7 +124,9 @@ extension ServerCore {
 
   /// Keeps a request until some server can serve it.
   mutating func hold(_ request: borrowing Request, _ effects: inout Effects) {
-    let kept = retainRequest(request, until: request.until ?? (now.instant + Self.rpcHoldTimeout))
+    let latest = now.instant + Self.rpcHoldTimeout
+    let until = request.until ?? latest
+    let kept = retainRequest(request, until: until)
     if kept.until <= now.instant || !requests.hold(kept) { fail(request.caller, noLeaderText, &effects) }
   }
 
@@ -234,6 +236,9 @@ extension ServerCore {
         send(relay, to: address, &effects)
         return nil
       }
+      if relay.region.isEmpty, route == .here, case .anyReplica = relay.method.row {
+        return relay.retained(until: now.instant + Self.rpcHoldTimeout)
+      }
       let others = region.directory.current(inRegion: relay.region)
       if !relay.region.isEmpty, !others.isEmpty {
         send(relay, to: others[effects.random.below(others.count)].address, &effects)
@@ -249,9 +254,7 @@ extension ServerCore {
     if relay.region.isEmpty {
       // The leader is unreachable, but Raft may not have noticed yet. Wait for the next leader until `holdUntil`.
       if now.instant < relay.holdUntil {
-        let kept = RequestTable.RetainedRequest(
-          caller: relay.caller, host: host(of: relay.caller), method: relay.method, name: relay.name, body: relay.body,
-          until: relay.holdUntil)
+        let kept = relay.retained(until: relay.holdUntil)
         if route.hasReadyLeader, route != relay.tried.last.map({ Route.leader($0) }) { return kept }
         if requests.hold(kept) { return nil }
       }
