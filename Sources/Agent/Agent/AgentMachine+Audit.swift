@@ -99,7 +99,7 @@ extension AgentMachine {
     for entry in waitingEntries { attributeAndEnqueue(entry) }
   }
 
-  private func isServedByOwnClient(_ call: APICall?) -> Bool {
+  private mutating func isServedByOwnClient(_ call: APICall?) -> Bool {
     switch call {
     case .ownClient?: true
     case .stream(let stream)?: client?.serves(stream.method, request: stream.request) == true

@@ -67,7 +67,7 @@ extension AgentMachine {
     if hasServer, !sender.isTask {
       sender.caller = server?.caller(presenting: sender.token, from: request.remote.host, at: now)
       guard sender.caller != nil else {
-        let denial = server?.denial(ofToken: sender.token) ?? .invalidToken
+        let denial = server?.inPlace { $0.denial(ofToken: sender.token) } ?? .invalidToken
         return refuse(id, request, sender, denial.text)
       }
     } else {

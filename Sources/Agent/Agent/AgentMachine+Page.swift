@@ -45,8 +45,7 @@ extension AgentMachine {
   /// Tells the dashboard whether any live server runs Nomad rather than nomadd. Those forward a caller's token to
   /// nodes, so the dashboard then stops querying nodes with a viewer's token on its own.
   mutating func recordNomadServers() {
-    let isMixed = server?.region.directory.all.contains { $0.isNomad && $0.status == .alive }
-    dashboard.hasNomadServers = isMixed ?? false
+    dashboard.hasNomadServers = server?.inPlace { $0.knowsLiveNomadServer } ?? false
   }
 
   /// Executes the dashboard's pending directives. Returns false if there were none.

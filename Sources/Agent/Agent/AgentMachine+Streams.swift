@@ -300,7 +300,10 @@ extension AgentMachine {
   private static let chunkBytesMax = 512 << 20
 
   /// Whether the I/O layer must report backlogs.
-  public var needsBacklogReports: Bool { !logSubscribers.isEmpty || exchanges.hasStreams || dashboard.hasViewers }
+  public var needsBacklogReports: Bool {
+    // As with `deadline`, only a mutating getter reads the machine in place.
+    mutating get { !logSubscribers.isEmpty || exchanges.hasStreams || dashboard.hasViewers }
+  }
 
   /// Returns the connections that streams have written to since the last call, and those with unsent bytes. The I/O
   /// layer must call `recordBacklog` for each.

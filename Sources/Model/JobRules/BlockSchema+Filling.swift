@@ -23,12 +23,20 @@ extension BlockSchema {
     var members: [JSONObject.Member] = []
     members.reserveCapacity(fields.count)
     var knownCount = 0
-    for field in fields where field.stage != .posted {
-      let given = object.position(ofField: field.name).map { object.members[$0].value }
+    var positions = [Int?](repeating: nil, count: fields.count)
+    for case (let position, let index?) in indexes(of: object).enumerated()
+    where object.members[position].name == fields[index].name {
+      positions[index] = position
+    }
+    // A loop over the declarations themselves would copy each, with all that it refers to.
+    let declarations = fields
+    let all = declarations.span
+    for index in all.indices where all[index].stage != .posted {
+      let given = positions[index].map { object.members[$0].value }
       if case .some = given { knownCount += 1 }
-      let value = field.stored(given, isDraft: isDraft)
-      if traits.contains(.omitsEmpty) || field.isNomaddOnly, value.isZero { continue }
-      members.append(.init(name: field.name, value: value))
+      let value = all[index].stored(given, isDraft: isDraft)
+      if traits.contains(.omitsEmpty) || all[index].isNomaddOnly, value.isZero { continue }
+      members.append(.init(name: all[index].name, value: value))
     }
     return addingUnknownMembers(members, object, knownCount: knownCount)
   }

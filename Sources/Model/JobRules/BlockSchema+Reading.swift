@@ -30,14 +30,14 @@ extension BlockSchema {
         continue
       }
       if member.value.isNull || isExact[index] && member.name != fields[index].name { continue }
-      let field = fields[index]
+      let field = (name: fields[index].name, kind: fields[index].kind)
       // Ignore a number above `Int64.max` in a field that servers set. Earlier releases stored any posted `Version`,
       // and such a job must still be accepted when it is submitted again.
-      if field.stage == .managed, case .unsigned = member.value { continue }
+      if fields[index].stage == .managed, case .unsigned = member.value { continue }
       let place = FieldLocation(schema: name, parent: path, field: field.name)
       let checked = try field.kind.read(member.value, at: place)
       // A passthrough field is type-checked, but stored as it was submitted.
-      let value = field.isPassthrough ? field.kind.withCanonicalNames(member.value) : checked
+      let value = fields[index].isPassthrough ? field.kind.withCanonicalNames(member.value) : checked
       if let known = positions[index] {
         result.members[known].value = value
       } else {

@@ -51,7 +51,9 @@ public final class BlockSchema: Sendable {
   public func indexes(of object: JSONObject) -> [Int?] {
     var next = 0
     return object.members.map { member in
-      let found = next < fields.count && fields[next].name == member.name ? next : index(of: member.name)
+      let length = member.name.utf8.count
+      let ahead = (next..<fields.count).first { fields[$0].name.utf8.count == length && fields[$0].name == member.name }
+      let found = ahead ?? index(of: member.name)
       if let found { next = found + 1 }
       return found
     }

@@ -199,6 +199,9 @@ public struct ServerMachine {
     return core.events
   }
 
+  /// Whether any region has a live server that runs Nomad.
+  public var knowsLiveNomadServer: Bool { core.region.directory.all.contains { $0.isNomad && $0.status == .alive } }
+
   // MARK: The turn
 
   /// The turn's budget for requests from peers and for requests that have waited. The agent paces its local calls

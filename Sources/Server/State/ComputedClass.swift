@@ -5,17 +5,19 @@ import Workload
 /// The class shared by equivalent nodes. Opaque to peers, so any stable hash of the same fields works.
 enum ComputedClass {
   /// `v1:` plus a decimal hash of datacenter, class, attributes, meta and device types. `unique.` keys are excluded.
-  static func text(of node: Node) throws(WireError) -> String {
+  static func text(of node: Node, _ attributes: NameMap<String>, _ meta: NameMap<String>, _ capacity: NodeCapacity)
+    -> String
+  {
     var hasher = ClassHasher()
     hasher.add(.datacenter, node.datacenter)
     hasher.add(.nodeClass, node.nodeClass)
     if !node.nodePool.isEmpty { hasher.add(.nodePool, node.nodePool) }
-    for (kind, texts) in [(Kind.attribute, node.attributes), (.meta, node.meta)] {
-      for (name, value) in try texts.decoded() ?? [:] where !name.utf8.starts(with: "unique.".utf8) {
+    for (kind, texts) in [(Kind.attribute, attributes), (.meta, meta)] {
+      for (name, value) in texts where !name.utf8.starts(with: "unique.".utf8) {
         hasher.add(kind, name, value)
       }
     }
-    for devices in try node.capacity.decoded()?.devices ?? [] {
+    for devices in capacity.devices {
       hasher.add(.device, "\(devices.kind.vendor)/\(devices.kind.type)/\(devices.kind.name)")
     }
     return "v1:\(hasher.hash)"

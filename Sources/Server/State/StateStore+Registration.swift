@@ -11,7 +11,9 @@ extension StateStore {
     var request = try NodeRegistration(request: body)
     try Shape.node.check(request.node, named: "Node")
     guard var node = try RequestError.decoding(request.node.decoded) else { throw .missing(.node) }
-    try node.checkRegistration()
+    let attributes = try RequestError.decoding(node.attributes.decoded) ?? [:]
+    let capacity = try RequestError.decoding(node.capacity.decoded) ?? NodeCapacity()
+    try node.checkRegistration(attributes, capacity)
     try Self.check(request.event)
     let id = try Self.nodeID(node.idAsRegistered)
     let stored = nodes[id]
@@ -26,13 +28,14 @@ extension StateStore {
     if node.eligibility.isEmpty { node.eligibility = Node.eligible }
     if node.nodePool.isEmpty { node.nodePool = "default" }
     node.statusUpdatedAt = now.unixSeconds
-    node.computedClass = try RequestError.decoding { [node] () throws(WireError) in try ComputedClass.text(of: node) }
+    node.computedClass = ComputedClass.text(
+      of: node, attributes, try RequestError.decoding(node.meta.decoded) ?? [:], capacity)
     request.node = Encoded(node, capacity: body.byteCount + 64)
     if nodePool(node.nodePool) == nil { request.createsPool = true }
     let registrant = Registrant(node)
     return PreparedChange(
       data: try Self.entry(.nodeRegister, request, over: body), nodeID: id, status: node.status,
-      nodePool: node.nodePool, secret: node.secretID, registrant: registrant,
+      nodePool: node.nodePool, secret: node.secretID, links: node.links, registrant: registrant,
       previousRegistrant: stored.map(Registrant.init).flatMap { $0.isSame(as: registrant) ? nil : $0 })
   }
 
@@ -136,21 +139,18 @@ extension NodeResources {
 }
 
 extension Node {
-  fileprivate func checkRegistration() throws(RequestError) {
+  fileprivate func checkRegistration(_ attributes: NameMap<String>, _ capacity: NodeCapacity) throws(RequestError) {
     if idAsRegistered.isEmpty { throw .missing(.registrationID) }
     if datacenter.isEmpty { throw .missing(.datacenter) }
     if name.isEmpty { throw .missing(.name) }
-    if try RequestError.decoding(attributes.decoded)?.isEmpty != false { throw .missing(.attributes) }
+    if attributes.isEmpty { throw .missing(.attributes) }
     if secretID.isEmpty { throw .missing(.secretID) }
     if !status.isEmpty, !StateStore.isValid(status: status) { throw .invalidStatus }
     // These texts are copied into allocations, lists and the catalog.
     for (text, label) in [(name, "name"), (datacenter, "datacenter"), (nodeClass, "class"), (httpAddress, "address")] {
       try RequestError.checkSize(text.utf8.count, of: "the \(label) of a node", limit: 1024)
     }
-    // Only the capacity is copied, so that another field which cannot be decoded does not skip the check.
-    var bare = Node()
-    bare.capacity = capacity
-    try NodeProfile(bare)?.resources.checkLimits()
+    try NodeResources(capacity, NodeReservation()).checkLimits()
     if nodePool == "all" { throw .refused("a node cannot register in the built-in node pool \"all\"; choose another") }
     // A registration creates its pool, so the rule for the names of pools holds here too.
     guard nodePool.isEmpty || nodePool.isName(allowing: "-_") else {

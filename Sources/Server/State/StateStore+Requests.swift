@@ -15,6 +15,8 @@ public struct PreparedChange: Hashable, Sendable {
   public var nodePool = ""
   /// For `Node.Register`: the secret that the node will have.
   public var secret = ""
+  /// For `Node.Register`: the node's `Links`.
+  public var links = NameMap<String>()
   /// For `Node.Register`: the agent that registers.
   public var registrant: Registrant?
   /// The agent that registered the stored record, if it differs from `registrant`.

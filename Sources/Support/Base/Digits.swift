@@ -8,7 +8,16 @@ extension BinaryInteger {
 
 extension Sequence<UInt8> {
   /// Two digits in lower case for each byte.
-  public var hexadecimal: String { map { $0.digits(2, radix: 16) }.joined() }
+  public var hexadecimal: String {
+    func digit(_ value: UInt8) -> UInt8 { value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: "a") + value - 10 }
+    var text: [UInt8] = []
+    text.reserveCapacity(2 * underestimatedCount)
+    for byte in self {
+      text.append(digit(byte >> 4))
+      text.append(digit(byte & 15))
+    }
+    return String(decoding: text, as: UTF8.self)
+  }
 }
 
 extension [UInt8] {

@@ -24,8 +24,9 @@ public struct RecordID<Subject>: Hashable, Comparable, Sendable, CustomStringCon
 
   /// Nil unless it is 32 hexadecimal digits with hyphens in the usual positions.
   public init?(_ text: String) {
-    guard let id = text.withBytes({ Self($0) }) else { return nil }
-    self = id
+    // With `Self`, each call would look up the metadata of the generic type.
+    guard let id = text.withBytes({ RecordID<Never>($0) }) else { return nil }
+    self.init(high: id.high, low: id.low)
   }
 
   /// Nil unless the bytes are the text form of a UUID.

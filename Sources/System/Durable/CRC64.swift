@@ -38,9 +38,8 @@ public struct CRC64: Sendable {
 
   /// Continues the checksum with the eight big-endian bytes of the value.
   public mutating func add(_ value: UInt64) {
-    var bytes: [UInt8] = []
-    bytes.append(bigEndian: value)
-    add(bytes.bytes)
+    let word: InlineArray<1, UInt64> = [value.bigEndian]
+    add(unsafe word.span.bytes)
   }
 
   /// Table `k` (256 entries each) advances a byte past `k` further zero bytes.

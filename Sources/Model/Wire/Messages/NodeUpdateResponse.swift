@@ -16,6 +16,8 @@ public struct NodeUpdateResponse: Record, Hashable, Sendable {
   public var numNodes: Int32 = 0
   /// Replaces the client's list: every server of the region, including the one that answers.
   public var servers: [ServerInfo]?
+  /// Is written in place of `servers`. The list is most of a reply, and rarely changes.
+  public var encodedServers: Encoded<[ServerInfo]>?
   /// The bits of Nomad Enterprise's licensed features.
   public var features: UInt64 = 0
   /// Nonzero only when something was committed. After its first heartbeat, a client takes a nonzero index as a sign
@@ -51,7 +53,7 @@ public struct NodeUpdateResponse: Record, Hashable, Sendable {
     field("NumNodes", &numNodes)
     field("RaftClusterID", &raftCluster, [.sparse, .hidden])
     field("SchedulingEligibility", &schedulingEligibility, .sparse)
-    field("Servers", &servers)
+    if let encodedServers { field.derived("Servers", encodedServers) } else { field("Servers", &servers) }
     field("SignedIdentity", &signedIdentity, .sparse, json: .optional(.string))
   }
 

@@ -83,7 +83,7 @@ public struct NodeResources: Hashable, Sendable {
 
   public init() {}
 
-  init(_ capacity: NodeCapacity, _ reserved: NodeReservation) {
+  package init(_ capacity: NodeCapacity, _ reserved: NodeReservation) {
     cpu = capacity.cpu
     coreCount = Int(capacity.coreCount)
     cores = capacity.cores

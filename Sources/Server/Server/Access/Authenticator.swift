@@ -97,7 +97,7 @@ struct Authenticator {
     if let claims = claims(of: token, in: state), case .node(node) = claims.subject {
       return state.hasKey(of: claims, node: node) && isForPresentSecret(token, claims, of: node, in: state)
     }
-    return !token.isEmpty && state.node(node)?.secretID == token
+    return !token.isEmpty && state.secret(ofNode: node) == token
   }
 
   /// A node's secret gets an identity, and an identity gets the next one, so they must all end with that secret.

@@ -67,7 +67,9 @@ extension ServerCore {
   /// The body of a registration with the leader's record of the node's former keys; nil if that changes nothing. A key
   /// is remembered while an allocation runs whose identities it could fetch, so that a later ban of the key revokes
   /// those identities.
-  func registrationWithFormerKeys(_ request: borrowing Request, of id: NodeID) throws(WireError) -> [UInt8]? {
+  func registrationWithFormerKeys(_ request: borrowing Request, _ links: NameMap<String>, of id: NodeID)
+    throws(WireError) -> [UInt8]?
+  {
     let key = replica.state.keyName(ofNode: id)
     let lastIndex = region.raft.lastLogIndex.value
     var former = replica.state.formerKeys(ofNode: id)
@@ -76,40 +78,49 @@ extension ServerCore {
       let oldest = running.map(\.createIndex).min() ?? .max
       former.removeAll { $0.replacedAt < oldest }
     }
-    return try Self.changingLinks(of: request, nilIfSame: true) { links in
-      if let key, key != links[StateStore.keyLink] { former.append((key, lastIndex)) }
-      let entries = former.map { "\($0.name):\($0.replacedAt)" }
-      links[StateStore.formerKeysLink] = entries.isEmpty ? nil : entries.joined(separator: ",")
-    }
+    if let key, key != links[StateStore.keyLink] { former.append((key, lastIndex)) }
+    let text = former.isEmpty ? nil : former.map { "\($0.name):\($0.replacedAt)" }.joined(separator: ",")
+    if text == links[StateStore.formerKeysLink] { return nil }
+    return try Self.changingLinks(of: request) { $0[StateStore.formerKeysLink] = text }
   }
 
-  /// Returns the registration with its links changed. Nil if it has no node, or with `nilIfSame` if the links are
-  /// unchanged. Links that a client has sent are always re-encoded, because they may contain a duplicate map key.
-  private static func changingLinks(
-    of request: borrowing Request, nilIfSame: Bool = false, _ change: (inout NameMap<String>) -> Void
-  ) throws(WireError) -> [UInt8]? {
-    let node = try request.decoded(as: NodeRegistration.self).node
-    if node.isEmptyValue { return nil }
-    let record = node.bytes
-    try requireAtMostOne("Node", in: request.body)
-    try requireAtMostOne("Links", in: record.bytes)
-    var links = try record.bytes.field("Links", or: NameMap<String>())
-    let given = links
+  /// Returns the registration with its links changed; nil if it has no node. Links that a client has sent are always
+  /// re-encoded, because they may contain a duplicate map key.
+  private static func changingLinks(of request: borrowing Request, _ change: (inout NameMap<String>) -> Void)
+    throws(WireError) -> [UInt8]?
+  {
+    let body = request.body
+    guard let node = try range(of: "Node", in: body, at: 0) else { return nil }
+    var reader = MessagePackReader(body, at: node.lowerBound)
+    if try reader.readNil() { return nil }
+    let given = try range(of: "Links", in: body, at: node.lowerBound)
+    var links = NameMap<String>()
+    if let given { links = try NameMap(decoding: body.extracting(given)) }
     change(&links)
-    if nilIfSame, links == given { return nil }
-    let linked = try [UInt8].patched(record.bytes) { $0.set("Links") { links.pack(into: &$0) } }
-    return try [UInt8].patched(request.body) { $0.set("Node") { $0 += linked } }
+    var changed: [UInt8] = []
+    changed.reserveCapacity(body.byteCount + 64)
+    changed.append(contentsOf: body.extracting(0..<(given ?? node).lowerBound))
+    if given == nil {
+      changed.packMapHeader(try reader.readMapHeader() + 1)
+      changed.pack("Links")
+    }
+    links.pack(into: &changed)
+    changed.append(contentsOf: body.extracting((given?.upperBound ?? reader.offset)..<body.byteCount))
+    return changed
   }
 
-  /// A patch writes its value at each occurrence of the key, so repeating the key would multiply a large value.
-  private static func requireAtMostOne(_ key: StaticString, in map: RawSpan) throws(WireError) {
-    var reader = MessagePackReader(map)
-    var count = 0
+  /// Where the map at `offset` has the value of `key`. A repeated key is malformed, because only one would be changed.
+  private static func range(of key: StaticString, in bytes: RawSpan, at offset: Int) throws(WireError) -> Range<Int>? {
+    var reader = MessagePackReader(bytes, at: offset)
+    var found: Range<Int>?
     for _ in 0..<(try reader.readMapHeader()) {
-      if try reader.readRaw().equals(key) { count += 1 }
-      try reader.skip()
+      let isWanted = try reader.readRaw().equals(key)
+      let length = try reader.skip().byteCount
+      guard isWanted else { continue }
+      guard found == nil else { throw .malformed }
+      found = reader.offset - length..<reader.offset
     }
-    guard count <= 1 else { throw .malformed }
+    return found
   }
 }
 

@@ -175,7 +175,7 @@ extension ServerCore {
   /// When a node's secret is replaced, or another host registers its ID after a purge, the connections that were opened
   /// with the former secret must not go on getting its `alloc exec` sessions. Nor must those whose identity has ended.
   private mutating func dropStaleSessions(of node: NodeID) {
-    if let secret = replica.state.node(node)?.secretID { clients.forgetSessions(of: node, without: secret) }
+    if let secret = replica.state.secret(ofNode: node) { clients.forgetSessions(of: node, without: secret) }
     for (session, identity) in clients.identities(of: node) where !isValid(identity, for: node) {
       clients.sessionEnded(session)
     }
@@ -214,7 +214,7 @@ extension ServerCore {
     let names = request.method == .nodeRegister ? try? NodeService.Names(ofRegistration: request.body) : nil
     guard let id = try? NodeID(names?.id ?? request.body.text(at: .nodeID)) else { return }
     // The connection will get the node's `alloc exec` sessions, and may ask about its delegation tokens.
-    let stored = replica.state.node(id)?.secretID
+    let stored = replica.state.secret(ofNode: id)
     let secret = names?.secret ?? request.body.text(at: "SecretID")
     if clients.knows(session) { return clients.recordSecret(secret, stored: stored, of: id, on: session) }
     // With ACLs, a node that is not in our state yet is remembered only after the leader has accepted it.
@@ -230,7 +230,7 @@ extension ServerCore {
     let isProven = isValid(token, for: id)
     // Without ACLs, heartbeats are checked on arrival.
     guard isProven || !configuration.acl.isEnabled else { return }
-    let stored = replica.state.node(id)?.secretID
+    let stored = replica.state.secret(ofNode: id)
     let showsIdentity = isProven && token != stored
     clients.sessionOpened(session, by: id, secret: showsIdentity ? nil : stored, at: now.wall)
     if showsIdentity {

@@ -192,7 +192,8 @@ extension MethodRow {
       let prepared = try prepare(StateQuery(request, server.core))
       if server.core.deferIfWritePending(request, until: prepared.needs, &effects) { return }
       let previousIndex = server.core.region.raft.lastLogIndex
-      let entry = try server.core.entry(prepared.type, prepared.message())
+      let message = try prepared.message()
+      let entry = try server.core.entry(prepared.type, message)
       server.core.propose(entry, prepared.answer, request.caller, &effects)
       if server.core.region.raft.lastLogIndex > previousIndex { server.core.recordChange(to: prepared.changes) }
     }

@@ -41,8 +41,10 @@ extension ServerCore {
 
   private mutating func block(_ request: borrowing Request, on topic: WatchTopic, _ effects: inout Effects) {
     let oldDeadline = request.wasBlocked ? request.until : nil
-    let kept = retainRequest(
-      request, until: oldDeadline ?? now.instant + Self.blockingTime(request.options, &effects.random))
+    // Computed among the arguments of the call below, this would have the compiler copy the whole core.
+    let start = now.instant
+    let until = oldDeadline ?? start + Self.blockingTime(request.options, &effects.random)
+    let kept = retainRequest(request, until: until)
     if requests.hasCapacity(for: kept) {
       let waiter = requests.makeWaiter()
       if replica.watches.watch(topic, waiter) { return requests.block(waiter, kept) }

@@ -17,7 +17,8 @@ final class StateQuery: Sendable {
   let options: QueryOptions
   private let body: [UInt8]
 
-  init(_ request: borrowing AuthorizedRequest, _ core: ServerCore) {
+  /// An initializer owns its arguments unless it says `borrowing`, so each request would copy the whole core.
+  init(_ request: borrowing AuthorizedRequest, _ core: borrowing ServerCore) {
     state = core.replica.state
     configuration = core.configuration
     now = core.now.wall
@@ -27,7 +28,7 @@ final class StateQuery: Sendable {
   }
 
   /// A write that the server has composed itself, and makes with management rights.
-  init(leaderWriteOptions body: [UInt8], _ core: ServerCore) {
+  init(leaderWriteOptions body: [UInt8], _ core: borrowing ServerCore) {
     state = core.replica.state
     configuration = core.configuration
     now = core.now.wall

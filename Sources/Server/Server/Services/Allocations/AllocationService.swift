@@ -22,13 +22,12 @@ enum AllocationService {
     let subjects = message.allocations.map { PendingWrites.Subject.report($0.id) }
     if core.deferIfWritePending(request, until: subjects, &effects) { return }
     let now = core.now.wall
-    let state = core.replica.state
     var reports: [Allocation] = []
     var evaluations: [JobKey: Evaluation] = [:]
     var endedButRunning: [AllocationID] = []
     for var report in message.allocations {
       try report.limitTaskCount()
-      guard let old = state.allocation(report.id), !report.isSuperseded(by: old) else { continue }
+      guard let old = core.replica.state.allocation(report.id), !report.isSuperseded(by: old) else { continue }
       // A terminal client status is final, because it has revoked the identities of the tasks. A node that comes back
       // reports its lost allocations as running until it has stopped them.
       if old.clientStatus.hasEnded, !report.clientStatus.hasEnded {
@@ -36,11 +35,11 @@ enum AllocationService {
         continue
       }
       // The heartbeat must come first, or the scheduler would mark the allocation as unknown again.
-      if old.clientStatus == .unknown, let node = old.nodeID.flatMap({ state.node(NodeID($0)) }),
-        node.status == Node.disconnected
+      if old.clientStatus == .unknown, let node = old.nodeID.map({ NodeID($0) }),
+        core.replica.state.status(ofNode: node) == Node.disconnected
       {
         return core.fail(
-          caller, "node \(node.id) is not allowed to update allocs while in status disconnected", &effects)
+          caller, "node \(node) is not allowed to update allocs while in status disconnected", &effects)
       }
       try report.checkReport()
       if report.isInterruptedWork(of: old) {
@@ -50,8 +49,8 @@ enum AllocationService {
       report.modifyTime = now
       reports.append(report)
       var new = old
-      new.applyClientUpdate(report: report, at: state.lastIndex &+ 1)
-      let job = state.job(old.jobKey)
+      new.applyClientUpdate(report: report, at: core.replica.state.lastIndex &+ 1)
+      let job = core.replica.state.job(old.jobKey)
       guard evaluations[old.jobKey] == nil, let owner = job ?? old.job,
         let trigger = EvaluationTriggers.trigger(of: new, replacing: old, jobExists: job != nil)
       else { continue }
@@ -59,11 +58,12 @@ enum AllocationService {
     }
     forceRefetch(of: endedButRunning, &core, &effects)
     guard !reports.isEmpty else {
-      let index = state.lastIndex
+      let index = core.replica.state.lastIndex
       return core.respond(caller, &effects) { WriteMeta(index: index).pack(into: &$0) }
     }
-    let data = core.workEntry(
-      .allocationClientUpdate, ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value)))
+    let accepted = ClientReport(reports, evaluations.sorted { $0.key < $1.key }.map(\.value))
+    let type = MessageType.allocationClientUpdate
+    let data = core.workEntry(type, accepted)
     core.propose(data, .writeMeta, caller, &effects)
     core.recordChange(to: subjects)
     core.recordChange(to: reports.filter { $0.clientStatus.hasEnded }.map { .ending($0.id) })

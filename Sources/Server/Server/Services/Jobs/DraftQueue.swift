@@ -36,11 +36,10 @@ struct DraftQueue {
     _ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects,
     _ step: @escaping Step<Body>
   ) throws -> JobAdmitter.Result? {
-    let state = core.replica.state
     if let outcome = finished.take()?.value {
       if core.deferIfWritePending(request, until: outcome.subjects, &effects) { return nil }
       let hasSameRights = outcome.admitter.submitter?.hasSameRights(as: request.from, about: outcome.subjects) ?? true
-      if hasSameRights, outcome.admitter.isConsistent(with: state, about: outcome.subjects) {
+      if hasSameRights, outcome.admitter.isConsistent(with: core.replica.state, about: outcome.subjects) {
         return try outcome.result.get()
       }
       return try wait(core.retainRequest(request.received, until: core.now.instant))
@@ -50,9 +49,9 @@ struct DraftQueue {
       caller: request.from, permission: request.method.permission, author: core.author(request.from))
     if !Self.isLarge(request.body) {
       let body = try JobRequest<Body>(request.body)
-      let subjects = body.subjects(in: state)
+      let subjects = body.subjects(in: core.replica.state)
       if core.deferIfWritePending(request, until: subjects, &effects) { return nil }
-      if !Self.hasLargeJob(subjects, in: state) { return try step(&admitter, body) }
+      if !Self.hasLargeJob(subjects, in: core.replica.state) { return try step(&admitter, body) }
     }
     // Copy the request. The deadline is a placeholder, which is replaced when the request is served again.
     let kept = core.retainRequest(request.received, until: core.now.instant)

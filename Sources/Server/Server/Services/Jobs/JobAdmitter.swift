@@ -39,7 +39,7 @@ struct JobAdmitter: Sendable {
   private let now: WallTime
   private var random: RandomSource
 
-  init(_ core: ServerCore, _ effects: inout Effects) {
+  init(_ core: borrowing ServerCore, _ effects: inout Effects) {
     self.init(core.replica.state, core.configuration, at: core.now.wall, seed: effects.random.next())
   }
 

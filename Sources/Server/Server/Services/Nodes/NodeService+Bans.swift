@@ -77,11 +77,13 @@ extension NodeService {
   /// Rejects a registration that has a new key but keeps the node secret, which the former key's holder knows. The
   /// client then generates a new secret. Nomad's clients cannot do that and are exempt, so that they can still change
   /// their certificates.
-  static func requireNewSecret(withNewKeyIn request: borrowing Request, of id: NodeID, _ state: StateStore) throws {
+  static func requireNewSecret(
+    withNewKey key: String?, in request: borrowing Request, of id: NodeID, _ state: StateStore
+  ) throws {
     // The last condition tests for an attribute that only nomadd's clients report.
-    guard let former = state.keyName(ofNode: id),
+    guard let former = state.keyName(ofNode: id), key != former,
       let node = try request.decoded(as: NodeRegistration.self).node.decoded(),
-      node.keyName != former, node.secretID == state.node(id)?.secretID,
+      node.secretID == state.node(id)?.secretID,
       node.attribute(NodeAttribute.nomaddMarker.name) == NodeAttribute.nomaddMarker.value
     else { return }
     throw RequestError.refused(NodeSecret.ended + " or, as here, with a new key; the client takes a new one by itself")
@@ -89,11 +91,8 @@ extension NodeService {
 
   /// Refuses the registration of a banned key. The server that has forwarded it may not know of the ban, and a ban may
   /// arrive during the check for clones.
-  static func rejectBannedKey(in request: borrowing Request, _ state: StateStore) throws {
-    guard state.hasBans, let key = try request.decoded(as: NodeRegistration.self).node.decoded()?.keyName else {
-      return
-    }
-    if state.variable(JoinService.ban(of: key)) != nil { throw RequestError.bannedKey }
+  static func rejectBannedKey(_ key: String?, _ state: StateStore) throws {
+    if state.hasBans, let key, state.variable(JoinService.ban(of: key)) != nil { throw RequestError.bannedKey }
   }
 
   /// Refuses a registration that would make a banned node's secret valid again under another key.

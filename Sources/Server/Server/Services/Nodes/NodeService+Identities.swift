@@ -58,9 +58,10 @@ extension NodeService {
     guard enforcement != "none", let id = change.nodeID else { return }
     let name = change.registrant?.name ?? ""
     let pool = change.nodePool.isEmpty ? "default" : change.nodePool
+    if enforcement != "strict", core.replica.state.status(ofNode: id) != nil { return }
     let storedPool = core.replica.state.node(id).map { $0.nodePool.isEmpty ? "default" : $0.nodePool }
     // A banned node counts as new too, because all that it can show is the secret that was stolen with its key.
-    if let storedPool, enforcement != "strict" || (storedPool == pool && !core.replica.state.isBanned(id)) { return }
+    if storedPool == pool, !core.replica.state.isBanned(id) { return }
     let reason: String
     switch caller.identity {
     // The node was registered before, and has been garbage collected or is changing its pool.

@@ -54,9 +54,10 @@ struct NodeService: Service {
     let state = core.replica.state
     let change = try state.prepareRegister(request.body, at: core.now.wall)
     guard let id = change.nodeID else { return change }
-    try Self.rejectBannedKey(in: request, state)
+    let key = change.links[StateStore.keyLink]
+    try Self.rejectBannedKey(key, state)
     try Self.rejectBannedSecret(request.body, state)
-    try Self.requireNewSecret(withNewKeyIn: request, of: id, state)
+    try Self.requireNewSecret(withNewKey: key, in: request, of: id, state)
     // While a new secret is proposed but not applied, the state still has the old one, which must no longer be
     // accepted.
     if let pending = clones.newSecrets[id], pending.index > state.lastIndex {
@@ -65,7 +66,7 @@ struct NodeService: Service {
         throw RequestError.refused("the secret of node \(id) is being replaced; try again")
       }
     }
-    var body = try core.registrationWithFormerKeys(request, of: id)
+    var body = try core.registrationWithFormerKeys(request, change.links, of: id)
     if let network = core.configuration.privateNetwork {
       let given = body ?? request.body.copy()
       body = try network.leasing(given.bytes, in: state) ?? body
@@ -260,7 +261,7 @@ struct NodeService: Service {
     response.nodeModifyIndex = index
     response.leaderRPCAddress = core.region.raft.leader?.address ?? ""
     response.numNodes = Int32(clamping: core.replica.state.nodeCount)
-    response.servers = core.region.serversForClients
+    response.encodedServers = core.region.encodedServersForClients
     if let nodeID, index > 0 {
       clones.registered(nodeID, at: index)
       Self.markLost(core.replica.state.allocationsOfBannedFormerKeys(on: nodeID), &core, &effects)
