@@ -52,6 +52,8 @@ import Testing
   @Test(arguments: [
     "count = {{ n }}", "count = ${n}", "count = [[ .n ]]", "count = <%= @n %>", "count = __N__", "count = $N",
     "{% if a %}\ncount = 1\n{% else %}\ncount = 2\n{% endif %}", "%{ for a in b }\ncount = 1\n%{ endfor }",
+    "count = ${NOMAD_COUNT}", "{{ ansible_managed | comment }}",
+    "constraint {\nattribute = \"${node.class}\"\noperator = \"[[ .op ]]\"\nvalue = \"a\"\n}",
   ])
   func `a template hides no blocker, and causes none`(line: String) {
     #expect(check(["a.hcl": job(group: line)]).status == 0)
@@ -92,6 +94,38 @@ import Testing
   @Test func `a printed block keeps what old options grant`() {
     let agent = Self.agent + "client { options { \"docker.volumes.enabled\" = \"1\" } }"
     #expect(check(["a.hcl": job(config: "privileged = true")], agent: agent).text.contains("volumes { enabled = true"))
+  }
+
+  @Test(arguments: [
+    ("{{ ansible_managed | comment }}", 0), ("server { bootstrap_expect = ${NOMAD_COUNT} }", 0),
+    ("client {\nhost_volume {\n{{ name }} {\npath = \"/a\"\n}\n}\n}", 0),
+    ("{{ name }} {\n}", 3), ("{{ name }} = 1", 3), ("{{ comment }}", 3),
+    ("plugin \"docker\" {\nconfig {\n{{ n }} {\na = 1\n}\n}\n}", 3),
+  ])
+  func `an agent's template works only if its keys are known`(text: String, status: Int) {
+    #expect(Int(check([:], agent: Self.agent + text).status) == status)
+  }
+
+  @Test func `a placeholder in a valid job is no blocker`() {
+    #expect(check(["a.hcl": job(group: "restart { mode = \"[[ .mode ]]\" }")]).status == 3)
+    #expect(check(["a.hcl": job(group: "restart { mode = \"odd\" }")]).status == 2)
+  }
+
+  @Test func `cloud-init is known by its content`() {
+    let text = "#cloud-config\nwrite_files:\n- content: |\n    client { enabled = true }\n"
+    #expect(check(["a.cfg": text]).status == 0)
+    #expect(check(["a.cfg": text + "    odd = 1\n"]).status == 2)
+  }
+
+  @Test func `a permission that Nomad withholds too is pointed out`() {
+    #expect(check(["a.hcl": job(config: "privileged = true")]).text.contains("under Nomad too"))
+    #expect(!check(["a.hcl": job(driver: "podman", config: "privileged = true")]).text.contains("under Nomad too"))
+  }
+
+  @Test(arguments: [4646, 4648])
+  func `a join address must have the gossip port`(port: Int) {
+    let text = check([:], agent: "server {\nenabled = true\nbootstrap_expect = 1\nretry_join = [\"a:\(port)\"]\n}").text
+    #expect(text.contains("before it leads") && text.contains("did you mean a:4648?") == (port == 4646))
   }
 
   @Test func `names and networks come from the repository`() {

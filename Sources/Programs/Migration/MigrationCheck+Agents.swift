@@ -63,12 +63,15 @@ extension MigrationCheck {
     for outline in outlines { reportOmissions(of: outline, in: file) }
   }
 
-  /// Each file with a role is one agent. Any other file belongs to the agents that are nearest in the folder tree.
+  /// Each file with a role is one agent. Any other file belongs to the agents that are nearest: in the same script,
+  /// or else in the folder tree.
   mutating func checkSettingsFiles() {
     let mains = settingsFiles.filter(\.hasRole)
     var groups = mains.map { [$0] }
     for part in settingsFiles where !part.hasRole {
-      let nearness = mains.map { zip($0.file.folders, part.file.folders).prefix { $0 == $1 }.count }
+      let nearness = mains.map { main in
+        zip(main.file.folders + [main.file.name], part.file.folders + [part.file.name]).prefix { $0 == $1 }.count
+      }
       let hasBlocks = part.variants[0].items.contains { $0.value.asBlock != nil }
       // Far from any agent, a file with a few plain keys such as `datacenter` rather holds a job's variables.
       guard hasBlocks || nearness.contains(where: { $0 + 2 >= part.file.folders.count }) else { continue }
@@ -100,6 +103,7 @@ extension MigrationCheck {
         let (configuration, warnings, plugins) = try AgentConfiguration.resolve(documents, on: Self.host)
         if configuration.isClient { _ = try configuration.driverSettings() }
         agents.append(CheckedAgent(subject: subject, configuration: configuration, plugins: plugins))
+        checkJoining(subject, configuration, warnings)
         return warnings
       } catch {
         failure = error as? ConfigurationError ?? ConfigurationError("\(error)")
@@ -113,13 +117,32 @@ extension MigrationCheck {
           }
           isGuess = guesses[item.place] != nil
           // Without a place, a later error could not be traced to a wrong guess.
-          return failure.place == nil ? nil : guesses[item.place]?.popLast()
+          let guess = failure.place == nil ? nil : guesses[item.place]?.popLast()
+          if guess == nil, Placeholders.occur(in: item.key) {
+            let place = Self.name(of: item.place) ?? subject
+            report.add(.unchecked, place, "A template chooses this key; check the rendered file")
+          }
+          return guess
         }
       }
-      if !isGuess { report.add(.blocks, Self.name(of: failure.place) ?? subject, failure.message) }
+      let isKeyUnknown = failure.message.hasPrefix("unknown key") && Placeholders.occur(in: failure.message)
+      let verdict: MigrationReport.Verdict = isKeyUnknown ? .unchecked : .blocks
+      if !isGuess { report.add(verdict, Self.name(of: failure.place) ?? subject, failure.message) }
       guard changed != documents else { return [] }
       documents = changed
     }
+  }
+
+  /// Nomad can elect a leader in spite of a wrong join address, so such a mistake may never have shown.
+  private mutating func checkJoining(_ subject: String, _ configuration: AgentConfiguration, _ warnings: [String]) {
+    for warning in warnings where warning.contains("joining needs") {
+      report.add(.needsLine, subject, "\(warning) Correct or remove it, or a new cluster may get no leader:")
+    }
+    let region = configuration.server.region
+    guard region.bootstrapExpect == 1, region.join.hasEntries else { return }
+    report.add(
+      .differs, subject,
+      "Even with bootstrap_expect = 1, a new server tries its join addresses before it leads; remove stale ones")
   }
 
   /// Without a server's or a client's settings, jobs are checked against the defaults.

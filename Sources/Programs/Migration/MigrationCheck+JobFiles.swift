@@ -16,9 +16,21 @@ struct FoundJob {
   fileprivate mutating func replaceUnknownChoices() {
     func isUnknown(_ key: String) -> Bool { Placeholders.occur(in: posted[key]?.text() ?? "") }
     if isUnknown("Periodic") { posted["Periodic"] = ["Specs": ["@daily"], "SpecType": "cron"] }
+    posted = Self.withKnownOperators(posted)
     guard isUnknown("Type") else { return }
     posted["Type"] = posted["Periodic"]?.object == nil ? "service" : "batch"
     hasGuesses = true
+  }
+
+  /// nomadd has every operator of constraints and affinities, so the choice does not matter to the move.
+  private static func withKnownOperators(_ object: JSONObject) -> JSONObject {
+    var result = object
+    if Placeholders.occur(in: object["Operand"]?.string ?? "") { result["Operand"] = "=" }
+    for key in ["TaskGroups", "Tasks", "Constraints", "Affinities"] {
+      guard let values = object[key]?.array else { continue }
+      result[key] = .array(values.map { value in value.object.map { .object(withKnownOperators($0)) } ?? value })
+    }
+    return result
   }
 }
 
@@ -29,13 +41,18 @@ extension MigrationCheck {
   private static let unknownValue: TextSearch = #"^(.*?[\w"]\s*=)\s*[^=]*(?:unfilled\d+x|\b(?:var|local)\.|\.value\b)"#
   private static let foreignSyntax: TextSearch =
     #"(?m)^\s*(job|group|task|name|image|type|driver) [ =]*".*(\[\[|\{\{|<%)"#
+  /// A tag of Levant, Nomad Pack or ERB, or a value that is just a variable of Jinja.
+  private static let foreignTag: TextSearch =
+    #"\[\[-? *(\.\w|[a-z]\w* +[."(]).*\]\]|<%=|^\{\{ *[a-z][\w.]* *(\|.*)?\}\}$"#
   private static let templateName: TextSearch = #"\.(tpl|tftpl|tmpl|template|erb|in|tf|sh)\b"#
 
   mutating func readJob(_ file: RepositoryFile) {
     let isTemplate =
       TemplateOutline.isJinja(file) || Self.templateName.matches(String(file.name))
       || Self.foreignSyntax.matches(file.text)
-    if !isTemplate, case .success(let job) = parse(file.text, of: file) { return jobs.append(job) }
+    if !isTemplate, case .success(let job) = parse(file.text, of: file), !Self.hasTags(.object(job.posted)) {
+      return jobs.append(job)
+    }
     for outline in TemplateOutline.all(of: file, placeholders) {
       switch parse(outline.text, of: file) {
       case .success(let job):
@@ -47,6 +64,16 @@ extension MigrationCheck {
         let reason = first.map { "\($0.summary); \($0.detail.numberedLines[0])" } ?? error.text
         report.add(.unchecked, file.path + line, "No valid job; correct it, render it, or pass --var: \(reason)")
       }
+    }
+  }
+
+  /// A template whose tags are all inside strings is valid HCL too. Tags in a task's template are the task's own.
+  private static func hasTags(_ value: JSONValue) -> Bool {
+    switch value {
+    case .string(let text): foreignTag.matches(text)
+    case .array(let values): values.contains(where: hasTags)
+    case .object(let object): object.members.contains { $0.name != "EmbeddedTmpl" && hasTags($0.value) }
+    default: false
     }
   }
 

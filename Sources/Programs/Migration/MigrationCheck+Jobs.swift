@@ -15,6 +15,11 @@ extension MigrationCheck {
   /// The part of a message that names the task or group. Without it, jobs with one cause are listed together.
   private static let taskName: TextSearch = #"^(job|(task "[^"]*" (of|in) )?group "[^"]*"):? "#
   private static let whiteSpace: TextSearch = #"\s+(\* )?"#
+  /// The permissions that Nomad also withholds by default.
+  private static let sharedPermissions: Set = [
+    "raw_exec.enabled", "docker.allow_privileged", "docker.volumes.enabled", "docker.allow_caps",
+    "docker.allow_runtimes",
+  ]
   private static let vaultLines = [
     "vault {", "  enabled = true", "  default_identity {", "    aud = [\"vault.io\"]", "    ttl = \"1h\"", "  }", "}",
   ]
@@ -164,7 +169,13 @@ extension MigrationCheck {
         lines += kept.map { Self.line($0.key, $0.value) }
         lines = ["plugin \(plugin.quoted) {", "  config {"] + lines.map { "    " + $0 } + ["  }", "}"]
       }
-      for need in needs { report.add(.needsLine, need.subject, instruction + ", for:", lines: lines) }
+      let wider = needs.map(\.permission.setting).filter { Self.sharedPermissions.contains("\(plugin).\($0)") }
+      let caution =
+        wider.isEmpty
+        ? ""
+        : "The settings that were read deny this under Nomad too (\(Set(wider).sorted().joined(separator: ", "))); "
+          + "grant it only if these jobs should run.\n"
+      for need in needs { report.add(.needsLine, need.subject, caution + instruction + ", for:", lines: lines) }
     }
   }
 

@@ -21,6 +21,7 @@ struct RepositoryFile {
   private static let skippedFolders: Set = [".git/", ".terraform/", ".terragrunt-cache/", ".venv/", "node_modules/"]
   private static let prose: TextSearch = #"(?i)\.(mdx?|markdown|rst|adoc|org|html|log|patch|diff|tfstate|bats)$"#
   private static let script: TextSearch = #"\.(sh|bash|tf|ya?ml)(\.\w+)?$|Vagrantfile$|user[-_]?data"#
+  private static let scriptContent: TextSearch = #"^#!.*sh\b|(?m:^(#cloud-config|write_files:))"#
   private static let heredoc: TextSearch = #"<<[-~]? ?['"]?(\w+)"#
   private static let blockScalar: TextSearch = #": *\|[-+]?\s*$"#
 
@@ -50,7 +51,7 @@ struct RepositoryFile {
   /// numbers.
   var documents: [RepositoryFile] {
     guard !Self.prose.matches(path), kind != nil else { return [] }
-    guard Self.script.matches(path) else { return [self] }
+    guard Self.script.matches(path) || Self.scriptContent.matches(text) else { return [self] }
     let lines = text.numberedLines
     let found = lines.indices.compactMap { number -> RepositoryFile? in
       var body = lines[(number + 1)...]

@@ -32,8 +32,12 @@ struct TemplateOutline {
       #"\[\[[- .$a-z].*?\]\]"#, #"[$%]\{(?:[^{}\n]|\{[^{}\n]*\})*\}"#, #"\$\([^()\n]*\)"#,
       #"\$[A-Za-z_]\w*|__[A-Z][A-Z0-9_]*__|@[A-Z][A-Z0-9_]*@|<[A-Za-z][\w -]*>"#,
     ].joined(separator: "|"))
-  /// What Nomad itself evaluates.
-  private static let nomadExpression: TextSearch = #"^\$\{(NOMAD_|(meta|attr|node|env|secret)\.)|^\{\{-? *Get[A-Z]"#
+  /// What Nomad itself evaluates in the strings of a job. Anywhere else, it is a variable of the template.
+  private static let runtimeVariable: TextSearch = #"^\$\{(NOMAD_|(meta|attr|node|env|secret)\.)"#
+  private static let addressTemplate: TextSearch = #"^\{\{-? *Get[A-Z]"#
+  /// Tags that produce nothing, or only a comment.
+  private static let comment: TextSearch =
+    #"^(\{#|<%#|\{\{-? *(ansible_managed|([\w.]+|'[^']*'|"[^"]*") *\| *comment(\([^()]*\))?) *-?\}\})"#
   private static let keyword: TextSearch = #"^..[-+~ ]*(\w+|/\*|\$\w+ *:?=)"#
   private static let heredoc: TextSearch = #"<<-?([\w-]+)\s*$"#
   private static let taskTemplate: TextSearch = #"^\s*(data|\w+_delimiter)\s*="#
@@ -46,6 +50,7 @@ struct TemplateOutline {
   static func all(of file: RepositoryFile, _ placeholders: Placeholders) -> [TemplateOutline] {
     let source = bareWord.replacing(in: file.text) { "\($0[1])<\($0[2])>\($0[3])" }
     let isJinja = isJinja(file)
+    let isJob = [.job, .jobInJSON].contains(file.kind)
     let pieces = pieces(of: Array(source.utf8))
     // Each branch is identified by the position of the piece that begins it.
     var branches: [Int: [Int]] = [:]
@@ -69,15 +74,18 @@ struct TemplateOutline {
     return ancestry.map { path in
       let rank = branches.values.lazy.compactMap { $0.firstIndex(of: path.last ?? -1) }.first ?? 0
       return Set(branches.values.map { $0.first(where: path.contains) ?? $0[min(rank, $0.count - 1)] })
-    }.withoutRepeats.map { TemplateOutline(pieces, taking: $0, isJinja: isJinja, placeholders) }
+    }.withoutRepeats.map { TemplateOutline(pieces, taking: $0, isJinja: isJinja, isJob: isJob, placeholders) }
       .filter { seen.insert($0.text).inserted }
   }
 
-  private init(_ pieces: [(Piece, source: String)], taking chosen: Set<Int>, isJinja: Bool, _ words: Placeholders) {
+  private init(
+    _ pieces: [(Piece, source: String)], taking chosen: Set<Int>, isJinja: Bool, isJob: Bool, _ words: Placeholders
+  ) {
     var taken: [Bool] = []
     for (position, (piece, source)) in pieces.enumerated() {
       let isSkipped = taken.contains(false)
-      if !isSkipped, belongsToTask(source, isJinja: isJinja) {
+      let isForNomad = isJob && (isInString || heredocEnd != nil) && Self.runtimeVariable.matches(source)
+      if !isSkipped, isForNomad || belongsToTask(source, isJinja: isJinja) {
         append(source)
         continue
       }
@@ -111,7 +119,7 @@ struct TemplateOutline {
     let rest = next.drop { $0 == " " }
     if rest.hasPrefix("=") { return word }
     let isAlone = line.allSatisfy { $0 <= UInt8(ascii: " ") } && !rest.hasPrefix(",")
-    guard isAlone else { return "\"\(word)\"" }
+    guard isAlone, !rest.hasPrefix("{") else { return "\"\(word)\"" }
     let previous = lines.last { !$0.trimmed().isEmpty }?.trimmed().last
     if previous != "[", previous != "," { omittedLines.append(lines.count + 1) }
     return ""
@@ -159,8 +167,8 @@ struct TemplateOutline {
   }
 
   private static func piece(for tag: String) -> Piece {
-    if nomadExpression.matches(tag) { return .text(tag) }
-    if tag.hasPrefix("{#") { return .text("") }
+    if addressTemplate.matches(tag) { return .text(tag) }
+    if comment.matches(tag) { return .text("") }
     guard ["{%", "%{", "<%", "{{", "[["].contains(tag.prefix(2)), !tag.hasPrefix("<%=") else { return .expression }
     switch keyword.all(in: tag).first?[1] ?? "" {
     case "if", "unless", "for", "range", "with": return .open
