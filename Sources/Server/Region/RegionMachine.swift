@@ -76,11 +76,7 @@ public struct RegionMachine {
   var activity = RegionActivity()
 
   /// Every alive server of the region as clients are told about it.
-  public internal(set) var serversForClients: [ServerInfo] = [] {
-    didSet { encodedServersForClients = Encoded(serversForClients) }
-  }
-  /// The same, as each reply to a heartbeat has it.
-  public private(set) var encodedServersForClients = Encoded([ServerInfo]())
+  public internal(set) var serversForClients: [ServerInfo] = []
   /// The committed configuration that was reported last.
   private var reportedConfiguration = RaftConfiguration()
   var status = Status()

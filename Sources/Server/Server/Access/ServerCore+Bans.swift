@@ -61,7 +61,7 @@ extension ServerCore {
   func registrationWithKey(_ request: borrowing Request) throws -> [UInt8]? {
     guard case .remote(_, let session) = request.caller, let key = keyName(of: session) else { return nil }
     try RequestError.checkSize(request.body.byteCount, of: "the request", limit: Self.unauthenticatedBytesMax)
-    return try Self.changingLinks(of: request) { $0[StateStore.keyLink] = key }
+    return try RegistrationLinks(in: request.body)?.changing(request.body) { $0[StateStore.keyLink] = key }
   }
 
   /// The body of a registration with the leader's record of the node's former keys; nil if that changes nothing. A key
@@ -80,20 +80,29 @@ extension ServerCore {
     }
     if let key, key != links[StateStore.keyLink] { former.append((key, lastIndex)) }
     let text = former.isEmpty ? nil : former.map { "\($0.name):\($0.replacedAt)" }.joined(separator: ",")
+    let place = try RegistrationLinks(in: request.body)
     if text == links[StateStore.formerKeysLink] { return nil }
-    return try Self.changingLinks(of: request) { $0[StateStore.formerKeysLink] = text }
+    return try place?.changing(request.body) { $0[StateStore.formerKeysLink] = text }
+  }
+}
+
+/// Where an encoded registration has its node's `Links`.
+private struct RegistrationLinks {
+  private let node: Range<Int>
+  private let given: Range<Int>?
+
+  /// Nil if it has no node. Throws if it repeats the node or its links.
+  init?(in body: RawSpan) throws(WireError) {
+    guard let node = try Self.range(of: "Node", in: body, at: 0),
+      try MessagePackReader(body, at: node.lowerBound).peekKind() != .nil
+    else { return nil }
+    self.node = node
+    given = try Self.range(of: "Links", in: body, at: node.lowerBound)
   }
 
-  /// Returns the registration with its links changed; nil if it has no node. Links that a client has sent are always
-  /// re-encoded, because they may contain a duplicate map key.
-  private static func changingLinks(of request: borrowing Request, _ change: (inout NameMap<String>) -> Void)
-    throws(WireError) -> [UInt8]?
-  {
-    let body = request.body
-    guard let node = try range(of: "Node", in: body, at: 0) else { return nil }
+  /// The same registration with its links changed. They are always re-encoded, because they may repeat a key.
+  func changing(_ body: RawSpan, _ change: (inout NameMap<String>) -> Void) throws(WireError) -> [UInt8] {
     var reader = MessagePackReader(body, at: node.lowerBound)
-    if try reader.readNil() { return nil }
-    let given = try range(of: "Links", in: body, at: node.lowerBound)
     var links = NameMap<String>()
     if let given { links = try NameMap(decoding: body.extracting(given)) }
     change(&links)

@@ -21,6 +21,8 @@ struct NodeService: Service {
   var identityIssuedAt: [NodeID: Instant] = [:]
   /// The bans that this server has already enforced.
   var knownBans: [String] = []
+  /// The servers in the last reply to a heartbeat.
+  private var servers = (list: [ServerInfo](), encoded: Encoded([ServerInfo]()))
 
   /// The number of nodes whose heartbeats the leader tracks; 0 on every other server.
   var watchedCount: Int { livenessTracker.timers.count }
@@ -261,7 +263,9 @@ struct NodeService: Service {
     response.nodeModifyIndex = index
     response.leaderRPCAddress = core.region.raft.leader?.address ?? ""
     response.numNodes = Int32(clamping: core.replica.state.nodeCount)
-    response.encodedServers = core.region.encodedServersForClients
+    let list = core.region.serversForClients
+    if list != servers.list { servers = (list, Encoded(list)) }
+    response.encodedServers = servers.encoded
     if let nodeID, index > 0 {
       clones.registered(nodeID, at: index)
       Self.markLost(core.replica.state.allocationsOfBannedFormerKeys(on: nodeID), &core, &effects)
