@@ -1,5 +1,6 @@
 """What happens to volumes. The plugin `san` attaches and stages, and each node is a zone of its own name."""
 import contextlib
+import json
 import os
 import signal
 import subprocess
@@ -84,6 +85,28 @@ def what_is_not_supported_is_refused_by_name(site):
     site.submit("small", mode=MULTI)
     eventually(lambda: expect_in(site.nomad("job status small"), "lacks the access mode"))
     site.finish("small")
+
+
+def namespaces_share_no_storage_by_accident(site):
+    site.nomad("namespace apply shop")
+    site.create("data")
+    create, register = "create -namespace shop", "register -namespace shop"
+    expect_in(site.create("data", verb=create), "x-shop--data")
+    expect_in(site.create("same", more='name = "data"', verb=create, status=1), "another namespace")
+    site.nomad("acl policy apply tenant -", 'namespace "shop" { policy = "write" } plugin { policy = "read" }')
+    site.nomad("acl policy apply ready -", site.nomad("acl policy ready -namespace shop deployer"))
+    tenant, deployer = (site.ask("acl/token", {"Type": "client", "Policies": [name]})["SecretID"]
+                        for name in ("tenant", "ready"))
+    foreign = 'external_id = "x-data"'
+    expect_in(site.create("both", more=foreign, verb=f"{register} -token {tenant}", status=1), "another namespace")
+    expect_in(site.create("mine", verb=f"{create} -token {deployer}", status=1), "csi-write-volume")
+    volume = {"Name": "v", "Type": "csi", "Source": "data", "AccessMode": SINGLE, "AttachmentMode": "file-system"}
+    task = {"Name": "t", "Driver": site.driver, "Config": {"image": "busybox:1"}}
+    job = {"ID": "user", "TaskGroups": [{"Name": "g", "Count": 0, "Tasks": [task], "Volumes": {"v": volume}}]}
+    site.nomad(f"job run -detach -json -namespace shop -token {deployer} -", json.dumps({"Job": job}))
+    site.create("both", more=foreign, verb=register)
+    expect_in(site.nomad("volume delete -namespace shop both", status=1), "same storage")
+    expect("DeleteVolume" in site.methods("data"), False)
 
 
 def a_step_that_fails_holds_up_the_next(site):
@@ -187,6 +210,6 @@ def a_silent_node_keeps_its_volume_until_it_is_detached(site):
 
 ALL = [a_volume_follows_its_job_through_a_drain, a_share_needs_no_controller, each_instance_runs_where_its_volume_is,
        what_is_not_supported_is_refused_by_name, a_step_that_fails_holds_up_the_next,
-       a_plugin_that_is_not_ready_in_time_is_restarted]
+       a_plugin_that_is_not_ready_in_time_is_restarted, namespaces_share_no_storage_by_accident]
 SLOW = [writers_on_one_node_share_the_staging, the_web_ui_shows_and_deletes_a_volume,
         a_silent_node_keeps_its_volume_until_it_is_detached]

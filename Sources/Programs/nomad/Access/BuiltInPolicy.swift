@@ -40,15 +40,21 @@ struct BuiltInPolicy: Equatable {
   /// namespace allows no change outside it, so it cannot register a host's directory as a volume.
   var rules: String {
     let isEverywhere = namespace == nil
+    // This is `policy = "write"` without `csi-write-volume`, with which a volume could name anybody's storage.
+    let deploying = [
+      "submit-job", "dispatch-job", "scale-job", "submit-recommendation", "read-logs", "read-fs", "alloc-exec",
+      "alloc-lifecycle", "host-volume-create", "csi-mount-volume",
+    ]
+    let volumes = isEverywhere ? ["host-volume-write", "csi-write-volume"] : ["host-volume-delete"]
     let extras: [String] =
       switch kind {
       case .viewer: ["read-logs"]
-      case .deployer: []
-      case .admin: ["alloc-node-exec", isEverywhere ? "host-volume-write" : "host-volume-delete"]
+      case .deployer: deploying
+      case .admin: deploying + ["alloc-node-exec"] + volumes
       }
     let variableRights = kind == .viewer ? ["list"] : ["list", "read", "write", "destroy"]
-    var lines = ["namespace \((namespace ?? "*").quoted) {", "  policy = \"\(kind == .viewer ? "read" : "write")\""]
-    if !extras.isEmpty { lines.append("  capabilities = \(Self.list(extras))") }
+    var lines = ["namespace \((namespace ?? "*").quoted) {", "  policy = \"read\""]
+    lines.append("  capabilities = \(Self.list(extras))")
     lines += ["  variables {", "    path \"*\" { capabilities = \(Self.list(variableRights)) }", "  }", "}"]
     // Host volume rules are not namespaced, so match a name prefix. Two hyphens keep `shop` from matching `shop-eu`.
     if kind != .viewer { lines.append("host_volume \"\(namespace.map { $0 + "--" } ?? "")*\" { policy = \"write\" }") }
@@ -56,7 +62,7 @@ struct BuiltInPolicy: Equatable {
     let level = managesCluster ? "write" : "read"
     lines += ["node_pool \"*\" { policy = \"\(level)\" }", "node { policy = \"\(level)\" }"]
     if managesCluster { lines += ["agent { policy = \"write\" }", "operator { policy = \"read\" }"] }
-    lines.append("plugin { policy = \"list\" }")
+    lines.append("plugin { policy = \"read\" }")
     return lines.joined(separator: "\n") + "\n"
   }
 

@@ -146,7 +146,8 @@ enum VolumeCommands {
       call.console.print("Successfully deleted volume \(id.goQuoted)!")
       return 0
     } catch {
-      let mayBeHost = kind == .csi && call.arguments[0].allSatisfy { $0.isHexDigit || $0 == "-" }
+      let mayBeHost =
+        kind == .csi && !error.text.contains("in use") && call.arguments[0].allSatisfy { $0.isHexDigit || $0 == "-" }
       return call.fail("\(failure): \(error.text)" + (mayBeHost ? "\nFor a host volume, add -type host." : ""))
     }
   }

@@ -19,7 +19,9 @@ enum CSIAdmitter {
     if !["", old?.snapshotID].contains(posted.snapshotID) || !["", old?.cloneID].contains(posted.cloneID) {
       throw .unsupported("snapshots and clones of CSI volumes; make the copy in the storage system, and register it")
     }
-    if volume.name.isEmpty { volume.name = old?.name ?? volume.key.name }
+    // A plugin knows no namespaces, and answers a second request for one name with the storage of the first.
+    let prefix = volume.key.namespace == "default" ? "" : volume.key.namespace + "--"
+    if volume.name.isEmpty { volume.name = old?.name ?? prefix + volume.key.name }
     volume.claims = old?.claims ?? [:]
     volume.health = CSIHealth()
     volume.allocations = []
@@ -46,6 +48,26 @@ enum CSIAdmitter {
     volume.topologies = old.topologies
     if creates || posted.context.isEmpty { volume.context = old.context }
     return volume
+  }
+
+  /// The other namespaces that have a volume on the same storage. O(volumes).
+  static func namespaces(sharing volume: CSIVolume, _ state: StateStore) -> [String] {
+    let storage = CSIOrder(volume, CSIClaim()).volumeID
+    return state.csi.volumes.filter {
+      $0.key.namespace != volume.key.namespace && $0.pluginID == volume.pluginID
+        && CSIOrder($0, CSIClaim()).volumeID == storage
+    }.map { $0.key.namespace }
+  }
+
+  /// Namespaces share storage only on purpose: by a registration from somebody who manages the volumes of both.
+  static func requireOwnStorage(_ volume: CSIVolume, creates: Bool, by author: Caller, _ state: StateStore)
+    throws(RequestError)
+  {
+    guard state.csi[volume.key] == nil else { return }
+    for other in namespaces(sharing: volume, state) where creates || !author.rights.allows(.csiWriteVolume, in: other) {
+      let key = creates ? "name" : "external_id"
+      throw .coded(409, "this storage belongs to a volume of another namespace; choose another \(key)")
+    }
   }
 
   private static func check(_ volume: CSIVolume) throws(RequestError) {

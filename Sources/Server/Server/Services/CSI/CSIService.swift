@@ -15,7 +15,7 @@ import Workload
 /// the applied state and may be repeated, so a new leader simply goes on.
 struct CSIService: Service {
   private indirect enum Goal {
-    case store(CSIVolume, creates: Bool)
+    case store(CSIVolume, creates: Bool, by: Caller)
     case remove(CSIRequest, deletes: Bool)
     case claim(CSIClaim)
     /// With `isFromNode` the claim's state is what the node reports. Otherwise an operator detaches the node.
@@ -109,7 +109,7 @@ struct CSIService: Service {
       if volume.key.namespace.isEmpty { volume.key.namespace = query.namespace }
       guard volume.key.namespace.isName(allowing: "-_") else { throw RequestError.invalid("invalid namespace") }
       try query.caller.require(RPCMethod.csiVolumeDelete.permission, on: .init(namespace: volume.key.namespace))
-      return (volume.key, .store(volume, creates: method == .csiVolumeCreate))
+      return (volume.key, .store(volume, creates: method == .csiVolumeCreate, by: query.caller))
     default:
       guard let id = request.volumeIDs.first, request.volumeIDs.count == 1 else { throw notOne }
       return (ScopedName(id, in: query.namespace), .remove(request, deletes: method == .csiVolumeDelete))
@@ -198,7 +198,8 @@ struct CSIService: Service {
     let caller = waiter.caller
     let obstacle: String?
     switch (waiter.goal, core.replica.state.csi[key]) {
-    case (.store(let posted, let creates), _): obstacle = try store(posted, creates, for: caller, &core, &effects)
+    case (.store(let posted, let creates, let author), _):
+      obstacle = try store(posted, creates, by: author, for: caller, &core, &effects)
     case (.remove(let request, let deletes), let volume?):
       obstacle = try remove(volume, request, deletes, for: caller, &core, &effects)
     case (.claim(let claim), let volume?): obstacle = try take(claim, on: volume, for: caller, &core, &effects)
@@ -215,7 +216,8 @@ struct CSIService: Service {
 
   /// Like the next three methods, returns what the request has to wait for; nil if nothing.
   private mutating func store(
-    _ posted: CSIVolume, _ creates: Bool, for caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
+    _ posted: CSIVolume, _ creates: Bool, by author: Caller, for caller: CallerID, _ core: inout ServerCore,
+    _ effects: inout Effects
   ) throws(RequestError) -> String? {
     let state = core.replica.state
     let namespace = posted.key.namespace
@@ -241,6 +243,7 @@ struct CSIService: Service {
         volume.topologies = made.topologies
         for (name, value) in made.context { volume.context[name] = value }
       }
+      try CSIAdmitter.requireOwnStorage(volume, creates: creates, by: author, core.replica.state)
       var message = CSIRequest()
       message.volumes = [volume]
       let reply = EncodedFields(reply: .volumes, [plugin.describing(volume).redacted])
@@ -255,6 +258,9 @@ struct CSIService: Service {
     _ effects: inout Effects
   ) throws(RequestError) -> String? {
     let state = core.replica.state
+    if deletes, !CSIAdmitter.namespaces(sharing: stored, state).isEmpty {
+      throw .coded(409, "another namespace has a volume on the same storage; use 'nomad volume deregister'")
+    }
     let claims = deletes ? state.csi.claims(onStorageOf: stored) : stored.claims.values
     let inUse = "volume in use: \(stored.key.name)"
     if claims.contains(where: { $0.allocation(in: state)?.isTerminal == false }) { throw .refused(inUse) }
