@@ -33,6 +33,9 @@ OPTIONS = {
     "write-docs": dict(action="store_true", help="let the tests that generate pages or charts write them"),
 }
 
+# This is a program, which runs as a task.
+collect_ignore = ["csi/plugin.py"]
+
 
 def pytest_addoption(parser):
     group = parser.getgroup("nomadd")
