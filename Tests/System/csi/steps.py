@@ -8,7 +8,7 @@ import subprocess
 from harness import eventually, expect, expect_in, processes, sandbox, wait
 from page.browser import Browser
 
-from .site import MULTI, SINGLE
+from .site import MULTI, SINGLE, VOLUME
 
 UP = ["ControllerPublishVolume", "NodeStageVolume", "NodePublishVolume"]
 DOWN = ["NodeUnpublishVolume", "NodeUnstageVolume", "ControllerUnpublishVolume"]
@@ -91,8 +91,9 @@ def namespaces_share_no_storage_by_accident(site):
     site.nomad("namespace apply shop")
     site.create("data")
     create, register = "create -namespace shop", "register -namespace shop"
-    expect_in(site.create("data", verb=create), "x-shop--data")
-    expect_in(site.create("same", more='name = "data"', verb=create, status=1), "another namespace")
+    expect_in(site.create("data", verb=create, status=1), "another namespace")
+    nameless = (VOLUME % {"id": "data", "plugin": "san", "mode": SINGLE, "more": ""}).replace('name = "data"', "")
+    expect_in(site.nomad(f"volume {create} -", nameless), "x-shop--data")
     site.nomad("acl policy apply tenant -", 'namespace "shop" { policy = "write" } plugin { policy = "read" }')
     site.nomad("acl policy apply ready -", site.nomad("acl policy ready -namespace shop deployer"))
     tenant, deployer = (site.ask("acl/token", {"Type": "client", "Policies": [name]})["SecretID"]
