@@ -260,7 +260,7 @@ def templates_have_the_aggregated_status_and_reachable_datacenters(site):
     eventually(lambda: expect(site.rendered("rendered"), ["warning [dc1]"]))
 
 
-def a_value_that_is_no_text_disturbs_only_the_templates_that_print_it(site):
+def a_value_that_is_no_text_is_written_as_it_is(site):
     site.consul.ask("kv/app/a", 1)
     source = ('{{ range ls "app" }}{{ if eq .Key "a" }}{{ .Value }}{{ end }}{{ end }} {{ len (tree "app" | explode) }} '
               '{{ keyOrDefault "app/store" "" | base64Encode }}')
@@ -269,7 +269,9 @@ def a_value_that_is_no_text_disturbs_only_the_templates_that_print_it(site):
     site.consul.ask("txn", [{"KV": {"Verb": "set", "Key": "app/store", "Value": "/wD+"}}])
     eventually(lambda: expect(site.rendered("beside-bytes"), ["1 2 /wD+"]))
     site.run("of-bytes", None, template('{{ key "app/store" }}'))
-    eventually(lambda: expect_in(site.events("of-bytes"), "Template failed", "not UTF-8 text", "base64Encode"))
+    allocation = wait("the allocation", lambda: site.allocations("of-bytes"))[0]["ID"]
+    local = site.agent.data / "alloc" / allocation / "t/local"
+    eventually(lambda: expect([file.read_bytes() for file in local.glob("[!.]*")], [b"\xff\x00\xfe"]))
 
 
 @marks.peers("consul")
@@ -291,7 +293,7 @@ def test_verdicts(options):
         a_service_can_have_as_many_meta_keys_as_with_nomad,
         a_canary_fails_if_consul_would_refuse_its_promotion, a_script_check_cannot_count_its_results,
         the_overview_says_what_others_have_set_in_consul, a_requested_restart_ends_when_consul_passes_the_new_run,
-        a_value_that_is_no_text_disturbs_only_the_templates_that_print_it], site)
+        a_value_that_is_no_text_is_written_as_it_is], site)
 
 
 @marks.nightly
