@@ -218,6 +218,7 @@ VARIABLES = """
     NOMAD_PARENT_CGROUP: Always `nomad.slice`.
     NOMAD_TOKEN NOMAD_UNIX_ADDR: With `identity { env = true }`, the task's token and the socket of the API.
     NOMAD_TOKEN_<name>: The token of a named `identity` with `env = true`.
+    CSI_ENDPOINT: The socket on which a CSI plugin must listen.
     CONSUL_TOKEN CONSUL_HTTP_TOKEN: With [an identity for Consul](../guide/consul.md#workload-identities), its token.
     VAULT_TOKEN VAULT_NAMESPACE: With a [`vault` block](../guide/vault.md), its token and namespace."""
 
