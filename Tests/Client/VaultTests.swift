@@ -200,7 +200,8 @@ import Workload
     var world = try VaultPlayer([password], more: [secret, ("Env", ["K": "${secret.s.k}", "N": "${secret.s.n}"])])
     world.run(for: .seconds(1))
     let record = String(decoding: world.player.machine.encoded(), as: UTF8.self)
-    #expect(!record.contains("secret-") && !record.contains("#b"))
+    // Shorter texts would turn up in the ciphertext by chance.
+    #expect(!record.contains("secret-") && !record.contains("it's "))
     try world.restartAgent()
     world.vault.isSealed = true
     world.player.report("main", .failed(TaskFailure(.driver, "no \(value), \(world.token)", isFinal: false)))
