@@ -158,6 +158,7 @@ def an_invitation_and_a_login_are_enough(site):
         expect_in(laptop.run("login", status=1), "already in use", "-oidc-callback-addr")
         with socket.create_connection(("127.0.0.1", 4649)):
             expect(request(f"{CALLBACK}?code=planted&state=other")[0], 404)
+            expect([request(f"{CALLBACK}?error=x{state}")[0] for state in ("", "&state=other")], [403, 404])
             expect_in(laptop.finish(Mock.authorize(url))[0], "You are logged in")
         own = laptop.run("acl", "token", "self")
         expect_in(own, "= ada", "[viewer]")
@@ -167,10 +168,16 @@ def an_invitation_and_a_login_are_enough(site):
 
 
 def refusals_are_shown_in_both_places(site):
-    for form, reason in (("action=deny", 'provider has refused the login: "access_denied'), ("sub=eve", "no role or")):
-        url = site.laptop.begin("-oidc-callback-addr", "localhost:4700")
-        for text in site.laptop.finish(Mock.authorize(url, form), 1):
-            expect_in(text, reason)
+    denied = 'provider has refused the login: "access_denied'
+    url = site.laptop.begin("-oidc-callback-addr", "localhost:4700")
+    # This provider's refusal has no state, so the command goes on waiting.
+    expect_in(request(Mock.authorize(url, "action=deny"))[2].decode(), denied)
+    page, output = site.laptop.finish(Mock.authorize(url, "sub=eve"), 1)
+    expect_in(page, "no role or")
+    expect_in(output, denied, "no role or")
+    state = re.search("state=[^&]+", site.laptop.begin())[0]
+    for text in site.laptop.finish(f"{CALLBACK}?error=access_denied&{state}", 1):
+        expect_in(text, denied)
     expect_in(site.laptop.run("login", "-oidc-callback-addr", "127.0.0.1:4649", status=1), "AllowedRedirectURIs")
 
 

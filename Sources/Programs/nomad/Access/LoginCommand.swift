@@ -94,11 +94,9 @@ enum LoginCommand {
       let state = HTTPQuery(String(url.drop { $0 != "?" }.dropFirst())).first("state")
     else { throw ClientError(text: "\(failure): \(url.quoted) is not the login page of a provider") }
     openBrowser(at: url, call)
-    return try callback.receive(state: state) { reply throws(ClientError) in
-      if let error = reply.first("error") {
-        let reason = ([error] + reply.all("error_description")).joined(separator: ": ")
-        throw ClientError(text: "The provider has refused the login: \(reason.quoted)")
-      }
+    return try callback.receive(state: state) {
+      call.console.error($0)
+    } complete: { reply throws(ClientError) in
       body[.state] = .string(state)
       body[.code] = .string(reply.first("code") ?? "")
       body[.issuer] = .string(reply.first("iss") ?? "")

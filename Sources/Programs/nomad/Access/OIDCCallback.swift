@@ -38,19 +38,30 @@ final class OIDCCallback {
 
   /// Waits for the provider's reply to the login with this state, and passes it to `complete`. The browser gets its
   /// page only afterwards, so that it shows the real outcome.
+  ///
+  /// Some providers leave the state out of a refusal. Any web page can send such a request too, so the wait goes on,
+  /// and `warn` gets only the first of them.
   func receive(
-    state: String, complete: (HTTPQuery) throws(ClientError) -> JSONValue
+    state: String, warn: (String) -> Void, complete: (HTTPQuery) throws(ClientError) -> JSONValue
   ) throws(ClientError) -> JSONValue {
     let end = unixNow() + Self.waitMinutes * 60
+    var hasWarned = false
     while unixNow() < end {
       for case .request(let id, let request) in awaitEvents() {
-        // Some providers leave the state out of a refusal.
-        let isOwn = request.query.first("state").map { $0 == state } ?? (request.query.first("error") != nil)
-        guard request.path == Self.path, isOwn else {
+        let refusal = Self.refusal(in: request.query)
+        if request.path == Self.path, request.query.first("state") == nil, let refusal {
+          let text = "\(refusal)\nThis reply names no login, so 'nomad login' still waits. Try again, or press Ctrl-C."
+          if !hasWarned { warn(text) }
+          hasWarned = true
+          respond(to: id, 403, "You are not logged in.\n\n\(text)")
+          continue
+        }
+        guard request.path == Self.path, request.query.first("state") == state else {
           respond(to: id, 404, "This is not the login that 'nomad login' is waiting for.")
           continue
         }
         do throws(ClientError) {
+          if let refusal { throw ClientError(text: refusal) }
           let token = try complete(request.query)
           respond(to: id, 200, "You are logged in. Close this tab, and return to the terminal.")
           return token
@@ -61,6 +72,12 @@ final class OIDCCallback {
       }
     }
     throw ClientError(text: "No browser has come back to \(uri) within \(Self.waitMinutes) minutes; log in again.")
+  }
+
+  private static func refusal(in reply: HTTPQuery) -> String? {
+    guard let error = reply.first("error") else { return nil }
+    let reason = ([error] + reply.all("error_description")).joined(separator: ": ")
+    return "The provider has refused the login: \(reason.quoted)"
   }
 
   /// Returns 0 or the error number.
