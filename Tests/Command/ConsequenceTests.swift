@@ -120,6 +120,14 @@ import Testing
     #expect(agent.run("volume delete -type host \(Self.volume)", typed: "y") == 0 && agent.writes.count == 1)
   }
 
+  @Test func `only a CSI volume that is not found may be a host volume`() {
+    #expect(agent.run("volume delete db") == 1 && agent.errors.contains("-type host"))
+    agent.answers["/v1/volumes?prefix=db&type=csi"] = [["ID": "db", "Namespace": "default"]]
+    agent.refused = ["/v1/volume/csi/db/delete"]
+    #expect(agent.run("volume delete db") == 1 && agent.errors.contains("Error deleting"))
+    #expect(!agent.errors.contains("-type host"))
+  }
+
   @Test func `a revert tells of canaries and counts, and can skip the canaries`() throws {
     agent.answers["/v1/jobs?per_page=20&prefix=web"] = [["ID": "web", "Namespace": "default"]]
     agent.answers["/v1/job/web/deployments"] = [["JobVersion": 0, "Status": "failed"]]

@@ -123,6 +123,7 @@ enum VolumeCommands {
     }
     guard let client = call.client(), let kind = VolumeKind(rawValue: call.flags.string(.type)) else { return 1 }
     var failure = "Could not find existing \(kind.adjective) volume to delete"
+    var mayBeHost = kind == .csi && call.arguments[0].allSatisfy { $0.isHexDigit || $0 == "-" }
     do throws(ClientError) {
       // A full ID is not looked up, because a volume that only its node knows appears in no list.
       let isFullID = kind == .host && client.namespace != "*" && Self.isUUID(call.arguments[0])
@@ -135,6 +136,7 @@ enum VolumeCommands {
           })
       else { return 1 }
       failure = "Error deleting volume"
+      mayBeHost = false
       if kind == .csi {
         let secrets = HTTPHeader("X-Nomad-CSI-Secrets", call.flags.strings(.secret).joined(separator: ","))
         let response = try client.sendUnchecked(
@@ -146,8 +148,6 @@ enum VolumeCommands {
       call.console.print("Successfully deleted volume \(id.goQuoted)!")
       return 0
     } catch {
-      let mayBeHost =
-        kind == .csi && !error.text.contains("in use") && call.arguments[0].allSatisfy { $0.isHexDigit || $0 == "-" }
       return call.fail("\(failure): \(error.text)" + (mayBeHost ? "\nFor a host volume, add -type host." : ""))
     }
   }
