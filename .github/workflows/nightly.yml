@@ -19,6 +19,9 @@ jobs:
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v6
+        with:
+          # The gate `upgrade` builds an earlier commit.
+          fetch-depth: 0
       - name: Install make
         run: apt-get update -q && apt-get install -yq make curl bzip2
       # The gates install Consul, Vault, Nomad and Podman from conda-forge with it, and Debian's packages by themselves.

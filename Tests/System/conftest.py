@@ -20,6 +20,7 @@ CORPUS = os.environ.get("CORPUS", str(sandbox.ROOT.parent / "shared/corpus"))
 # The options that tests can read from the fixture `options`.
 OPTIONS = {
     "bin": dict(type=os.path.abspath, default=str(sandbox.ROOT / ".build/dist"), help="the directory of our programs"),
+    "old-bin": dict(type=os.path.abspath, help="the directory of the programs that old_version upgrades from"),
     "peer": dict(action="append", default=[], metavar="NAME=PATH", help="use this program, as in nomad=/opt/nomad"),
     "engine": dict(choices=peers.ENGINES, default="docker", help="for the tests that do not name their engines"),
     "only": dict(default="", metavar="PATTERN", help="of the steps that share a cluster, play only these"),

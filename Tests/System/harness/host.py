@@ -70,13 +70,16 @@ JOB = """job "{name}" {{
 """
 
 
-def prepare(programs):
-    """Makes the package in this sandbox."""
+def prepare(programs, old_programs=None):
+    """Makes the package in this sandbox. With `old_programs`, machines have those until they run `apt install`."""
     home = sandbox.HOME
-    os.mkdir(f"{home}/new")
-    for program in ("nomadd", "nomad"):
-        # Other users cannot get through to the build directory.
-        sandbox.shell(f"touch {home}/new/{program} && mount --bind {programs}/{program} {home}/new/{program}")
+    for version, source in (("new", programs), ("old", old_programs or programs)):
+        os.mkdir(f"{home}/{version}")
+        for program in ("nomadd", "nomad"):
+            # Other users cannot get through to the build directory.
+            target = f"{home}/{version}/{program}"
+            sandbox.shell(f"touch {target} && mount --bind {source}/{program} {target}")
+    os.symlink("old" if old_programs else "new", f"{home}/preinstalled")
     sandbox.shell(f"""mount -t tmpfs shm /dev/shm && cp -a /etc {home}/etc && mount --bind {home}/etc /etc
         rm -rf /etc/nomadd.d && mkdir -p /etc/nomadd.d /etc/systemd/system/nomadd.service.d
         touch /etc/machine-id && cp {sandbox.ROOT}/deploy/*.service /etc/systemd/system
@@ -103,7 +106,7 @@ class Host:
             (folder / "bin" / program).write_text(text)
             (folder / "bin" / program).chmod(0o755)
         for program in ("nomadd", "nomad"):
-            (folder / "bin" / program).symlink_to(f"{sandbox.HOME}/new/{program}")
+            (folder / "bin" / program).symlink_to(f"{sandbox.HOME}/preinstalled/{program}")
         script = f"""hostname {name} && mount -t tmpfs -o mode=755 run /run && mkdir -p /run/systemd/system
             ln -s {folder}/bin {folder}/journal /run && install -m 4755 {shutil.which("setpriv")} /run/as-root
             mount --bind {folder}/config /etc/nomadd.d && mount --bind {folder}/lib /var/lib

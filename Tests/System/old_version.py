@@ -1,0 +1,46 @@
+"""A running, secured cluster is upgraded from the programs of --old-bin, one agent at a time. See .ci/gates/upgrade."""
+import json
+
+import pytest
+
+from harness import expect, expect_in, host, marks, sandbox, wait
+
+POLICY = 'namespace "default" { variables { path "*" { capabilities = ["read", "write"] } } }'
+
+
+def expect_program(machine, version):
+    expect(machine.run("readlink /proc/$(cat /run/agent)/exe").strip(), f"{sandbox.HOME}/{version}/nomadd")
+
+
+@marks.root
+@marks.manual
+def test_upgrade_from_an_old_version(options):
+    if not options.old_bin:
+        pytest.skip("name the directory of the old programs with --old-bin")
+    host.prepare(options.bin, options.old_bin)
+    cluster = host.form()
+    first, machines = cluster.servers[0], cluster.servers + cluster.clients
+    first.run("nomad acl policy apply variables -", answer=POLICY)
+    token = json.loads(first.run("nomad acl token create -policy variables -json"))["SecretID"]
+    nomad = f"NOMAD_TOKEN={token} nomad"
+
+    def expect_value(reader, writer):
+        expect(reader.ask(f"{nomad} var get -item by {writer.name}").strip(), writer.name)
+
+    for machine in machines:
+        expect_program(machine, "old")
+        if machine in cluster.servers:
+            machine.run("nomad operator restart-check -wait 5m")
+        machine.run("apt install nomadd")
+        expect_program(machine, "new")
+        machine.ask(f"{nomad} var put -force {machine.name} by={machine.name}")
+        for reader in machines:
+            expect_value(reader, machine)
+        cluster.check()
+
+    for machine in machines:
+        expect_value(first, machine)
+        expect_in(machine.run(f"{nomad} acl token list", status=1), "403")
+    # The new client must also be in control of the task that the old one has started.
+    first.run("nomad job stop -detach -yes steady")
+    wait("the end of the task", lambda: not host.sleepers(cluster.seconds))
