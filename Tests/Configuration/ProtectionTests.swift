@@ -37,12 +37,13 @@ import Testing
     }
   }
 
-  @Test func `templates lose the agent's Consul token on request, and where identities are set up`() throws {
-    let identity = file("consul.task_identity.aud", "= [\"consul.io\"]") + "\n"
+  @Test func `templates get the agent's Consul token only on request`() {
     let key = "client.template.use_client_consul_token"
-    let texts = ["", file(key, "= false"), identity, identity + file(key, "= true")]
-    let shares = try texts.map { try accepted($0, both).client.rules.consul.sharesTokenWithTemplates }
-    #expect(shares == [true, false, false, true])
+    let outcomes = ["", file(key, "= false"), file(key, "= true")].map {
+      resolve(both, hcl: "consul { token = \"t\" }\n" + $0)
+    }
+    #expect(outcomes.map { $0.configuration?.client.rules.consul.sharesTokenWithTemplates } == [false, false, true])
+    #expect(outcomes.map { $0.warnings.joined().contains("use_client_consul_token") } == [true, false, false])
   }
 
   @Test(arguments: ["driver.denylist", "driver.blacklist", "user.checked_drivers"])

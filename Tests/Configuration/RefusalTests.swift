@@ -253,10 +253,6 @@ import Testing
         "2:38: retry_join and start_join cannot both be defined; keep retry_join, which also waits for servers "
           + "that start later"
       ),
-      (
-        "client { enabled = true server_join { start_join = [\"a\"] } }",
-        "2:53: start_join is not supported for Nomad clients; use retry_join"
-      ),
     ]
     for (text, wanted) in cases { #expect(refusal(minimal + text) == "a.hcl:" + wanted) }
   }
@@ -289,10 +285,6 @@ import Testing
       (
         "client { enabled = true node_pool = \"a b\" }",
         "37: Invalid node pool: \"a b\"; use 1 to 128 letters, digits, \"-\" and \"_\""
-      ),
-      (
-        "client { enabled = true servers = [\"http://a:1\"] }",
-        "36: client.servers: \"http://a:1\" is a URL; remove the scheme and the path"
       ),
     ]
     for (text, wanted) in cases { #expect(refusal(minimal + text) == "a.hcl:2:" + wanted) }

@@ -128,6 +128,13 @@ import Testing
     #expect(text.contains("before it leads") && text.contains("did you mean a:4648?") == (port == 4646))
   }
 
+  @Test func `an ignored path and a withheld token are pointed out, but no placeholder is`() {
+    func report(_ text: String) -> String { check([:], agent: Self.agent + text).text }
+    #expect(report(#"consul { token = "{{ t }}" }"#).contains("use_client_consul_token = true"))
+    #expect(report(#"client { host_volume "a" { path = "a" } }"#).contains("absolute"))
+    #expect(!report(#"client { host_volume "a" { path = "{{ root }}/a" } }"#).contains("absolute"))
+  }
+
   @Test func `names and networks come from the repository`() {
     let files = [".envrc": "NOMAD_ADDR=http://192.168.7.2:4646", "proxy.yml": "rule: Host(`nomad.lab.test`)"]
     let text = check(files, agent: "server { enabled = true }").text

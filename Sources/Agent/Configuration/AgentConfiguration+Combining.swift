@@ -25,6 +25,7 @@ extension AgentConfiguration {
     agent.name = host.hostName
     try readRoles(&settings)
     if isClient { try settings.resolvePlugins(developmentMode: developmentMode) }
+    try settings.completeVaultAddress()
     try SettingBlock.agent.store(settings, in: &self)
     guard !name.isEmpty else {
       throw ConfigurationError("name is empty, and the system has no host name to use instead; set name")
@@ -38,7 +39,7 @@ extension AgentConfiguration {
     try completeAudit(settings)
     server.admission.isVaultEnabled = client.rules.vault.isEnabled
     try completeConsul(settings, host: host)
-    if isServer { try completeServer(&settings) }
+    if isServer { try completeServer(&settings, host: host) }
     if isClient { try completeClient(&settings, host: host) }
     unusedKeyFiles = settings.unusedKeyFiles
     try checkTLS(&settings)
@@ -141,7 +142,7 @@ extension AgentConfiguration {
     client.isAlsoServer = isServer
   }
 
-  private mutating func completeServer(_ settings: inout Settings) throws(ConfigurationError) {
+  private mutating func completeServer(_ settings: inout Settings, host: HostFacts) throws(ConfigurationError) {
     let expect = server.region.bootstrapExpect
     if expect == 1, !developmentMode {
       settings.warn("Bootstrap mode enabled! Potentially unsafe operation.")
@@ -165,6 +166,11 @@ extension AgentConfiguration {
     }
     try server.alerts.check(settings)
     serverJoin = try JoinSettings(server: settings, serfPort: bind.serf.port)
+    for case .endpoint(let endpoint) in serverJoin.retry where isOwnHTTPOrRPC(endpoint, host: host) {
+      // A new server waits for a host that answers in another protocol, because a cluster may run there.
+      serverJoin.retry.removeAll { $0 == .endpoint(endpoint) }
+      settings.warn("ignored: \(endpoint) in retry_join: it is this server's own HTTP or RPC port; remove it")
+    }
     for warning in serverJoin.warnings { settings.warn(warning) }
     settings.warnAboutPorts(of: serverJoin.endpoints.filter { $0.port != bind.serf.port }, wanted: .gossip)
     server.region.join.hasEntries = !serverJoin.retry.isEmpty || !serverJoin.start.isEmpty
@@ -186,12 +192,20 @@ extension AgentConfiguration {
       preempting: scheduler.preemptingTypes.sorted())
   }
 
+  private func isOwnHTTPOrRPC(_ endpoint: HostAndPort, host: HostFacts) -> Bool {
+    let hosts: [HostText] =
+      [.name("localhost"), .name(host.hostName), .address(.loopback), advertise.http.host, advertise.rpc.host]
+      + host.interfaces.map { .address($0.address) }
+    return hosts.contains(endpoint.host) && endpoint.port != bind.serf.port
+      && [advertise.http.port, bind.rpc.port].contains(endpoint.port)
+  }
+
   private mutating func completeClient(_ settings: inout Settings, host: HostFacts) throws(ConfigurationError) {
     client.region = region
     client.node.name = name
     client.node.datacenter = datacenter
     client.rpc.streams = agent.streams
-    clientJoin = try JoinSettings(client: settings)
+    clientJoin = try JoinSettings(client: &settings)
     for warning in clientJoin.warnings { settings.warn(warning) }
     settings.warnAboutPorts(of: servers + clientJoin.endpoints, wanted: .rpc)
     let asksConsul = client.rules.consul.isEnabled && agent.consul.client.autoJoins
@@ -216,13 +230,27 @@ extension AgentConfiguration {
           + "them", "client.min_dynamic_port")
     }
     client.node.dynamicPorts = node.dynamicPortMin...node.dynamicPortMax
-    try node.readLabelled(settings)
+    try node.readLabelled(&settings)
+    if case .map(let paths)? = settings["client.chroot_env"]?.content {
+      for path in paths where !path.key.hasPrefix("/") {
+        settings.warnAboutRelativePath(path.key, of: "an entry of chroot_env", at: path.place)
+      }
+    }
     // With `host_network` blocks, a port on one network must not be reachable on the others.
     if !node.networks.isEmpty { client.rules.publishesPortsEverywhere = false }
     try settings.checkDriverOptions(driverOptions)
     // An empty string was stored as nil, which would pass all environment variables to downloads. It must pass none.
     if artifactVariables == nil, settings["client.artifact.set_environment_variables"] != nil { artifactVariables = "" }
     try completeTemplates(settings)
+    // Consul leaves out the services that a template may not see, so no error would tell of the missing token.
+    if settings["client.template.use_client_consul_token"] == nil, settings["consul.task_identity.aud"] == nil,
+      let place = ["consul.token", "consul.token_file"].first(where: { settings.text($0) != nil })
+        .flatMap(settings.place)
+    {
+      settings.warn(
+        "\(place): templates do not get the agent's Consul token; if every job may read what it can, set "
+          + "client { template { use_client_consul_token = true } }, or else set that to false")
+    }
     for name in client.rules.templates.deniedFunctions where !TemplateInputs.hasFunction(matching: name) {
       settings.warn("ignored: \(name.quoted) in function_denylist: templates have no such function; check its spelling")
     }
@@ -254,11 +282,6 @@ extension AgentConfiguration {
         settings.boolean("consul." + $0) == true
       }
     consul.isEnabled = consul.isConfigured || isAskedFor || !isSetUp
-    // Otherwise a job could get the agent's rights by leaving out its `consul` block.
-    let identityKeys = ["service_identity.aud", "task_identity.aud", "service_auth_method", "task_auth_method"]
-    consul.sharesTokenWithTemplates =
-      settings.boolean("client.template.use_client_consul_token")
-      ?? identityKeys.allSatisfy { settings["consul." + $0] == nil }
     consul.proxies = EndpointProxies(environment: host.environment, isForVault: false)
     client.rules.consul = consul
   }

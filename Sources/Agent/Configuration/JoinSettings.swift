@@ -75,10 +75,10 @@ extension JoinSettings {
     }
   }
 
-  init(client settings: Settings) throws(ConfigurationError) {
+  init(client settings: inout Settings) throws(ConfigurationError) {
     let block = "client.server_join"
     if let start = settings.list("\(block).start_join").first {
-      throw ConfigurationError("start_join is not supported for Nomad clients; use retry_join", at: start.place)
+      settings.warn("ignored: \(block).start_join (\(start.place)): it is only for servers; use retry_join")
     }
     try self.init(
       settings, start: [], retry: settings.list("\(block).retry_join"), paths: [block],

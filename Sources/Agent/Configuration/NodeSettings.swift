@@ -52,9 +52,13 @@ public struct NodeSettings: Hashable, Sendable {
   public var networks: [Network] = []
 
   /// Reads the labelled blocks `host_volume` and `host_network`.
-  mutating func readLabelled(_ settings: Settings) throws(ConfigurationError) {
+  mutating func readLabelled(_ settings: inout Settings) throws(ConfigurationError) {
     for name in settings.labels["client.host_volume", default: []].sorted() {
       let block = "client.host_volume.\(name)"
+      if let path = settings.text(block + ".path"), !path.hasPrefix("/"), let place = settings.place(block + ".path") {
+        settings.warnAboutRelativePath(path, of: "host_volume \(name.quoted)", at: place)
+        continue
+      }
       guard let path = try SettingType.directory.value(at: block + ".path", in: settings) else {
         throw ConfigurationError("host_volume \(name.quoted) has no path; add one, such as path = \"/srv/data\"")
       }

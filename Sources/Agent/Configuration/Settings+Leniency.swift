@@ -13,6 +13,30 @@ extension Settings {
     guard Self.lenientBlocks.contains(where: { (path + ".").hasPrefix($0 + ".") }) else { throw error }
     warn(error.description)
   }
+
+  /// Such a path is not followed, because the service's working directory is the one that has the agent's secrets.
+  mutating func warnAboutRelativePath(_ path: String, of subject: String, at place: ConfigurationLocation) {
+    warn("ignored: \(subject) (\(place)): its path is \(path.quoted); tasks get it only with an absolute path")
+  }
+
+  /// Takes an address without a scheme for HTTPS, so that no secret is sent in the clear by a guess.
+  mutating func completeVaultAddress() throws(ConfigurationError) {
+    let path = "vault.address"
+    guard let address = text(path), let place = place(path), (try? HostAndPort(address, defaultPort: 443)) != nil
+    else { return }
+    try merge(path, .text("https://" + address), from: place)
+    warn("\(place): \(path) is \(address.quoted), so HTTPS is assumed; begin it with https:// or http://")
+  }
+
+  /// The list `client.servers` without its URLs, which Nomad skips too. They may hold a password, so none is quoted.
+  mutating func withoutURLs(_ servers: ConfigurationValue) -> ConfigurationValue {
+    guard case .list(let entries) = servers.kind else { return servers }
+    let urls = entries.filter { $0.scalarText?.contains("://") == true }
+    for url in urls {
+      warn("ignored: a URL in client.servers (\(url.place)): write the host and its RPC port, like \"10.0.0.1:4647\"")
+    }
+    return ConfigurationValue(.list(entries.filter { !urls.contains($0) }), at: servers.place)
+  }
 }
 
 extension ConfigurationValue {
@@ -27,7 +51,7 @@ extension ConfigurationValue {
       return GoDuration.parse(text) == .zero ? nil : self
     case (.integer, .number(let text)) where ["retry_max", "log_rotate_max_files"].contains(setting.name):
       return Int(text) ?? 1 <= 0 ? nil : self
-    case (_, .list(let entries)) where setting.name == "retry_join":
+    case (_, .list(let entries)) where ["retry_join", "start_join"].contains(setting.name):
       return ConfigurationValue(.list(entries.filter { $0.kind != .text("") }), at: place)
     case (.overridableBoolean, .text("")) where convertsTypes: return nil
     case (.replacedList, .text) where convertsTypes: return ConfigurationValue(.list([self]), at: place)

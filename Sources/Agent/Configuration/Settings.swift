@@ -85,7 +85,7 @@ struct Settings: Sendable {
       }
       seen[key.name] = item.place
       guard let value = item.value.normalized(for: key, at: inner) else { continue }
-      item.value = value
+      item.value = inner == "client.servers" ? withoutURLs(value) : value
       switch key.use {
       case .silent: continue
       // A content security policy that is no stricter than the web UI's fixed one only causes a warning.

@@ -153,7 +153,10 @@ extension AgentConfiguration {
     where !TaskHost.isPrivate(variable: name) && allowed?.contains(name) != false {
       runner.fetching.environment[name] = value
     }
-    if !execPaths.isEmpty { runner.execPaths = Dictionary(execPaths.map { ($0.key, $0.value) }) { $1 } }
+    if !execPaths.isEmpty {
+      // Relative paths are dropped only here, so that a block of nothing else does not bring the default back.
+      runner.execPaths = Dictionary(execPaths.filter { $0.key.hasPrefix("/") }.map { ($0.key, $0.value) }) { $1 }
+    }
     runner.addresses = { text in
       do throws(ConfigurationError) { return .success(try HostFacts.current.evaluate("{{ \(text) }}")) } catch {
         return .failure(TaskFailure(.setup, error.message))

@@ -35,6 +35,8 @@ extension MigrationCheck {
   private static let addressTemplate: TextSearch = #"\{\{.*\}\}"#
   /// A value that a tool or a person still has to fill in, such as `"RETRY_JOIN"`.
   private static let blank: TextSearch = #"unfilled\d+x|^[A-Z]+[_-][A-Z_-]+\b"#
+  /// A warning about the form of such a value.
+  private static let aboutBlank: TextSearch = #" is "(unfilled\d+x|[A-Z]+[_-][A-Z_-]+\b)"#
   private static let position: TextSearch = #"^(\S+:\d+:\d+): | \((\S+:\d+:\d+)\)"#
 
   mutating func readSettings(_ file: RepositoryFile) {
@@ -190,7 +192,7 @@ extension MigrationCheck {
   /// Reports a warning about a key. The others, such as that about a single server, say nothing about the move.
   private mutating func note(_ warning: String, of subject: String) {
     let place = Self.position.all(in: warning).first.map { $0[1] + $0[2] }
-    guard place != nil || warning.hasPrefix("ignored") else { return }
+    guard place != nil || warning.hasPrefix("ignored"), !Self.aboutBlank.matches(warning) else { return }
     report.add(.differs, place ?? subject, Self.position.replacing(in: warning) { _ in "" })
   }
 }

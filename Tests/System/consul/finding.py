@@ -16,13 +16,15 @@ from .site import CLIENT, ENVIRONMENT, Site, template
 PLAIN = {"CONSUL_HTTP_ADDR": "127.0.0.1:8510"}
 
 
-def start_client(site, number, block="", **variables):
+def start_client(site, number, block="", shares_token=True, **variables):
     """Starts a client and a job of the same name that only it may run, and returns that name."""
     name = f"client-{number}"
     # The tasks of all clients listen on one host.
     ports = f"min_dynamic_port = 2{number}00\nmax_dynamic_port = 2{number}99"
     settings = f"consul {{\n{block}\n}}\n" + CLIENT % f'servers = ["{site.agent.address}:4647"]\n{ports}'
     settings += "telemetry { prometheus_metrics = true }\n"
+    if shares_token:
+        settings += "client { template { use_client_consul_token = true } }\n"
     address = f"127.0.0.{number}"
     settings += f'advertise {{ http = "{address}"  rpc = "{address}"  serf = "{address}" }}'
     site.clients[name] = Agent(site.agent.program, name, address, settings).start(ENVIRONMENT | variables)
@@ -53,6 +55,12 @@ def expect_no_services(site, name, reason):
 
 def by_a_host_name(site):
     expect_use(site, start_client(site, 11, 'address = "localhost:8510"\ntoken = "root"'))
+
+
+def a_template_does_not_get_the_token_unasked(site):
+    name = start_client(site, 30, 'token = "root"', shares_token=False, **PLAIN)
+    run_on(site, name, task=template('{{ key "word" }}'))
+    site.await_events(name, "use_client_consul_token = true")
 
 
 def by_a_socket_and_a_token_file(site):
@@ -181,5 +189,5 @@ def test_finding(options):
         a_client_that_does_not_trust_its_consul_takes_no_services, a_client_with_an_unknown_token_takes_no_services,
         a_token_that_may_only_read_fails_the_deployment, through_a_proxy, a_token_that_may_not_read_nodes_can_deploy,
         through_the_tunnel_of_a_proxy_with_a_password, a_client_waits_for_consul_as_long_as_it_is_told,
-        a_service_leaves_the_catalog_after_its_first_token_was_deleted,
+        a_service_leaves_the_catalog_after_its_first_token_was_deleted, a_template_does_not_get_the_token_unasked,
         a_client_whose_consul_is_silent_takes_no_services_from_the_start], site)

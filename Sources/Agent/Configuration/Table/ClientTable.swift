@@ -32,7 +32,7 @@ extension SettingBlock {
     Setting("node_class", .text, \.client.node.nodeClass, "The node class, for use in job constraints."),
     Setting("node_pool", .poolName, \.client.node.nodePool, "Only jobs of this pool run here."),
     Setting("meta", .meta, \.client.node.meta, "Values that constraints and tasks can use."),
-    Setting("options", .pairs(), \.driverOptions, "[Options of drivers](#options-of-drivers).").secret,
+    Setting("options", .pairs, \.driverOptions, "[Options of drivers](#options-of-drivers).").secret,
     Setting("cgroup_parent", refused: .except(["", "nomad.slice", "/nomad"]), "has its own parent for control groups"),
     Setting("nomad_service_discovery", .overridableBoolean, "").withoutEffect("every client can register services"),
     Setting("intro_token", .text, \.introduction.token, "The introduction token that a new client registers with.")
@@ -78,8 +78,8 @@ extension SettingBlock {
       "Lets tasks with secrets start after a reboot without a server. Anyone with the disk can read the secrets."),
     Setting("disable_remote_exec", .boolean.negated, \.client.rules.allowsExec, "Refuse `nomad alloc exec`."),
     Setting(
-      "chroot_env", .pairs { $0.hasPrefix("/") ? nil : "\($0.quoted) in chroot_env is not an absolute path" },
-      \.execPaths, "Paths of the host that `exec` tasks see, and where. Default: the system's programs and libraries."),
+      "chroot_env", .pairs, \.execPaths,
+      "Paths of the host that `exec` tasks see, and where. Default: the system's programs and libraries."),
   ]
 
   private static let networks: [Setting] = [
@@ -219,7 +219,7 @@ extension SettingBlock {
       Setting("vault_retry", vaultRetry, "Retries of failed calls to Vault."),
       Setting(
         "use_client_consul_token", .overridableBoolean, \.client.rules.consul.sharesTokenWithTemplates,
-        "Tasks without an identity read Consul with the agent's token. Off if `consul` has a key for identities."),
+        "Tasks without an identity read Consul with the agent's token, and not anonymously."),
     ],
     ignoredSilently: ["max_stale"], ignoredWithWarning: ["consul_retry"])
 
@@ -248,12 +248,8 @@ extension SettingBlock {
 
   private static let drain = SettingBlock([
     Setting(
-      "deadline",
-      .durationShownAsText.checked {
-        $0 > .zero && $0 <= .hours(365 * 24)
-          ? nil
-          : "the deadline of drain_on_shutdown must be above zero and at most a year; force = true stops tasks at once"
-      }, \.drain.deadline, "Tasks that have not moved by then are stopped."),
+      "deadline", .durationShownAsText.adjusted { $0 == .zero ? .hours(365 * 24) : $0 }.atMost(.hours(365 * 24)),
+      \.drain.deadline, "Tasks that have not moved by then are stopped; 0: after a year."),
     Setting("force", .overridableBoolean, \.drain.isForced, "Stop them at once."),
     Setting(
       "ignore_system_jobs", .overridableBoolean, \.drain.ignoresSystemJobs, "Leave those of system jobs running."),
@@ -294,9 +290,7 @@ extension SettingType where Value == SocketAddress {
 }
 
 extension SettingType where Value == [KeyValue] {
-  fileprivate static func pairs(validationError: @escaping @Sendable (String) -> String? = { _ in nil }) -> Self {
-    map({ KeyValue(key: $0, value: $1) }, { ($0.key, $0.value) }, validationError: validationError)
-  }
+  fileprivate static var pairs: Self { map({ KeyValue(key: $0, value: $1) }, { ($0.key, $0.value) }) }
 }
 
 extension SettingType where Value == [NodeAttribute] {

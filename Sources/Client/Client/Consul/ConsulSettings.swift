@@ -17,7 +17,7 @@ public struct ConsulSettings: Hashable, Sendable {
   /// The auth methods at which services and tasks log in with their workload identities.
   public var serviceAuthMethod = "nomad-workloads", taskAuthMethod = "nomad-workloads"
   /// Whether the templates of a task without an identity for Consul read with `token`, or else with none.
-  public var sharesTokenWithTemplates = true
+  public var sharesTokenWithTemplates = false
   /// How long Consul may take to answer a call about services and checks.
   public var timeout = Interval.seconds(5)
   /// Whether the operator has configured where Consul is or how to reach it. If so, the client never falls back to the

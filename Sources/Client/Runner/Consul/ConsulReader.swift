@@ -78,7 +78,11 @@ final class ConsulReader {
 
   private func finish(_ source: Source, _ result: Result<HTTPResponse, HTTPRequestFailure>) {
     guard let watch = watches[source] else { return }
-    let answer = Self.answer(result, to: source.path)
+    var answer = Self.answer(result, to: source.path)
+    if source.token == "", case .success(let response) = result, response.status == 403 {
+      let remedy = "give the task an identity for Consul, or set client { template { use_client_consul_token = true } }"
+      answer = .failure(TaskFailure(.setup, "Consul returned 403 to a template without a token; \(remedy)"))
+    }
     watch.index = 0
     if case .success = answer, case .success(let response) = result {
       watch.index =
