@@ -57,7 +57,8 @@ final class LoneServer {
       configuration: configuration, restoring: ServerRestoredState(), reader: disk, at: now,
       effects: &effects)
     settle()
-    for _ in 0..<1000 where machine.state.cluster == nil { pass(.milliseconds(100)) }
+    let limit = now.instant + .seconds(100)
+    while machine.state.cluster == nil, now.instant < limit { pass(.milliseconds(100)) }
     let cluster = machine.state.cluster
     try #require(cluster != nil)
   }
