@@ -94,6 +94,11 @@ public struct PendingAuditEntries<Key: Hashable & Sendable>: Sendable {
   /// everything.
   public mutating func expire(at now: Instant?) {
     if let now, deadline.map({ $0 > now }) ?? true { return }
+    expireOverdue(at: now)
+  }
+
+  /// Not inlined, because it begins by looking up its generic types, and `expire` runs in every turn.
+  @inline(never) private mutating func expireOverdue(at now: Instant?) {
     var overdue: [UInt64: Key] = [:]
     for (key, request) in pending where now.map({ request.due <= $0 }) ?? true { overdue[request.number] = key }
     for number in overdue.keys.sorted() {
