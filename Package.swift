@@ -9,6 +9,8 @@ let quickly: [String] = [
   // One compiler for a module, its interface included, instead of many that each read the whole module again.
   "-whole-module-optimization", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-suppress-remarks",
   "-num-threads", "2", "-index-ignore-system-modules",
+  // Values are copied by a description of their layout instead of by code. It is experimental, so no release has it.
+  "-enable-experimental-feature", "LayoutStringValueWitnesses", "-Xfrontend", "-enable-layout-string-value-witnesses",
 ]
 
 /// These shorten every build.
