@@ -105,7 +105,9 @@ nav:
   - Internals:
       - CONTRIBUTING.md
       - docs/ARCHITECTURE.md
+      - docs/internals/requests.md
       - docs/internals/flows.md
+      - docs/internals/glossary.md
       - docs/internals/access.md
       - docs/internals/client.md
       - docs/internals/private-network.md
