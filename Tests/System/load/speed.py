@@ -1,6 +1,6 @@
 """Prints the table of nomadd's speed beside Nomad's, and draws a ramp of both.
 
-    pytest -s Tests/System/load/speed.py [--only 'fleet|ramp'] [--size clients=1500] [--output DIR] [--write-docs]
+    pytest -s Tests/System/load/speed.py [--only 'fleet|ramp'] [--size clients=5000] [--output DIR] [--write-docs]
 
 The rows are the functions in `ROWS`, and --size changes `SIZES`. --output keeps the reports, and --write-docs replaces
 the chart of the guide. A missed target is printed, and fails nothing. Every measurement gets new servers.
@@ -22,8 +22,8 @@ from .servers import Bench, Servers
 
 SIZES = {
     # fleet: usage is measured for `seconds`, then the leader is killed. With 5,000 nodes, a new leader marks none down
-    # in its first 240 s, and Nomad's in its first 300 s.
-    "clients": 5000, "seconds": 60, "after_kill": 320,
+    # in its first 240 s, and Nomad's in its first 300 s. On two cores, Nomad cannot start the services of so many.
+    "clients": 2000, "seconds": 60, "after_kill": 320,
     # ramp
     "ramp_from": 500, "ramp_to": 16000, "ramp_step": 100, "ramp_seconds": 20,
     # Further options of `load`, for both of the above.
