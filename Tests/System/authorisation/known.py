@@ -6,8 +6,10 @@ DIFFERENCES = [
     (r"\w+ /v1/volumes/(external|snapshot)", "", "no external lists and no snapshots: 501 for everybody"),
     ("DELETE /v1/volume/csi/v/detach", "node|peer|stranger", "a node may release only its own claims"),
     ("(PUT /v1/acl/token/onetime|GET /v1/acl/role)", "none|node-jwt|workload", "refused with 403, not with 500"),
-    (r"\w+ /v1/(agent/|client/(stats|metadata|identity)|nodes|node/.*/allocations|search|event/)", "node|peer",
-     "a node may not list the others, or read agents"),
+    (r"\w+ /v1/(agent/|client/(stats|metadata|identity)|nodes|node/.*/allocations|search|event/)",
+     "node|peer|stranger", "a node may not list the others, or read agents"),
+    ("GET /v1/job/<job>/allocations", "node(-jwt)?$", "a node staggers the restarts of the jobs that it runs"),
+    ("PUT /v1/node/<node>/drain", "node(-jwt)?$", "a node may start its drain, but not make itself eligible"),
 ]
 
 
