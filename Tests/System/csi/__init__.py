@@ -94,7 +94,6 @@ def move(site, fails=False):
 @marks.peers("nomad")
 @marks.each("writer", ["exec", "container"])
 def test_csi_speed(options, writer):
-    """The engine takes most of a container's time under both programs, so that need only be sooner, and not twice."""
     driver = start_engine(options)
     sites = [Site([program], [program] * 2, options.cli, driver, network)
              for network, program in enumerate(([options.nomadd], [options.nomad, "agent"]), 1)]
@@ -105,4 +104,4 @@ def test_csi_speed(options, writer):
         site.await_writers("v", 1)
     ours, theirs = zip(*[[round(move(site), 2) for site in sites] for _ in range(5)])
     print(f"Seconds from a drain until the task runs again: nomadd {ours}, Nomad {theirs}")
-    expect((2 if writer == "exec" else 1) * statistics.median(ours) <= statistics.median(theirs), True)
+    expect(2 * statistics.median(ours) <= statistics.median(theirs), True)
