@@ -59,6 +59,9 @@ def the_absence_of_consul_empties_no_template(site):
         expect(site.rendered("reader"), ["5432 db"])
     finally:
         site.consul.start()
+    # Consul's catalog may be empty at first, and an agent that has never reached Consul does not miss it later.
+    site.await_consul()
+    wait("a healthy instance", lambda: site.consul.healthy("kept"))
     eventually(lambda: expect(site.consul.instances("ended"), []))
     expect((site.rendered("reader"), site.restarts("reader")), (["5432 db"], 0))
 
