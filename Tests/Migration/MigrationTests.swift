@@ -71,6 +71,15 @@ import Testing
     #expect(check(["v.hcl": "type = \"csi\"\ncapability {\nattachment_mode = \"block-device\"\n}"]).status == 2)
   }
 
+  @Test func `the source of a template is judged like its data`() {
+    let user = job(task: "template {\nsource = \"local/a.tpl\"\ndestination = \"local/a\"\n}")
+    let blocked = check(["a.hcl": user, "files/a.tpl": "{{ peerings }}"])
+    #expect(blocked.status == 2 && blocked.text.contains("\"peerings\"") && blocked.text.contains("files/a.tpl"))
+    let fine = check(["a.hcl": user, "files/a.tpl": "{{ services }}", "files/b.tpl": "{{ peerings }}"])
+    #expect(fine.status == 0 && !fine.text.contains("source"))
+    #expect(check(["a.hcl": user]).text.contains("source was not found"))
+  }
+
   @Test func `what cannot be known is not said to work`() {
     for text in [job(driver: "{{ the_driver }}"), job(task: "{{ more_blocks }}"), job(task: "odd {")] {
       let result = check(["a.hcl": text])

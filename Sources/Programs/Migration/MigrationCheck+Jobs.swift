@@ -35,7 +35,10 @@ extension MigrationCheck {
         report.add(.differs, found.subject, Self.taskName.replacing(in: text) { _ in "" })
       }
       for group in rehearsal.job.groups {
-        for task in group.tasks where DriverKeys.all[task.driver] != nil { check(task, in: group, of: found) }
+        for task in group.tasks where DriverKeys.all[task.driver] != nil {
+          check(task, in: group, of: found)
+          try checkTemplateSources(of: task, in: found)
+        }
       }
       report.add(.works, found.subject, found.heading)
     } catch {
@@ -98,6 +101,28 @@ extension MigrationCheck {
         continue
       }
       report.add(.differs, job.subject, "A template fills in \(each.setting), which must have \(each.entry ?? "") for:")
+    }
+  }
+
+  /// Servers never see a `source`, which reaches the client as an artifact or by other means. So each file of that name
+  /// is admitted as if it were the template's `data`.
+  private mutating func checkTemplateSources(of task: JobTask, in job: FoundJob) throws {
+    for template in task.templates where template.data.isEmpty {
+      guard let files = templateFiles[template.source.split(separator: "/").last ?? ""] else {
+        let text = "A template's source was not found. Its task fails if it calls a function that nomadd lacks, in:"
+        report.add(.differs, job.subject, text)
+        continue
+      }
+      for file in files {
+        let inline: JSONValue = [
+          "EmbeddedTmpl": .string(file.text), "LeftDelim": .string(template.leftDelimiter),
+          "RightDelim": .string(template.rightDelimiter),
+        ]
+        let user: JSONValue = ["Name": "user", "Driver": "docker", "Templates": [inline]]
+        let posted = try Admission.read(["ID": "user", "TaskGroups": [["Name": "user", "Tasks": [user]]]])
+        guard let text = try admit(posted, job.subject).missingFeature else { continue }
+        refuse(job, "\(text) (\(file.path))", isCertain: true)
+      }
     }
   }
 
