@@ -16,7 +16,7 @@ jobs:
       image: swift:6.3-bookworm
       # The checks create network namespaces and mount file systems, and some need IPv6 on loopback.
       options: --privileged --sysctl net.ipv6.conf.all.disable_ipv6=0
-    timeout-minutes: 240
+    timeout-minutes: 330
     steps:
       - uses: actions/checkout@v6
         with:
