@@ -61,7 +61,7 @@ def the_absence_of_consul_empties_no_template(site):
         site.consul.start()
     # Consul's catalog may be empty at first, and an agent that has never reached Consul does not miss it later.
     site.await_consul()
-    wait("a healthy instance", lambda: site.consul.healthy("kept"))
+    wait("the catalog", lambda: site.consul.instances("kept"))
     eventually(lambda: expect(site.consul.instances("ended"), []))
     expect((site.rendered("reader"), site.restarts("reader")), (["5432 db"], 0))
 
