@@ -461,7 +461,8 @@ The names are those of consul-template. Those that begin with `sprig_` come from
 ## Functions that are refused
 
 `job validate` and `job run` refuse a template whose `data` calls one of these, or a step of `sockaddr` that nomadd
-lacks, unless the region has a Nomad client. A template from a `source` file fails its task instead.
+lacks, unless the region has a Nomad client. Servers never see a `source` file, so such a template fails its task;
+`nomadd migrate check` says so beforehand if the file is in the folder that it checks.
 
 {listed(refused + ["sprig_" + name for name in quoted(sprig)])}
 """
