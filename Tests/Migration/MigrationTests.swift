@@ -72,12 +72,22 @@ import Testing
   }
 
   @Test func `the source of a template is judged like its data`() {
-    let user = job(task: "template {\nsource = \"local/a.tpl\"\ndestination = \"local/a\"\n}")
+    let user = job(task: "template {\nsource = \"local/files/a.tpl\"\ndestination = \"local/a\"\n}")
     let blocked = check(["a.hcl": user, "files/a.tpl": "{{ peerings }}"])
     #expect(blocked.status == 2 && blocked.text.contains("\"peerings\"") && blocked.text.contains("files/a.tpl"))
-    let fine = check(["a.hcl": user, "files/a.tpl": "{{ services }}", "files/b.tpl": "{{ peerings }}"])
+    let fine = check(["a.hcl": user, "files/a.tpl": "plain", "other/a.tpl": "{{ peerings }}"])
     #expect(fine.status == 0 && !fine.text.contains("source"))
     #expect(check(["a.hcl": user]).text.contains("source was not found"))
+  }
+
+  @Test func `a job that only looks like a template is checked as it is`() {
+    let variable = "variable \"v\" {\ndefault = <<E\n{{alloc_id}} $${a}\nE\n}\n"
+    #expect(check(["a.hcl": variable + job()]).status == 0)
+    #expect(check(["a.hcl": variable + job(driver: "qemu")]).status == 2)
+  }
+
+  @Test func `a CNI network that the clients must have is named`() {
+    #expect(check(["a.hcl": job(group: "network { mode = \"cni/own\" }")]).text.contains("\"cni/own\""))
   }
 
   @Test func `what cannot be known is not said to work`() {

@@ -50,15 +50,17 @@ extension MigrationCheck {
     let isTemplate =
       TemplateOutline.isJinja(file) || Self.templateName.matches(String(file.name))
       || Self.foreignSyntax.matches(file.text)
-    if !isTemplate, case .success(let job) = parse(file.text, of: file), !Self.hasTags(.object(job.posted)) {
-      return jobs.append(job)
-    }
+    var plain: FoundJob?
+    if case .success(let job) = parse(file.text, of: file), !Self.hasTags(.object(job.posted)) { plain = job }
+    if !isTemplate, let plain { return jobs.append(plain) }
     for outline in TemplateOutline.all(of: file, placeholders) {
       switch parse(outline.text, of: file) {
       case .success(let job):
         jobs.append(job)
         reportOmissions(of: outline, in: file)
       case .failure(let error):
+        // A valid job may only look like a template, as when it embeds a dashboard of Grafana.
+        if let plain { return jobs.append(plain) }
         let first = error.diagnostics.first
         let line = Self.lineNumber.all(in: first?.place ?? "").first.map { ":" + $0[1] } ?? ""
         let reason = first.map { "\($0.summary); \($0.detail.numberedLines[0])" } ?? error.text

@@ -31,8 +31,11 @@ extension MigrationCheck {
       if let text = rehearsal.missingFeature { refuse(found, text, isCertain: true) }
       for text in rehearsal.errors { refuse(found, text, isCertain: !found.hasGuesses) }
       guard rehearsal.missingFeature == nil else { return }
-      for text in UnusedKeys(in: posted).warnings {
+      for text in UnusedKeys(in: posted).warnings where !Placeholders.occur(in: text) {
         report.add(.differs, found.subject, Self.taskName.replacing(in: text) { _ in "" })
+      }
+      for mode in posted.groups.compactMap({ $0.networks.first?.mode }) where mode.hasPrefix("cni/") {
+        report.add(.differs, found.subject, "Refused until a client has the network \(mode.quoted) in cni_config_dir:")
       }
       for group in rehearsal.job.groups {
         for task in group.tasks where DriverKeys.all[task.driver] != nil {
@@ -104,16 +107,20 @@ extension MigrationCheck {
     }
   }
 
-  /// Servers never see a `source`, which reaches the client as an artifact or by other means. So each file of that name
-  /// is admitted as if it were the template's `data`.
+  /// Servers never see a `source`, which reaches the client as an artifact or by other means. So the files whose paths
+  /// end most like it are admitted as if they were the template's `data`.
   private mutating func checkTemplateSources(of task: JobTask, in job: FoundJob) throws {
     for template in task.templates where template.data.isEmpty {
-      guard let files = templateFiles[template.source.split(separator: "/").last ?? ""] else {
+      let parts = template.source.split(separator: "/")
+      func likeness(_ file: RepositoryFile) -> Int {
+        zip(parts.dropLast().reversed(), file.folders.reversed()).prefix(while: ==).count
+      }
+      guard let files = filesByName[parts.last ?? ""], let best = files.map(likeness).max() else {
         let text = "A template's source was not found. Its task fails if it calls a function that nomadd lacks, in:"
         report.add(.differs, job.subject, text)
         continue
       }
-      for file in files {
+      for file in files where likeness(file) == best {
         let inline: JSONValue = [
           "EmbeddedTmpl": .string(file.text), "LeftDelim": .string(template.leftDelimiter),
           "RightDelim": .string(template.rightDelimiter),

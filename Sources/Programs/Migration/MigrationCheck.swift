@@ -20,8 +20,8 @@ struct MigrationCheck {
   var settingsFiles: [SettingsFile] = []
   var agents: [CheckedAgent] = []
   var jobs: [FoundJob] = []
-  /// The files that may be the `source` of a template, by their names.
-  var templateFiles: [Substring: [RepositoryFile]] = [:]
+  /// All files by their names, because any may be the `source` of a template.
+  var filesByName: [Substring: [RepositoryFile]] = [:]
   var drivers: Set<String> = []
   var access = AccessEvidence()
   /// What tasks need, with the position in `agents` of the client that comes closest.
@@ -30,14 +30,13 @@ struct MigrationCheck {
   /// The key in JSON, or the block of Terraform's provider, which has underscores.
   private static let refusedLogin = TextSearch(
     stringLiteral: "(?i)" + unsupportedAuthKey.map(String.init).joined(separator: "_?") + #""?[\s:=]*\{"#)
-  private static let templateAction: TextSearch = #"\{\{|\[\["#
   private static let consulRule: TextSearch = #"(?m)^\s*(\w+_prefix|service|key) +""#
   private static let volumeMode: TextSearch = #"(?m)^\s*(type|access_mode|attachment_mode)\s*=\s*"([a-z-]+)""#
 
   /// Takes note of a file of any kind.
   mutating func read(_ file: RepositoryFile) {
     access.read(file.text)
-    if Self.templateAction.matches(file.text) { templateFiles[file.name, default: []].append(file) }
+    filesByName[file.name, default: []].append(file)
     if file.path.contains(".json") || file.path.hasSuffix(".tf") { checkAuthMethod(file.path, file.text) }
     for document in file.documents {
       switch document.kind {
