@@ -57,10 +57,47 @@ import Testing
     #expect(agent.run("node status brich") == 1 && agent.errors.contains("No node has this name"))
   }
 
-  @Test func `a word that is one node's name and another's prefix changes neither`() {
+  @Test func `a node's name wins over an ID that begins with it`() {
     let agent = agent(nodeNamed: "ceda")
-    #expect(agent.run("node drain -enable -yes ceda") == 1 && agent.writes.isEmpty)
-    #expect(agent.errors.contains(Self.first) && agent.errors.contains(Self.second))
+    #expect(agent.run("node eligibility -disable ceda") == 0)
+    #expect(agent.writes.map(\.target) == ["/v1/node/\(Self.first)/eligibility"])
+    agent.answers["/v1/search"] = ["Matches": ["nodes": [.string(Self.second)]]]
+    #expect(agent.run("ui -show-url ceda") == 0 && agent.output.contains("/ui/clients/\(Self.first)"))
+  }
+
+  @Test func `a job's name wins over an ID that begins with it`() {
+    let own = allocation(Self.first, "ce.app[0]", "running")
+    let agent = ScriptedAgent([
+      "/v1/job/ce/allocations": [own], "/v1/allocation/\(Self.first)": own,
+      "/v1/allocations?prefix=ce": [allocation(Self.second, "web.app[0]", "running")],
+    ])
+    #expect(agent.run("alloc restart ce") == 0)
+    #expect(agent.writes.map(\.target) == ["/v1/client/allocation/\(Self.first)/restart"])
+  }
+
+  @Test(arguments: [("ce", true), ("ceda0000", false)])
+  func `a volume's name wins over a prefix of an ID, but not over a short ID`(name: String, wins: Bool) {
+    let agent = ScriptedAgent([
+      "/v1/volumes?prefix=\(name)&type=host": [node(Self.first, name), node(Self.second, "other")],
+      "/v1/volume/host/\(Self.first)": node(Self.first, name),
+    ])
+    #expect(agent.run("volume status -json \(name)") == (wins ? 0 : 1))
+    #expect(agent.output.contains(Self.first) == wins)
+  }
+
+  @Test func `a node cannot take another's short ID as its name`() {
+    let agent = agent(nodeNamed: "ceda0000")
+    agent.answers["/v1/nodes?prefix=ceda0000"] = [node(Self.second, "other")]
+    agent.run("node meta apply -node-id ceda0000 a=b")
+    #expect(agent.writes.map(\.target) == ["/v1/client/metadata?node_id=\(Self.second)"])
+  }
+
+  @Test func `the odd last digit of a prefix counts`() {
+    let agent = agent(nodeNamed: "ash")
+    #expect(agent.run("node meta apply -node-id ceda1 a=b") == 1 && agent.writes.isEmpty)
+    #expect(agent.errors.contains("\"ceda1\""))
+    agent.run("node meta apply -node-id ceda0 a=b")
+    #expect(agent.writes.map(\.target) == ["/v1/client/metadata?node_id=\(Self.second)"])
   }
 
   @Test func `options and files that take a node take its name`() {

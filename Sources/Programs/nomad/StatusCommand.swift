@@ -46,11 +46,7 @@ enum StatusCommand {
     if exact.count == 1 { return (exact[0].context, id) }
     if exact.isEmpty {
       let named = try namedNodes(id, client)
-      if !named.isEmpty {
-        // An exact node name wins over a prefix of a job's name, but not over a prefix of another node's ID.
-        let ids = named + (matches.first { $0.context == "nodes" }?.ids ?? []).filter { !named.contains($0) }
-        matches = [("nodes", ids)]
-      }
+      if !named.isEmpty { matches = [("nodes", named)] }
     }
     if matches.count == 1, matches[0].ids.count == 1 { return (matches[0].context, matches[0].ids[0]) }
     let lists = matches.map { match in

@@ -15,7 +15,7 @@ enum NodeLookup {
     return digits % 2 == 0 ? prefix : String(prefix.dropLast())
   }
 
-  /// The nodes that have this name, or whose IDs begin with it.
+  /// The nodes that have this name, or else those whose IDs begin with it.
   static func matches(_ argument: String, _ client: APIClient) throws(ClientError) -> [NodeView] {
     try Identifier(argument).matches(
       byPrefix: { () throws(ClientError) in
@@ -47,7 +47,7 @@ enum NodeLookup {
     switch nodes.count {
     case 0 where argument.count == 1: call.console.error("Identifier must contain at least two characters.")
     case 0 where Identifier(argument).mayBeID:
-      call.console.error("No node(s) with \(noun) \"\(evenLengthPrefix(argument))\" found")
+      call.console.error("No node(s) with \(noun) \"\(argument)\" found")
     case 0: call.console.error("No node(s) with name or \(noun) \"\(argument)\" found")
     case 1: return .found(nodes[0].id)
     default:

@@ -5,7 +5,7 @@ struct Identifier {
   let text: String
 
   /// The length of a short ID. A matching prefix of at least this length is not also looked up as a name.
-  private static let shortLength = 8
+  static let shortLength = 8
 
   init(_ text: String) { self.text = text }
 
@@ -14,9 +14,9 @@ struct Identifier {
   /// The filter for the records of this name.
   var nameFilter: Parameter { ("filter", "Name == " + text.filterLiteral) }
 
-  /// Returns all objects that the argument may refer to. A short word such as `db` can be both a name and an ID prefix;
-  /// both are returned then, so that no command acts on a guess.
-  func matches<Match: Identifiable>(
+  /// Returns all objects that the argument may refer to. A short word such as `db` can be both a name and an ID prefix.
+  /// The name wins, because one random ID in 256 begins with any two digits.
+  func matches<Match: Identifiable<String>>(
     byPrefix: () throws(ClientError) -> [Match], byName: () throws(ClientError) -> [Match]
   ) throws(ClientError) -> [Match] {
     guard mayBeID else {
@@ -26,10 +26,11 @@ struct Identifier {
       if named.isEmpty, text.count > 1 { _ = try byPrefix() }
       return named
     }
-    let found = try byPrefix()
+    // An odd last digit is not sent, so the answer for `db1` has all IDs that begin with `db`.
+    let found = try byPrefix().filter { $0.id.hasPrefix(text.lowercased()) }
     if text.count >= Self.shortLength, !found.isEmpty { return found }
     let named = try byName()
-    return found + named.filter { one in !found.contains { $0.id == one.id } }
+    return named.isEmpty ? found : named
   }
 }
 

@@ -120,9 +120,10 @@ enum VolumeKind: String, CaseIterable {
   /// `nil` after printing an error if several match.
   func find(_ prefix: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (String, APIClient)? {
     var found = try list(client, [("prefix", prefix)])
-    // The servers also match the prefix against names. An exact name wins over longer names with that prefix.
-    let isName = found.contains { $0.name == prefix }
-    if isName { found.removeAll { $0.name != prefix && !$0.id.hasPrefix(prefix) } }
+    // The servers also match the prefix against names. An exact name wins over all but full and short IDs.
+    if found.contains(where: { $0.name == prefix }) {
+      found.removeAll { $0.name != prefix && $0.id != prefix && $0.id.prefix(Identifier.shortLength) != prefix }
+    }
     guard let first = found.first else {
       throw ClientError(text: "no volumes with prefix or ID \(prefix.goQuoted) found")
     }
