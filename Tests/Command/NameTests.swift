@@ -85,6 +85,28 @@ import Testing
     #expect(agent.output.contains(Self.first) == wins)
   }
 
+  @Test func `a job without allocations does not stand for another job's`() {
+    let other = allocation(Self.second, "web.app[0]", "running")
+    let agent = ScriptedAgent([
+      "/v1/allocations?prefix=ce": [other], "/v1/allocation/\(Self.second)": other,
+      "/v1/jobs?prefix=ce": [["ID": "ce"]],
+    ])
+    #expect(agent.run("alloc restart ce") == 1 && agent.writes.isEmpty)
+    agent.answers["/v1/jobs?prefix=ce"] = [["ID": "cellar"]]
+    #expect(agent.run("alloc restart ce") == 0)
+    agent.refused = ["/v1/jobs"]
+    #expect(agent.run("alloc restart ce") == 0)
+  }
+
+  @Test(arguments: [("data", true), ("ceda0000", true), ("dat", false), ("ced", false)])
+  func `a volume is deleted only by its name or ID`(word: String, deletes: Bool) {
+    let volume = node(Self.second, "data")
+    let path = "/v1/volume/host/\(Self.second)"
+    let agent = ScriptedAgent(["/v1/volumes?prefix=\(word)&type=host": [volume], path: volume])
+    #expect(agent.run("volume delete -type host \(word)") == (deletes ? 0 : 1))
+    #expect(agent.writes.map(\.target) == (deletes ? [path] : []))
+  }
+
   @Test func `a node cannot take another's short ID as its name`() {
     let agent = agent(nodeNamed: "ceda0000")
     agent.answers["/v1/nodes?prefix=ceda0000"] = [node(Self.second, "other")]

@@ -169,10 +169,19 @@ enum AllocationLookup {
   }
 
   static func matches(_ argument: String, _ client: APIClient) throws(ClientError) -> [AllocationView] {
-    try Identifier(argument).matches(
+    let found = try Identifier(argument).matches(
       byPrefix: { () throws(ClientError) in
         try client.list("/v1/allocations", [("prefix", NodeLookup.evenLengthPrefix(argument))], of: AllocationView.self)
       }, byName: { () throws(ClientError) in liveOrLatest(try named(argument, client)) })
+    guard argument.count < Identifier.shortLength, found.count == 1, !isName(argument, of: found) else { return found }
+    // The name of a job without allocations must not stand for another job's.
+    do throws(ClientError) {
+      let jobs = try client.list("/v1/jobs", [("prefix", argument)], of: JobView.self)
+      return jobs.contains { $0.id == argument } ? [] : found
+    } catch {
+      guard error.isPermissionDenied else { throw error }
+      return found
+    }
   }
 
   /// The allocations whose job ID or own name, such as `web.app[1]`, is `name`.

@@ -11,6 +11,11 @@ struct Identifier {
 
   var mayBeID: Bool { text.count > 1 && text.allSatisfy { $0.isHexDigit || $0 == "-" } }
 
+  /// Whether this is `id`, or so much of its beginning that it does not match by chance.
+  func identifies(_ id: String) -> Bool {
+    id == text || (mayBeID && text.count >= Self.shortLength && id.hasPrefix(text))
+  }
+
   /// The filter for the records of this name.
   var nameFilter: Parameter { ("filter", "Name == " + text.filterLiteral) }
 

@@ -22,11 +22,11 @@ struct VolumeChanges {
     return client
   }
 
-  /// By name or by a prefix of the ID. A deleted volume is found only if no other matches.
+  /// By name, or by a full or short ID. A deleted volume is found only if no other matches.
   func find(_ word: String) throws(ClientError) -> VolumeHistoryView {
     let all = word.isEmpty ? [] : try list().volumes
     var found = all.filter { $0.volume.name == word }
-    if found.isEmpty { found = all.filter { $0.volume.id.hasPrefix(word) } }
+    if found.isEmpty { found = all.filter { Identifier(word).identifies($0.volume.id) } }
     if found.contains(where: { $0.kind != "deleted" }) { found.removeAll { $0.kind == "deleted" } }
     guard found.count == 1 else {
       let problem = found.isEmpty ? "no volume matches" : "several volumes match"

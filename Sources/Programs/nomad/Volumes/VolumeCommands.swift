@@ -127,7 +127,7 @@ enum VolumeCommands {
     do throws(ClientError) {
       // A full ID is not looked up, because a volume that only its node knows appears in no list.
       let isFullID = kind == .host && client.namespace != "*" && Self.isUUID(call.arguments[0])
-      let found = isFullID ? (call.arguments[0], client) : try kind.find(call.arguments[0], client, call)
+      let found = isFullID ? (call.arguments[0], client) : try kind.find(call.arguments[0], isExact: true, client, call)
       guard let (id, client) = found else { return 1 }
       guard
         kind == .csi

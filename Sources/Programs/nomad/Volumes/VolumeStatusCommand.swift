@@ -117,12 +117,17 @@ enum VolumeKind: String, CaseIterable {
   }
 
   /// The full ID for a prefix or a name, and a client for its namespace.
-  /// `nil` after printing an error if several match.
-  func find(_ prefix: String, _ client: APIClient, _ call: Invocation) throws(ClientError) -> (String, APIClient)? {
+  /// `nil` after printing an error if several match. With `isExact`, only a name or a full or short ID will do.
+  func find(
+    _ prefix: String, isExact: Bool = false, _ client: APIClient, _ call: Invocation
+  ) throws(ClientError) -> (String, APIClient)? {
     var found = try list(client, [("prefix", prefix)])
     // The servers also match the prefix against names. An exact name wins over all but full and short IDs.
-    if found.contains(where: { $0.name == prefix }) {
-      found.removeAll { $0.name != prefix && $0.id != prefix && $0.id.prefix(Identifier.shortLength) != prefix }
+    let exact = found.filter { $0.name == prefix || Identifier(prefix).identifies($0.id) }
+    if !exact.isEmpty {
+      found = exact
+    } else if isExact, !found.isEmpty {
+      throw ClientError(text: "\(prefix.goQuoted) is only a prefix; use a name or ID from 'nomad volume status'")
     }
     guard let first = found.first else {
       throw ClientError(text: "no volumes with prefix or ID \(prefix.goQuoted) found")
