@@ -60,6 +60,8 @@ public struct AgentPlan: Sendable {
     public var routes: [SocketAddress: SocketAddress] = [:]
     /// `drain_on_shutdown`, with `leave_on_terminate`.
     public var shutdownDrain: ShutdownDrain?
+    /// Besides those that every client has.
+    var attributes: [NodeAttribute] = []
     var flaws: Set<PlantedClientBug> = []
 
     public init(servers: [SocketAddress]) { self.servers = servers }
@@ -133,6 +135,7 @@ public struct AgentPlan: Sendable {
       NodeAttribute("kernel.name", "linux"), NodeAttribute("nomad.version", "1.6.0"), NodeAttribute.nomaddMarker,
     ]
     node.attributes.append(NodeAttribute("nomad.service_discovery", "true"))
+    node.attributes += plan.attributes
     node.cpuShares = 4000
     node.cores = 4
     node.memoryMB = 4096

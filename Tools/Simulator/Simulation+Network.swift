@@ -33,6 +33,7 @@ extension Simulation {
           checker.violation("\(payload.count) bytes are sent at once, which a real connection refuses")
         }
         let bytes = Array(outbox.arena[payload])
+        willSend?(agent, bytes)
         if let handle = agent.streams[id] { send(.bytes(bytes), from: handle) } else { receive(bytes, id, agent) }
       case .sendLarge(let id, let bytes):
         if let handle = agent.streams[id] { send(.bytes(bytes), from: handle) } else { receive(bytes, id, agent) }

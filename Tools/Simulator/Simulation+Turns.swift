@@ -84,12 +84,12 @@ extension Simulation {
     case .storeClient(let state): agent.disk.client = state
     case .storeAllocation(let id, let record):
       if let runner = agent.runner { runner.store(id, record) } else { agent.disk.allocations[id] = record }
-    case .files, .image: break
+    case .files: break
+    case .order(let order): carryOut(order, agent)
     case .csi(let directive): agent.plugin?(directive)
     case .volume(let directive):
-      var volume = directive.volume
-      if directive.action == .create { volume.path = "/volumes/" + volume.id }
-      process.machine.handleVolume(volume.id, .done(volume), at: moment(agent))
+      guard let outcome = agent.volumes?.perform(directive) else { return }
+      process.machine.handleVolume(directive.volume.id, outcome, at: moment(agent))
     case .storeCertificate(let update): store(update, on: agent)
     case .storeTokenUses(let uses, let id):
       agent.credentials?.founderUses = uses

@@ -35,6 +35,8 @@ public final class Simulation {
   var faults: FaultPlan?
   /// Called in every turn of an agent before its output is sent, for faults at an exact moment.
   var beforeSending: ((VirtualAgent) -> Void)?
+  /// Called before an agent's bytes enter a stream.
+  var willSend: ((VirtualAgent, [UInt8]) -> Void)?
   /// Called before each write and directive of a client. True: it has killed the agent.
   var diesBeforeEffect: ((VirtualAgent) -> Bool)?
   /// The chance that an agent is killed after it has replaced one of its certificate files.
@@ -59,6 +61,7 @@ public final class Simulation {
     let agent = VirtualAgent(number: agents.count, plan: plan, random: &random)
     agent.clockSkew = random.interval(.milliseconds(-2000), .milliseconds(2000))
     agents.append(agent)
+    serveNodeCalls(on: agent)
     let former = agentsByHost.updateValue(agent, forKey: plan.host)
     precondition(former == nil || former?.isRunning == false, "a running agent has \(plan.host)")
     return agent

@@ -18,6 +18,9 @@ public struct SimulationStatistics: Sendable {
   /// Acknowledged changes only.
   public var jobChanges = 0
   public var taskStarts = 0
+  /// Only those that were reported as successful.
+  public var moves = 0, restores = 0, pushes = 0
+  public var blobsRemoved = 0
   /// From the last start to a leader that all servers know.
   public var slowestFormation = Interval.zero
 
@@ -44,6 +47,10 @@ public struct SimulationStatistics: Sendable {
     a.writesLost += b.writesLost
     a.jobChanges += b.jobChanges
     a.taskStarts += b.taskStarts
+    a.moves += b.moves
+    a.restores += b.restores
+    a.pushes += b.pushes
+    a.blobsRemoved += b.blobsRemoved
     a.slowestFormation = max(a.slowestFormation, b.slowestFormation)
   }
 }
@@ -55,7 +62,9 @@ extension SimulationStatistics: CustomStringConvertible {
       + "\(writesLost) unsynced writes lost, \(datagramsLost) datagrams lost, \(datagramsDuplicated) duplicated, "
       + "\(segmentsDelayed) segments delayed, \(streamsReset) streams reset), "
       + "\(Int(virtualTime.seconds)) s of virtual time, \(events) events"
-    return totals + (jobChanges > 0 ? ", \(jobChanges) job changes" : "")
+    let data =
+      pushes > 0 ? ", \(moves) moves, \(restores) restores, \(pushes) pushes, \(blobsRemoved) blobs removed" : ""
+    return "\(totals)\(data)" + (jobChanges > 0 ? ", \(jobChanges) job changes" : "")
       + (taskStarts > 0 ? ", \(taskStarts) task starts" : "")
       + (slowestFormation > .zero ? ", slowest formation \(slowestFormation.milliseconds) ms" : "")
   }

@@ -56,6 +56,12 @@ public final class VirtualAgent {
   var runner: VirtualRunner?
   /// Gets the calls to the CSI plugins on its machine.
   var plugin: ((CSIDirective) -> Void)?
+  /// Answer the leader's calls, from `volumes` and `blobs`. A terminal has none of them.
+  var handlers = NodeHandlers()
+  var volumes: VirtualVolumes?
+  var blobs: VirtualBlobs?
+  /// When the work on volumes and blobs that has begun will be done.
+  var filesBusyUntil = Instant.start
   var streams: [ConnectionID: VirtualStream.Handle] = [:]
   /// Stopped, as by SIGSTOP or a CPU-starved host.
   var frozenUntil: Instant?

@@ -50,8 +50,8 @@ public indirect enum AgentEvent: Sendable {
   case volume(VolumeDirective)
   /// Carry this out and answer with `handleCSI`.
   case csi(CSIDirective)
-  /// Carry out this encoded `ImageOrder`, and call `answerImageOrder`.
-  case image(RequestID, [UInt8])
+  /// Give a server's call to `NodeHandlers`, then call `answerOrder`.
+  case order(NodeOrder)
 
   // MARK: Name resolution and the host
 

@@ -47,7 +47,7 @@ extension AgentMachine {
     case .files(let directive): events.append(.files(directive))
     case .volume(let directive): events.append(.volume(directive))
     case .csi(let directive): events.append(.csi(directive))
-    case .image(let request, let order): events.append(.image(request, order))
+    case .order(let order): events.append(.order(order))
     case .task(let directive): events.append(.task(directive))
     case .storeAllocation(let id, let record): events.append(.storeAllocation(id, record))
     }
@@ -80,10 +80,10 @@ extension AgentMachine {
     client?.handleCSI(number, outcome, at: now.instant, effects: &effects)
   }
 
-  /// Answers an `.image` event.
-  public mutating func answerImageOrder(_ request: RequestID, _ progress: ImageProgress, at now: Moment) {
+  /// Answers an `.order` event.
+  public mutating func answerOrder(_ request: RequestID, _ answer: ForwardAnswer, at now: Moment) {
     self.now = now
-    client?.answer(request, .reply(progress.packed), at: now.instant, effects: &effects)
+    client?.answer(request, answer, at: now.instant, effects: &effects)
   }
 
   /// Reports the fingerprinted versions of the host volume plugins.

@@ -48,8 +48,8 @@ public enum ClientEvent: Hashable, Sendable {
   case volume(VolumeDirective)
   /// Carry this out and answer with `handleCSI`.
   indirect case csi(CSIDirective)
-  /// A server has called `Image.Work` with this encoded `ImageOrder`. Pass the reply to `ClientMachine.answer`.
-  case image(RequestID, [UInt8])
+  /// Give this to `NodeHandlers`, and the outcome to `answer`.
+  case order(NodeOrder)
   /// Write this record to disk before handling later events; nil removes it. `restore` reads it back.
   case storeAllocation(AllocationID, [UInt8]?)
 }

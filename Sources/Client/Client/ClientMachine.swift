@@ -31,6 +31,7 @@ public struct ClientMachine: Sendable {
   private(set) var access = AccessCheck()
   private var volumes: HostVolumes
   private var csi: CSIMounts
+  private var gate = NodeCallGate()
   private var batch = RPCEventBatch()
 
   /// The first round is due immediately. Known servers are the configured addresses and the persisted list; the first
@@ -310,6 +311,7 @@ public struct ClientMachine: Sendable {
   /// Answers a server's request. Ignored when the request is gone.
   public mutating func answer(_ request: RequestID, _ answer: ForwardAnswer, at now: Instant, effects: inout Effects) {
     core.advance(to: now)
+    if volumes.finishOrder(request, answer, &core, &effects), !core.isStopped { advanceAllocations(&effects) }
     core.answer(request, answer, &effects)
     dispatchRPCEvents(at: now, effects: &effects)
   }
@@ -546,12 +548,10 @@ public struct ClientMachine: Sendable {
       heartbeats.handlePushedServers(request, session, batch.bytes(body), &core, &effects)
     case .request(let request, let session, .clientCheckCertificate, _):
       core.handleCertificateCheck(request, from: session, &effects)
-    case .request(let request, _, let method, let body) where HostVolumes.methods.contains(method) && !core.isStopped:
-      let refusal = volumes.serve(method, batch.bytes(body), as: request, &core)
-      if let refusal { core.answer(request, .error(refusal), &effects) } else { advanceAllocations(&effects) }
-    case .request(let request, _, let method, let body) where CSIMounts.serves(method) && !core.isStopped:
-      if let reply = csi.serve(method, batch.bytes(body), as: request, &core) { core.answer(request, reply, &effects) }
-    case .request(let request, _, .imageWork, let body): core.emit(.image(request, batch.bytes(body).copy()))
+    case .request(let request, _, let method, let body) where NodeCallGate.serves(method) && !core.isStopped:
+      let answer = gate.serve(method, batch.bytes(body), as: request, &volumes, &csi, &core)
+      if let answer { core.answer(request, answer, &effects) }
+      if volumes.deadline != nil { advanceAllocations(&effects) }
     case .request(let request, let session, let method, let body) where core.serves(method):
       core.beginAudit(.call(request), method, batch.bytes(body), from: session)
       do throws(WireError) {

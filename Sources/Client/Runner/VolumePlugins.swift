@@ -65,7 +65,7 @@ public final class VolumePlugins {
     let volume = directive.volume
     let path = "\(volumes)/\(directive.volume.id)"
     switch (directive.action, volume.plugin) {
-    case (.check, _), (.work, _): verify(volume, completion)
+    case (.check, _): verify(volume, completion)
     // A volume without a plugin was only registered, so its files are left alone.
     case (.delete, ""): loop.submitWork({ VolumeOutcome.done(volume) }, completion: completion)
     case (.create, "mkdir"):

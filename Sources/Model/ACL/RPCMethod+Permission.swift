@@ -13,7 +13,7 @@ extension RPCMethod {
     case .evalDequeue, .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit,
       .deploymentReap, .keyringGet, .nomaddBootstrap, .nomaddCheckState, .nomaddUseJoinToken, .clientServersChanged,
       .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete, .clientCheckCertificate,
-      .hostVolumeWork, .clientHostVolumeWork, .imageWork, .clientImageWork, .unrecognized:
+      .hostVolumeWork, .clientHostVolumeWork, .imageWork, .clientImageWork, .hostCall, .clientHostCall, .unrecognized:
       .server
     case .csiCreate, .csiValidate, .csiAttach, .csiDetach, .csiDelete, .csiUnmount,
       .clientCSICreate, .clientCSIValidate, .clientCSIAttach, .clientCSIDetach, .clientCSIDelete, .clientCSIUnmount:
@@ -160,7 +160,7 @@ extension RPCMethod {
     switch self {
     // No token guards these calls between servers, which reveal keys, make tokens or change a client's disk.
     case .keyringGet, .nomaddUseJoinToken, .clientHostVolumeCreate, .clientHostVolumeRegister, .clientHostVolumeDelete,
-      .clientHostVolumeWork, .clientImageWork:
+      .clientHostVolumeWork, .clientImageWork, .clientHostCall:
       .servers
     case .clientCSICreate, .clientCSIValidate, .clientCSIAttach, .clientCSIDetach, .clientCSIDelete, .clientCSIUnmount:
       .servers

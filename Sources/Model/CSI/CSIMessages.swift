@@ -50,7 +50,7 @@ public struct CSIGrant: Record, Sendable {
 
 /// The arguments or the results of a call to a plugin, and so of the methods `CSI.*` that servers call on clients.
 /// Nomad has a subset of these fields in each, and some under two names.
-public struct CSIOrder: Record, Hashable, Sendable {
+public struct CSIOrder: NodeCallRequest, Hashable {
   /// The node that gets the call.
   public var nodeID = ""
   /// The storage system's ID of the volume, but the volume's own ID in `CSI.NodeDetachVolume`.
@@ -67,6 +67,9 @@ public struct CSIOrder: Record, Hashable, Sendable {
   public var topologies: [CSITopology] = []
 
   public init() {}
+
+  /// These are Nomad's calls, which get no further fields.
+  public var effect: NodeCallHeader.Effect? { nil }
 
   /// The arguments for any call about this volume and claim.
   public init(_ volume: CSIVolume, _ claim: CSIClaim = CSIClaim()) {
@@ -120,4 +123,9 @@ public struct CSIOrder: Record, Hashable, Sendable {
     field("VolumeID", &volumeID)
     field("VolumeNamespace", &namespace)
   }
+}
+
+extension NodeCall<CSIOrder, CSIOrder> {
+  /// One of the methods `CSI.*`.
+  public static func csi(_ method: RPCMethod) -> Self { Self(method: method, patience: NodeCallHeader.patienceMax) }
 }

@@ -265,6 +265,9 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case nomaddDeleteImage = "Nomadd.DeleteImage"
   case imageWork = "Image.Work"
   case clientImageWork = "ClientImage.Work"
+  /// A nomadd extension: every `NodeCall` that has no method of its own.
+  case hostCall = "Host.Call"
+  case clientHostCall = "ClientHost.Call"
 
   /// The `Service.Method` text.
   public var name: String { rawValue }
@@ -292,7 +295,7 @@ private struct RPCMethodTable: Sendable {
   private static let slotCount = 512
 
   /// Indexes into `methods`. Index 0 is `unrecognized`, and marks an empty slot.
-  private var slots = [UInt8](repeating: 0, count: Self.slotCount)
+  private var slots = [UInt16](repeating: 0, count: Self.slotCount)
   private var names: [[UInt8]] = []
   private let methods = RPCMethod.allCases
 
@@ -303,7 +306,7 @@ private struct RPCMethodTable: Sendable {
       guard index > 0 else { continue }
       var slot = Self.hash(name.bytes)
       while slots[slot] != 0 { slot = (slot + 1) % Self.slotCount }
-      slots[slot] = UInt8(index)
+      slots[slot] = UInt16(index)
     }
   }
 

@@ -53,8 +53,12 @@ extension AgentShell {
       files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
       let home = (storage.keepsTasks ? configuration.dataDirectory : nil) ?? storage.taskDirectory
       let directory = configuration.volumesDirectory ?? home + "/host_volumes"
-      volumeWorkers = VolumeWorkers(directory: directory, settings, runner: runner, on: loop) { [unowned self] in
+      let workers = VolumeWorkers(directory: directory, settings, runner: runner, on: loop) { [unowned self] in
         agent.client?.writers(at: $0) ?? []
+      }
+      volumeWorkers = workers
+      handlers.serve(.volumeWork, with: workers.perform)
+      handlers.serve(.imageWork) { [blobs = runner.blobs] order, answer in blobs.perform(order) { answer(.success($0)) }
       }
       volumes = VolumePlugins(
         volumes: directory,

@@ -1,5 +1,6 @@
 import Agent
 import Base
+import Client
 import Configuration
 import Diagnostics
 import Durable
@@ -37,6 +38,7 @@ final class AgentShell: LoopDelegate {
   var files: AllocationFiles?
   var volumes: VolumePlugins?
   var volumeWorkers: VolumeWorkers?
+  var handlers = NodeHandlers()
   var discovery: DiscoveryShell?
   var networkLink: PrivateNetworkLink?
   let imageLink = ImageLink()
@@ -294,20 +296,11 @@ final class AgentShell: LoopDelegate {
     case .storeCommitMark(let mark): store(mark)
     case .task(let directive): runner?.perform(directive)
     case .volume(let directive):
-      let finish = { [unowned self, id = directive.id] in agent.handleVolume(id, $0, at: loop.moment) }
-      if let order = directive.order {
-        volumeWorkers?.perform(order, completion: finish)
-      } else {
-        volumes?.perform(directive, completion: finish)
-      }
+      volumes?.perform(directive) { [unowned self] in agent.handleVolume(directive.volume.id, $0, at: loop.moment) }
     case .csi(let directive):
       runner?.csi.perform(directive) { [unowned self] in agent.handleCSI(directive.number, $0, at: loop.moment) }
-    case .image(let request, let body):
-      let finish = { [unowned self] in agent.answerImageOrder(request, $0, at: loop.moment) }
-      guard let runner, let order = try? ImageOrder(decoding: body.bytes) else {
-        return finish(ImageProgress(failure: "the client cannot read the request"))
-      }
-      runner.blobs.perform(order, completion: finish)
+    case .order(let order):
+      handlers.perform(order) { [unowned self, id = order.request] in agent.answerOrder(id, $0, at: loop.moment) }
     case .files(let directive): files?.perform(directive)
     case .configurationCommitted(let configuration):
       committedConfiguration = configuration

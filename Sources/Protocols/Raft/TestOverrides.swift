@@ -81,6 +81,15 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// The record of a task's exit is removed before the agent has stored it.
   case exitForgotten
 
+  // Bugs in the care of users' data.
+
+  /// A volume's record names the new node before that node has adopted its copy.
+  case commitBeforeAdopt
+  /// A node obeys an order to remove data, although a later order to keep it has arrived first.
+  case lateRemovalObeyed
+
+  /// The bugs found by the simulation of moves, restores and pushes.
+  package static let ofData: [PlantedBug] = [.commitBeforeAdopt, .lateRemovalObeyed]
   /// The bugs found by the simulation of failing tasks.
   package static let ofTasks: [PlantedBug] = [
     .nestingUnchecked, .writesDoNotWait, .parentsLaunch, .restartsDoNotPause, .restartAnsweredEarly, .exitForgotten,
@@ -90,5 +99,5 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
     .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow, .clustersMix,
     .addressesCountAsMachines, .detourForgotten,
   ]
-  package static let ofConsensus = allCases.filter { !ofAgents.contains($0) && !ofTasks.contains($0) }
+  package static let ofConsensus = allCases.filter { !(ofAgents + ofTasks + ofData).contains($0) }
 }

@@ -269,7 +269,7 @@ struct CSIMounts: Sendable {
   mutating func serve(_ method: RPCMethod, _ body: RawSpan, as request: RequestID, _ core: inout ClientCore)
     -> ForwardAnswer?
   {
-    guard let order = try? CSIOrder(decoding: body) else { return .error("the request cannot be read") }
+    guard let order = try? CSIOrder(decoding: body) else { return .unreadable }
     if let action = CSIPlugins.actions[method] {
       return plugins.serve(action, order, as: request, &core).map { .error($0) }
     }

@@ -11,8 +11,6 @@ public struct VolumeDirective: Hashable, Sendable {
     case create, delete
     /// Verify that the path exists.
     case check
-    /// Carry out the directive's `order`.
-    case work
   }
 
   public let action: Action
@@ -22,32 +20,34 @@ public struct VolumeDirective: Hashable, Sendable {
   public let pool: String
   /// Where this node has kept the volume's data so far; nil for a new volume.
   public let formerPath: String?
-  /// The ID to pass to `handleVolume`. Several orders for one volume can be open at once.
-  public let id: String
-  public var order: VolumeOrder?
 }
 
 /// The dynamic host volumes of this node. Serves the servers' requests, one at a time for each volume, and restores
 /// every volume when the agent starts. The records are in `ClientPersistedState`.
 struct HostVolumes: Sendable {
+  private enum Work: Hashable {
+    case plugin(VolumeDirective.Action)
+    /// Adopts or retires the volume's directory.
+    case order(VolumeOrder)
+
+    var removesVolume: Bool {
+      if case .order(let order) = self { order.verb == .retire } else { self == .plugin(.delete) }
+    }
+  }
+
   private struct Operation {
     /// Nil when no server has asked, and the agent is restoring the volume after its start.
     let request: RequestID?
-    let action: VolumeDirective.Action
+    let work: Work
     let volume: HostVolumeConfig
     /// When the operation starts or is retried, or when a deletion stops waiting for tasks. Nil while it runs.
     var due: Instant?
-    /// An order to adopt or retire the volume's directory.
-    var order: VolumeOrder?
 
-    var waitsForTasks: Bool { action == .delete || action == .work }
+    var waitsForTasks: Bool { work != .plugin(.create) && work != .plugin(.check) }
   }
 
   /// By the volume's ID.
   private var operations: [String: Operation] = [:]
-  /// The open orders that leave the node's volumes as they are, by the ID of their directive.
-  private var orders: [String: RequestID] = [:]
-  private var orderCount = 0
   /// The IDs of the volumes that could not be restored. The node does not offer them.
   private var unrestored: Set<String> = []
   /// Whether the node must register again because its volumes have changed.
@@ -66,7 +66,7 @@ struct HostVolumes: Sendable {
   init(_ core: inout ClientCore) {
     for volume in core.persisted.volumes {
       let action: VolumeDirective.Action = volume.plugin.isEmpty ? .check : .create
-      operations[volume.id] = Operation(request: nil, action: action, volume: volume, due: core.now)
+      operations[volume.id] = Operation(request: nil, work: .plugin(action), volume: volume, due: core.now)
     }
     publish(&core)
     isChanged = false
@@ -95,21 +95,21 @@ struct HostVolumes: Sendable {
     }
     if order?.verb == .adopt, let text = volume.nameError ?? reasonToReject(to: volume, core) { return text }
     if method == .hostVolumeDelete || order != nil {
+      let work = order.map(Work.order) ?? .plugin(.delete)
       operations[volume.id] = Operation(
-        request: request, action: order == nil ? .delete : .work, volume: volume, due: core.now + Self.deletionTimeout,
-        order: order)
+        request: request, work: work, volume: volume, due: core.now + Self.deletionTimeout)
       return nil
     }
     if method == .hostVolumeRegister { volume.plugin = "" }
     if let text = volume.nameError ?? reasonToReject(to: volume, core) { return text }
     let action: VolumeDirective.Action = method == .hostVolumeRegister ? .check : .create
-    operations[volume.id] = Operation(request: request, action: action, volume: volume, due: core.now)
+    operations[volume.id] = Operation(request: request, work: .plugin(action), volume: volume, due: core.now)
     publish(&core)
     return nil
   }
 
   /// Hands an order to the I/O layer, with the path that this node knows for the volume.
-  private mutating func pass(_ given: VolumeOrder, as request: RequestID, _ core: inout ClientCore) -> String? {
+  private func pass(_ given: VolumeOrder, as request: RequestID, _ core: inout ClientCore) -> String? {
     var order = given
     if [.backup, .measure, .send].contains(order.verb) {
       let host = core.allocations.host
@@ -121,11 +121,7 @@ struct HostVolumes: Sendable {
       if order.pass != .live, user(of: own.id, core) != nil { return "a task still uses the volume; try again" }
       order.volume.path = own.path
     }
-    orderCount += 1
-    let id = "\(order.operation)/\(orderCount)"
-    orders[id] = request
-    core.emit(
-      .volume(VolumeDirective(action: .work, volume: order.volume, pool: "", formerPath: nil, id: id, order: order)))
+    core.emit(.order(NodeOrder(order, as: request)))
     return nil
   }
 
@@ -151,14 +147,17 @@ struct HostVolumes: Sendable {
       }
       operations[id]?.due = nil
       // After a crash, a record without its directory would look like a disk that is not mounted.
-      if operation.order?.verb == .retire { store(nil, as: id, &core) }
+      if case .order(let order) = operation.work, order.verb == .retire { store(nil, as: id, &core) }
       if operation.waitsForTasks { publish(&core) }
-      var volume = operation.volume
-      volume.nodeID = core.persisted.nodeID
-      let directive = VolumeDirective(
-        action: operation.action, volume: volume, pool: core.allocations.host.nodePool,
-        formerPath: core.persisted.volumes.first(where: { $0.id == id })?.path, id: id, order: operation.order)
-      core.emit(.volume(directive))
+      switch operation.work {
+      case .order(let order): if let request = operation.request { core.emit(.order(NodeOrder(order, as: request))) }
+      case .plugin(let action):
+        var volume = operation.volume
+        volume.nodeID = core.persisted.nodeID
+        let formerPath = core.persisted.volumes.first { $0.id == id }?.path
+        let pool = core.allocations.host.nodePool
+        core.emit(.volume(VolumeDirective(action: action, volume: volume, pool: pool, formerPath: formerPath)))
+      }
       if isAtRunningLimit { return }
     }
   }
@@ -170,15 +169,32 @@ struct HostVolumes: Sendable {
 
   /// The outcome of a directive.
   mutating func finish(_ id: String, _ outcome: VolumeOutcome, _ core: inout ClientCore, _ effects: inout Effects) {
-    if let request = orders.removeValue(forKey: id) { return core.answer(request, outcome.answer, &effects) }
+    let request = operations[id]?.request
+    conclude(id, outcome, &core, &effects)
+    if let request { core.answer(request, outcome.answer, &effects) }
+  }
+
+  /// Takes note of the I/O layer's answer to a request. Returns false unless that was to adopt or retire a directory.
+  mutating func finishOrder(
+    _ request: RequestID, _ answer: ForwardAnswer, _ core: inout ClientCore, _ effects: inout Effects
+  ) -> Bool {
+    guard var volume = operations.values.first(where: { $0.request == request })?.volume else { return false }
+    switch answer {
+    case .error(let text): conclude(volume.id, .failure(text), &core, &effects)
+    case .reply(let bytes):
+      let progress = try? VolumeProgress(decoding: bytes.bytes)
+      volume.path = progress?.path ?? ""
+      conclude(volume.id, progress == nil ? .failure("the answer cannot be read") : .done(volume), &core, &effects)
+    }
+    return true
+  }
+
+  private mutating func conclude(
+    _ id: String, _ outcome: VolumeOutcome, _ core: inout ClientCore, _ effects: inout Effects
+  ) {
     guard let operation = operations.removeValue(forKey: id) else { return }
     switch outcome {
-    case .done(let volume):
-      store(operation.action == .delete ? nil : volume, as: id, &core)
-    case .progress(let progress):
-      var volume = operation.volume
-      volume.path = progress.path
-      store(operation.order?.verb == .adopt ? volume : nil, as: id, &core)
+    case .done(let volume): store(operation.work.removesVolume ? nil : volume, as: id, &core)
     case .failure(let text):
       effects.log.logRateLimited(
         .error, "client.host_volume_manager", operation.request == nil ? "cannot restore a volume" : "a change failed",
@@ -186,10 +202,10 @@ struct HostVolumes: Sendable {
       if operation.request == nil { unrestored.insert(id) }
       if unrestored.contains(id), let volume = core.persisted.volumes.first(where: { $0.id == id }) {
         let action: VolumeDirective.Action = volume.plugin.isEmpty ? .check : .create
-        operations[id] = Operation(request: nil, action: action, volume: volume, due: core.now + Self.retryInterval)
+        operations[id] = Operation(
+          request: nil, work: .plugin(action), volume: volume, due: core.now + Self.retryInterval)
       }
     }
-    if let request = operation.request { core.answer(request, outcome.answer, &effects) }
     publish(&core)
   }
 
@@ -225,15 +241,18 @@ public enum VolumeOutcome: Hashable, Sendable {
   case done(HostVolumeConfig)
   /// The error message for the caller.
   case failure(String)
-  /// The reply to the directive's order.
-  case progress(VolumeProgress)
 
   fileprivate var answer: ForwardAnswer {
     switch self {
     case .done(let volume): .reply(volume.packed)
     case .failure(let text): .error(text)
-    case .progress(let progress): .reply(progress.packed)
     }
+  }
+}
+
+extension NodeOrder {
+  fileprivate init(_ order: VolumeOrder, as request: RequestID) {
+    self.init(request: request, name: NodeCall.volumeWork.name, body: order.packed)
   }
 }
 

@@ -14,7 +14,7 @@ private final class VolumeWorkerLink {
   private var data: PipeEndpoint?, messages: PipeEndpoint?
   private var output: [UInt8] = [], line: [UInt8] = []
   private var outcome: VolumeWorkerMessage?
-  private var poller: ((VolumeOutcome) -> Void)?, writer: ((VolumeOutcome) -> Void)?
+  private var poller: VolumeWorkers.Completion?, writer: VolumeWorkers.Completion?
   private var pollTimer: DelayedCall?, lease: DelayedCall?
 
   private static let chunkBytes = 512 << 10
@@ -50,7 +50,7 @@ private final class VolumeWorkerLink {
     renewLease()
   }
 
-  func poll(_ completion: @escaping (VolumeOutcome) -> Void) {
+  func poll(_ completion: @escaping VolumeWorkers.Completion) {
     report()
     poller = completion
     renewLease()
@@ -59,7 +59,7 @@ private final class VolumeWorkerLink {
   }
 
   /// Completes when the worker has taken the bytes, which holds the other node back.
-  func write(_ order: VolumeOrder, _ completion: @escaping (VolumeOutcome) -> Void) {
+  func write(_ order: VolumeOrder, _ completion: @escaping VolumeWorkers.Completion) {
     writer = completion
     guard let data, !order.data.isEmpty else { return finishWrite(isLast: order.isLast) }
     data.whenSent = { [weak self, isLast = order.isLast] in self?.finishWrite(isLast: isLast) }
@@ -70,7 +70,7 @@ private final class VolumeWorkerLink {
 
   private func finishWrite(isLast: Bool) {
     if isLast, data != nil { shutdown(socket, Int32(SHUT_WR)) }
-    writer.take()?(.progress(VolumeProgress()))
+    writer.take()?(.success(VolumeProgress()))
   }
 
   private func renewLease() {
@@ -112,18 +112,21 @@ private final class VolumeWorkerLink {
   private func report() {
     guard let completion = poller.take() else { return }
     pollTimer.take()?.cancel()
-    if let outcome, outcome.kind == .failed { return completion(.failure(outcome.texts.joined())) }
+    if let outcome, outcome.kind == .failed { return completion(.failure(.refused(outcome.texts.joined()))) }
     var progress = VolumeProgress()
     progress.data = output
     progress.result = outcome?.result
     output = []
     if progress.data.count >= Self.chunkBytes { data?.setReading(true) }
-    completion(.progress(progress))
+    completion(.success(progress))
   }
 }
 
 /// Carries out the leader's `VolumeOrder`s. Each volume has at most one worker, which a later order replaces.
 public final class VolumeWorkers {
+  /// Receives the answer to an order.
+  public typealias Completion = NodeHandlers.Completion<VolumeProgress>
+
   private let loop: Loop
   private let directory: String
   private let program: String
@@ -151,25 +154,25 @@ public final class VolumeWorkers {
   }
 
   /// Calls `completion` once, possibly at once.
-  public func perform(_ order: VolumeOrder, completion: @escaping (VolumeOutcome) -> Void) {
+  public func perform(_ order: VolumeOrder, completion: @escaping Completion) {
     let id = order.volume.id
     scheduleSweep(of: id)
     switch order.verb {
     case .poll, .write, .cancel:
       guard let link = links[id], link.order.operation == order.operation, link.order.step == order.step else {
-        return completion(.failure("the agent was restarted meanwhile; try again"))
+        return completion(.failure(.refused("the agent was restarted meanwhile; try again")))
       }
       if order.verb == .cancel { link.cancel() }
       if order.verb == .write { link.write(order, completion) } else { link.poll(completion) }
     case .adopt, .retire:
       let directories = VolumeDirectories(parent: directory, id: id)
       loop.submitWork(
-        { () -> VolumeOutcome in
+        { () -> Result<VolumeProgress, NodeFailure> in
           do {
-            return .progress(
+            return .success(
               try order.verb == .adopt ? directories.adopt(operation: order.operation) : directories.retire())
           } catch {
-            return .failure("\(error)")
+            return .failure(.refused("\(error)"))
           }
         }, completion: completion)
     case .backup, .restore, .measure, .send, .receive:
@@ -178,9 +181,9 @@ public final class VolumeWorkers {
         links[id] = try VolumeWorkerLink(order, command: [program, VolumeWorker.subcommand, directory], on: loop) {
           [unowned self] in answer($0, about: order.volume)
         }
-        completion(.progress(VolumeProgress()))
+        completion(.success(VolumeProgress()))
       } catch {
-        completion(.failure("\(error)"))
+        completion(.failure(.refused("\(error)")))
       }
     }
   }

@@ -1,9 +1,14 @@
 import Base
 import Wire
 
+extension NodeCall<VolumeOrder, VolumeProgress> {
+  /// Has a node work on a volume's files.
+  public static let volumeWork = Self(method: .hostVolumeWork, patience: .seconds(80))
+}
+
 /// The request of `HostVolume.Work`, with which the leader has a client work on a volume's files
 /// (docs/internals/volume-data.md).
-public struct VolumeOrder: Record, Hashable, Sendable {
+public struct VolumeOrder: NodeCallRequest, Hashable {
   /// What the call does.
   public enum Verb: String, WireEnum, Sendable {
     /// These start a worker process, and are answered at once.
@@ -43,6 +48,9 @@ public struct VolumeOrder: Record, Hashable, Sendable {
   public var isLast = false
 
   public init() {}
+
+  /// A volume can return to a node before the order to retire its former copy has arrived there.
+  public var effect: NodeCallHeader.Effect? { verb == .adopt ? .keeps : verb == .retire ? .removes : nil }
 
   public mutating func declare(_ field: inout Fields) {
     field("Verb", &verb)

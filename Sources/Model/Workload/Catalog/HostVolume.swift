@@ -219,3 +219,13 @@ extension Allocation {
     return group?.volumes.values.filter { $0.type == "host" && $0.sourceName(forIndex: index ?? 0) == name } ?? []
   }
 }
+
+extension HostVolumeConfig: NodeCallRequest {
+  /// These are Nomad's calls, which get no further fields.
+  public var effect: NodeCallHeader.Effect? { nil }
+}
+
+extension NodeCall<HostVolumeConfig, HostVolumeConfig> {
+  /// `HostVolume.Create`, `Register` or `Delete`. A volume's plugin may take a minute.
+  public static func hostVolume(_ method: RPCMethod) -> Self { Self(method: method, patience: .seconds(80)) }
+}

@@ -39,8 +39,13 @@ public struct ImageRequest: Record, Sendable {
   }
 }
 
+extension NodeCall<ImageOrder, ImageProgress> {
+  /// Has a node work on its blobs. The last chunk of a layer is answered when the whole layer is verified and flushed.
+  public static let imageWork = Self(method: .imageWork, patience: .seconds(45))
+}
+
 /// The request of `Image.Work`, with which the leader has a client work on its blobs.
-public struct ImageOrder: Record, Hashable, Sendable {
+public struct ImageOrder: NodeCallRequest, Hashable {
   /// What the call does.
   public enum Verb: String, WireEnum, Sendable {
     /// Removes the files of `unwanted`, and lists the others.
@@ -60,6 +65,9 @@ public struct ImageOrder: Record, Hashable, Sendable {
   public static let partialSuffix = ".part"
 
   public init() {}
+
+  /// A new image can have a layer whose removal is on its way.
+  public var effect: NodeCallHeader.Effect? { verb == .hold ? .keeps : unwanted.isEmpty ? nil : .removes }
 
   public mutating func declare(_ field: inout Fields) {
     field("Verb", &verb)

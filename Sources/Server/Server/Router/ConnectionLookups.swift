@@ -82,26 +82,9 @@ struct ConnectionLookups: Sendable {
 extension ServerCore {
   static let noPathToNode = RPCErrorCode.noPathToNode.rawValue
 
-  /// Calls a client on this server's own behalf: over its connection here, or else through the server that has one,
-  /// where the method has `Client` before its name. False if there is no path to the client, and then `finish` does not
-  /// run.
-  mutating func call(
-    client node: NodeID, _ method: RPCMethod, _ body: [UInt8], _ effects: inout Effects,
-    then finish: @escaping Continuation<PeerResponse>
-  ) -> Bool {
-    guard let relayed = RPCMethod(rawValue: "Client" + method.name) else { return false }
-    let limit = .seconds(15) + relayed.extraTimeout
-    if let session = connection(of: node) {
-      let id = rpc.call(
-        method, overSession: session.id, deadline: now.instant + limit, at: now.instant, effects: &effects
-      ) { $0 += body }
-      calls[id] = .then(finish)
-      return true
-    }
-    return connectionLookup(node, for: .newest, &effects) { server, found, effects in
-      guard let address = found?.server else { return finish(&server, .none(Self.noPathToNode), &effects) }
-      server.core.call(relayed, to: address, within: limit, body, &effects, then: finish)
-    }
+  /// False if a `NodeCall` is certain to fail, because the node is not connected here and there is no other server.
+  mutating func mayReach(_ node: NodeID) -> Bool {
+    connection(of: node) != nil || region.directory.localAlive.count > 1
   }
 
   /// Asks every other server of the region about a client. Returns false if no lookup was started. A lookup that wants

@@ -305,13 +305,16 @@ extension RPCMethod {
       .leader { server, request, effects in try server.images.delete(request, &server.core, &effects) }
     case .clientImageWork: .client(as: .imageWork)
 
+    // MARK: Other calls to nodes
+    case .clientHostCall: .client(as: .hostCall)
+
     // MARK: Not served
     case .evalAcknowledge, .evalReject, .evalUpdate, .evalCreate, .evalReblock, .evalReap, .planSubmit, .deploymentReap,
       .jobBatchDeregister, .allocationUpdateDesiredTransition, .keyringUpdate, .agentProfile,
       .unrecognized:
       .nomad
     case .clientServersChanged, .allocationsChecks, .allocationsStats, .allocationsRestart, .allocationsSignal,
-      .allocationsCollect, .allocationsCollectAll, .clientCheckCertificate, .hostVolumeWork, .imageWork:
+      .allocationsCollect, .allocationsCollectAll, .clientCheckCertificate, .hostVolumeWork, .imageWork, .hostCall:
       .nobody
     }
   }

@@ -315,23 +315,20 @@ struct ImageService: Service {
     _ order: ImageOrder, to node: NodeID, _ core: inout ServerCore, _ effects: inout Effects,
     then next: @escaping Continuation<ImageProgress>
   ) {
-    var order = order
-    order.nodeID = "\(node)"
-    let body = order.packed
-    order.chunk.data = []
+    var withoutData = order
+    withoutData.chunk.data = []
     let name = core.replica.state.node(node)?.name ?? "\(node)"
-    let finish: Continuation<PeerResponse> = { [order] server, answer, effects in
-      var progress: ImageProgress
-      switch answer {
-      case .refused(let text), .none(let text): progress = ImageProgress(failure: "the agent does not answer (\(text))")
-      case .reply(let bytes):
-        progress = (try? ImageProgress(decoding: bytes.bytes)) ?? ImageProgress(failure: "the answer is malformed")
-      }
+    NodeCall.imageWork.send(order, to: node, &core, &effects) { [order = withoutData] server, answer, effects in
+      var progress =
+        switch answer {
+        case .success(let reply): reply
+        case .failure(.refused(let text)): ImageProgress(failure: text)
+        case .failure(.silent(let text)): ImageProgress(failure: "the agent does not answer (\(text))")
+        case .failure(.notConnected): ImageProgress(failure: "the agent does not answer (no connection)")
+        }
       if !progress.failure.isEmpty, !progress.isDamaged { progress.failure = "on \(name), \(progress.failure)" }
       server.images.holders.record(progress, to: order, from: node, at: server.core.now.instant)
       next(&server, progress, &effects)
     }
-    if core.call(client: node, .imageWork, body, &effects, then: finish) { return }
-    core.offLoop("images", { PeerResponse.none("no connection") }, then: finish)
   }
 }

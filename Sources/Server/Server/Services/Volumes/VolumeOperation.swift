@@ -74,7 +74,7 @@ struct VolumeOperation {
   func cancel(_ core: inout ServerCore, _ effects: inout Effects) {
     for order in exchange.cancellations {
       guard let node = try? NodeID(order.nodeID) else { continue }
-      _ = core.call(client: node, .hostVolumeWork, order.packed, &effects) { _, _, _ in }
+      NodeCall.volumeWork.send(order, to: node, &core, &effects) { _, _, _ in }
     }
   }
 
@@ -102,6 +102,7 @@ struct VolumeOperation {
     case .adopt: return work([.adopt], "Switching")
     case .retire: return work([.retire], "Setting the former copy aside")
     case .withhold:
+      if core.hasPlantedBug(.commitBeforeAdopt) { plan.commitEarly() }
       let batch = planning.openBatch
       isWithheld = true
       planning.withhold(plan.history.volume, true, &core, &effects)
@@ -214,25 +215,24 @@ struct VolumeOperation {
   private func call(_ order: VolumeOrder, side: Int, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let node = try NodeID(order.nodeID)
     let name = Self.name(of: node, core)
-    let isSent = core.call(client: node, .hostVolumeWork, order.packed, &effects) {
+    NodeCall.volumeWork.send(order, to: node, &core, &effects) {
       [id = activity.id, step = position, verb = order.verb] server, answer, _ in
       server.volumeData.update(id) { if $0.position == step { $0.handle(answer, to: verb, side: side, from: name) } }
     }
-    if !isSent { throw RequestError.refused("\(name) cannot be reached; start its agent, and try again") }
   }
 
-  private mutating func handle(_ answer: PeerResponse, to verb: VolumeOrder.Verb, side: Int, from node: String) {
+  private mutating func handle(
+    _ answer: Result<VolumeProgress, NodeFailure>, to verb: VolumeOrder.Verb, side: Int, from node: String
+  ) {
     guard callFailure == nil else { return }
     switch answer {
-    // A server that has relayed the call reports a lost connection as an error.
-    case .refused(let text) where text == "rpc error: EOF" || RPCErrorCode(parsing: text) == .noPathToNode,
-      .none(let text):
-      callFailure = "\(node) does not answer (\(text)); try again when it does"
-    case .refused(let text):
+    case .failure(.notConnected): callFailure = "\(node) cannot be reached; start its agent, and try again"
+    case .failure(.silent(let text)): callFailure = "\(node) does not answer (\(text)); try again when it does"
+    case .failure(.refused(let text)):
       callFailure =
         "on \(node), " + String(decoding: text.trimmingPrefix("rpc error: ").utf8.prefix(1000), as: UTF8.self)
-    case .reply(let bytes):
-      guard let reply = try? VolumeProgress(decoding: bytes.bytes), (reply.path + reply.formerPath).utf8.count <= 8192
+    case .success(let reply):
+      guard (reply.path + reply.formerPath).utf8.count <= 8192
       else { return callFailure = "the answer of \(node) cannot be read" }
       activity.sentBytes += Int64(reply.data.count)
       exchange.handle(reply, to: verb, side: side)

@@ -73,6 +73,13 @@ struct VolumePlan {
     if steps.contains(.stop) { try requireStoppableUsers(state) }
   }
 
+  /// Plants the bug `commitBeforeAdopt`.
+  mutating func commitEarly() {
+    if let adopt = steps.firstIndex(of: .adopt), let commit = steps.firstIndex(of: .commit) {
+      steps.swapAt(adopt, commit)
+    }
+  }
+
   private static func staticVolume(_ change: VolumeChange, _ state: StateStore) throws -> VolumeHistory {
     guard change.action == .include, !change.name.isEmpty else { throw RequestError.coded(404, "volume not found") }
     let node = try workingNode(change.nodeID, state)

@@ -231,32 +231,31 @@ struct VolumeService: Service {
       return fail(number, "volume cannot be removed from unknown node without force=true", &core, &effects)
     }
     operations[number]?.stage = .calling
-    let isSent = core.call(client: node, operation.method, operation.volume.config.packed, &effects) {
+    NodeCall.hostVolume(operation.method).send(operation.volume.config, to: node, &core, &effects) {
       server, answer, effects in
       server.volumes.answered(number, answer, &server.core, &effects)
     }
-    if !isSent { answered(number, .none(ServerCore.noPathToNode), &core, &effects) }
   }
 
   private mutating func answered(
-    _ number: UInt64, _ answer: PeerResponse, _ core: inout ServerCore, _ effects: inout Effects
+    _ number: UInt64, _ answer: Result<HostVolumeConfig, NodeFailure>, _ core: inout ServerCore,
+    _ effects: inout Effects
   ) {
     guard let operation = operations[number] else { return }
     let name = operation.method.name
     switch answer {
-    case .reply(let bytes):
+    case .success(let made):
       guard operation.method == .hostVolumeCreate else { break }
-      guard let made = try? HostVolumeConfig(decoding: bytes.bytes), made.path.utf8.count <= 4096 else {
+      guard made.path.utf8.count <= 4096 else {
         return fail(number, "\(name) error: the client's answer cannot be read", &core, &effects)
       }
       operations[number]?.volume.config.path = made.path
       operations[number]?.volume.config.bytes = made.bytes
-    case .none(let text), .refused(let text):
-      // Force is for a node that cannot be reached, not for one that rejects the request.
-      let isUnreachable = answer == .none(text) || RPCErrorCode(parsing: text) == .noPathToNode
-      if operation.isForced, isUnreachable { break }
-      // "No path to node" normally becomes 404, which here would mean that there is no such volume.
-      if text == ServerCore.noPathToNode { return fail(number, RPCErrorText.coded(500, text), &core, &effects) }
+    // Force is for a node that cannot be reached, not for one that rejects the request.
+    case .failure(.notConnected) where operation.isForced, .failure(.silent) where operation.isForced: break
+    // "No path to node" normally becomes 404, which here would mean that there is no such volume.
+    case .failure(.notConnected): return fail(number, RPCErrorText.coded(500, ServerCore.noPathToNode), &core, &effects)
+    case .failure(.silent(let text)), .failure(.refused(let text)):
       return fail(number, text.hasPrefix(name) ? text : "\(name) error: \(text)", &core, &effects)
     }
     write(number, &core, &effects)
@@ -272,7 +271,7 @@ struct VolumeService: Service {
       var config = volume.config
       if operation.method == .hostVolumeRegister { config.plugin = "" }
       if let node = volume.node {
-        _ = core.call(client: node, .hostVolumeDelete, config.packed, &effects) { _, _, _ in }
+        NodeCall.hostVolume(.hostVolumeDelete).send(config, to: node, &core, &effects) { _, _, _ in }
       }
       return fail(number, "namespace \(namespace.quoted) was changed or deleted meanwhile", &core, &effects)
     }

@@ -1,0 +1,144 @@
+import Base
+import Client
+import Wire
+import Workload
+
+/// What a volume's directory holds. Its task only appends, so a count tells whether a write is missing.
+struct VolumeContent: Record, Hashable {
+  /// The ID of the restore from which the data descends; empty if there was none.
+  var origin = ""
+  /// Since then.
+  var writes = 0
+
+  mutating func declare(_ field: inout Fields) {
+    field("Origin", &origin)
+    field("Writes", &writes)
+  }
+}
+
+/// The volume directories of one machine. It stands in for `VolumePlugins` and `VolumeWorkers`, with rsync and restic.
+final class VirtualVolumes {
+  typealias Completion = NodeHandlers.Completion<VolumeProgress>
+
+  private final class Worker {
+    let order: VolumeOrder
+    /// It ends with this life of the agent.
+    let life: Int
+    var input: [UInt8] = [], output: [UInt8] = []
+    var hasAllInput = false
+
+    init(_ order: VolumeOrder, life: Int) {
+      self.order = order
+      self.life = life
+    }
+  }
+
+  /// The directories that tasks mount, by the volume's ID.
+  var homes: [String: VolumeContent] = [:]
+  /// Called before a directory in `homes` is replaced or set aside.
+  var willRename: () -> Void = {}
+  /// Called when an order has taken effect, and is not answered yet.
+  var didPerform: (VolumeOrder) -> Void = { _ in }
+  /// The copies that are being made. A complete one has the ID of its operation as its receipt.
+  private var copies: [String: (content: VolumeContent, receipt: String?)] = [:]
+  private var workers: [String: Worker] = [:]
+  private unowned let agent: VirtualAgent
+  private unowned let simulation: Simulation
+
+  /// Small enough for a copy to take several calls.
+  private static let chunkBytes = 16
+
+  init(_ agent: VirtualAgent, in simulation: Simulation) {
+    self.agent = agent
+    self.simulation = simulation
+  }
+
+  func perform(_ directive: VolumeDirective) -> VolumeOutcome {
+    var volume = directive.volume
+    switch directive.action {
+    case .check: break
+    case .delete: homes[volume.id] = nil
+    case .create:
+      if directive.formerPath == nil, homes[volume.id] == nil { homes[volume.id] = VolumeContent() }
+      guard homes[volume.id] != nil else { return .failure("the volume's directory is missing") }
+      volume.path = Self.path(of: volume.id)
+    }
+    return .done(volume)
+  }
+
+  func perform(_ order: VolumeOrder, completion: @escaping Completion) {
+    simulation.afterDiskWork(on: agent) { [self] in
+      let result = Result { () throws(NodeFailure) in try carryOut(order) }
+      if order.verb != .poll, order.verb != .write { simulation.note("\(agent.plan.name) is told to \(order.verb)") }
+      didPerform(order)
+      completion(result)
+    }
+  }
+
+  private func carryOut(_ order: VolumeOrder) throws(NodeFailure) -> VolumeProgress {
+    let id = order.volume.id
+    switch order.verb {
+    case .backup, .restore, .measure, .send, .receive: try start(order)
+    case .poll: return try proceed(worker(of: order))
+    case .write:
+      let worker = try worker(of: order)
+      worker.input += order.data
+      worker.hasAllInput = order.isLast
+    case .cancel: workers[try worker(of: order).order.volume.id] = nil
+    case .retire: return replace(id, with: nil)
+    case .adopt:
+      guard copies[id]?.receipt == order.operation else { throw .refused("the new copy is no longer there") }
+      return replace(id, with: copies.removeValue(forKey: id)?.content)
+    }
+    return VolumeProgress()
+  }
+
+  private func start(_ order: VolumeOrder) throws(NodeFailure) {
+    let id = order.volume.id
+    let worker = Worker(order, life: agent.life)
+    workers[id] = worker
+    if order.verb == .receive { copies[id]?.receipt = nil } else { copies[id] = nil }
+    if order.verb == .receive || order.verb == .restore { return }
+    guard let content = homes[id] else { throw .refused("the volume has no directory") }
+    if order.verb == .send { worker.output = content.packed }
+  }
+
+  private func worker(of order: VolumeOrder) throws(NodeFailure) -> Worker {
+    guard let worker = workers[order.volume.id], worker.life == agent.life, worker.order.operation == order.operation,
+      worker.order.step == order.step
+    else { throw .refused("the work was interrupted") }
+    return worker
+  }
+
+  private func proceed(_ worker: Worker) throws(NodeFailure) -> VolumeProgress {
+    let order = worker.order
+    let id = order.volume.id
+    var progress = VolumeProgress()
+    progress.data = Array(worker.output.prefix(Self.chunkBytes))
+    worker.output.removeFirst(progress.data.count)
+    guard worker.output.isEmpty, worker.hasAllInput || order.verb != .receive else { return progress }
+    progress.result = VolumeSnapshot()
+    if order.verb == .backup { progress.result?.id = String(simulation.random.uuid().prefix(8)) }
+    if order.verb == .restore { copies[id] = (VolumeContent(origin: order.operation), order.operation) }
+    guard order.verb == .receive else { return progress }
+    let input = worker.input
+    guard let sent = try? VolumeContent(decoding: input.bytes) else {
+      simulation.checker.violation("\(agent.plan.name) has received other bytes than were sent")
+      throw .refused("the copy is garbled")
+    }
+    // The last pass goes by sizes and times, so it cannot be relied on to bring a change to a file that is there.
+    copies[id] = order.pass == .rest ? (copies[id]?.content ?? sent, order.operation) : (sent, nil)
+    return progress
+  }
+
+  private func replace(_ id: String, with content: VolumeContent?) -> VolumeProgress {
+    if homes[id] != nil { willRename() }
+    homes[id] = content
+    var progress = VolumeProgress()
+    progress.result = VolumeSnapshot()
+    if content != nil { progress.path = Self.path(of: id) }
+    return progress
+  }
+
+  private static func path(of id: String) -> String { "/volumes/" + id }
+}
