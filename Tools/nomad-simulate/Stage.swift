@@ -20,6 +20,7 @@ struct Stage: Sendable {
   static let setup = Stage("setup") { SetupScenario(seed: $0, plantedBug: $1) }
   static let tasks = Stage("tasks") { TaskScenario(seed: $0, plantedBug: $1) }
   static let reach = Stage("reach") { ReachScenario(seed: $0, plantedBug: $1) }
+  static let data = Stage("data") { DataScenario(seed: $0, plantedBug: $1) }
   static let all = [
     operation, tasks, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
     Stage("bootstrap") { seed, _ in BootstrapScenario(seed: seed) },
@@ -32,7 +33,7 @@ struct Stage: Sendable {
     Stage("copies") { seed, _ in CopyScenario(seed: seed) },
     Stage("clocks") { seed, _ in ClockScenario(seed: seed) },
     Stage("secure") { seed, _ in SecureScenario(seed: seed) },
-    Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, reach, raft,
+    Stage("recovery") { seed, _ in RecoveryScenario(seed: seed) }, setup, reach, data, raft,
   ]
 
   static let raft = Stage(name: "raft", emptyReport: .raft(SimulationReport())) { seed, plantedBug, trace in
@@ -47,6 +48,7 @@ struct Stage: Sendable {
   /// The stage in which a planted flaw must be found.
   static func finding(_ plantedBug: PlantedBug) -> Stage {
     if PlantedBug.ofTasks.contains(plantedBug) { return tasks }
+    if PlantedBug.ofData.contains(plantedBug) { return data }
     if plantedBug == .detourForgotten { return reach }
     if plantedBug == .clustersMix || plantedBug == .addressesCountAsMachines { return setup }
     return PlantedBug.ofConsensus.contains(plantedBug) ? raft : operation

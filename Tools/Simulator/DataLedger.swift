@@ -1,0 +1,84 @@
+import Base
+import Client
+import State
+import Wire
+import Workload
+
+/// Lets the tasks of `DataScenario` write to its volume, and checks the disks against what users were told.
+final class DataLedger {
+  /// The latest state that any server has applied.
+  private(set) var state: StateStore?
+  /// The nodes that a push has named as the holders of an image, by its name. An entry lasts while the image is needed.
+  var images: [String: (files: [String], holders: [String])] = [:]
+  private let clients: [VirtualAgent]
+  private unowned let simulation: Simulation
+  /// How many writes tasks have acknowledged, by `VolumeContent.origin`.
+  private var acknowledged: [String: Int] = [:]
+  /// The origins that the volume has had, the current one last.
+  private var origins: [String] = []
+  /// When the record last named each node.
+  private var lastHome: [String: Instant] = [:]
+  /// The allocations that were on a node while the servers took it for lost.
+  private var abandoned: Set<AllocationID> = []
+
+  var volume: HostVolumeConfig? { state?.hostVolumes.first?.config }
+
+  init(_ clients: [VirtualAgent], in simulation: Simulation) {
+    self.clients = clients
+    self.simulation = simulation
+    for client in clients {
+      client.volumes?.willRename = { [unowned self, unowned client] in
+        require(client.tasks.isEmpty, "\(client.plan.name) renames the volume under a running task")
+      }
+    }
+  }
+
+  func observe(_ newer: StateStore) {
+    state = newer
+    newer.forEachNode { if $0.isSilent { abandoned.formUnion(newer.allocations(on: $0.id).map(\.id)) } }
+    check()
+  }
+
+  /// Checks the disks, and then has every running task write once.
+  func check() {
+    for (name, image) in images.sorted(by: { $0.key < $1.key }) {
+      for client in clients where image.holders.contains(client.nodeID) {
+        require(client.blobs?.files.isSuperset(of: image.files) == true, "\(client.plan.name) lacks a blob of \(name)")
+      }
+    }
+    guard let volume, let home = clients.first(where: { $0.nodeID == volume.nodeID }) else { return }
+    let name = home.plan.name
+    guard let content = home.volumes?.homes[volume.id] else {
+      return simulation.checker.violation("the volume's record names \(name), which does not have its data")
+    }
+    let expected = acknowledged[content.origin, default: 0]
+    require(content.writes == expected, "\(name) has \(content.writes) of \(expected) acknowledged writes")
+    if origins.last != content.origin {
+      require(!origins.contains(content.origin), "\(name) has brought back the data from before a restore")
+      origins.append(content.origin)
+    }
+    lastHome[volume.nodeID] = simulation.now
+    require(home.tasks.count <= 1, "the volume has \(home.tasks.count) writers on \(name)")
+    for other in clients where other !== home {
+      guard let copy = other.volumes?.homes[volume.id], !other.tasks.isEmpty else { continue }
+      // Nobody can stop the tasks of a lost node. Who restores the volume elsewhere gives up what they write.
+      let isGivenUp = copy.origin != content.origin && other.tasks.allSatisfy { abandoned.contains($0.allocation) }
+      require(isGivenUp, "\(other.plan.name) writes to the volume, which is on \(name)")
+    }
+    guard !home.tasks.isEmpty else { return }
+    home.volumes?.homes[volume.id]?.writes += 1
+    acknowledged[content.origin] = expected + 1
+  }
+
+  /// A move or a restore that was asked for at `start` is reported as successful.
+  func succeeded(_ activity: VolumeActivity, since start: Instant) {
+    check()
+    let action = activity.change.action
+    require(lastHome[activity.change.nodeID, default: .start] >= start, "a successful \(action) has missed its node")
+    require(action != .restore || origins.contains(activity.id), "a successful restore has not replaced the data")
+  }
+
+  private func require(_ condition: Bool, _ violation: @autoclosure () -> String) {
+    if !condition { simulation.checker.violation(violation()) }
+  }
+}
