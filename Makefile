@@ -103,7 +103,7 @@ sim-flaws: deps ## Plant one bug at a time, in a build of its own, and fail if t
 	$(SCRATCH)/planted/release/nomad-simulate --flaw all --runs 2000
 
 torture: release ## Break ROUNDS=10 real clusters under load, from SEED=...; ROUND=n repeats one. Needs root
-	pytest-3 -v Tests/System/torture -k $(if $(SECURE),test_secure,test_open) --seed $(SEED) --bin $(DIST) \
+	pytest-3 -v Tests/Clusters/forming/torture -k $(if $(SECURE),test_secure,test_open) --seed $(SEED) --bin $(DIST) \
 	  --rounds $(or $(ROUND),$$(seq $(ROUNDS)))
 
 conformance: release ## Compare with the recordings of Nomad in CORPUS=directory. Needs root

@@ -55,9 +55,10 @@ func shim(_ name: String, _ dependencies: [Target.Dependency] = [], linking libr
 
 func name(at path: String) -> String { String(path.reversed().prefix { $0 != "/" }.reversed()) }
 
-func tests(_ name: String, _ dependencies: [Target.Dependency], excluding excluded: [String] = []) -> Target {
+func tests(_ path: String, _ dependencies: [Target.Dependency], excluding excluded: [String] = []) -> Target {
   .testTarget(
-    name: name + "Tests", dependencies: dependencies, path: "Tests/" + name, exclude: excluded, swiftSettings: settings)
+    name: name(at: path) + "Tests", dependencies: dependencies, path: "Tests/" + path, exclude: excluded,
+    swiftSettings: settings)
 }
 
 /// `NOMADD_DOCKER=/path/of/docker.sock` adds the tests that need a Docker engine.
@@ -156,62 +157,72 @@ let package = Package(
       name: "nomadd-entrypoint", path: "Sources/Programs/nomadd-entrypoint",
       linkerSettings: [.unsafeFlags(["-static-executable", "-nostartfiles"])]),
 
-    module("Product", ["nomad", "nomadd", "nomadd-entrypoint"], in: "Tools"),
+    module("Build/Product", ["nomad", "nomadd", "nomadd-entrypoint"], in: "Tools"),
     // The baseline of the gossip bench.
-    .target(name: "CBench", path: "Tools/CBench", linkerSettings: [.linkedLibrary("uv")]),
+    .target(name: "CBench", path: "Tools/Bench/CBench", linkerSettings: [.linkedLibrary("uv")]),
     // Counts what a program allocates.
-    .target(name: "CAllocations", path: "Tools/CAllocations"),
-    module("Harness", ["Crypto", "HTTP"], in: "Tools"),
-    module("RaftSimulator", ["Raft"], in: "Tools"),
-    module("Simulator", ["Agent"], in: "Tools"),
-    executable("nomad-bench", ["APIClient", "CAllocations", "CBench", "Harness", "Reactor", "Server"], in: "Tools"),
-    module("Distribution", ["Product", "nomad-bench"], in: "Tools"),
-    executable("nomad-fuzz", ["Flags", "Harness", "Region"], in: "Tools"),
-    executable("nomad-simulate", ["Flags", "RaftSimulator", "Simulator"], in: "Tools"),
+    .target(name: "CAllocations", path: "Tools/Bench/CAllocations"),
+    module("Testing/Harness", ["Crypto", "HTTP"], in: "Tools"),
+    module("Simulators/RaftSimulator", ["Raft"], in: "Tools"),
+    module("Simulators/Simulator", ["Agent"], in: "Tools"),
+    executable(
+      "Bench/nomad-bench", ["APIClient", "CAllocations", "CBench", "Harness", "Reactor", "Server"], in: "Tools"),
+    module("Build/Distribution", ["Product", "nomad-bench"], in: "Tools"),
+    executable("Testing/nomad-fuzz", ["Flags", "Harness", "Region"], in: "Tools"),
+    executable("Simulators/nomad-simulate", ["Flags", "RaftSimulator", "Simulator"], in: "Tools"),
 
-    tests("Base", ["Base"]),
-    tests("Wire", ["RPC", "Workload"]),
-    tests("Flags", ["Flags"]),
-    tests("Workload", ["Workload"], excluding: ["Corpus"]),
-    tests("Scheduler", ["JSON", "JobRules", "Scheduler"], excluding: ["Corpus"]),
-    tests("Gossip", ["Membership"]),
-    tests("Membership", ["Membership"]),
-    tests("Raft", ["Raft", "RaftSimulator"]),
-    tests("RPC", ["RPC"]),
-    tests("Crypto", ["Crypto", "Region"]),
-    tests("Joining", ["Joining"]),
-    tests("Cloud", ["Cloud"]),
-    tests("HTTP", ["GRPC"]),
-    tests("Patterns", ["Patterns"]),
-    tests("JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),
-    tests("Templates", ["Configuration", "Templates"], excluding: ["Corpus"]),
-    tests("Compose", ["Compose"]),
-    tests("Policies", ["Policies"]),
-    tests("Audit", ["Audit", "Workload"]),
-    tests("State", ["State"], excluding: ["Corpus"]),
-    tests("JobRules", ["JobRules", "Workload"], excluding: ["Corpus"]),
-    tests("Diagnostics", ["Diagnostics"]),
-    tests("Dashboard", ["Dashboard"]),
-    tests("Archive", ["Archive"]),
-    tests("Region", ["Region"]),
-    tests("Server", ["JobRules", "Server"], excluding: ["Corpus"]),
-    tests("Client", ["Client"]),
-    tests("Discovery", ["Discovery"]),
-    tests("Mesh", ["Mesh"]),
-    tests("Configuration", ["Configuration"], excluding: ["CommandLines.txt"]),
-    tests("API", ["API", "Archive", "nomad"], excluding: ["Corpus"]),
-    tests("Command", ["HTTP", "Policies", "nomad"], excluding: ["Corpus"]),
-    tests("Ingress", ["Ingress"]),
-    tests("Migration", ["Migration"]),
-    tests("Reactor", ["Reactor"]),
+    tests("Support/Base", ["Base"]),
+    tests("Support/Flags", ["Flags"]),
+    tests("Support/Crypto", ["Crypto", "Region"]),
+    tests("Support/Patterns", ["Patterns"]),
+    tests("Support/Logging", ["Logging"]),
+    tests("Support/Metrics", ["Metrics"]),
+
+    tests("Model/Wire", ["RPC", "Workload"]),
+    tests("Model/Workload", ["Workload"], excluding: ["Corpus"]),
+    tests("Model/Audit", ["Audit", "Workload"]),
+    tests("Model/JobRules", ["JobRules", "Workload"], excluding: ["Corpus"]),
+    tests("Model/Diagnostics", ["Diagnostics"]),
+
+    tests("Protocols/Gossip", ["Membership"]),
+    tests("Protocols/Membership", ["Membership"]),
+    tests("Protocols/Raft", ["Raft", "RaftSimulator"]),
+    tests("Protocols/RPC", ["RPC"]),
+    tests("Protocols/Joining", ["Joining"]),
+    tests("Protocols/Cloud", ["Cloud"]),
+    tests("Protocols/HTTP", ["GRPC"]),
+    tests("Protocols/Archive", ["Archive"]),
+
+    tests("Languages/JobFile", ["JobFile", "JobRules"], excluding: ["Corpus"]),
+    tests("Languages/Templates", ["Configuration", "Templates"], excluding: ["Corpus"]),
+    tests("Languages/Compose", ["Compose"]),
+    tests("Languages/Policies", ["Policies"]),
+
+    tests("Server/Region", ["Region"]),
+    tests("Server/State", ["State"], excluding: ["Corpus"]),
+    tests("Server/Scheduler", ["JSON", "JobRules", "Scheduler"], excluding: ["Corpus"]),
+    tests("Server/Server", ["JobRules", "Server"], excluding: ["Corpus"]),
+
+    tests("System/Reactor", ["Reactor"]),
+    tests("System/Durable", ["Durable"]),
+
+    tests("Client/Client", ["Client"]),
+    tests("Client/Discovery", ["Discovery"]),
+    tests("Client/Mesh", ["Mesh"]),
     // The program becomes the parent of the processes that the tests start.
-    tests("Runner", ["HTTP", "Runner", "nomadd"], excluding: ["Corpus"] + testsWithoutEngine),
-    tests("Logging", ["Logging"]),
-    tests("Metrics", ["Metrics"]),
-    tests("Durable", ["Durable"]),
-    tests("Smoke", ["Harness", "Simulator"]),
+    tests("Client/Runner", ["HTTP", "Runner", "nomadd"], excluding: ["Corpus"] + testsWithoutEngine),
+
+    tests("Agent/API", ["API", "Archive", "nomad"], excluding: ["Corpus"]),
+    tests("Agent/Dashboard", ["Dashboard"]),
+    tests("Agent/Configuration", ["Configuration"], excluding: ["CommandLines.txt"]),
+
+    tests("Programs/Command", ["HTTP", "Policies", "nomad"], excluding: ["Corpus"]),
+    tests("Programs/Ingress", ["Ingress"]),
+    tests("Programs/Migration", ["Migration"]),
+    tests("Programs/Smoke", ["Harness", "Simulator"]),
+    tests("Programs/Bench", ["Base", "nomad-bench"]),
+
     tests("Simulation", ["Cloud", "Simulator"]),
-    tests("Bench", ["Base", "nomad-bench"]),
     tests("EndToEnd", ["Gossip", "Harness", "RPC", "Raft"]),
     tests("Interop", ["HTTP", "Harness", "Membership", "Raft", "Reactor", "Region"], excluding: ["go", "python"]),
     tests("Tidy", []),
@@ -241,7 +252,7 @@ if Context.environment["NOMADD_QUICK"] == "1" {
   package.targets.removeAll { (slow + tools).contains($0.name) }
 }
 
-// `NOMADD_SUITES=Raft,Server` builds only those folders of Tests. A filter alone would still compile all of them.
+// `NOMADD_SUITES=Raft,Server` builds only those suites. A filter alone would still compile all of them.
 if let suites = Context.environment["NOMADD_SUITES"]?.split(separator: ",").map({ "\($0)Tests" }) {
   package.targets.removeAll { $0.type == .test && !suites.contains($0.name) }
 }

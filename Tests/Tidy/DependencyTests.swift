@@ -8,6 +8,16 @@ import Testing
     try String(contentsOf: SourceTree.root.appending(path: path), encoding: .utf8)
   }
 
+  /// The package manager and pytest pass over other files in silence.
+  @Test func `every file of tests is in a folder that is run`() throws {
+    let suites = try Self.text("Package.swift").matches(of: /tests\(\s*"([^"]+)"/).map { "Tests/\($0.1)/" }
+    for file in SourceTree.files(in: "Tests", extensions: ["swift", "py"]) {
+      let folders = file.path.hasSuffix(".py") ? ["Tests/Clusters/", "Tests/Interop/"] : suites
+      let isRun = folders.contains { file.path.hasPrefix($0) }
+      #expect(isRun, "\(file.path) belongs to no suite")
+    }
+  }
+
   @Test func `no Swift package is fetched`() throws {
     #expect(try !Self.text("Package.swift").contains(".package("))
     #expect(!FileManager.default.fileExists(atPath: SourceTree.root.appending(path: "Package.resolved").path))

@@ -10,8 +10,8 @@ struct SourceTree {
     /// The layer of the file: the folder after `Sources`, or else `Tools` or `Tests`.
     var group: String { folder(path.hasPrefix("Sources/") ? 1 : 0) }
 
-    /// The module of the file: the folder after its group.
-    var module: String { folder(path.hasPrefix("Sources/") ? 2 : 1) }
+    /// The module of the file: the folder after its layer, or after its folder of `Tools`.
+    var module: String { folder(2) }
 
     private func folder(_ depth: Int) -> String {
       path.split(separator: "/").dropFirst(depth).first.map(String.init) ?? ""

@@ -1,0 +1,1 @@
+"""A cluster bears much load, for a long time."""

@@ -1,0 +1,208 @@
+"""Runs each test in a sandbox of its own, several side by side. See docs/internals/testing.md.
+
+The pytest that you start only selects and reports. For each test it starts another pytest in new namespaces, which
+runs that one test. So no test cleans up, and scenarios that share a cluster are the steps of one test.
+"""
+import concurrent.futures
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import time
+import types
+
+import pytest
+
+from harness import FULL, host, peers, sandbox, steps
+
+CORPUS = os.environ.get("CORPUS", str(sandbox.ROOT.parent / "shared/corpus"))
+# The options that tests can read from the fixture `options`.
+OPTIONS = {
+    "bin": dict(type=os.path.abspath, default=str(sandbox.ROOT / ".build/dist"), help="the directory of our programs"),
+    "old-bin": dict(type=os.path.abspath, help="the directory of the programs that old_version upgrades from"),
+    "peer": dict(action="append", default=[], metavar="NAME=PATH", help="use this program, as in nomad=/opt/nomad"),
+    "engine": dict(choices=peers.ENGINES, default="docker", help="for the tests that do not name their engines"),
+    "only": dict(default="", metavar="PATTERN", help="of the steps that share a cluster, play only these"),
+    "seed": dict(type=int, default=1, help="for torture, damage and drill"),
+    "rounds": dict(nargs="+", metavar="NUMBER", help="for torture and compare"),
+    "minutes": dict(type=int, default=120, help="for soak"),
+    "size": dict(action="append", default=[], metavar="NAME=VALUE", help="for load/speed, as in clients=1000"),
+    "corpus": dict(type=os.path.abspath, default=CORPUS, help="the directory with recordings of Nomad"),
+    "output": dict(type=os.path.abspath, help="a directory for what page, compare and load/speed keep"),
+    "details": dict(action="store_true", help="let authorisation list every cell that is not equal"),
+    "write-docs": dict(action="store_true", help="let the tests that generate pages or charts write them"),
+}
+
+# This is a program, which runs as a task.
+collect_ignore = ["data/csi/plugin.py"]
+
+
+def pytest_addoption(parser):
+    group = parser.getgroup("nomadd")
+    group.addoption("--jobs", type=int, default=4, help="how many tests run side by side; with -s only one")
+    group.addoption("--keep", action="store_true", help="also keep the logs of tests that pass")
+    for name, details in OPTIONS.items():
+        group.addoption(f"--{name}", **details)
+
+
+def pytest_configure(config):
+    vars(config.option).update(json.loads(os.environ.pop("NOMADD_TEST_OPTIONS", "{}")))
+    peers.chosen.update(each.split("=", 1) for each in config.option.peer)
+    steps.only = config.option.only
+
+
+def shared_options(config):
+    return {name: config.getoption(name) for name in (each.replace("-", "_") for each in OPTIONS)}
+
+
+def peers_of(item):
+    return [name for mark in item.iter_markers("peers") for name in mark.args]
+
+
+# What is selected.
+
+def pytest_generate_tests(metafunc):
+    if mark := metafunc.definition.get_closest_marker("rounds"):
+        metafunc.parametrize("number", metafunc.config.option.rounds or map(str, range(1, mark.args[0] + 1)))
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config, items):
+    def rarity(item):
+        return 2 if item.get_closest_marker("manual") else 1 if item.get_closest_marker("nightly") and not FULL else 0
+
+    # By its name, because pytest 7 finds no test of an __init__.py by its ID.
+    if sandbox.HOME:
+        items[:] = [item for item in items if item.name == config.option.test]
+    least = min(map(rarity, items), default=0)
+    config.hook.pytest_deselected(items=[item for item in items if rarity(item) > least])
+    items[:] = sorted((item for item in items if rarity(item) == least),
+                      key=lambda item: -item.get_closest_marker("lasts", pytest.mark.lasts(0)).args[0])
+
+
+# Outside the sandboxes.
+
+def run_in_sandbox(item, running):
+    """Returns the outcome and its explanation. `running` gets the process."""
+    option = item.config.option
+    if os.geteuid() and (item.get_closest_marker("root") or item.get_closest_marker("docker")):
+        return "skipped", "it needs root"
+    if item.get_closest_marker("docker") and not shutil.which("dockerd"):
+        return "skipped", "it needs Docker, which `scripts/deps.sh checks` installs"
+    try:
+        # A sandbox has no network.
+        for name in peers_of(item):
+            peers.path(name)
+    except subprocess.CalledProcessError as error:
+        return "skipped" if error.returncode == peers.UNAVAILABLE else "failed", error.stderr.strip()
+
+    limit = None if item.get_closest_marker("manual") else 3600 if FULL else 1500
+    # Debian's Python is the one that has Selenium. Shortly before the limit, it prints where each thread is.
+    words = ["/usr/bin/python3", "-um", "pytest", "-qqs", "-rN", item.path,
+             "-o", f"faulthandler_timeout={limit - 30 if limit else 0}"]
+    home, given = sandbox.make_home(), shared_options(item.config) | {"test": item.name}
+    process = sandbox.start(home, words, {"NOMADD_TEST_OPTIONS": json.dumps(given)},
+                            stdin=subprocess.DEVNULL, stdout=None if option.capture == "no" else subprocess.PIPE,
+                            stderr=subprocess.STDOUT, text=True, errors="replace")
+    running.append(process)
+    try:
+        output = process.communicate(timeout=limit)[0] or ""
+    except subprocess.TimeoutExpired:
+        process.kill()
+        output = f"{process.communicate()[0] or ''}\nIt has not ended within {limit} s.\n"
+    pathlib.Path(home, "test.log").write_text(f"{item.nodeid}\n{output}")
+    if process.returncode:
+        return "failed", f"{output}The logs are in {home}"
+    skip = pathlib.Path(home, "skipped")
+    result = ("skipped", skip.read_text()) if skip.exists() else ("passed", None)
+    if option.keep:
+        item.config.get_terminal_writer().line(f"\nThe logs of {item.nodeid} are in {home}")
+    else:
+        shutil.rmtree(home)
+    return result
+
+
+def report(item, outcome, explanation, seconds):
+    if outcome == "skipped":
+        explanation = (str(item.path), item.location[1] + 1, explanation)
+    item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
+    for each in (pytest.TestReport(item.nodeid, item.location, {}, outcome, explanation, "call", duration=seconds),
+                 pytest.TestReport(item.nodeid, item.location, {}, "passed", None, "teardown")):
+        item.ihook.pytest_runtest_logreport(report=each)
+    item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
+
+
+def pytest_runtestloop(session):
+    option, running = session.config.option, []
+    if sandbox.HOME or option.collectonly or session.testsfailed:
+        return None
+    if not os.access(f"{option.bin}/nomadd", os.X_OK):
+        raise pytest.UsageError(f"there is no {option.bin}/nomadd; run `make release`, or name a directory with --bin")
+
+    def run(item):
+        start = time.monotonic()
+        try:
+            return item, *run_in_sandbox(item, running), time.monotonic() - start
+        except OSError as error:
+            return item, "failed", f"Its sandbox could not be made or removed: {error}", time.monotonic() - start
+
+    pool = concurrent.futures.ThreadPoolExecutor(1 if option.capture == "no" else option.jobs)
+    try:
+        for future in concurrent.futures.as_completed([pool.submit(run, item) for item in session.items]):
+            report(*future.result())
+            if session.shouldfail:
+                raise session.Failed(session.shouldfail)
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
+        for process in running:
+            process.kill()
+    return True
+
+
+# Inside a sandbox.
+
+def pytest_runtest_logreport(report):
+    if sandbox.HOME and report.skipped:
+        pathlib.Path(sandbox.HOME, "skipped").write_text(report.longrepr[2].removeprefix("Skipped: "))
+
+
+@pytest.fixture(autouse=True)
+def verdict_of_steps():
+    """A step that fails lets the others go on, and fails its test here."""
+    yield
+    if steps.failed:
+        pytest.fail(f"these steps have failed: {', '.join(steps.failed)}", pytrace=False)
+    if steps.left_out and not steps.played:
+        pytest.skip(f"no step matches {steps.only!r}")
+
+
+@pytest.fixture
+def engine(pytestconfig):
+    """The name of the container engine, unless `marks.engines` gives it."""
+    return pytestconfig.option.engine
+
+
+@pytest.fixture
+def options(request, engine):
+    """`OPTIONS`, and the paths of programs: `nomadd`, our `cli`, the `engine`, and each peer under its name.
+
+    `nomad` is HashiCorp's program. It is None unless the test asks for that peer, or --peer names it.
+    """
+    values = shared_options(request.config) | {"nomad": None}
+    values |= {name: peers.path(name) for name in [*peers.chosen, *peers_of(request.node)]}
+    values |= {"nomadd": f"{values['bin']}/nomadd", "cli": f"{values['bin']}/nomad", "engine": peers.path(engine)}
+    return types.SimpleNamespace(**values)
+
+
+@pytest.fixture
+def package(options):
+    """Installs the package in the sandbox, for the machines of `harness.host`."""
+    host.prepare(options.bin)
+
+
+@pytest.fixture
+def corpus(options):
+    if not os.path.exists(f"{options.corpus}/docker.jsonl"):
+        pytest.skip(f"there is no corpus in {options.corpus}; name one with --corpus")
+    return pathlib.Path(options.corpus)

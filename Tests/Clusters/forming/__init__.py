@@ -1,0 +1,1 @@
+"""A cluster forms, changes its members and versions, and outlasts faults."""

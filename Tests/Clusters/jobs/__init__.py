@@ -1,0 +1,1 @@
+"""Jobs run as their files say, with every driver."""

@@ -1,0 +1,89 @@
+"""The applications in this folder run under the real Compose, then as `job init -from` converts them, and answer alike.
+
+Each counts visitors in its database, from 41 on. All their passwords begin with `hunter2`.
+"""
+import pathlib
+import shutil
+
+from guides.tutorial import world
+from harness import acme, eventually, expect, expect_in, marks, sandbox
+from harness.host import Host
+from harness.images import Image, start_docker
+
+
+def make_host(images):
+    host = Host("host")
+    (host.config / "cpu.hcl").write_text("client { cpu_total_compute = 4000 }\n")
+    host.run(f"ip route add default via {sandbox.ADDRESS}")
+    start_docker([host], [Image("busybox:1"), *images])
+    return host
+
+
+def answers(host, port):
+    curl = f"curl -fsS -m 60 --noproxy '*' -H Host:app.example.com http://{host.address}:{port}"
+    eventually(lambda: host.run(curl + "/"), 180, 1)
+    return [sandbox.shell(curl + "/cgi-bin/visit") for _ in range(2)]
+
+
+def compare(host, options, name, port=8080, preparation=""):
+    shutil.copy(options.compose, host.root)
+    shutil.copytree(pathlib.Path(__file__).parent / name, host.root / name)
+
+    def run(command, status=0):
+        return host.run(f"cd {name}\n{command}", status)
+
+    expect_in(run("nomad job run compose.yaml", 1), "nomad job init -from compose.yaml")
+    output = run("nomad job init -from .")
+    expect("hunter2" in output + run("cat *.hcl"), False)
+    expect(run("stat -c %a *.secrets.json"), "600\n")
+    expect_in(run("nomad job init -from .", 1), "Nothing was written")
+    commands = [line.strip() for line in output.partition("To start it:")[2].splitlines()]
+    run("\n".join(line for line in commands if line.startswith("docker")))
+
+    run("../docker-compose up --detach")
+    expected = answers(host, port)
+    expect_in(expected[1], "visitor 42")
+    run("../docker-compose down --volumes --timeout 1")
+
+    host.run("nomadd init --client")
+    host.await_cluster([host], [host])
+    run(preparation)
+    # The only host has built the image, so it needs no push.
+    run("\n".join(line for line in commands if not line.startswith(("docker", "nomad image"))))
+    expect(answers(host, port), expected)
+    return expected[0]
+
+
+@marks.docker
+@marks.peers("compose", "redis")
+@marks.lasts(2)
+def test_compose_with_redis(package, options):
+    toolbox = Image("toolbox:1", "USER 1000").add_text("/home/app/log", "from the image\n")
+    toolbox.add_program(options.redis).add_program(pathlib.Path(options.redis).with_name("redis-cli"))
+    sandbox.shell(f"chown -R 1000 {toolbox.root}/home/app && chmod 750 {toolbox.root}/home/app")
+    host = make_host([toolbox])
+    expect_in(compare(host, options, "counter"), "1000 750\nfrom the image\nran\nhunter2")
+    expect_in(host.run("nomad volume create -beside none counter/counter-data.volume.hcl", 1), "0 volumes are named")
+
+
+@marks.docker
+@marks.nightly
+@marks.peers("compose", "postgres", "bun", "traefik")
+@marks.lasts(3)
+def test_compose_with_a_build_and_a_migration(package, options):
+    host = make_host(world.images(options)[:2])
+    expect_in(compare(host, options, "shop"), "Welcome, visitor 41 1 999")
+    (host.root / "shop/migrations/1.sql").write_text("no such statement;")
+    expect_in(host.run("cd shop && nomad job run *.nomad.hcl", 1), "the former one runs again")
+    expect_in(answers(host, 8080)[0], "visitor 43")
+
+
+@marks.docker
+@marks.nightly
+@marks.peers("compose", "postgres", "bun", "traefik")
+@marks.lasts(3)
+def test_compose_behind_traefik(package, options):
+    acme.install_cli(options.bin)
+    # A route for plain HTTP orders no certificate, so no CA has to listen there.
+    ingress = "nomad ingress init -email you@example.com -domain example.com -acme-server https://127.0.0.1:14000/dir"
+    expect_in(compare(make_host(world.images(options)), options, "blog", 80, ingress), "visitor 41, proxied")

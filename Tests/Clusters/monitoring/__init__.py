@@ -1,0 +1,1 @@
+"""The operator learns what is wrong, and when it is over."""

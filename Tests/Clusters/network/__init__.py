@@ -1,0 +1,1 @@
+"""Tasks find and reach each other, and visitors reach them."""

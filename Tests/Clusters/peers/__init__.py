@@ -1,0 +1,1 @@
+"""nomadd answers like Nomad, and works with Nomad, Consul and Vault."""

@@ -1,0 +1,1 @@
+"""Callers, jobs and nodes can do only what they were allowed."""

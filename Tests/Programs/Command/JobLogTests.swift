@@ -1,0 +1,53 @@
+import HTTP
+import Testing
+
+@testable import nomad
+
+/// `Tests/Clusters/monitoring/health.py` has the logs of real tasks.
+@Suite struct JobLogTests {
+  private let agent = ScriptedAgent(["/v1/jobs?per_page=20&prefix=web": [["ID": "web"]]])
+
+  private func run(_ options: String, _ messages: String...) -> Int32 {
+    let sources = (1...2).map { #"{"Source": \#($0), "Name": "web.g[\#($0)]", "Task": "t", "Stream": "stdout"}"# }
+    let list = sources.joined(separator: ",")
+    agent.messages = [#"{"Type": "sources", "Sources": [\#(list)]}"#] + messages
+    return agent.run("job logs \(options) web")
+  }
+
+  private let end = #"{"Type": "end"}"#
+  private let first = #"{"Type": "lines", "Source": 1, "Lines": ["b", "c"], "Times": [5007000, 1000000], "Cut": true}"#
+
+  @Test func `lines are sorted by time, but a source keeps its order when its clock is set back`() {
+    #expect(run("", first, #"{"Type": "lines", "Source": 2, "Lines": ["a"], "Times": [3000000]}"#, end) == 0)
+    #expect(
+      agent.output == """
+        1970-01-01T00:00:03.000Z g[2] t stdout | a
+        1970-01-01T00:00:05.007Z g[1] t stdout | b
+        1970-01-01T00:00:01.000Z g[1] t stdout | c
+
+        """)
+    #expect(agent.errors.contains("g[1] t stdout has earlier output"))
+  }
+
+  @Test func `a line without a time is never taken for too old`() {
+    #expect(run("-since=1m", first, #"{"Type": "lines", "Source": 2, "Lines": ["a"], "Times": [0]}"#, end) == 0)
+    #expect(agent.output == "- g[2] t stdout | a\n")
+    #expect(agent.errors.contains("without a time") && !agent.errors.contains("earlier output"))
+  }
+
+  @Test func `a terminal gets colours, and no other control characters`() {
+    let text = "\u{1B}[31ma\u{1B}[4;32mb\u{1B}[Ac\rd\u{85}\t\r\n\u{1B}"
+    #expect(text.forTerminal { _ in true } == "\u{1B}[31ma\u{1B}[4;32mb?[Ac?d?\t\n?")
+    let console = Console(isLive: false, isTerminal: true)
+    console.usesColor = true
+    console.print(text, terminator: "")
+    #expect(console.output == "\u{1B}[31ma?[4;32mb?[Ac?d?\t\n?")
+  }
+
+  @Test func `output that is incomplete is printed, and is a failure`() {
+    #expect(run("", first, #"{"Type": "problem", "Source": 2, "Text": "No path to node"}"#, end) == 1)
+    #expect(agent.errors.contains("g[2] t stdout cannot be read: No path to node"))
+    #expect(run("", first) == 1)
+    #expect(agent.output.contains("| c") && agent.errors.contains("the connection was closed"))
+  }
+}
