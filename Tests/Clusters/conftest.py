@@ -83,8 +83,8 @@ def pytest_collection_modifyitems(config, items):
 
 # Outside the sandboxes.
 
-def run_in_sandbox(item, running):
-    """Returns the outcome and its explanation. `running` gets the process."""
+def run_in_sandbox(item, running, played):
+    """Returns the outcome and its explanation. `running` gets the process, and `played` the records of its steps."""
     option = item.config.option
     if os.geteuid() and (item.get_closest_marker("root") or item.get_closest_marker("docker")):
         return "skipped", "it needs root"
@@ -112,6 +112,7 @@ def run_in_sandbox(item, running):
         process.kill()
         output = f"{process.communicate()[0] or ''}\nIt has not ended within {limit} s.\n"
     pathlib.Path(home, "test.log").write_text(f"{item.nodeid}\n{output}")
+    played += steps.recorded(home)
     if process.returncode:
         return "failed", f"{output}The logs are in {home}"
     skip = pathlib.Path(home, "skipped")
@@ -123,14 +124,16 @@ def run_in_sandbox(item, running):
     return result
 
 
-def report(item, outcome, explanation, seconds):
-    if outcome == "skipped":
-        explanation = (str(item.path), item.location[1] + 1, explanation)
-    item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-    for each in (pytest.TestReport(item.nodeid, item.location, {}, outcome, explanation, "call", duration=seconds),
-                 pytest.TestReport(item.nodeid, item.location, {}, "passed", None, "teardown")):
+def report(item, outcome, details, seconds, step=None):
+    """Reports a test, or one of its steps as a test case of its own, which has the property `step`."""
+    suffix, properties = (f" {step}", [("step", step)]) if step else ("", [])
+    name, location = item.nodeid + suffix, (*item.location[:2], item.location[2] + suffix)
+    explanation = {"failed": details, "skipped": (str(item.path), location[1] + 1, details)}.get(outcome)
+    item.ihook.pytest_runtest_logstart(nodeid=name, location=location)
+    for each in (pytest.TestReport(name, location, {}, outcome, explanation, "call", duration=seconds),
+                 pytest.TestReport(name, location, {}, "passed", None, "teardown", user_properties=properties)):
         item.ihook.pytest_runtest_logreport(report=each)
-    item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
+    item.ihook.pytest_runtest_logfinish(nodeid=name, location=location)
 
 
 def pytest_runtestloop(session):
@@ -141,16 +144,21 @@ def pytest_runtestloop(session):
         raise pytest.UsageError(f"there is no {option.bin}/nomadd; run `make release`, or name a directory with --bin")
 
     def run(item):
-        start = time.monotonic()
+        start, played = time.monotonic(), []
         try:
-            return item, *run_in_sandbox(item, running), time.monotonic() - start
+            result = run_in_sandbox(item, running, played)
         except OSError as error:
-            return item, "failed", f"Its sandbox could not be made or removed: {error}", time.monotonic() - start
+            result = "failed", f"Its sandbox could not be made or removed: {error}"
+        return item, played, *result, time.monotonic() - start
 
     pool = concurrent.futures.ThreadPoolExecutor(1 if option.capture == "no" else option.jobs)
     try:
         for future in concurrent.futures.as_completed([pool.submit(run, item) for item in session.items]):
-            report(*future.result())
+            item, played, *result = future.result()
+            session.testscollected += len(played)
+            for step in played:
+                report(item, **step)
+            report(item, *result)
             if session.shouldfail:
                 raise session.Failed(session.shouldfail)
     finally:
@@ -175,6 +183,8 @@ def verdict_of_steps():
         pytest.fail(f"these steps have failed: {', '.join(steps.failed)}", pytrace=False)
     if steps.left_out and not steps.played:
         pytest.skip(f"no step matches {steps.only!r}")
+    if {step["outcome"] for step in steps.recorded(sandbox.HOME)} == {"skipped"}:
+        pytest.skip("all of its steps were skipped")
 
 
 @pytest.fixture

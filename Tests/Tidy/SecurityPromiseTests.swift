@@ -60,9 +60,10 @@ import Testing
 
   private func defines(_ name: String, _ text: String, isSwift: Bool) -> Bool {
     if isSwift { return text.contains("func `\(name)`") }
-    // A function of Python or of the shell runs only if something else names it, or if it is a recipe.
     let function = name.replacing(" ", with: "_")
-    let isDefined = text.contains("def \(function)(") || text.contains("\n\(function)() ")
-    return isDefined && (text.components(separatedBy: function).count > 2 || text.contains("@recipe"))
+    // `Tests/Clusters/self_test.py` fails for a Python function that is never run.
+    if text.contains("def \(function)(") { return true }
+    // A function of the shell runs only if something else names it.
+    return text.contains("\n\(function)() ") && text.components(separatedBy: function).count > 2
   }
 }

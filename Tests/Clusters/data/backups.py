@@ -4,8 +4,10 @@ import pathlib
 import re
 import signal
 
-from harness import Agent, eventually, expect, expect_in, marks, processes, sandbox, wait
+from harness import Agent, Steps, eventually, expect, expect_in, marks, processes, sandbox, wait
 from harness.secure import SecureServer
+
+PARTS = Steps()
 
 
 def put(server, path):
@@ -71,6 +73,7 @@ def a_servers_backup_holds_everything_and_is_private(options):
         expect_in(server.run(options.nomadd, rebuild, status=1), "is redacted")
 
 
+@PARTS.add
 def command(options):
     """The command gets each file; when it fails or hangs on one server, the others say so"""
     home = pathlib.Path(sandbox.HOME)
@@ -117,6 +120,7 @@ def command(options):
         server.kill()
 
 
+@PARTS.add
 def full_disk(options):
     """A backup does not take the last room of a disk"""
     folder = pathlib.Path(sandbox.HOME, "small")
@@ -132,6 +136,6 @@ def full_disk(options):
     server.kill()
 
 
-@marks.each("part", [command, full_disk], [(marks.nomad_at_night, [a_servers_backup_holds_everything_and_is_private])])
+@marks.each("part", PARTS, [(marks.nomad_at_night, [a_servers_backup_holds_everything_and_is_private])])
 def test_backups(options, part):
     part(options)

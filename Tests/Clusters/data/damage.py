@@ -11,7 +11,7 @@ import shutil
 import subprocess
 import time
 
-from harness import Agent, Failure, eventually, expect, expect_in, marks, processes, sandbox, steps, wait
+from harness import Agent, Failure, eventually, expect, expect_in, marks, processes, reported, sandbox, steps, wait
 from harness.secure import SecureServer
 
 BLOCK = 4096
@@ -147,7 +147,8 @@ class Subject:
             outcomes = []
             for way in WAYS:
                 try:
-                    outcomes.append(self.play(role, way))
+                    with reported(f"{self.agent.name} {role} {way}"):
+                        outcomes.append(self.play(role, way))
                 except (Failure, KeyError) as failure:
                     raise Failure(f"{self.agent.name}: {role}, {way}: {failure!r}") from failure
             print(f"{self.agent.name:7} {role:26}", *(f"{each:12}" for each in outcomes))

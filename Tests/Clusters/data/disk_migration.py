@@ -3,12 +3,16 @@ import os
 import pathlib
 import shutil
 
-from harness import expect, marks, sandbox, steps, wait
+from harness import Steps, expect, marks, reported, sandbox, steps, wait
 from monitoring.page.cluster import NODE, SERVER, agent, job_file, run, running
 
 EAGER = 'client {\n gc_interval = "1s"\n gc_max_allocs = 1\n gc_disk_usage_threshold = 1'
 SIZE = 60 << 20
 DRAINS = 'leave_on_terminate = true\nclient {\n drain_on_shutdown { deadline = "2m" }'
+
+PARTS = Steps()
+# Each has a job of its own name. The last one leaves a node without its agent.
+REPLACEMENTS = Steps()
 
 
 def slow_down_curl():
@@ -19,23 +23,23 @@ def slow_down_curl():
     sandbox.shell(f"mount --bind {wrapper} {real}")
 
 
+@PARTS.add
 def periodic_gc(server, source):
     """The periodic garbage collection of its node spares a disk that is on its way"""
 
 
+@PARTS.add
 def forced_gc(server, source):
     """So do the collections that an operator asks of the servers and of the node"""
     server.ask("system/gc", {}, "PUT")
     source.ask("client/gc")
 
 
+@PARTS.add
 def agent_restart(server, source):
     """A transfer that breaks off is repeated"""
     source.kill()
     source.start()
-
-
-PARTS = {part.__name__: part for part in (periodic_gc, forced_gc, agent_restart)}
 
 
 def migrate(server, nodes, disturb):
@@ -53,7 +57,6 @@ def migrate(server, nodes, disturb):
     server.ask("system/gc", {}, "PUT")
     wait("the removal of the old disk", lambda: not (source.data / "alloc" / old["ID"]).exists())
     server.ask(f"node/{old['NodeID']}/drain", {"DrainSpec": None, "MarkEligible": True})
-    print(f"ok  {disturb.__doc__}")
 
 
 class Instance:
@@ -104,6 +107,7 @@ def end_drains(server):
         server.ask(f"node/{node['ID']}/drain", {"DrainSpec": None, "MarkEligible": True})
 
 
+@REPLACEMENTS.add
 def update(server, nodes):
     """A disk survives an update of the job during its transfer"""
     instance = Instance(server, nodes, "update")
@@ -115,6 +119,7 @@ def update(server, nodes):
     expect(instance.expect_kept()["JobVersion"], 1)
 
 
+@REPLACEMENTS.add
 def no_room(server, nodes):
     """A disk waits for a replacement that has no node at first"""
     instance = Instance(server, nodes, "no_room")
@@ -128,6 +133,7 @@ def no_room(server, nodes):
     instance.expect_kept()
 
 
+@REPLACEMENTS.add
 def disk_of_canary(server, nodes):
     """A canary says that its disk is empty"""
     instance = Instance(server, nodes, "canary", canaries=1)
@@ -135,6 +141,7 @@ def disk_of_canary(server, nodes):
     instance.expect_event("canary")
 
 
+@REPLACEMENTS.add
 def only_sticky(server, nodes):
     """An allocation says that its sticky disk has stayed on another node"""
     instance = Instance(server, nodes, "only_sticky", key="sticky")
@@ -142,16 +149,13 @@ def only_sticky(server, nodes):
     instance.expect_event("migrate is not set")
 
 
+@REPLACEMENTS.add
 def shutdown(server, nodes):
     """With drain_on_shutdown, the agent exits after the transfer"""
     instance = Instance(server, nodes, "shutdown")
     instance.source.process.terminate()
     instance.expect_kept()
     expect(instance.source.process.wait(30), 0)
-
-
-# Each has a job of its own name. The last one leaves a node without its agent.
-REPLACEMENTS = {part.__name__: part for part in (update, no_room, disk_of_canary, only_sticky, shutdown)}
 
 
 @marks.lasts(3)
@@ -164,13 +168,14 @@ def test_disks(options):
     wait("the nodes", lambda: [node["Status"] for node in server.ask("nodes")] == ["ready"] * 2)
     run(server, job_file("db", "exec sleep 999", group="ephemeral_disk { migrate = true }"))
     wait("the deployment", lambda: (server.ask("job/db/deployment") or {}).get("Status") == "successful")
-    for name, disturb in PARTS.items():
+    for name, disturb in steps.by_name(PARTS).items():
         if steps.is_chosen(name):
-            migrate(server, nodes, disturb)
+            with reported(name):
+                migrate(server, nodes, disturb)
     server.ask("job/db", method="DELETE")
-    for name, scenario in REPLACEMENTS.items():
+    for name, scenario in steps.by_name(REPLACEMENTS).items():
         if steps.is_chosen(name):
             end_drains(server)
-            scenario(server, nodes)
+            with reported(name):
+                scenario(server, nodes)
             server.ask(f"job/{name}", method="DELETE")
-            print(f"ok  {scenario.__doc__}")

@@ -4,7 +4,7 @@ Each task notes its start and its end in the volume, and after its stop signal g
 """
 import pathlib
 
-from harness import Agent, eventually, expect, expect_in, marks, sandbox, wait
+from harness import Agent, eventually, expect, expect_in, marks, passed, sandbox, wait
 
 JOB = """job "%(name)s" {
   update { min_healthy_time = "1ms" }
@@ -75,7 +75,7 @@ def test_one_writer(options, kind):
         (path / old).touch()
         ended.append(old)
         eventually(expect_journal)
-        print(f"ok  One writer after {claim}")
+        passed(f"One writer after {claim}")
 
     if kind == "dynamic":
         nomad(f"volume init {path}/volume.hcl")

@@ -10,7 +10,7 @@ import urllib.parse
 import pytest
 
 from forming import joining
-from harness import Agent, eventually, expect, expect_in, fetch, in_turn, sandbox, shell, wait
+from harness import Agent, Steps, eventually, expect, expect_in, fetch, in_turn, sandbox, shell, wait
 from harness.clouds import METADATA, OTHER, SECRET, WANTED, Clouds
 
 ENTRIES = [
@@ -33,6 +33,8 @@ FIRMWARE = {
     "hcloud": ("sys_vendor", "Hetzner", "availability-zone", "fsn1-dc14"),
     "linode": ("sys_vendor", "Linode", "region", "eu-west"),
 }
+
+STEPS = Steps()
 
 
 def agent(program, address, **settings):
@@ -66,6 +68,7 @@ def platform(program, clouds, **options):
     return {name: value for name, value in attributes.items() if "platform." in name}, client.log.read_text()
 
 
+@STEPS.add
 def each_cloud_lists_the_machines_that_match(nomadd, clouds):
     for entry in ENTRIES:
         text = discover(nomadd, entry, clouds.environment | {"http_proxy": "http://127.0.0.1:1"})
@@ -80,6 +83,7 @@ def each_cloud_lists_the_machines_that_match(nomadd, clouds):
     expect_in(discover(nomadd, ENTRIES[-1], {"PATH": os.environ["PATH"]}), "certificate is not valid")
 
 
+@STEPS.add
 def agents_serve_while_the_cloud_is_silent_and_then_form(nomadd, clouds):
     clouds.is_answering.clear()
     clouds.asked.clear()
@@ -100,6 +104,7 @@ def agents_serve_while_the_cloud_is_silent_and_then_form(nomadd, clouds):
     expect(METADATA in clouds.asked, False)
 
 
+@STEPS.add
 def a_search_asks_at_most_once_a_second(nomadd, clouds):
     clouds.asked.clear()
     start = time.monotonic()
@@ -110,6 +115,7 @@ def a_search_asks_at_most_once_a_second(nomadd, clouds):
     expect_in(server.log.read_text(), "status 401", "ignored: regoin")
 
 
+@STEPS.add
 def only_hosts_in_a_cloud_ask_its_metadata_service(nomadd, clouds):
     on_aws = [*with_firmware(*FIRMWARE["aws"]), nomadd]
     clouds.asked.clear()
@@ -125,9 +131,7 @@ def only_hosts_in_a_cloud_ask_its_metadata_service(nomadd, clouds):
 
 
 def test_stand_ins(options):
-    in_turn([each_cloud_lists_the_machines_that_match, agents_serve_while_the_cloud_is_silent_and_then_form,
-             a_search_asks_at_most_once_a_second, only_hosts_in_a_cloud_ask_its_metadata_service],
-            f"{options.bin}/nomadd", Clouds())
+    in_turn(STEPS, f"{options.bin}/nomadd", Clouds())
 
 
 @pytest.mark.nightly

@@ -6,7 +6,7 @@ import ssl
 import subprocess
 import threading
 
-from harness import Agent, Failure, eventually, expect, expect_in, marks, sandbox, wait
+from harness import Agent, Failure, Steps, eventually, expect, expect_in, marks, reported, sandbox, wait
 
 # Loaded into every server: its disk hangs for as long as the file that HANG names exists.
 HANGING_DISK = """
@@ -18,6 +18,8 @@ int fdatasync(int descriptor) {
   return syscall(SYS_fdatasync, descriptor);
 }
 """
+
+STEPS = Steps()
 
 
 class Server(Agent):
@@ -96,6 +98,7 @@ def await_healthy(servers):
     return eventually(attempt, 120)
 
 
+@STEPS.add
 def without_a_leader(servers):
     leader, *followers = await_healthy(servers)
     leader.await_root_key()
@@ -136,6 +139,7 @@ def without_a_leader(servers):
     expect_in(leader.nomad("operator", "quorum", token="", status=None), "Permission denied")
 
 
+@STEPS.add
 def with_a_hung_disk(servers):
     leader, follower, _ = await_healthy(servers)
     leader.hang.touch()
@@ -149,6 +153,7 @@ def with_a_hung_disk(servers):
     leader.hang.unlink()
 
 
+@STEPS.add
 def with_a_majority_of_hung_disks(servers):
     leader, *followers = await_healthy(servers)
     for server in followers:
@@ -161,6 +166,7 @@ def with_a_majority_of_hung_disks(servers):
         server.hang.unlink()
 
 
+@STEPS.add
 def with_a_blocked_follower(servers):
     leader, witness, blocked = await_healthy(servers)
     blocked.firewall("table ip wall { chain in { type filter hook input priority 0; "
@@ -175,6 +181,7 @@ def with_a_blocked_follower(servers):
         wait("the end of the verdict", lambda: "Only 2 of 3" not in server.nomad("status", status=None))
 
 
+@STEPS.add
 def with_large_packets_dropped(servers):
     leader, follower, _ = await_healthy(servers)
     # An idle cluster notices it too.
@@ -201,6 +208,7 @@ def with_large_packets_dropped(servers):
     leader.firewall("")
 
 
+@STEPS.add
 def in_a_broken_restore(servers):
     leader, follower, _ = await_healthy(servers)
     backup = f"{sandbox.HOME}/restored.snap"
@@ -233,7 +241,6 @@ def test_outage(options):
     subprocess.run([compiler, "-shared", "-fPIC", "-xc", "-", "-o", f"{sandbox.HOME}/hang.so"], input=HANGING_DISK,
                    text=True, check=True)
     servers = form(options.bin)
-    for check in (without_a_leader, with_a_hung_disk, with_a_majority_of_hung_disks, with_a_blocked_follower,
-                  with_large_packets_dropped, in_a_broken_restore):
-        check(servers)
-        print(f"passed: {check.__name__.replace('_', ' ')}", flush=True)
+    for check in STEPS:
+        with reported(check.__name__):
+            check(servers)

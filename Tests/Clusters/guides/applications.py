@@ -11,13 +11,15 @@ import subprocess
 from guides import reference
 from guides.database import CLIENT, await_database, make_images
 from guides.recipes import pages
-from harness import Failure, eventually, expect, expect_in, in_turn, marks, sandbox, wait
+from harness import Failure, Steps, eventually, expect, expect_in, in_turn, marks, sandbox, wait
 from harness.engines import Engine
 from harness.secure import SecureServer
 from jobs.engines import registry
 from monitoring.page.cluster import running
 
 PAGE = "recipes.md"
+
+STEPS = Steps()
 
 
 class Site:
@@ -67,6 +69,7 @@ def unlisted(found, listed):
     return [name for name in found if not re.fullmatch(pattern, name)]
 
 
+@STEPS.add
 def generated_pages(site):
     site.example("driver-keys", "keys", " 128 ")
     output = site.example("task-variables", "variables", "LISTEN=0.0.0.0:8000")
@@ -81,6 +84,7 @@ def generated_pages(site):
     expect(unlisted([name for name in attributes if "nomadd" not in name], reference.attribute_names()), [])
 
 
+@STEPS.add
 def private_registry(site):
     (site.home / "bin").mkdir()
     registry.Registry(site.home)
@@ -93,6 +97,7 @@ def private_registry(site):
     expect(("NOMAD_JOB_ID=private" in environment, f"={registry.PASSWORD}" in environment), (True, False))
 
 
+@STEPS.add
 def dump_and_restore(site):
     server = site.server
     for start in ("nomad var put", "…nomad acl policy apply", "…nomad volume create", 'job "db"'):
@@ -121,6 +126,7 @@ def dump_and_restore(site):
     expect(site.query("select number from orders"), "42\n")
 
 
+@STEPS.add
 def every_block_was_run(_):
     expect([each.place for each in pages.blocks(PAGE) if each not in pages.claimed], [])
 
@@ -129,4 +135,4 @@ def every_block_was_run(_):
 @marks.peers("postgres")
 @marks.lasts(3)
 def test_applications(options):
-    in_turn([generated_pages, private_registry, dump_and_restore, every_block_was_run], Site(options))
+    in_turn(STEPS, Site(options))

@@ -8,7 +8,7 @@ import pathlib
 import subprocess
 
 from guides.recipes.pages import block
-from harness import eventually, expect, fetch, marks, sandbox, wait
+from harness import eventually, expect, fetch, marks, passed, sandbox, wait
 from harness.engines import Engine
 from harness.secure import SecureServer
 from monitoring.health import is_green, says
@@ -87,7 +87,7 @@ def test_database(options):
         shell("nomad job run -", block("database.md", f'job "{name}"').text)
     await_database(server, options.postgres)
     expect(order(server), 2)
-    print("ok  The application finds the database and knows its password")
+    passed("The application finds the database and knows its password")
 
     first = running(server, "db")[0]["ID"]
     shell("nomad job stop -detach db")
@@ -101,4 +101,4 @@ def test_database(options):
     expect(sandbox.shell(f"{psql} -Atc 'select count(*) from orders'"), "2\n")
     eventually(lambda: order(server), 180, 2)
     is_green(server, "web")
-    print("ok  The data outlives the database's allocation, and the application recovers by itself")
+    passed("The data outlives the database's allocation, and the application recovers by itself")

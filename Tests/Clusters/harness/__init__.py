@@ -5,9 +5,10 @@ from .certificates import Authority
 from .cluster import Cluster
 from .expectations import Failure, eventually, expect, expect_in, wait
 from .sandbox import FULL, processes, shell
-from .steps import in_turn, side_by_side
+from .steps import Steps, in_turn, passed, reported, side_by_side, skip_unless
 
 __all__ = [
-    "FULL", "Agent", "Authority", "Cluster", "Failure", "Refusal", "eventually", "expect", "expect_in", "fetch",
-    "in_turn", "processes", "request", "rpc", "sandbox", "shell", "side_by_side", "wait",
+    "FULL", "Agent", "Authority", "Cluster", "Failure", "Refusal", "Steps", "eventually", "expect", "expect_in",
+    "fetch", "in_turn", "passed", "processes", "reported", "request", "rpc", "sandbox", "shell", "side_by_side",
+    "skip_unless", "wait",
 ]

@@ -3,7 +3,6 @@
 conftest.py starts each test in one. There `HOME` is its directory.
 """
 import contextlib
-import importlib
 import json
 import os
 import pathlib
@@ -73,11 +72,6 @@ def add_machine(name, address):
 def log(name):
     """The options of Popen that append all output to a file of the sandbox."""
     return {"stdout": open(f"{HOME}/{name}.log", "a"), "stderr": subprocess.STDOUT}
-
-
-def start_docker():
-    """Starts Docker with the image busybox:1, made from `HOME/image`. `engines.Engine` starts any engine."""
-    return importlib.import_module(".engines", __package__).Engine()
 
 
 def make_image():

@@ -1,7 +1,7 @@
 """The rolling restart behind a real Traefik: under load, across a change of leader, and when it must stop."""
 import pathlib
 
-from harness import eventually, expect, expect_in, fetch, in_turn, marks, sandbox, side_by_side, wait
+from harness import Steps, eventually, expect, expect_in, fetch, in_turn, marks, sandbox, side_by_side, wait
 from harness.traffic import Traffic, route, start_traefik
 from monitoring.health import ALONE, CHECKED, is_green, says
 from monitoring.page.cluster import NODE, SERVER, agent, job_file, run, running
@@ -10,6 +10,8 @@ from monitoring.page.cluster import NODE, SERVER, agent, job_file, run, running
 SLOW = """sleep 2; while [ -e %s/$NOMAD_JOB_ID.$NOMAD_ALLOC_INDEX ]; do sleep 0.1; done
 mkdir -p local/www; touch local/www/health local/www/$NOMAD_JOB_ID
 exec busybox httpd -f -p $NOMAD_PORT_http -h local/www"""
+
+SIDE_BY_SIDE = Steps()
 
 
 def hold(name, index):
@@ -66,6 +68,7 @@ def under_load(options, node, servers):
     expect(node.ask("job/shop")["Version"], 1)
 
 
+@SIDE_BY_SIDE.add
 def stopping(options, node):
     """It stops at an instance that does not come back, says so, and begins with that one the next time"""
     text = job_file("api", f"test -e {sandbox.HOME}/api.$NOMAD_ALLOC_INDEX && exit 7; exec sleep 999", 3,
@@ -82,6 +85,7 @@ def stopping(options, node):
     is_green(node, "api")
 
 
+@SIDE_BY_SIDE.add
 def single(options, node):
     """It warns of a single instance, also of a system job, and is in the audit log"""
     deploy(node, "db", 1)
@@ -94,6 +98,7 @@ def single(options, node):
     expect_in(restart(options, node, "-batch-size=2", "db", status=1), "cannot be used with -rolling")
 
 
+@SIDE_BY_SIDE.add
 def warnings(options, node):
     """It warns of a check that does not count, of a delay that only a sidecar has, and of a canary's static port"""
     checked = CHECKED % ("warned", 'provider = "nomad"')
@@ -115,6 +120,7 @@ def warnings(options, node):
         expect_in(" ".join(node.ask(f"job/{name}/rolling-restart")["Warnings"]), warning)
 
 
+@SIDE_BY_SIDE.add
 def with_canary(options, node):
     """It promotes its own canary, and never spreads a version whose canary was turned down"""
     text = deploy(node, "blog", 1, canaries=1)
@@ -157,5 +163,5 @@ def test_restart(options):
     node = agent(options.nomadd, "node", 11, NODE % (16000, 16384) + "audit { enabled = true }\n").start()
     wait("the node", lambda: [each["Status"] for each in node.ask("nodes")] == ["ready"])
     node.await_root_key()
-    side_by_side([stopping, single, warnings, with_canary], options, node)
+    side_by_side(SIDE_BY_SIDE, options, node)
     in_turn([under_load], options, node, servers)

@@ -4,7 +4,7 @@ import os
 import socket
 import sys
 
-from harness import eventually, expect, expect_in, in_turn, marks, side_by_side, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, side_by_side, wait
 from harness.engines import Engine
 from monitoring.page.cluster import CHECKED, HTTPD, NODE, SERVER, agent, job_file, run, running
 
@@ -12,6 +12,8 @@ ALONE = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "") + NODE %
 UNCHECKED = 'network {\n port "http" {}\n}\nservice {\n name = "%s"\n port = "http"\n}\n'
 # Each run of a task waits until the test lets it go on.
 GATE = "trap exit INT TERM; until rm $NOMAD_TASK_DIR/go 2>/dev/null; do sleep 0.2; done; "
+
+SIDE_BY_SIDE = Steps()
 
 
 def nomad(server, line, text="", status=0):
@@ -48,16 +50,19 @@ def wrong_check(server, name, canaries, plan, serving):
     nomad(server, "job stop -detach " + name)
 
 
+@SIDE_BY_SIDE.add
 def checks_get_a_canary(server):
     """A wrong check reaches only the canary"""
     wrong_check(server, "bird", 1, "1 canary", 2)
 
 
+@SIDE_BY_SIDE.add
 def in_place(server):
     """Without a canary, a wrong check reaches one instance, and none is replaced"""
     wrong_check(server, "turns", 0, "1 in-place update", 1)
 
 
+@SIDE_BY_SIDE.add
 def scale_back(server):
     """A count that does not fit can be lowered, and an unchanged job reports no deployment"""
     text = job_file("big", "exec sleep 999", memory=5000)
@@ -71,6 +76,7 @@ def scale_back(server):
     expect_in(nomad(server, "job scale big 1"), "successful")
 
 
+@SIDE_BY_SIDE.add
 def second_crash(server):
     """An unchanged job that fails says so, with the lines of its last run and a command that has its variables"""
     script = "test -e local/ran && echo later && exit 1; touch local/ran; echo former >&2; " + GATE + "exit 1"
@@ -112,6 +118,7 @@ def is_listed_once_it_listens(server, name, allocation):
     eventually(lambda: expect((checks(), listed(server, name)), ([], [allocation])), 40)
 
 
+@SIDE_BY_SIDE.add
 def udp(server):
     """A service on UDP is listed once its port is bound"""
     program = "import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('', $NOMAD_PORT_http)); s.recv(1)"
@@ -147,7 +154,7 @@ def start(options):
 @marks.lasts(1)
 def test_rollouts(options):
     server = start(options)
-    side_by_side([checks_get_a_canary, in_place, scale_back, second_crash, udp], server)
+    side_by_side(SIDE_BY_SIDE, server)
     in_turn([restarts], server)
 
 

@@ -10,12 +10,14 @@ import threading
 import time
 import urllib.parse
 
-from harness import eventually, expect, expect_in, fetch, marks, processes, sandbox, wait
+from harness import Steps, eventually, expect, expect_in, fetch, marks, processes, sandbox, wait
 from harness.secure import SecureServer
 from monitoring.page.cluster import CHECKED, HTTPD, NODE, agent, job_file, run, running
 
 SECRET = "s3cr3t"
 MONITORING = sandbox.ROOT / "deploy/monitoring"
+
+PARTS = Steps()
 
 
 class Receiver(http.server.ThreadingHTTPServer):
@@ -59,6 +61,7 @@ def server_with(options, name, number, alerts, count=1, first=None):
     return server.start()
 
 
+@PARTS.add
 def webhook(options):
     """A problem and its end are told once, through a refusal and a new leader; so is the lack of a leader"""
     receiver = Receiver()
@@ -111,6 +114,7 @@ def send_test(options, server, status=0):
     return output
 
 
+@PARTS.add
 def outcomes(options):
     """`test-alert` succeeds only if the receiver has taken the message"""
     receiver = Receiver()
@@ -132,6 +136,7 @@ def outcomes(options):
     client.kill()
 
 
+@PARTS.add
 def command(options):
     """A command gets the message; when it fails or hangs, that is said"""
     script, got = pathlib.Path(sandbox.HOME, "notify"), pathlib.Path(sandbox.HOME, "got")
@@ -196,7 +201,7 @@ def monitoring(options):
 
 
 @marks.lasts(1)
-@marks.each("part", [webhook, outcomes, command], [(marks.peers("promtool"), [monitoring])])
+@marks.each("part", PARTS, [(marks.peers("promtool"), [monitoring])])
 def test_alerts(options, part):
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         del os.environ[name]

@@ -9,11 +9,13 @@ import struct
 import subprocess
 import time
 
-from harness import eventually, expect, expect_in, in_turn, marks, sandbox, side_by_side, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox, side_by_side, wait
 from harness.engines import Engine
 from monitoring.page.cluster import CHECKED, HTTPD, NODE, SERVER, agent, job_file, run, running
 
 ALONE = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "") + NODE % (16000, 8192)
+
+PARTS = Steps()
 
 
 def said(server, subject):
@@ -54,16 +56,19 @@ def checks(server, name, provider, listed):
     eventually(lambda: expect((in_dns(name), len(server.ask(f"service/{name}"))), (2, 2)))
 
 
+@PARTS.add
 def native(server):
     """A failing instance with provider = "nomad" leaves DNS, and stays in the catalogue"""
     checks(server, "native", 'provider = "nomad"', 2)
 
 
+@PARTS.add
 def usual(server):
     """A failing instance without a provider leaves the catalogue too"""
     checks(server, "usual", "", 1)
 
 
+@PARTS.add
 def restart(server):
     """A restart never lists an instance that does not answer, and ends at one that does not come back"""
     slow = f"test -e {sandbox.HOME}/broken && exit 1; sleep 3; {HTTPD}"
@@ -90,6 +95,7 @@ def restart(server):
     server.ask("job/shop", method="DELETE")
 
 
+@PARTS.add
 def slow_restart(server):
     """A restart takes the next instance only when one that has counted as failing is back in the catalogue and DNS"""
     script = f"test -e local/www && sleep 36; {HTTPD}"
@@ -119,16 +125,19 @@ def restart_beside(server, name, *disturbance):
     server.ask(f"job/{name}", method="DELETE")
 
 
+@PARTS.add
 def beside_starting(server):
     """A restart keeps the last working instance until the one that is starting serves"""
     restart_beside(server, "early", "stop", "-detach")
 
 
+@PARTS.add
 def beside_crashed(server):
     """A restart keeps the last working instance until the one that has crashed serves"""
     restart_beside(server, "fallen", "signal", "-s", "SIGKILL")
 
 
+@PARTS.add
 def unchecked_restart(server):
     """The restart of a job without checks ends at the first instance that exits"""
     command = os.path.dirname(server.program[0]) + "/nomad"
@@ -140,6 +149,7 @@ def unchecked_restart(server):
     server.ask("job/brittle", method="DELETE")
 
 
+@PARTS.add
 def undelayed_crashes(server):
     """A restart leaves out an instance that has ended, and ends at one that crashes and is started again at once"""
     command = os.path.dirname(server.program[0]) + "/nomad"
@@ -154,6 +164,7 @@ def undelayed_crashes(server):
     server.ask("job/hasty", method="DELETE")
 
 
+@PARTS.add
 def task_restart(server):
     """The restart of one task waits for the check of its group"""
     run(server, job_file("part", f"sleep 3; {HTTPD}", memory=32, group=CHECKED % ("part", "")))
@@ -163,6 +174,7 @@ def task_restart(server):
     expect(answer(server, "part"), 1)
 
 
+@PARTS.add
 def relapsed_canary(server):
     """A canary that was healthy and fails now is shown by `job status`, and promoted neither by hand nor by itself"""
     def nomad(*words):
@@ -192,6 +204,7 @@ def relapsed_canary(server):
     wait("the promotion", lambda: deployed()["Promoted"], 120)
 
 
+@PARTS.add
 def late_recovery(server):
     """A first deployment whose instance passes its unnamed check only after the deadline is no longer a problem"""
     group = (CHECKED % ("tardy", "")).replace('name = "up"', "")
@@ -208,6 +221,7 @@ ECHOES = """trap exit INT TERM; cd $NOMAD_TASK_DIR; while sleep 0.1; do for n in
 if [ -e $n ]; then rm $n; echo word$n >&$((2 - n % 2)); fi; done; done"""
 
 
+@PARTS.add
 def logs(server, name="chat", change=str):
     """The lines of all instances and both streams are printed in the order in which they were written"""
     command = os.path.dirname(server.program[0]) + "/nomad"
@@ -246,6 +260,7 @@ def in_container(text):
     return text.replace('"raw_exec"', '"docker"').replace("command =", config)
 
 
+@PARTS.add
 def hung_run(server):
     """A run that blocks the next is named, until it is stopped"""
     top = 'type = "batch"\nperiodic {\n crons = ["*/3 * * * * * *"]\n prohibit_overlap = true\n}'
@@ -256,6 +271,7 @@ def hung_run(server):
     is_green(server, "backup")
 
 
+@PARTS.add
 def overlapping_run(server):
     """A run that hangs is named although later ones may start"""
     top = 'type = "batch"\nperiodic { crons = ["*/10 * * * * * *"] }'
@@ -274,6 +290,7 @@ def answer(server, name):
     return len(listed)
 
 
+@PARTS.add
 def newcomers(server):
     """Scaling up, a move and a new secret list only instances that answer"""
     def watch(is_done):
@@ -303,6 +320,7 @@ def newcomers(server):
     server.ask("job/cart", method="DELETE")
 
 
+@PARTS.add
 def rescheduled(server):
     """`job restart -reschedule` replaces the instances of system and batch jobs, and waits for their checks"""
     command = os.path.dirname(server.program[0]) + "/nomad"
@@ -335,6 +353,7 @@ def nowhere(server):
     server.ask("job/agent?purge=true", method="DELETE")
 
 
+@PARTS.add
 def unsuited(server):
     """A system job that runs on a node that no longer suits it is no problem, nor is the run of a purged job"""
     node = agent(server.program[0], "four", 7, (NODE % (8000, 8192)).replace("client {", 'client {\nnode_pool = "rim"'))
@@ -356,6 +375,7 @@ def unsuited(server):
     node.kill()
 
 
+@PARTS.add
 def variable(server):
     """A variable or an item that is absent is named until it exists, also while its task runs"""
     template = 'template {\n data = "{{ with nomadVar \\"nomad/jobs/db\\" }}{{ .a }}{{ end }}"\n destination = "t"\n}\n'
@@ -372,6 +392,7 @@ def variable(server):
     is_green(server, "db")
 
 
+@PARTS.add
 def silent_node(server):
     """A node's operator can take failing services out of the catalogue; a node that hangs is named before it is down"""
     # Both nodes have one address, so their ports must differ.
@@ -399,6 +420,7 @@ def silent_node(server):
     node.kill()
 
 
+@PARTS.add
 def broken_first(server):
     """A restart, an update and a scaling take the instance that fails its checks before the one that serves"""
     group = 'migrate { min_healthy_time = "1s" }\n' + CHECKED % ("pair", 'provider = "nomad"')
@@ -434,6 +456,7 @@ def broken_first(server):
     eventually(lambda: expect([each["Name"] for each in instances()], ["pair.app[1]"]), 60)
 
 
+@PARTS.add
 def prestart(server):
     """A prestart task that does not end is named, also when it runs for the second time"""
     task = """task "wait" {
@@ -452,6 +475,7 @@ def prestart(server):
         eventually(lambda: expect_in(said(server, name), "Task wait has not finished", "prestart"), 120)
 
 
+@PARTS.add
 def full_volume(server):
     """A full host volume is named until there is room, and so is a volume or a disk that has become read-only"""
     folder = pathlib.Path(sandbox.HOME, "pg")
@@ -478,6 +502,7 @@ def full_volume(server):
     node.kill()
 
 
+@PARTS.add
 def named_volume(server):
     """A volume that is written as for Compose gets a warning, and a folder of the task gets none"""
     for volume, is_warned in (("cache:/data", True), ("local:/data", False), ("./cache:/data", False)):
@@ -485,6 +510,7 @@ def named_volume(server):
         expect((volume, "no named volume" in run(server, text)["Warnings"]), (volume, is_warned))
 
 
+@PARTS.add
 def full_disk(server):
     """A disk that is nearly full is named, until there is room"""
     space = os.statvfs(server.data / "alloc")
@@ -496,6 +522,7 @@ def full_disk(server):
     eventually(lambda: expect("disk" in said(server, "one"), False), 60)
 
 
+@PARTS.add
 def stopped_engine(server):
     """A paused container is named; one that ends while its engine is away does not stay running"""
     # The output of containers is tried here, because it needs the engine before that is stopped.
@@ -532,12 +559,6 @@ def full_engine(server):
     says(server, "one", "Docker's disk is full.", "docker image prune")
     (folder / "ballast").unlink()
     eventually(lambda: expect("Docker's disk" in said(server, "one"), False), 60)
-
-
-PARTS = [
-    native, usual, restart, logs, hung_run, variable, silent_node, broken_first, prestart, full_volume, named_volume,
-    full_disk, stopped_engine, overlapping_run, newcomers, rescheduled, unsuited, slow_restart, task_restart,
-    late_recovery, relapsed_canary, beside_starting, beside_crashed, unchecked_restart, undelayed_crashes]
 
 
 @marks.docker

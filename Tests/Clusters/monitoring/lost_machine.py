@@ -3,7 +3,7 @@ import contextlib
 import signal
 import time
 
-from harness import eventually, expect, marks, wait
+from harness import eventually, expect, marks, passed, wait
 from monitoring.health import in_dns, is_green, said, says
 from monitoring.page.cluster import NODE, PORT, SERVER, agent, job_file, run, running
 
@@ -27,8 +27,8 @@ def lose(machines, is_leader):
     with frozen(victim):
         began = time.monotonic()
         says(witness, victim.name, "The node does not answer.")
-        print(f"ok  The node of a lost {'leader' if is_leader else 'follower'} is named "
-              f"({time.monotonic() - began:.1f} s)")
+        passed(f"The node of a lost {'leader' if is_leader else 'follower'} is named",
+               f"({time.monotonic() - began:.1f} s)")
         eventually(lambda: expect(in_dns("web", witness.address), 2), 20)
         expect([len(witness.ask(f"service/{name}")) for name in ("web", "shop")], [3, 2])
         index = witness.request("/v1/service/shop")[1]["X-Nomad-Index"]
@@ -55,7 +55,7 @@ def move_to_twin(server):
     says(server, "db", "got another volume")
     server.ask(f"volume/host/{volumes[first['NodeID']]}", method="DELETE")
     is_green(server, "db")
-    print("ok  A move to another volume is named until the old one is deleted, also after garbage collection")
+    passed("A move to another volume is named until the old one is deleted, also after garbage collection")
 
 
 @marks.lasts(2)
@@ -81,7 +81,7 @@ def test_lost_machine(options):
     eventually(lambda: expect(in_dns("web", node.address), 3))
     with frozen(*machines):
         expect(in_dns("web", node.address), 3)
-    print("ok  DNS gives its last answer while no server answers")
+    passed("DNS gives its last answer while no server answers")
     is_green(first, "Cluster")
     first.ask("job/web/scale", {"Count": 4, "Target": {"Group": "app"}})
     eventually(lambda: expect(len(first.ask("service/web")), 4))
@@ -90,5 +90,5 @@ def test_lost_machine(options):
     with frozen(node):
         eventually(lambda: expect(len(first.ask("service/web")), 3), 90)
     eventually(lambda: expect(len(first.ask("service/web")), 4))
-    print("ok  With withdraw_failing_services, a silent node leaves the catalogue whatever the provider is")
+    passed("With withdraw_failing_services, a silent node leaves the catalogue whatever the provider is")
     move_to_twin(first)

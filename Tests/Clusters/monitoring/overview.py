@@ -7,12 +7,14 @@ import statistics
 import subprocess
 import time
 
-from harness import Agent, Failure, eventually, expect, expect_in, marks, sandbox, wait
+from harness import Agent, Failure, Steps, eventually, expect, expect_in, marks, sandbox, wait
 from harness.websocket import Closed, WebSocket
 from monitoring.page import size
 from monitoring.page.cluster import CRASHES, NODE, SERVER, PageCluster, agent, job_file, run
 
 ALONE = SERVER.replace('retry_join = ["127.0.0.1:4648"]', "") % (1, "")
+
+PARTS = Steps()
 
 
 def connect(server, path, token=""):
@@ -76,6 +78,7 @@ def resident(server):
     return int(re.search(r"RssAnon:\s+(\d+)", status)[1]) << 10
 
 
+@PARTS.add
 def verdicts(options):
     """A cluster forms, has each kind of problem, and loses its leader"""
     cluster = PageCluster(options.nomadd)
@@ -122,6 +125,7 @@ def verdicts(options):
     remote.until(lambda viewer: viewer.overview["Cluster"]["State"] == "ready" and not viewer.overview["AsOf"])
 
 
+@PARTS.add
 def rights(options):
     """Each token sees what it may, also after a restart, and no longer than it lasts"""
     server = agent(options.nomadd, "guarded", 1, ALONE + NODE % (4000, 4096) + "acl { enabled = true }\n").start()
@@ -165,6 +169,7 @@ def rights(options):
     expect([refusal(lambda: viewer.says("never")), refusal(lambda: lines(logs, 1, "never"))], [1008, 1008])
 
 
+@PARTS.add
 def operators(options):
     """With an operator_token a browser gets a shell, and a reader who stalls costs no memory"""
     settings = ALONE + NODE % (4000, 4096) + 'operator_token = "sesame"\nui { label { text = "Staging" } }\n'
@@ -184,6 +189,7 @@ def operators(options):
                   answer)
 
 
+@PARTS.add
 def first_link(options):
     """The link that init prints signs in once"""
     folder = f"{sandbox.HOME}/init"
@@ -198,6 +204,7 @@ def first_link(options):
     expect(server.request("/v1/acl/token/onetime/exchange", body)[0], 403)
 
 
+@PARTS.add
 def restarted(options):
     """While a whole region starts again, no server says that a job does not exist"""
     servers = [server.start() for server in PageCluster(options.nomadd).servers]
@@ -217,6 +224,7 @@ def restarted(options):
             expect(list(pool.map(first_answer, [server.launch() for server in servers])), [200] * 3)
 
 
+@PARTS.add
 def large(options):
     """With 20,000 allocations the overview is small, and 50 tabs see a change as soon as one"""
     server = size.start(PageCluster(options.nomadd))
@@ -253,7 +261,6 @@ def beside_nomad(options):
     print(client.ask("overview"))
 
 
-@marks.each("part", [verdicts, rights, operators, first_link, restarted, large],
-            [([marks.manual, marks.peers("nomad")], [beside_nomad])])
+@marks.each("part", PARTS, [([marks.manual, marks.peers("nomad")], [beside_nomad])])
 def test_overview(options, part):
     part(options)

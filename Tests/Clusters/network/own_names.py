@@ -1,5 +1,5 @@
 """Two applications on one host, each with a service `db` on port 5432 and no static port."""
-from harness import eventually, expect, expect_in, in_turn, marks, sandbox
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox
 from harness.host import Host
 from harness.images import Image, start_docker
 from network.private.site import SERVE, group, inside, reached
@@ -17,6 +17,8 @@ CALLER = """group "{0}" {{
   }}
 }}
 """
+
+STEPS = Steps()
 
 
 class Site:
@@ -37,6 +39,7 @@ class Site:
         eventually(lambda: expect(set(self.client.run(f"{inside(task)} sh -c '{script}'").split()[1::2]), jobs), 180, 1)
 
 
+@STEPS.add
 def each_application_finds_its_own_database(site):
     for job, mode in (("shop", ""), ("blog", "host")):
         output = site.submit(job, group("db") + CALLER.format(job, mode))
@@ -45,6 +48,7 @@ def each_application_finds_its_own_database(site):
     site.finds("shop", {"shop"})
 
 
+@STEPS.add
 def an_ambiguous_name_is_announced(site):
     expect_in(site.submit("guest", CALLER.format("guest", "")), 'ambiguous: the jobs "blog" and "shop"')
     expect_in(site.submit("wiki", group("db"), "validate"), 'job "guest" uses the name db')
@@ -52,6 +56,7 @@ def an_ambiguous_name_is_announced(site):
     expect_in(site.submit("wiki", group("db").replace("config {", template), "validate"), '"db" in a template')
 
 
+@STEPS.add
 def a_database_that_is_down_is_not_replaced_by_another(site):
     # Scaling is refused until the deployment has ended.
     eventually(lambda: site.server.run("nomad job scale -detach shop db 0"), 180, 1)
@@ -63,11 +68,13 @@ def a_database_that_is_down_is_not_replaced_by_another(site):
     site.client.start()
 
 
+@STEPS.add
 def a_job_that_gives_up_its_database_finds_that_of_the_namespace(site):
     site.submit("shop", CALLER.format("shop", ""))
     site.finds("shop", {"blog"})
 
 
+@STEPS.add
 def a_public_port_follows_its_host(site):
     def door(port):
         return 'type = "system"\n' + group("door", port, script=f"{SERVE} -fp 8080")
@@ -87,6 +94,7 @@ def a_public_port_follows_its_host(site):
     expect(site.client.run(f"{inside('db')} hostname"), container)
 
 
+@STEPS.add
 def static_ports_do_not_mix_databases(site):
     for job, port in (("crm", "static = 5432"), ("erp", "static = 5433\nto = 5432")):
         site.submit(job, group("db", port) + CALLER.format(job, ""))
@@ -96,9 +104,4 @@ def static_ports_do_not_mix_databases(site):
 @marks.docker
 @marks.lasts(2)
 def test_own_names(package):
-    in_turn([
-        each_application_finds_its_own_database, an_ambiguous_name_is_announced,
-        a_database_that_is_down_is_not_replaced_by_another,
-        a_job_that_gives_up_its_database_finds_that_of_the_namespace, a_public_port_follows_its_host,
-        static_ports_do_not_mix_databases,
-    ], Site())
+    in_turn(STEPS, Site())

@@ -7,7 +7,7 @@ import shlex
 import socket
 import time
 
-from harness import Agent, Failure, eventually, expect, expect_in, marks, rpc, wait
+from harness import Agent, Failure, Steps, eventually, expect, expect_in, marks, rpc, wait
 
 CLIENT = """
 client {
@@ -32,6 +32,8 @@ TASK = {
     "Identities": [{"Name": "brief", "Audience": ["nomadproject.io"], "TTL": 2 * 10**9, "File": True}],
 }
 GROUP = {"Name": "g", "Tasks": [TASK], "EphemeralDisk": {"Migrate": True, "Sticky": True, "SizeMB": 200}}
+
+CHECKS = Steps()
 
 
 def start(words, name, address, settings):
@@ -109,6 +111,7 @@ def check_stream_ends(server, agent, path, rules):
                 raise Failure(f"{agent.name}: {path} goes on without its token")
 
 
+@CHECKS.add
 def without_acls(options):
     server = start(options.server, "open", "127.0.0.1", SERVER)
     client = start(options.client, "open-client", "127.0.0.2", CLIENT)
@@ -132,6 +135,7 @@ def without_acls(options):
         agent.kill()
 
 
+@CHECKS.add
 def with_acls(options):
     server = start(options.server, "server", "127.0.0.1", SERVER + ACL)
     client = start(options.client, "first", "127.0.0.2", CLIENT + ACL)
@@ -199,7 +203,7 @@ def with_acls(options):
         expect(status(second, logs, brief), 500)
 
 
-@marks.each("check", [without_acls, with_acls])
+@marks.each("check", CHECKS)
 @marks.each("theirs", ["nothing"], [([marks.manual, marks.peers("nomad")], ["server", "client", "command"])])
 def test_tokens(options, check, theirs):
     """`theirs` is what comes from Nomad."""

@@ -8,7 +8,7 @@ import threading
 import time
 import uuid
 
-from harness import Agent, Failure, eventually, expect, expect_in, rpc, sandbox
+from harness import Agent, Failure, eventually, expect, expect_in, passed, rpc, sandbox
 from harness.issuer import Key, openssl
 
 ISSUER = "https://localhost:8443"
@@ -58,7 +58,7 @@ def a_used_join_token_gives_no_token(agent):
 
     agent.await_root_key()
     expect([federate("1111"), federate("2222")], [200, 403])
-    print("ok  a used join token gives no replication token")
+    passed("a used join token gives no replication token")
 
 
 def test_login(options):
@@ -94,7 +94,7 @@ def test_login(options):
             expect((key.name, name, login(name, jwt), login(name, forged)), (key.name, name, 200, 401))
     if Provider.fetches > 1 + (time.monotonic() - started) / 10:
         raise Failure(f"forged tokens have caused {Provider.fetches} fetches")
-    print(f"ok  {len(keys)} algorithms with three sources of keys; forged tokens cause no flood of fetches")
+    passed(f"{len(keys)} algorithms with three sources of keys; forged tokens cause no flood of fetches")
 
     method("untrusted", JWKSURL=f"{ISSUER}/keys?signature=hush")
     method("other-issuer", OIDCDiscoveryURL=f"{ISSUER}/other", DiscoveryCaPem=[authority])
@@ -103,17 +103,17 @@ def test_login(options):
     expect([login(name, keys[0].sign()) for name in ("untrusted", "other-issuer", "file")], [401] * 3)
     eventually(lambda: expect_in(agent.log.read_text(), "issuer of an auth method has failed", "certificate"))
     expect("hush" in agent.log.read_text(), False)
-    print("ok  no keys from an unknown certificate, another issuer or a file")
+    passed("no keys from an unknown certificate, another issuer or a file")
 
     method("signed", JWKSURL=f"{ISSUER}/keys?signature=unlisted", JWKSCACert=authority)
     Provider.command_lines = b""
     login("signed", keys[0].sign())
     expect((b"--proto-redir" in Provider.command_lines, b"=unlisted" in Provider.command_lines), (True, False))
-    print("ok  the address of the keys is in no command line")
+    passed("the address of the keys is in no command line")
 
     new = Key("ES256", "new")
     Provider.keys = [new.jwk]
     eventually(lambda: expect(login("set", new.sign()), 200), 30, pause=1)
     expect(login("set", keys[0].sign()), 401)
-    print("ok  a new key is found, and the old ones go")
+    passed("a new key is found, and the old ones go")
     a_used_join_token_gives_no_token(agent)

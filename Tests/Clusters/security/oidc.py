@@ -8,12 +8,14 @@ import subprocess
 import urllib.parse
 
 from forming import joining
-from harness import Agent, eventually, expect, expect_in, fetch, in_turn, marks, request, sandbox, wait
+from harness import Agent, Steps, eventually, expect, expect_in, fetch, in_turn, marks, request, sandbox, wait
 from harness.issuer import openssl
 from monitoring.page.browser import Browser
 
 CALLBACK = "http://localhost:4649/oidc/callback"
 MOCK = f"http://{sandbox.ADDRESS}:9400"
+
+STEPS = Steps()
 
 
 class Mock:
@@ -150,6 +152,7 @@ class Site:
         return "".join(server.log.read_text() for server in self.servers)
 
 
+@STEPS.add
 def an_invitation_and_a_login_are_enough(site):
     laptop = site.laptop
     for _ in ("without a token", "with one that has ended"):
@@ -167,6 +170,7 @@ def an_invitation_and_a_login_are_enough(site):
     expect("hush" in site.logs(), False)
 
 
+@STEPS.add
 def refusals_are_shown_in_both_places(site):
     denied = 'provider has refused the login: "access_denied'
     url = site.laptop.begin("-oidc-callback-addr", "localhost:4700")
@@ -181,6 +185,7 @@ def refusals_are_shown_in_both_places(site):
     expect_in(site.laptop.run("login", "-oidc-callback-addr", "127.0.0.1:4649", status=1), "AllowedRedirectURIs")
 
 
+@STEPS.add
 def vault_checks_the_secret_and_the_verifier(site):
     laptop, vault = site.laptop, site.vault
     add_method(site.nomad, "public", vault.client("public") | {"OIDCEnablePKCE": False})
@@ -194,6 +199,7 @@ def vault_checks_the_secret_and_the_verifier(site):
     expect_in(laptop.run("login", "-method", "untrusted", status=1), "DiscoveryCaPem")
 
 
+@STEPS.add
 def nomads_command_logs_in_through_every_server(site):
     first = site.servers[0]
     for server in site.servers:
@@ -206,6 +212,7 @@ def nomads_command_logs_in_through_every_server(site):
         laptop.logs_in(site.vault, "vault")
 
 
+@STEPS.add
 def the_web_ui_signs_in(site):
     browser = Browser()
     browser.open(site, "servers")
@@ -227,6 +234,7 @@ def the_web_ui_signs_in(site):
     browser.driver.quit()
 
 
+@STEPS.add
 def a_login_outlasts_the_leader(site):
     peers = site.nomad("operator", "raft", "list-peers")
     leader, *others = sorted(site.servers, key=lambda server: not re.search(f"{server.name}.* leader", peers))
@@ -242,9 +250,7 @@ def test_oidc(options):
     os.environ["TMPDIR"] = sandbox.HOME
     # As root, Chromium raises its own priority. In a session of its own that does not starve the tests beside it.
     os.setsid()
-    in_turn([an_invitation_and_a_login_are_enough, refusals_are_shown_in_both_places,
-             vault_checks_the_secret_and_the_verifier, nomads_command_logs_in_through_every_server,
-             the_web_ui_signs_in, a_login_outlasts_the_leader], Site(options))
+    in_turn(STEPS, Site(options))
 
 
 @marks.nightly

@@ -54,7 +54,7 @@ import Testing
     #expect(covered.subtracting(declared).sorted() == [], "no table declares these")
   }
 
-  @Test func `the test of a key is run, and sets that key itself`() throws {
+  @Test func `the test of a key sets that key itself`() throws {
     let declared = Self.declared
     let named = try JobKeyEvidence.tests.map { name, keys in
       let found = TestSource.all.filter { $0.name == name }
@@ -64,7 +64,6 @@ import Testing
     // The agents of the suite `engines` are shared, and have the settings of their plugins in one place.
     let settings = TestSource.keys(writtenIn: TestSource.files["Clusters/jobs/engines/site.py"] ?? "")
     for (test, keys) in named + TestSource.marked {
-      #expect(test.isRun, "no list has \(test.name)")
       let written = test.writtenKeys
       let missing = keys.filter { key in
         let name = String(key.split(separator: ".").last { $0 != "*" } ?? "")
@@ -77,7 +76,7 @@ import Testing
 
   @Test func `a name, a comment, a longer key and the next test set no key`() {
     let test = TestSource("a.py", "delay(desk):\n    # delay = 1\n    run('max_delay = 1', delay)\n\n\ndelay = 1")
-    #expect(test.writtenKeys == ["max_delay"] && !test.isRun)
+    #expect(test.writtenKeys == ["max_delay"])
   }
 
   /// What `job validate` says: the errors and warnings of a server, and those of the command.

@@ -41,9 +41,6 @@ struct TestSource {
 
   static func quoted(in text: Substring) -> [String] { text.matches(of: /"([^"]+)"/).map { String($0.output.1) } }
 
-  /// A scenario runs only if a list names it.
-  var isRun: Bool { path.hasSuffix(".swift") || (Self.files[path] ?? "").components(separatedBy: name).count > 2 }
-
   /// The words that the test, or a function of its file that it calls, writes as the keys of a job: before `=` or a
   /// block, or in quotes.
   var writtenKeys: Set<String> {

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from harness import Agent, Authority, eventually, expect, expect_in, in_turn, processes, sandbox, wait
+from harness import Agent, Authority, Steps, eventually, expect, expect_in, in_turn, processes, sandbox, wait
 from monitoring.alerts import Receiver
 
 from .servers import Bench, Servers, SetUpServers
@@ -14,6 +14,8 @@ from .servers import Bench, Servers, SetUpServers
 # No machine is so busy that it misses these limits.
 LOAD = "load -limit 5m -gap-limit 5m -outages 100"
 OPERATIONS = ["heartbeat", "fetch allocations", "report status", "read", "dispatch", "deploy", "submit to start"]
+
+STEPS = Steps()
 
 
 def job(name, **fields):
@@ -25,6 +27,7 @@ def run_name(bench):
     return re.search(r"nomad-bench-\w{8}", bench.output)[0]
 
 
+@STEPS.add
 def refusals(options, cluster):
     def refused(words, changes, *parts, mounts=":"):
         bench = Bench(options, words, cluster.environment | changes, mounts)
@@ -47,6 +50,7 @@ def refusals(options, cluster):
     expect_in(invited.end(1), "as root on a server")
 
 
+@STEPS.add
 def verdicts(options, cluster):
     """Two runs at once: one misses its limit, and a ramp outgrows the connections that its address may have."""
     before = cluster.contents()
@@ -63,6 +67,7 @@ def verdicts(options, cluster):
     expect(cluster.contents(), before)
 
 
+@STEPS.add
 def endings(options, cluster):
     before = cluster.contents()
     benches = [Bench(options, f"{LOAD} -c 3 -R 2 -d 1h", cluster.environment) for _ in range(3)]
@@ -86,6 +91,7 @@ def endings(options, cluster):
     expect(cluster.contents(), before)
 
 
+@STEPS.add
 def leader_killed(options, cluster):
     """As root on a server, without a flag or a variable for the cluster."""
     before = cluster.contents()
@@ -125,7 +131,7 @@ def test_load(options):
         wait("an alert", lambda: receiver.taken, 180)
         expect([body for _, body in receiver.taken if "nomad-bench" in body], [])
 
-    in_turn([refusals, verdicts, endings, leader_killed, no_alert], options, cluster)
+    in_turn(STEPS + [no_alert], options, cluster)
 
 
 @pytest.mark.peers("nomad")

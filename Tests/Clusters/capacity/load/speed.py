@@ -17,7 +17,7 @@ import types
 
 import pytest
 
-from harness import expect, in_turn, sandbox
+from harness import Steps, expect, in_turn, sandbox
 
 from .servers import Bench, Servers
 
@@ -36,6 +36,8 @@ SIZES = {
     # "nomadd" or "nomad" leaves the other out.
     "programs": "nomadd,nomad",
 }
+
+ROWS = Steps()
 
 
 class Table:
@@ -108,6 +110,7 @@ def usage(cluster):
             *(sum(map(int, re.findall(rf"{key}:\s+(\d+)", status))) * 1024 / 1e6 for key in ("VmRSS", "RssAnon")))
 
 
+@ROWS.add
 def fleet(table):
     size = table.size
 
@@ -130,6 +133,7 @@ def fleet(table):
     table.add("failed requests", failed, is_cost=True)
 
 
+@ROWS.add
 def registrations(table):
     for count in (64, 1024):
         words = f"-method register -streams {count // 4}"
@@ -137,23 +141,27 @@ def registrations(table):
         table.add(f"durable registrations a second, {count:,} outstanding", rates, 8)
 
 
+@ROWS.add
 def placements(table):
     jobs = table.size.small_jobs
     rates = table.scale(f"-jobs {jobs} -count 10 -steps=", "placed")
     table.add(f"placements a second, as {jobs} jobs of 10", rates, 30)
 
 
+@ROWS.add
 def requests(table):
     costs = table.scale(f"-jobs {table.size.large_jobs} -steps requests", "processor: geometric mean")
     table.add("processor time of the everyday requests, geometric mean, ms", costs, 5, is_cost=True)
 
 
+@ROWS.add
 def heartbeats(table):
     words = "-method heartbeat -write-each"
     rates, = table.on_each(lambda _, cluster: [1e6 / table.rpc(cluster, words, "serverMicrosPerCall")])
     table.add("heartbeats per second of the leader's processor, a write for each", rates, 8)
 
 
+@ROWS.add
 def ramp(table):
     size = table.size
 
@@ -171,9 +179,6 @@ def ramp(table):
         table.keep(both, "ramp")
         if table.options.write_docs:
             shutil.copy(both.file("svg"), sandbox.ROOT / "docs/guide/load-test.svg")
-
-
-ROWS = [fleet, registrations, placements, requests, heartbeats, ramp]
 
 
 @pytest.mark.manual

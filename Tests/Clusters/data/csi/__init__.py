@@ -5,7 +5,7 @@ import itertools
 import statistics
 import time
 
-from harness import engines, eventually, expect, in_turn, marks, sandbox, wait
+from harness import engines, eventually, expect, in_turn, marks, passed, sandbox, wait
 
 from . import steps
 from .site import Site
@@ -22,7 +22,7 @@ def start_engine(options):
 def test_csi(options):
     site = Site([[options.nomadd]], [[options.nomadd]] * 2, options.cli, start_engine(options))
     site.run_san()
-    in_turn(steps.ALL, site)
+    in_turn(steps.STEPS, site)
 
 
 @marks.nightly
@@ -67,7 +67,7 @@ def test_csi_change_over(options):
         for client in site.clients:
             expect("hunter2" in str(client.ask("volume/csi/v")), False)
         site.nomad(f"operator snapshot save {sandbox.HOME}/{number}.snap")
-        print(f"ok      under server {number}")
+        passed(f"under server {number}")
     site.finish("v")
     expect(site.lines("v", "overlaps"), [])
 

@@ -5,7 +5,7 @@ import os
 import signal
 import subprocess
 
-from harness import eventually, expect, expect_in, processes, sandbox, wait
+from harness import Steps, eventually, expect, expect_in, processes, sandbox, wait
 from monitoring.page.browser import Browser
 
 from .site import MULTI, SINGLE, VOLUME
@@ -14,7 +14,11 @@ UP = ["ControllerPublishVolume", "NodeStageVolume", "NodePublishVolume"]
 DOWN = ["NodeUnpublishVolume", "NodeUnstageVolume", "ControllerUnpublishVolume"]
 LIFE = ["CreateVolume", *UP, *DOWN, "DeleteVolume"]
 
+STEPS = Steps()
+SLOW = Steps()
 
+
+@STEPS.add
 def a_volume_follows_its_job_through_a_drain(site):
     site.submit("db", MountOptions={"FSType": "xfs", "MountFlags": ["nodev"]})
     eventually(lambda: expect_in(site.nomad("job status db"), "missing CSI Volume db"))
@@ -45,6 +49,7 @@ def a_volume_follows_its_job_through_a_drain(site):
     expect(list(first.data.glob("client/csi/node/san/per-alloc/*")), [])
 
 
+@STEPS.add
 def a_share_needs_no_controller(site):
     site.run_plugin("nfs", "node", more='stage_publish_base_dir = "/shares"')
     (site.store / "volumes/x-share").mkdir()
@@ -64,6 +69,7 @@ def a_share_needs_no_controller(site):
     site.nomad("job stop -detach nfs-node")
 
 
+@STEPS.add
 def each_instance_runs_where_its_volume_is(site):
     for index, client in enumerate(site.clients):
         place = f'topology {{ segments {{ "zone" = "{client.name}" }} }}'
@@ -73,6 +79,7 @@ def each_instance_runs_where_its_volume_is(site):
     site.finish("own", "own[0]", "own[1]")
 
 
+@STEPS.add
 def what_is_not_supported_is_refused_by_name(site):
     site.create("small")
     expect_in(site.create("small", more='capacity_min = "1.5GiB"', status=1), "resizing")
@@ -87,6 +94,33 @@ def what_is_not_supported_is_refused_by_name(site):
     site.finish("small")
 
 
+@STEPS.add
+def a_step_that_fails_holds_up_the_next(site):
+    site.create("stuck")
+    with site.control("pretend"):
+        site.submit("stuck")
+        site.await_event("stuck", "the host sees no mount")
+    site.await_writers("stuck", 1)
+    with site.control("fail-NodeUnstageVolume"):
+        site.submit("stuck", version=1)
+        site.await_event("stuck", "the array is 100% on fire", "still has the volume")
+        expect(("ControllerUnpublishVolume" in site.methods("stuck"), len(site.lines("stuck"))), (False, 1))
+    site.await_writers("stuck", 2)
+    site.finish("stuck")
+
+
+@STEPS.add
+def a_plugin_that_is_not_ready_in_time_is_restarted(site):
+    site.ask("jobs", {"Job": {"ID": "mute", "TaskGroups": [{"Name": "g", "Tasks": [{
+        "Name": "t", "Driver": site.driver, "KillSignal": "SIGKILL",
+        "Config": {"image": "busybox:1", "network_mode": "host", "command": "sleep", "args": ["600"]},
+        "CSIPluginConfig": {"ID": "mute", "Type": "controller", "MountDir": "/socket", "HealthTimeout": 10**9}}]}]}})
+    site.await_event("mute", "not ready within health_timeout", "/socket/csi.sock", seconds=25)
+    site.await_plugin("mute", 0, 0)
+    site.nomad("job stop -detach mute")
+
+
+@STEPS.add
 def namespaces_share_no_storage_by_accident(site):
     site.nomad("namespace apply shop")
     site.create("data")
@@ -108,30 +142,6 @@ def namespaces_share_no_storage_by_accident(site):
     site.create("both", more=foreign, verb=register)
     expect_in(site.nomad("volume delete -namespace shop both", status=1), "same storage")
     expect("DeleteVolume" in site.methods("data"), False)
-
-
-def a_step_that_fails_holds_up_the_next(site):
-    site.create("stuck")
-    with site.control("pretend"):
-        site.submit("stuck")
-        site.await_event("stuck", "the host sees no mount")
-    site.await_writers("stuck", 1)
-    with site.control("fail-NodeUnstageVolume"):
-        site.submit("stuck", version=1)
-        site.await_event("stuck", "the array is 100% on fire", "still has the volume")
-        expect(("ControllerUnpublishVolume" in site.methods("stuck"), len(site.lines("stuck"))), (False, 1))
-    site.await_writers("stuck", 2)
-    site.finish("stuck")
-
-
-def a_plugin_that_is_not_ready_in_time_is_restarted(site):
-    site.ask("jobs", {"Job": {"ID": "mute", "TaskGroups": [{"Name": "g", "Tasks": [{
-        "Name": "t", "Driver": site.driver, "KillSignal": "SIGKILL",
-        "Config": {"image": "busybox:1", "network_mode": "host", "command": "sleep", "args": ["600"]},
-        "CSIPluginConfig": {"ID": "mute", "Type": "controller", "MountDir": "/socket", "HealthTimeout": 10**9}}]}]}})
-    site.await_event("mute", "not ready within health_timeout", "/socket/csi.sock", seconds=25)
-    site.await_plugin("mute", 0, 0)
-    site.nomad("job stop -detach mute")
 
 
 def a_kill_leaves_nothing(victim, method, site):
@@ -169,6 +179,7 @@ def a_kill_leaves_nothing(victim, method, site):
     site.await_plugin("san", 2, 2)
 
 
+@SLOW.add
 def writers_on_one_node_share_the_staging(site):
     site.create("many", mode=MULTI)
     site.submit("many", count=3, mode=MULTI)
@@ -178,6 +189,7 @@ def writers_on_one_node_share_the_staging(site):
     site.finish("many")
 
 
+@SLOW.add
 def the_web_ui_shows_and_deletes_a_volume(site):
     site.create("shown")
     browser = Browser()
@@ -191,6 +203,7 @@ def the_web_ui_shows_and_deletes_a_volume(site):
         wait("the deletion", lambda: "DeleteVolume" in site.methods("shown"))
 
 
+@SLOW.add
 def a_silent_node_keeps_its_volume_until_it_is_detached(site):
     site.create("held")
     site.submit("held")
@@ -207,10 +220,3 @@ def a_silent_node_keeps_its_volume_until_it_is_detached(site):
     lost.start()
     site.finish("held")
     expect((len(site.lines("held")), site.lines("held", "overlaps")), (2, []))
-
-
-ALL = [a_volume_follows_its_job_through_a_drain, a_share_needs_no_controller, each_instance_runs_where_its_volume_is,
-       what_is_not_supported_is_refused_by_name, a_step_that_fails_holds_up_the_next,
-       a_plugin_that_is_not_ready_in_time_is_restarted, namespaces_share_no_storage_by_accident]
-SLOW = [writers_on_one_node_share_the_staging, the_web_ui_shows_and_deletes_a_volume,
-        a_silent_node_keeps_its_volume_until_it_is_detached]

@@ -1,11 +1,14 @@
 """Backups, restores and moves of volumes, with the real restic and rsync, on hosts with TLS and ACLs."""
 import re
 
-from harness import expect, expect_in, in_turn, marks, wait
+from harness import Steps, expect, expect_in, in_turn, marks, wait
 
 from .hosts import COUNTER, PASSWORD, Site, fill, listing
 
+STEPS = Steps()
 
+
+@STEPS.add
 def backup(site):
     site.says("Last backup of volumes: none for 1 of 1")
     site.refuses("volume backup now db", "there is no repository")
@@ -17,6 +20,7 @@ def backup(site):
     site.nomad("volume backup disable")
 
 
+@STEPS.add
 def restore_beside(site):
     site.nomad("volume restore -name copy -node two db")
     copy = site.directory("copy")
@@ -25,6 +29,7 @@ def restore_beside(site):
     expect(first - second in (0, 1), True)
 
 
+@STEPS.add
 def move(site):
     former = site.directory("db")
     expect_in(site.nomad("node drain -enable -yes -move-volumes two one"), "The volume db is on two.", "Running")
@@ -35,6 +40,7 @@ def move(site):
     expect_in(site.nomad("volume move db two"), "Done.")
 
 
+@STEPS.add
 def restore_in_place(site):
     directory = site.directory("db")
     (directory / "still/later").touch()
@@ -44,6 +50,7 @@ def restore_in_place(site):
     expect((directory.with_suffix(".former-1") / "still/later").exists(), True)
 
 
+@STEPS.add
 def refusals(site):
     expect_in(site.enable(password="wrong", status=1), "the password does not open the repository")
     site.refuses("volume restore -snapshot none db", "no such snapshot")
@@ -77,4 +84,4 @@ def test_volume_data(options):
     site.content = listing(directory)
     site.run("db", COUNTER)
     wait("the task to write", (directory / "z").exists)
-    in_turn([backup, restore_beside, move, restore_in_place, refusals], site)
+    in_turn(STEPS, site)

@@ -5,60 +5,16 @@ import re
 import shutil
 import subprocess
 
-from harness import eventually, expect, expect_in, fetch, in_turn, marks, peers, processes, sandbox, wait
+from harness import Steps, eventually, expect, expect_in, fetch, in_turn, marks, peers, processes, sandbox, wait
 from harness.host import Host
 from monitoring.page.browser import Browser
 
 from .hosts import CREDENTIALS, PASSWORD, Site, await_growth, holding, listing
 
-
-def long_pause(site):
-    """It ends in time, and the check that would restart the task does not fail."""
-    site.enable("-detach -max-pause 8s -keep-last 1 -keep-daily 0 -keep-weekly 0")
-    with holding(site.two, "rsync", "-r?--delete"):
-        site.refuses("volume backup now db", "within a pause of 8s")
-    site.await_counting("db")
-    expect(site.running("db")[0]["TaskStates"]["t"]["Restarts"], 0)
+STEPS = Steps()
 
 
-def killed_in_pause(site):
-    site.enable("-detach -max-pause 10m -keep-last 1 -keep-daily 0 -keep-weekly 0")
-    file = site.directory("db") / "a"
-    with holding(site.two, "rsync", "-r?--delete") as held:
-        backup = site.begin("volume backup now db")
-        wait("the pause", held.exists)
-        workers = [str(pid) for pid, line in processes().items() if "volume-worker" in line]
-        site.two.run(f"kill -9 {' '.join(workers)} $(cat /run/agent)")
-        await_growth(file)
-        expect(backup.result()[0], 1)
-    site.two.kill()
-    site.two.start()
-    eventually(lambda: site.back_up("db"), 90, 1)
-
-
-def late_changes(site):
-    """After the live pass, a file changes but keeps its size and time. The second time, one replaces a directory."""
-    directory = site.directory("db")
-    site.two.run(f"cd {directory}; mkdir -p kind/inner; echo 0 >same; touch -d 2020-01-01 same")
-    for number, more in ((1, ""), (2, "rm -r kind; touch kind")):
-        with holding(site.two, "find", "-newerct") as held:
-            backup = site.begin("volume backup now db")
-            wait("the end of the live pass", held.exists)
-            site.two.run(f"cd {directory}; echo {number} >same; touch -d 2020-01-01 same; {more}")
-        expect_in(backup.result()[1], "is saved")
-        expect(site.restic("volumes", "dump latest /data/same"), f"{number}\n")
-
-
-def full_disk(site):
-    before = site.history("db")["Snapshots"]
-    site.two.run("mount -t tmpfs -o size=1m none /var/lib/nomadd/host_volumes/.work")
-    site.refuses("volume backup now db", "free disk space")
-    site.says("Volume db: Its backup to the repository fails.", "free disk space")
-    eventually(lambda: expect_in(site.nomad("operator api /v1/metrics?format=prometheus"), "volume-backup-failing"))
-    expect(site.history("db")["Snapshots"], before)
-    site.two.run("umount /var/lib/nomadd/host_volumes/.work")
-
-
+@STEPS.add
 def web_ui(site):
     os.environ["TMPDIR"] = sandbox.HOME
     browser, volume = Browser(), site.directory("db").name
@@ -79,6 +35,7 @@ def web_ui(site):
     site.two.run("rm -r /var/lib/nomadd/host_volumes/*.former-*")
 
 
+@STEPS.add
 def stale_lock(site):
     """A live lock is named, and that of a dead restic on the same host is removed."""
     restic = f"{CREDENTIALS} RESTIC_PASSWORD={PASSWORD} /usr/bin/restic -r {site.repository}/volumes"
@@ -90,6 +47,58 @@ def stale_lock(site):
     site.back_up("db")
 
 
+@STEPS.add
+def long_pause(site):
+    """It ends in time, and the check that would restart the task does not fail."""
+    site.enable("-detach -max-pause 8s -keep-last 1 -keep-daily 0 -keep-weekly 0")
+    with holding(site.two, "rsync", "-r?--delete"):
+        site.refuses("volume backup now db", "within a pause of 8s")
+    site.await_counting("db")
+    expect(site.running("db")[0]["TaskStates"]["t"]["Restarts"], 0)
+
+
+@STEPS.add
+def killed_in_pause(site):
+    site.enable("-detach -max-pause 10m -keep-last 1 -keep-daily 0 -keep-weekly 0")
+    file = site.directory("db") / "a"
+    with holding(site.two, "rsync", "-r?--delete") as held:
+        backup = site.begin("volume backup now db")
+        wait("the pause", held.exists)
+        workers = [str(pid) for pid, line in processes().items() if "volume-worker" in line]
+        site.two.run(f"kill -9 {' '.join(workers)} $(cat /run/agent)")
+        await_growth(file)
+        expect(backup.result()[0], 1)
+    site.two.kill()
+    site.two.start()
+    eventually(lambda: site.back_up("db"), 90, 1)
+
+
+@STEPS.add
+def late_changes(site):
+    """After the live pass, a file changes but keeps its size and time. The second time, one replaces a directory."""
+    directory = site.directory("db")
+    site.two.run(f"cd {directory}; mkdir -p kind/inner; echo 0 >same; touch -d 2020-01-01 same")
+    for number, more in ((1, ""), (2, "rm -r kind; touch kind")):
+        with holding(site.two, "find", "-newerct") as held:
+            backup = site.begin("volume backup now db")
+            wait("the end of the live pass", held.exists)
+            site.two.run(f"cd {directory}; echo {number} >same; touch -d 2020-01-01 same; {more}")
+        expect_in(backup.result()[1], "is saved")
+        expect(site.restic("volumes", "dump latest /data/same"), f"{number}\n")
+
+
+@STEPS.add
+def full_disk(site):
+    before = site.history("db")["Snapshots"]
+    site.two.run("mount -t tmpfs -o size=1m none /var/lib/nomadd/host_volumes/.work")
+    site.refuses("volume backup now db", "free disk space")
+    site.says("Volume db: Its backup to the repository fails.", "free disk space")
+    eventually(lambda: expect_in(site.nomad("operator api /v1/metrics?format=prometheus"), "volume-backup-failing"))
+    expect(site.history("db")["Snapshots"], before)
+    site.two.run("umount /var/lib/nomadd/host_volumes/.work")
+
+
+@STEPS.add
 def retention(site):
     first, last = site.back_up("db"), site.back_up("db")
     # New settings make the leader prune at once.
@@ -100,6 +109,7 @@ def retention(site):
         each["short_id"] for each in json.loads(site.restic("volumes", "snapshots --json"))), 90, 3)
 
 
+@STEPS.add
 def static_volume(site):
     (site.two.root / "precious").touch()
     (site.two.config / "static.hcl").write_text('client {\n host_volume "home" { path = "/root" }\n}\n')
@@ -111,6 +121,7 @@ def static_volume(site):
     expect((site.directory("saved") / "precious").exists(), True)
 
 
+@STEPS.add
 def lost_host(site):
     former = site.directory("db")
     site.two.kill()
@@ -131,6 +142,7 @@ def lost_host(site):
     expect(listing(site.directory("db")), site.content)
 
 
+@STEPS.add
 def empty_hosts(site):
     """The hosts die right after a backup. A new cluster is refused, and the rebuilt host has an old name."""
     site.operator.run_job("web", 99968, 1, "service")
@@ -177,5 +189,4 @@ def test_accidents(options):
              "CheckRestart": {"Limit": 2}}
     site.start_counter(Services=[{"Name": "db", "Checks": [check]}])
     site.enable("")
-    in_turn([web_ui, stale_lock, long_pause, killed_in_pause, late_changes, full_disk, retention, static_volume,
-             lost_host, empty_hosts], site)
+    in_turn(STEPS, site)

@@ -6,7 +6,7 @@ import sqlite3
 import subprocess
 import time
 
-from harness import eventually, expect, in_turn, marks, peers, sandbox, shell, wait
+from harness import Steps, eventually, expect, in_turn, marks, passed, peers, sandbox, shell, wait
 
 from .hosts import Site, await_growth
 
@@ -32,6 +32,8 @@ while True:
 SUMS = """select count(distinct s) from (select sum(abalance) s from pgbench_accounts union all
     select sum(bbalance) from pgbench_branches union all select coalesce(sum(delta), 0) from pgbench_history) sums"""
 CLOCK = "trap exit TERM INT; while :; do date +%s.%N >>/data/clock; sleep 0.02; done"
+
+MEASUREMENTS = Steps()
 
 
 def start(options):
@@ -86,7 +88,7 @@ def test_databases(options):
     for number in range(20):
         site.nomad(f"volume restore -snapshot {site.back_up('db')} -name copy{number} db")
         expect(soundness(site.directory(f"copy{number}")), (True, True))
-        print(f"ok  backup {number + 1}, after a pause of {site.history('db')['Snapshots'][0]['Pause'] / 1e9:.2f} s")
+        passed(f"backup {number + 1}", f"after a pause of {site.history('db')['Snapshots'][0]['Pause'] / 1e9:.2f} s")
     # Both were still being written.
     eventually(plain_copy, 180)
 
@@ -129,14 +131,7 @@ def still_files(site, name, megabytes, source):
     wait("new data", (site.directory(name) / "new").exists)
 
 
-def pause_of_files(site):
-    # The content does not affect the pause, and equal files spare restic its work.
-    still_files(site, "large", 3000, "/dev/zero")
-    ratio = compare_pause(site, "large")
-    site.nomad("job stop large")
-    expect(ratio <= 0.1, True)
-
-
+@MEASUREMENTS.add
 def move_of_files(site):
     still_files(site, "files", 500, "/dev/urandom")
     ratio = compare_move(site, "files")
@@ -144,6 +139,7 @@ def move_of_files(site):
     expect(ratio <= 0.1, True)
 
 
+@MEASUREMENTS.add
 def busy_postgres(site):
     directory = site.create("db")
     site.run("db", f"({CLOCK}) &\n{postgres(10, 200)}", KillSignal="SIGINT")
@@ -153,8 +149,17 @@ def busy_postgres(site):
     site.nomad("job stop db")
 
 
+@MEASUREMENTS.add
+def pause_of_files(site):
+    # The content does not affect the pause, and equal files spare restic its work.
+    still_files(site, "large", 3000, "/dev/zero")
+    ratio = compare_pause(site, "large")
+    site.nomad("job stop large")
+    expect(ratio <= 0.1, True)
+
+
 @marks.root
 @marks.manual
 @marks.peers("postgres")
 def test_speed(options):
-    in_turn([move_of_files, busy_postgres, pause_of_files], start(options))
+    in_turn(MEASUREMENTS, start(options))

@@ -6,7 +6,7 @@ import re
 import signal
 import subprocess
 
-from harness import eventually, expect, expect_in, in_turn, marks, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, wait
 
 from .hosts import Site, holding, listing
 
@@ -14,6 +14,8 @@ STEPS = ["record", "measure", "copy-live", "withhold", "stop", "copy-changed", "
 # The program that the source runs in these steps, and a pattern of its arguments.
 TOOLS = {"measure": ("sync", "-f"), "copy-live": ("rsync", "--partial"), "copy-changed": ("rsync", "--inplace"),
          "copy-rest": ("rsync", "-r?--delete")}
+
+ACCIDENTS = Steps()
 
 
 def agent(host):
@@ -107,6 +109,17 @@ def kill(victim, step, site):
     expect("cannot restore a volume" in host.journal.read_text(), False)
 
 
+@ACCIDENTS.add
+def full_target(site):
+    move, before = Move(site), site.running("db")[0]["ID"]
+    move.target.run("mount --mkdir -t tmpfs -o size=1m none /var/lib/nomadd/host_volumes/.work")
+    output = site.nomad(move.line, 1)
+    move.target.run("umount /var/lib/nomadd/host_volumes/.work")
+    expect_in(output, "free disk space")
+    expect([(each["ID"], each["DesiredStatus"]) for each in site.running("db")], [(before, "run")])
+
+
+@ACCIDENTS.add
 def cancel_and_repeat(site):
     """The second move sends little, and yet finds a difference that size and time do not show."""
     move = Move(site)
@@ -121,21 +134,12 @@ def cancel_and_repeat(site):
     expect(last < first / 10, True)
 
 
-def full_target(site):
-    move, before = Move(site), site.running("db")[0]["ID"]
-    move.target.run("mount --mkdir -t tmpfs -o size=1m none /var/lib/nomadd/host_volumes/.work")
-    output = site.nomad(move.line, 1)
-    move.target.run("umount /var/lib/nomadd/host_volumes/.work")
-    expect_in(output, "free disk space")
-    expect([(each["ID"], each["DesiredStatus"]) for each in site.running("db")], [(before, "run")])
-
-
 @marks.root
 @marks.nightly
 @marks.lasts(10)
 def test_interrupted_moves(options):
     site = Site(options, 3)
     site.start_counter(KillTimeout=30 * 10**9)
-    in_turn([full_target, cancel_and_repeat], site)
+    in_turn(ACCIDENTS, site)
     in_turn({f"{victim} at {step}": functools.partial(kill, victim, step)
              for victim in ("source", "target", "leader") for step in STEPS}, site)

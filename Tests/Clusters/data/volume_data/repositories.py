@@ -4,11 +4,13 @@ import pathlib
 import re
 import subprocess
 
-from harness import eventually, expect, expect_in, in_turn, marks, peers, sandbox, shell, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox, shell, wait
 from harness.engines import SOCKET, configure_podman
 from monitoring.alerts import Receiver
 
 from .hosts import COUNTER, Site, holding, listing
+
+STEPS = Steps()
 
 
 def restrict_programs(host):
@@ -42,10 +44,12 @@ def round_trip(site, name):
     site.nomad(f"volume backup exclude {name}")
 
 
+@STEPS.add
 def folder(site):
     expect_in(site.enable(status=1), "does not run as root", "sftp:")
 
 
+@STEPS.add
 def sftp(site):
     key = f"{sandbox.HOME}/key"
     shell(f"""ssh-keygen -q -t ed25519 -N '' -f {key}; mkdir -p /run/sshd
@@ -65,6 +69,7 @@ def sftp(site):
     round_trip(site, "sftp")
 
 
+@STEPS.add
 def s3(site):
     keys = {"accessKey": "key", "secretKey": "battery-staple"}
     identity = {"name": "me", "credentials": [keys], "actions": ["Admin"]}
@@ -76,6 +81,7 @@ def s3(site):
     server.kill()
 
 
+@STEPS.add
 def rest(site):
     serve("rest", 8000, f"{peers.path('rclone')} serve restic --addr :8000 --user me --pass staple .")
     site.repository = f"rest:http://me:stable@{sandbox.ADDRESS}:8000/"
@@ -85,6 +91,7 @@ def rest(site):
     round_trip(site, "rest")
 
 
+@STEPS.add
 def notifications(site):
     def await_message(*parts):
         wait(f"a message with {parts}", lambda: any(
@@ -124,4 +131,4 @@ def test_repositories(options):
     eventually(lambda: expect_in(site.nomad("node status two"), "podman"), 120, 1)
     site.start_counter(Driver="podman", Config={
         "image": "docker.io/library/busybox:1", "network_mode": "none", "command": "sh", "args": ["-c", COUNTER]})
-    in_turn([folder, sftp, s3, rest, notifications], site)
+    in_turn(STEPS, site)

@@ -21,7 +21,7 @@ REGIONS = {
 @marks.each("name", ["nomadd"], [([marks.nightly, marks.peers("nomad")], list(REGIONS)[1:])])
 def test_volumes(options, name):
     region = Region(*REGIONS[name], options.bin, options.nomad)
-    chosen = steps.ALL + (accidents.ALL if region.is_led_by_us else [])
+    chosen = steps.STEPS + (accidents.STEPS if region.is_led_by_us else [])
     if FULL and name == "nomadd":
         chosen = [accidents.a_plugin_that_hangs_is_killed, *chosen]
     if options.nomad and name != "nomad":

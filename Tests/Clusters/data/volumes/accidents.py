@@ -3,8 +3,10 @@ import concurrent.futures
 import os
 import pathlib
 
-from harness import Refusal, eventually, expect, expect_in, processes, sandbox, wait
+from harness import Refusal, Steps, eventually, expect, expect_in, processes, sandbox, wait
 from .region import capabilities, job, refused
+
+STEPS = Steps()
 
 
 def own_client(region):
@@ -24,6 +26,7 @@ def at_once(*attempts):
         return list(pool.map(outcome, attempts))
 
 
+@STEPS.add
 def a_deletion_and_a_placement_never_both_win(region):
     names = [f"race{number}" for number in range(40 if os.environ.get("FULL") else 8)]
     volumes = [region.create(name, region.clients[0]) for name in names]
@@ -36,6 +39,7 @@ def a_deletion_and_a_placement_never_both_win(region):
     region.stop(*names)
 
 
+@STEPS.add
 def requests_at_one_moment_take_turns(region):
     client, names = region.clients[0], [f"rival{number}" for number in range(6)]
     modes = capabilities("single-writer")
@@ -50,6 +54,7 @@ def requests_at_one_moment_take_turns(region):
     region.stop(*names)
 
 
+@STEPS.add
 def hostile_input_is_refused(region):
     client = own_client(region)
     for name in ("../up", "a\nb", "..", "x" * 300):
@@ -76,6 +81,7 @@ def a_plugin_that_hangs_is_killed(region):
     wait("its end", lambda: not any("sleep 600" in line for line in processes().values()))
 
 
+@STEPS.add
 def a_namespace_with_volumes_stays(region):
     region.ask("namespace/full", {"Name": "full"})
     volume = region.create("inside", region.clients[0], Namespace="full")
@@ -84,6 +90,7 @@ def a_namespace_with_volumes_stays(region):
     region.ask("namespace/full", method="DELETE")
 
 
+@STEPS.add
 def a_volume_that_cannot_be_restored_is_not_offered(region):
     client = own_client(region)
     volume = region.ready(region.create("fragile", client, PluginID="logged"))
@@ -98,6 +105,7 @@ def a_volume_that_cannot_be_restored_is_not_offered(region):
     region.stop("patient")
 
 
+@STEPS.add
 def what_no_node_can_run_is_refused(region):
     cases = {
         'the driver "java"': 'task "t" { driver = "java" }',
@@ -119,6 +127,7 @@ def what_no_node_can_run_is_refused(region):
     region.nomad("job run -detach -", f'job "early" {{\ngroup "g" {{\ntask "t" {{\n{docker}\n}}\n}}\n}}')
 
 
+@STEPS.add
 def a_lost_node_leaves_volumes_that_can_be_freed(region):
     client = own_client(region)
     kept, forgotten = region.create("kept", client), region.create("forgotten", client)
@@ -137,6 +146,7 @@ def a_lost_node_leaves_volumes_that_can_be_freed(region):
     eventually(lambda: region.create("forgotten", client))
 
 
+@STEPS.add
 def volumes_and_claims_outlive_a_restore_and_a_leader(region):
     def everything():
         volumes = region.ask("volumes?type=host&namespace=*")
@@ -154,8 +164,3 @@ def volumes_and_claims_outlive_a_restore_and_a_leader(region):
     refused(lambda: region.delete(volume), "in use by allocations")
     region.stop("lasting")
     eventually(lambda: region.delete(volume))
-
-
-ALL = [a_deletion_and_a_placement_never_both_win, requests_at_one_moment_take_turns, hostile_input_is_refused,
-       a_namespace_with_volumes_stays, a_volume_that_cannot_be_restored_is_not_offered, what_no_node_can_run_is_refused,
-       a_lost_node_leaves_volumes_that_can_be_freed, volumes_and_claims_outlive_a_restore_and_a_leader]

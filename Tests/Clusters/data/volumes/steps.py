@@ -4,7 +4,7 @@ import json
 import pathlib
 import urllib.request
 
-from harness import Agent, eventually, expect, expect_in, sandbox, wait
+from harness import Agent, Steps, eventually, expect, expect_in, sandbox, wait
 from .region import capabilities, job, refused
 
 SPECIFICATION = """type = "host"
@@ -17,7 +17,10 @@ constraint {
 parameters { mode = "0777" }
 """
 
+STEPS = Steps()
 
+
+@STEPS.add
 def a_volume_is_created_used_and_deleted(region):
     expect_in(region.nomad("volume create -", SPECIFICATION), "Created host volume data")
     listed, = region.ask("volumes?type=host&prefix=dat")
@@ -49,6 +52,7 @@ def a_volume_is_created_used_and_deleted(region):
     refused(lambda: region.volume(volume), "404 volume not found")
 
 
+@STEPS.add
 def a_plugin_makes_restores_and_deletes(region):
     for client in region.clients:
         def environment(operation):
@@ -74,6 +78,7 @@ def a_plugin_makes_restores_and_deletes(region):
         refused(lambda: region.create("x", client, PluginID="absent"), "no such plugin")
 
 
+@STEPS.add
 def a_registered_folder_stays(region):
     for client in region.clients:
         folder = pathlib.Path(sandbox.HOME, f"registered-{client.name}")
@@ -86,6 +91,7 @@ def a_registered_folder_stays(region):
         expect(folder.exists(), True)
 
 
+@STEPS.add
 def a_node_is_chosen(region):
     first, second = region.clients
     expect(region.ready(region.create("twin", NodePool="edge"))["NodeID"], second.id)
@@ -99,6 +105,7 @@ def a_node_is_chosen(region):
     expect([each["NodeID"] for each in region.ask("volumes?type=host&prefix=twin&node_pool=edge")], [second.id])
 
 
+@STEPS.add
 def access_modes_decide_what_fits(region):
     client, single = region.clients[0], "single-node-single-writer"
     region.ask("namespace/other", {"Name": "other"})
@@ -121,6 +128,7 @@ def access_modes_decide_what_fits(region):
     region.stop("second")
 
 
+@STEPS.add
 def each_allocation_gets_its_own(region):
     region.ready(region.create("part[0]", region.clients[1]))
     region.run(job("parts", "part", 2, PerAlloc=True), count=1)
@@ -131,6 +139,7 @@ def each_allocation_gets_its_own(region):
     region.stop("parts")
 
 
+@STEPS.add
 def a_sticky_group_keeps_its_volume(region):
     volumes = {client.id: region.create("home", client) for client in region.clients}
     region.ready(*volumes.values())
@@ -153,6 +162,7 @@ def a_sticky_group_keeps_its_volume(region):
     expect(region.ask("volumes/claims"), [])
 
 
+@STEPS.add
 def capabilities_are_checked(region):
     def token(capability):
         rules = f'namespace "default" {{ capabilities = ["{capability}"] }}'
@@ -201,8 +211,3 @@ def the_other_program_takes_over(region):
     region.stop("handed")
     eventually(lambda: region.delete(volume))
     expect(pathlib.Path(volume["HostPath"]).exists(), False)
-
-
-ALL = [a_volume_is_created_used_and_deleted, a_plugin_makes_restores_and_deletes, a_registered_folder_stays,
-       a_node_is_chosen, access_modes_decide_what_fits, each_allocation_gets_its_own, a_sticky_group_keeps_its_volume,
-       capabilities_are_checked]

@@ -1,7 +1,7 @@
 """docs/guide/recover.md"""
 import functools
 
-from harness import expect_in
+from harness import Steps, expect_in
 from harness.host import Host, InstalledCluster, form, printed_tokens
 
 from . import pages
@@ -10,7 +10,10 @@ from .pages import recipe
 block = functools.partial(pages.block, "recover.md")
 pages.mere_output("recover.md", "server {\n  backup {")
 
+PARTS = Steps()
 
+
+@PARTS.add
 @recipe(report=block("$ nomad operator quorum"), snapshots=block("nomad operator snapshot save"))
 def diagnosis_and_snapshots(report, snapshots):
     """Root asks why there is no leader, and saves and restores a snapshot"""
@@ -26,6 +29,7 @@ def diagnosis_and_snapshots(report, snapshots):
     cluster.check()
 
 
+@PARTS.add
 @recipe(looking=block("systemctl stop nomadd"), recovering=block("nomadd operator raft recover … -yes"),
         joining=block("server1# nomadd join-token server --uses"))
 def a_lost_majority(looking, recovering, joining):
@@ -40,6 +44,3 @@ def a_lost_majority(looking, recovering, joining):
     output = joining.play({"server1": first, "server2": second, "server3": cluster.servers[2]})
     expect_in(output, "set aside", "belongs to another cluster")
     cluster.check()
-
-
-PARTS = [a_lost_majority, diagnosis_and_snapshots]

@@ -4,7 +4,7 @@ import json
 import re
 import shutil
 
-from harness import eventually, expect, expect_in
+from harness import Steps, eventually, expect, expect_in
 from harness.host import Host, InstalledCluster, form, printed_tokens
 
 from . import pages
@@ -13,6 +13,8 @@ from .pages import recipe
 block = functools.partial(pages.block, "secure.md")
 incident = functools.partial(pages.block, "../security/incidents.md")
 recovery = functools.partial(pages.block, "recover.md")
+
+PARTS = Steps()
 
 
 def by_name(*hosts):
@@ -27,6 +29,7 @@ def is_refused(server, token):
     expect_in(server.run(f"NOMAD_TOKEN={token} nomad operator api /v1/acl/tokens?stale=true"), "Permission denied")
 
 
+@PARTS.add
 @recipe(forming=block("server1# nomadd init --bootstrap-expect 3"), variables=block("export NOMAD_ADDR"),
         tokens=block("nomadd join-token client --uses"), ban=incident("nomad var put -namespace default nomadd/ban"))
 def five_machines(forming, variables, tokens, ban):
@@ -57,6 +60,7 @@ def five_machines(forming, variables, tokens, ban):
     stolen.kill()
 
 
+@PARTS.add
 @recipe(firewall=incident("TRUSTED="), replacing=block("server1# OLD="))
 def the_remedies_for_a_stolen_management_token_need_the_thief_shut_out(firewall, replacing):
     """The firewall keeps a thief out, and neither his lock nor the former CA's token lasts"""
@@ -93,6 +97,7 @@ def the_remedies_for_a_stolen_management_token_need_the_thief_shut_out(firewall,
     is_refused(server, stolen)
 
 
+@PARTS.add
 @recipe(replacing=block("server1# OLD="), joining=recovery("server1# nomadd join-token server | cat"))
 def a_server_was_lost(replacing, joining):
     """A wiped and a replaced server come back, and the deleted first management token does not"""
@@ -125,6 +130,7 @@ def a_server_was_lost(replacing, joining):
     cluster.check()
 
 
+@PARTS.add
 @recipe(restoring=recovery("new1# nomadd init --from-backup /root/cluster.backup"))
 def all_servers_were_lost(restoring):
     """One command brings the cluster back elsewhere, and the lost servers do not mix with it"""
@@ -166,6 +172,7 @@ def make_backup(server):
     return server.root / "cluster.backup"
 
 
+@PARTS.add
 @recipe(restoring=recovery("new1# install -D"))
 def only_a_snapshot_is_left(restoring):
     """A snapshot brings another region than `global` back, with the CA's key and without it"""
@@ -219,6 +226,7 @@ def a_deleted_replication_token_stays_deleted(home, west):
             eventually(lambda: is_refused(server, token))
 
 
+@PARTS.add
 @recipe(founding=block("server1# nomadd join-token server…west1#"))
 def a_second_region(founding):
     """A second region follows the tokens of the first, whichever of its servers leads"""
@@ -249,6 +257,7 @@ def a_second_region(founding):
     cluster.check()
 
 
+@PARTS.add
 @recipe()
 def a_forgotten_region_is_not_left_out_silently():
     """A region that was down during a restart still blocks the CA's rotation, whichever of two it is"""
@@ -263,6 +272,7 @@ def a_forgotten_region_is_not_left_out_silently():
     expect_in(west.run("nomadd rotate-ca --yes --without global").partition("are excluded")[2], "global")
 
 
+@PARTS.add
 @recipe(rotating=block("server1# nomadd rotate-ca"))
 def replacing_the_ca(rotating):
     """The CA is replaced under the packaged services, and the client that was away returns with one join"""
@@ -277,8 +287,3 @@ def replacing_the_ca(rotating):
     away.join(first.token("client"))
     first.await_cluster(cluster.servers, cluster.clients + [away])
     expect({(host.config / "tls/ca.pem").read_text() == former for host in [*cluster.servers, away]}, {False})
-
-
-PARTS = [all_servers_were_lost, a_server_was_lost, five_machines, a_second_region, only_a_snapshot_is_left,
-         replacing_the_ca, the_remedies_for_a_stolen_management_token_need_the_thief_shut_out,
-         a_forgotten_region_is_not_left_out_silently]

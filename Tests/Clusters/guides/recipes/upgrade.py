@@ -1,13 +1,15 @@
 """docs/guide/upgrade.md"""
 import functools
 
-from harness import expect
+from harness import Steps, expect
 from harness.host import form
 
 from . import pages
 from .pages import recipe
 
 block = functools.partial(pages.block, "upgrade.md")
+
+PARTS = Steps()
 
 
 def upgrade(host, line):
@@ -17,6 +19,7 @@ def upgrade(host, line):
     expect(host.journal.read_text().count("Log data will stream"), starts + 1)
 
 
+@PARTS.add
 @recipe(checked=block("sudo nomad operator restart-check"), plain=block("sudo apt install"))
 def upgrading(checked, plain):
     """A user with sudo upgrades three servers, a client and a single server"""
@@ -32,6 +35,3 @@ def upgrading(checked, plain):
     single.check()
     single.clients[0].join(single.servers[0].token("client"))
     single.check()
-
-
-PARTS = [upgrading]

@@ -8,7 +8,7 @@ import re
 import time
 
 from guides.recipes import pages
-from harness import acme, eventually, expect, expect_in, marks, sandbox
+from harness import acme, eventually, expect, expect_in, marks, passed, sandbox
 from harness.host import printed_tokens
 from monitoring.page.browser import Browser
 
@@ -55,7 +55,7 @@ class Reader:
         return "".join(outputs)
 
     def passed(self, claim):
-        print(f"ok  {claim} (at {time.monotonic() - self.began:.0f} s)")
+        passed(claim, f"at {time.monotonic() - self.began:.0f} s")
 
 
 def await_message(*parts):

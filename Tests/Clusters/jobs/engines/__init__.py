@@ -1,21 +1,23 @@
 """Containers on one real engine, Docker or Podman: output, surroundings, logins, leftovers and every key.
 
-The same checks run on every engine, apart from `direct_output`. Keys, logins and slow repairs need FULL=1 or --only.
+A check for one engine is skipped on the other. Keys, logins and slow repairs need FULL=1 or --only.
 """
 import os
 
 from harness import FULL, expect, in_turn, marks, side_by_side
 
-from . import accidents, archives, bridges, confined, direct_output, keys, leftovers, logins, output, surroundings
+from . import (accidents, archives, bridges, confined, direct_output, hosts, keys, leftovers, logins, output,
+               surroundings)
 from .site import Site
 
 # These keep to their own jobs. The others kill programs or count what the engine has.
-SIDE_BY_SIDE = output.SIDE_BY_SIDE + direct_output.SIDE_BY_SIDE + surroundings.ALL + confined.ALL + accidents.ALL
-SIDE_BY_SIDE += archives.ALL
-ALONE = surroundings.ALONE + leftovers.ALL + output.ALONE + direct_output.ALONE + accidents.ALONE + bridges.ALONE
+SIDE_BY_SIDE = (output.SIDE_BY_SIDE + direct_output.SIDE_BY_SIDE + surroundings.STEPS + hosts.STEPS + confined.STEPS
+                + accidents.STEPS + archives.STEPS)
+ALONE = (surroundings.ALONE + hosts.ALONE + leftovers.STEPS + output.ALONE + direct_output.ALONE + accidents.ALONE
+         + bridges.ALONE)
 LONG_ALONE = accidents.LONG_ALONE + bridges.LONG_ALONE
 # These run side by side too, and start more containers than all the others together.
-LONG = keys.ALL + logins.ALL + direct_output.LONG
+LONG = keys.STEPS + logins.STEPS + direct_output.LONG
 
 
 @marks.lasts(20 if FULL else 8)
@@ -24,12 +26,8 @@ LONG = keys.ALL + logins.ALL + direct_output.LONG
 def test_engine(options):
     site, is_long = Site(options), bool(FULL or options.only)
     print(f"{os.path.basename(options.engine)} {site.engine.version}")
-
-    def suited(checks):
-        return [check for check in checks if not (site.engine.is_podman and check.__module__ == direct_output.__name__)]
-
-    side_by_side(suited(SIDE_BY_SIDE + LONG * is_long), site, at_once=4)
-    in_turn(suited(ALONE + LONG_ALONE * is_long + [output.rates] * bool(options.nomad)), site)
+    side_by_side(SIDE_BY_SIDE + LONG * is_long, site, at_once=4)
+    in_turn(ALONE + LONG_ALONE * is_long + [output.rates] * bool(options.nomad), site)
 
 
 @marks.engines(at_night=["podman-4", "podman-5"])

@@ -3,7 +3,7 @@ import os
 import re
 import signal
 
-from harness import eventually, expect, expect_in, fetch, processes, shell, wait
+from harness import Steps, eventually, expect, expect_in, fetch, processes, shell, wait
 
 from .bridges import await_first_look, restart_engine
 from .leftovers import RESTARTS, containers_of
@@ -12,7 +12,12 @@ from .site import BRIDGE, HOLD, container_task
 
 REPLACED = "The network of the group was replaced"
 
+STEPS = Steps()
+ALONE = Steps()
+LONG_ALONE = Steps()
 
+
+@STEPS.add
 def a_container_that_somebody_restarts_has_not_succeeded(site):
     for _ in range(3):
         job = site.start(f"trap 'exit 9' TERM; {HOLD}").reach().await_start()
@@ -22,6 +27,7 @@ def a_container_that_somebody_restarts_has_not_succeeded(site):
         eventually(lambda: expect(containers_of(site, job), []))
 
 
+@ALONE.add
 def a_restart_that_no_wait_has_seen_is_noticed(site):
     # Podman 4.3.1 sometimes keeps a wait open across a restart. Here the wait is certain to be for the second run.
     job = site.start(f"trap 'exit 9' TERM; {HOLD}").reach().await_start()
@@ -37,16 +43,7 @@ def a_restart_that_no_wait_has_seen_is_noticed(site):
     site.await_driver(job.agent)
 
 
-def a_container_ends_with_its_monitor(site):
-    if not site.engine.is_podman:
-        return
-    job = site.start(HOLD).reach().await_start()
-    state = site.engine.ask(f"/v4.0.0/libpod/containers/{job.container}/json")["State"]
-    os.kill(state["ConmonPid"], signal.SIGKILL)
-    eventually(lambda: expect_in(job.events(), "monitor (conmon) has ended"))
-    eventually(lambda: expect([containers_of(site, job.end("failed")), state["Pid"] in processes()], [[], False]))
-
-
+@STEPS.add
 def siblings_follow_a_task_into_a_new_network(site):
     def script(name):
         return f"echo $(readlink /proc/self/ns/net) $(ls /sys/class/net | grep eth) >>/alloc/data/{name}; {HOLD}"
@@ -68,9 +65,9 @@ def siblings_follow_a_task_into_a_new_network(site):
         eventually(lambda: expect(containers_of(site, job), []))
 
 
+@STEPS.add
 def a_container_that_somebody_disconnects_is_replaced(site):
-    if site.engine.is_podman:
-        return
+    site.needs_docker()
     job = site.start(HOLD, kind="service").reach().await_start()
     site.engine.ask("/networks/bridge/disconnect", {"Container": job.container})
     eventually(lambda: expect(job.events().count("Task started"), 2))
@@ -79,6 +76,17 @@ def a_container_that_somebody_disconnects_is_replaced(site):
     job.collect()
 
 
+@STEPS.add
+def a_container_ends_with_its_monitor(site):
+    site.needs_podman()
+    job = site.start(HOLD).reach().await_start()
+    state = site.engine.ask(f"/v4.0.0/libpod/containers/{job.container}/json")["State"]
+    os.kill(state["ConmonPid"], signal.SIGKILL)
+    eventually(lambda: expect_in(job.events(), "monitor (conmon) has ended"))
+    eventually(lambda: expect([containers_of(site, job.end("failed")), state["Pid"] in processes()], [[], False]))
+
+
+@ALONE.add
 def work_that_ends_while_the_engine_is_away_runs_once(site):
     jobs = [site.start(f"echo ran >>/alloc/data/runs; {HOLD}; exit {code}", group=group).reach().await_start()
             for code, group in ((0, RESTARTS), (3, {}))]
@@ -100,6 +108,7 @@ def work_that_ends_while_the_engine_is_away_runs_once(site):
         site.await_driver(agent)
 
 
+@ALONE.add
 def work_that_is_pruned_while_the_agent_is_away_runs_once(site):
     def start(code, **more):
         script = f"echo ran >>/alloc/data/runs; {HOLD}; echo last; exit {code}"
@@ -134,6 +143,7 @@ def work_that_is_pruned_while_the_agent_is_away_runs_once(site):
     expect([(job.directory / "alloc/data/runs").read_text() for job in (done, unlogged, unseen)], ["ran\n"] * 3)
 
 
+@ALONE.add
 def ports_come_back_after_a_reload_of_the_firewall(site):
     agent = site.agent()
     script = f"echo hello >/tmp/index.html; httpd -p 80 -h /tmp; {HOLD}"
@@ -184,9 +194,9 @@ def ports_come_back_after_a_reload_of_the_firewall(site):
         late.finish()
 
 
+@LONG_ALONE.add
 def a_container_that_starts_after_a_flush_is_told_of_it(site):
-    if site.engine.is_podman:
-        return
+    site.needs_docker()
     first = site.start(HOLD).reach().await_start()
     await_first_look(first)
     first.finish()
@@ -195,10 +205,3 @@ def a_container_that_starts_after_a_flush_is_told_of_it(site):
     eventually(lambda: expect_in(job.events(), "has lost the engine's rules. Restart Docker"))
     job.finish()
     restart_engine(site)
-
-
-ALL = [a_container_that_somebody_restarts_has_not_succeeded, siblings_follow_a_task_into_a_new_network,
-       a_container_that_somebody_disconnects_is_replaced, a_container_ends_with_its_monitor]
-ALONE = [a_restart_that_no_wait_has_seen_is_noticed, work_that_ends_while_the_engine_is_away_runs_once,
-         work_that_is_pruned_while_the_agent_is_away_runs_once, ports_come_back_after_a_reload_of_the_firewall]
-LONG_ALONE = [a_container_that_starts_after_a_flush_is_told_of_it]

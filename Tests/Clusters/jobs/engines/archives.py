@@ -9,13 +9,15 @@ import subprocess
 import tarfile
 import threading
 
-from harness import expect, expect_in, fetch, wait
+from harness import Steps, expect, expect_in, fetch, wait
 
 ADDRESS = "127.0.0.1:8001"
 TASK = {"Artifacts": [{"GetterSource": f"http://{ADDRESS}/image.bin", "RelativeDest": "local/"}]}
 CONFIG = {"image": "repacked:1", "load": "image.bin", "force_pull": True}
 # The checks share that address and that name.
 TURN = threading.Lock()
+
+STEPS = Steps()
 
 
 def pack(members, compression=""):
@@ -94,6 +96,7 @@ def expect_all_forms_to_load(site, file):
         expect(site.run("echo $WORD", task=TASK, driver="podman", image="oci-archive:local/image.bin"), "oci")
 
 
+@STEPS.add
 def an_image_archive_is_held_to_the_rules_for_artifacts(site):
     with served_archive(site) as file:
         members = docker_members(site, "refused")
@@ -105,6 +108,7 @@ def an_image_archive_is_held_to_the_rules_for_artifacts(site):
         expect_all_forms_to_load(site, file)
 
 
+@STEPS.add
 def an_image_has_the_usual_system_files_and_a_valid_health_check(site):
     with served_archive(site) as file:
         linked = {"store/passwd": b"root:x:0:0::/:/bin/sh\n", "etc/passwd": (tarfile.SYMTYPE, "/store/passwd")}
@@ -118,7 +122,3 @@ def an_image_has_the_usual_system_files_and_a_valid_health_check(site):
             members = docker_members(site, "refused", {"etc/group": (tarfile.DIRTYPE, "")}, Volumes=volumes)
             file.write_bytes(pack(members))
             expect_in(site.refusal(task=TASK, **CONFIG), "/etc/group is not a regular", "allow_privileged")
-
-
-ALL = [an_image_archive_is_held_to_the_rules_for_artifacts,
-       an_image_has_the_usual_system_files_and_a_valid_health_check]

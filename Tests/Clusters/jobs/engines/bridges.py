@@ -3,9 +3,12 @@ import contextlib
 import pathlib
 import socket
 
-from harness import eventually, expect, expect_in, fetch, shell, wait
+from harness import Steps, eventually, expect, expect_in, fetch, shell, wait
 
 from .site import HOLD
+
+ALONE = Steps()
+LONG_ALONE = Steps()
 
 
 def serving(site, **more):
@@ -42,6 +45,7 @@ def expect_fault(site, job, problem):
     eventually(lambda: expect_in(job.events(), f"cut off from its network: {problem}. {remedy}"))
 
 
+@ALONE.add
 def a_bridge_that_has_lost_its_address_is_reported_and_left_alone(site):
     job = serving(site, kind="service")
     await_first_look(job)
@@ -59,48 +63,7 @@ def a_bridge_that_has_lost_its_address_is_reported_and_left_alone(site):
     job.collect()
 
 
-def each_fault_of_a_bridge_is_named(site):
-    job = serving(site)
-    await_first_look(job)
-    bridge = bridge_of(job)
-    shell(f"ip route flush dev {bridge}")
-    expect_fault(site, job, f"the host has no route to the bridge {bridge}")
-    shell(f"ip link set {bridge} down")
-    expect_fault(site, job, f"the bridge {bridge} is down")
-    shell(f"ip link set {bridge} up")
-    forwarding = pathlib.Path("/proc/sys/net/ipv4/ip_forward")
-    forwarding.write_text("0")
-    expect_fault(site, job, "net.ipv4.ip_forward is 0")
-    forwarding.write_text("1")
-    answers(job)
-    expect(job.finish().events().count("cut off"), 3)
-
-
-def a_container_that_has_left_its_bridge_is_replaced(site):
-    service, batch = serving(site, kind="service"), serving(site)
-    for restarts, change in enumerate(("nomaster", "down"), 1):
-        for line in shell(f"ip -brief link show master {bridge_of(service)}").splitlines():
-            shell(f"ip link set {line.split('@')[0]} {change}")
-        eventually(lambda: expect(service.allocation()["TaskStates"]["t"]["Restarts"], restarts))
-        answers(service)
-    expect(batch.events().count("has left its bridge. Restart the task"), 1)
-    batch.finish()
-    service.collect()
-
-
-def a_deleted_bridge_is_made_again_or_named(site):
-    job = serving(site, kind="service")
-    await_first_look(job)
-    gateway = network_of(job)["Gateway"]
-    shell(f"ip link delete {bridge_of(job)}")
-    if site.engine.is_podman:
-        answers(job)
-        return job.collect()
-    expect_fault(site, job, f"no bridge has the address {gateway}")
-    job.collect()
-    restart_engine(site)
-
-
+@LONG_ALONE.add
 def a_udp_sender_that_began_first_reaches_a_new_container(site):
     target = (site.agent().address, 8104)
     # The kernel tracks flows only while the firewall has a use for them.
@@ -122,9 +85,54 @@ def a_udp_sender_that_began_first_reaches_a_new_container(site):
     shell(f"iptables -D {tracking}")
 
 
-def an_early_udp_sender_does_not_stay_with_dockers_proxy(site):
+@LONG_ALONE.add
+def each_fault_of_a_bridge_is_named(site):
+    job = serving(site)
+    await_first_look(job)
+    bridge = bridge_of(job)
+    shell(f"ip route flush dev {bridge}")
+    expect_fault(site, job, f"the host has no route to the bridge {bridge}")
+    shell(f"ip link set {bridge} down")
+    expect_fault(site, job, f"the bridge {bridge} is down")
+    shell(f"ip link set {bridge} up")
+    forwarding = pathlib.Path("/proc/sys/net/ipv4/ip_forward")
+    forwarding.write_text("0")
+    expect_fault(site, job, "net.ipv4.ip_forward is 0")
+    forwarding.write_text("1")
+    answers(job)
+    expect(job.finish().events().count("cut off"), 3)
+
+
+@LONG_ALONE.add
+def a_container_that_has_left_its_bridge_is_replaced(site):
+    service, batch = serving(site, kind="service"), serving(site)
+    for restarts, change in enumerate(("nomaster", "down"), 1):
+        for line in shell(f"ip -brief link show master {bridge_of(service)}").splitlines():
+            shell(f"ip link set {line.split('@')[0]} {change}")
+        eventually(lambda: expect(service.allocation()["TaskStates"]["t"]["Restarts"], restarts))
+        answers(service)
+    expect(batch.events().count("has left its bridge. Restart the task"), 1)
+    batch.finish()
+    service.collect()
+
+
+@LONG_ALONE.add
+def a_deleted_bridge_is_made_again_or_named(site):
+    job = serving(site, kind="service")
+    await_first_look(job)
+    gateway = network_of(job)["Gateway"]
+    shell(f"ip link delete {bridge_of(job)}")
     if site.engine.is_podman:
-        return
+        answers(job)
+        return job.collect()
+    expect_fault(site, job, f"no bridge has the address {gateway}")
+    job.collect()
+    restart_engine(site)
+
+
+@LONG_ALONE.add
+def an_early_udp_sender_does_not_stay_with_dockers_proxy(site):
+    site.needs_docker()
     target = (site.agent().address, 8114)
     with socket.socket(type=socket.SOCK_DGRAM) as sender:
         sender.sendto(b"early", target)
@@ -137,9 +145,3 @@ def an_early_udp_sender_does_not_stay_with_dockers_proxy(site):
             return any(int(rule.split()[0]) for rule in rules if f"udp dpt:{target[1]}" in rule)
         wait("a datagram that takes the port's rule", is_translated, 60, 0.5)
     job.finish()
-
-
-ALONE = [a_bridge_that_has_lost_its_address_is_reported_and_left_alone]
-LONG_ALONE = [a_udp_sender_that_began_first_reaches_a_new_container, each_fault_of_a_bridge_is_named,
-              a_container_that_has_left_its_bridge_is_replaced, a_deleted_bridge_is_made_again_or_named,
-              an_early_udp_sender_does_not_stay_with_dockers_proxy]

@@ -7,12 +7,16 @@ import signal
 import socket
 import subprocess
 
-from harness import eventually, expect, expect_in, processes, wait
+from harness import Steps, eventually, expect, expect_in, processes, wait
 
 from .output import LARGE_LOGS, after, expect_numbers, kill_standby
 from .site import HOLD, LINES, shows
 
 HELPER = "/dev/.nomadd/entrypoint"
+
+SIDE_BY_SIDE = Steps()
+LONG = Steps()
+ALONE = Steps()
 
 
 def supervisors(agent):
@@ -35,8 +39,10 @@ def has_ended(process):
         return True
 
 
+@SIDE_BY_SIDE.add
 @shows("docker.direct_output")
 def the_program_and_the_engine_notice_no_difference(site):
+    site.needs_docker()
     script = f"echo $$ $0; ls /proc/self/fd; echo out >/proc/1/fd/1; echo err >/dev/stderr; seq 1 30000; {HOLD}"
     wanted = b"1 sh\n0\n1\n2\n3\nout\n" + b"".join(b"%d\n" % number for number in range(1, 30001))
     for agent, path in (("plain", HELPER), ("indirect", "sh")):
@@ -51,7 +57,23 @@ def the_program_and_the_engine_notice_no_difference(site):
         expect_nothing_left(job)
 
 
+@SIDE_BY_SIDE.add
+def a_program_that_is_missing_fails_the_start(site):
+    site.needs_docker()
+    # Only the file's group may execute it, and the task's user is either its owner or not in that group.
+    private = {"User": "1000:1000", "Templates": [{"DestPath": "local/a", "EmbeddedTmpl": "#!/bin/sh", "Perms": "654"}]}
+    cases = [({"command": "absent"}, "executable file not found in $PATH"), ({"command": "/etc"}, "permission denied"),
+             ({"task": {"User": "absent"}}, "unable to find user"),
+             ({"command": "/local/a", "task": private}, "permission denied")]
+    for more, reason in cases:
+        job = site.start("true", **more).end("failed")
+        expect_in(job.events(), "Failed to start container", reason)
+        expect_nothing_left(job)
+
+
+@SIDE_BY_SIDE.add
 def a_running_container_cannot_reach_the_supervisor(site):
+    site.needs_docker()
     job = site.start(f"echo out; echo err >&2; touch /dev/.nomadd/new 2>&- || echo refused; {HOLD}").reach()
     eventually(lambda: expect([job.output(), job.output("stderr")], ["out\nrefused\n", "err\n"]))
     expect(pathlib.Path(f"{job.directory}.t.output").stat().st_mode & 0o777, 0o700)
@@ -64,19 +86,9 @@ def a_running_container_cannot_reach_the_supervisor(site):
     job.finish()
 
 
-def a_program_that_is_missing_fails_the_start(site):
-    # Only the file's group may execute it, and the task's user is either its owner or not in that group.
-    private = {"User": "1000:1000", "Templates": [{"DestPath": "local/a", "EmbeddedTmpl": "#!/bin/sh", "Perms": "654"}]}
-    cases = [({"command": "absent"}, "executable file not found in $PATH"), ({"command": "/etc"}, "permission denied"),
-             ({"task": {"User": "absent"}}, "unable to find user"),
-             ({"command": "/local/a", "task": private}, "permission denied")]
-    for more, reason in cases:
-        job = site.start("true", **more).end("failed")
-        expect_in(job.events(), "Failed to start container", reason)
-        expect_nothing_left(job)
-
-
+@LONG.add
 def the_command_is_put_together_as_by_docker(site):
+    site.needs_docker()
     site.engine.add_image("words:1", 'ENTRYPOINT ["echo", "e"]', 'CMD ["echo", "c"]')
     cases = [(None, None, "e echo c"), (None, ["a"], "e a"), (["echo", "o"], None, "o"), ([], None, "c"),
              ([""], ["echo", "a"], "a")]
@@ -85,7 +97,9 @@ def the_command_is_put_together_as_by_docker(site):
             expect(site.run("", agent, image="words:1", entrypoint=entrypoint, command=None, args=words), wanted)
 
 
+@ALONE.add
 def a_fast_writer_loses_nothing_when_dockerd_stops(site):
+    site.needs_docker()
     part = LINES // 2
     steps = [f"{after(f'go{n}')}; seq {n * part + 1} {(n + 1) * part}" for n in range(2)]
     script = "; ".join([*steps, after("last"), f"seq {2 * part + 1} {2 * part + 1000}", "echo end >&2"])
@@ -122,7 +136,9 @@ def a_fast_writer_loses_nothing_when_dockerd_stops(site):
     expect_nothing_left(job)
 
 
+@ALONE.add
 def the_output_outlives_its_supervisor(site):
+    site.needs_docker()
     job = site.start(f"echo 1; {HOLD}; seq 2 50000").await_start()
     eventually(lambda: expect(job.output(), "1\n"))
     for number in wait("the supervisor", lambda: supervisors(job.agent)):
@@ -130,7 +146,9 @@ def the_output_outlives_its_supervisor(site):
     expect_numbers(job.finish().bytes(), 50_000)
 
 
+@ALONE.add
 def an_exit_without_agent_and_supervisor_is_marked_in_the_log(site):
+    site.needs_docker()
     job = site.start(f"echo 1; {after('go')}; echo 2").await_start()
     eventually(lambda: expect(job.output(), "1\n"))
     process = job.inspect()["State"]["Pid"]
@@ -146,8 +164,11 @@ def an_exit_without_agent_and_supervisor_is_marked_in_the_log(site):
     expect_in(job.end().output(), "1\n", "[nomadd: output may be missing")
 
 
+@ALONE.add
 def a_copy_that_waits_holds_up_no_other_task(site):
     """Stops the threads that copy the output of one task, as a debugger would."""
+    site.needs_docker()
+
     def ptrace(request, thread):
         expect(ctypes.CDLL(None).ptrace(request, thread, None, None), 0)
 
@@ -167,10 +188,3 @@ def a_copy_that_waits_holds_up_no_other_task(site):
         for thread in threads:
             ptrace(detach, thread)
     job.finish()
-
-
-SIDE_BY_SIDE = [the_program_and_the_engine_notice_no_difference, a_program_that_is_missing_fails_the_start,
-                a_running_container_cannot_reach_the_supervisor]
-LONG = [the_command_is_put_together_as_by_docker]
-ALONE = [a_fast_writer_loses_nothing_when_dockerd_stops, the_output_outlives_its_supervisor,
-         an_exit_without_agent_and_supervisor_is_marked_in_the_log, a_copy_that_waits_holds_up_no_other_task]

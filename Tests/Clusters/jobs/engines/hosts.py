@@ -5,13 +5,17 @@ import socket
 import subprocess
 import urllib.parse
 
-from harness import eventually, expect, expect_in, processes, shell, wait
+from harness import Steps, eventually, expect, expect_in, processes, shell, wait
 from harness.websocket import WebSocket
 
 from .output import await_standby
 from .site import HOLD, container_task
 
+STEPS = Steps()
+ALONE = Steps()
 
+
+@STEPS.add
 def a_volume_has_the_file_systems_in_it_and_is_never_made_anew(site):
     outer, gone = site.home / "outer", site.home / "gone"
     shell(f"mkdir -p {outer}/inner {gone}; mount -t tmpfs inner {outer}/inner; echo here >{outer}/inner/f")
@@ -38,6 +42,36 @@ def a_volume_has_the_file_systems_in_it_and_is_never_made_anew(site):
     expect(gone.exists(), False)
 
 
+@STEPS.add
+def a_script_check_that_hangs_is_killed_with_its_children(site):
+    for driver, mark in (("docker", 7781), ("exec", 7782)):
+        check = {"Type": "script", "Name": "c", "Command": "/bin/sh", "Args": ["-c", f"sleep {mark}; true"],
+                 "Interval": 10**9, "Timeout": 5 * 10**9}
+        config = {"image": None} if driver == "exec" else {}
+        task = {"Services": [{"Name": "hung", "Checks": [check]}]}
+        job = site.start(HOLD, driver=driver, task=task, **config).reach()
+        seen = set()
+
+        def has_ended():
+            running = hangers(mark)
+            seen.update(running)
+            return seen - running
+
+        wait(f"the end of a script's child under {driver}", has_ended, 120)
+        job.finish()
+
+
+@STEPS.add
+def a_task_of_the_podman_driver_joins_the_network_of_another(site):
+    site.needs_podman()
+    script = "trap exit TERM; readlink /proc/self/ns/net >/alloc/data/net; while :; do sleep 0.2; done"
+    first = container_task(script, "first", "podman") | {"Lifecycle": {"Hook": "prestart", "Sidecar": True}}
+    job = site.start(f"readlink /proc/self/ns/net; {HOLD}", beside=[first], driver="podman", network_mode="task:first")
+    expect(job.reach().inspect()["Config"]["StopTimeout"], 10)
+    eventually(lambda: expect(job.output(), (job.directory / "alloc/data/net").read_text() or "nothing yet"))
+    job.finish()
+
+
 def hangers(mark):
     return {number for number, line in processes().items() if line.strip().endswith(f"sleep {mark}")}
 
@@ -56,6 +90,7 @@ def hanging_exec(job, mark, has_terminal, rest="; true"):
     return contextlib.closing(connection)
 
 
+@STEPS.add
 def an_abandoned_exec_is_killed_with_its_children(site):
     for config in ({}, {"driver": "exec", "image": None}):
         job = site.start(HOLD, **config).reach().await_start()
@@ -66,6 +101,7 @@ def an_abandoned_exec_is_killed_with_its_children(site):
         job.finish()
 
 
+@ALONE.add
 def an_exec_ends_with_its_agent_and_sees_no_end_of_input(site):
     jobs = [site.start(HOLD, **config).reach().await_start() for config in ({}, {"driver": "exec", "image": None})]
     agent = jobs[0].agent
@@ -84,6 +120,7 @@ def an_exec_ends_with_its_agent_and_sees_no_end_of_input(site):
         job.finish()
 
 
+@ALONE.add
 def an_exec_fails_if_the_engine_restarts_behind_its_socket(site):
     """The test plays a Podman whose socket is systemd's, and which still knows the exit code after its restart."""
     def answer(listener):
@@ -110,6 +147,7 @@ def an_exec_fails_if_the_engine_restarts_behind_its_socket(site):
         expect(relay.returncode, 126)
 
 
+@STEPS.add
 def a_change_script_that_hangs_is_killed_with_its_children(site):
     agent = site.agent()
     agent.await_root_key()
@@ -125,6 +163,7 @@ def a_change_script_that_hangs_is_killed_with_its_children(site):
         job.finish()
 
 
+@STEPS.add
 def root_has_dockers_capabilities_and_other_users_have_none(site):
     site.engine.add_image("unprivileged:1", "USER 1234")
     script = "grep CapEff /proc/self/status | cut -f 2"
@@ -135,6 +174,7 @@ def root_has_dockers_capabilities_and_other_users_have_none(site):
     expect([site.run(script, **more) for more, _ in cases], [f"{mask:016x}" for _, mask in cases])
 
 
+@STEPS.add
 def the_stop_signal_of_an_image_counts(site):
     if site.engine.is_podman:
         site.engine.add_image("signalled:1", "STOPSIGNAL SIGUSR1")
@@ -149,24 +189,6 @@ def the_stop_signal_of_an_image_counts(site):
     expect_in(job.end().events(), "Exit Code: 7")
 
 
-def a_script_check_that_hangs_is_killed_with_its_children(site):
-    for driver, mark in (("docker", 7781), ("exec", 7782)):
-        check = {"Type": "script", "Name": "c", "Command": "/bin/sh", "Args": ["-c", f"sleep {mark}; true"],
-                 "Interval": 10**9, "Timeout": 5 * 10**9}
-        config = {"image": None} if driver == "exec" else {}
-        task = {"Services": [{"Name": "hung", "Checks": [check]}]}
-        job = site.start(HOLD, driver=driver, task=task, **config).reach()
-        seen = set()
-
-        def has_ended():
-            running = hangers(mark)
-            seen.update(running)
-            return seen - running
-
-        wait(f"the end of a script's child under {driver}", has_ended, 120)
-        job.finish()
-
-
 def checking(script):
     """The fields of a task with a script check that has plenty of time."""
     check = {"Type": "script", "Name": "c", "Command": "/bin/sh", "Args": ["-ec", script], "Interval": 10**9,
@@ -174,6 +196,7 @@ def checking(script):
     return {"Services": [{"Name": "checked", "Checks": [check]}]}
 
 
+@ALONE.add
 def a_script_check_does_not_outlive_its_agent(site):
     jobs = [site.start(HOLD, task=checking("sleep 7786; true")),
             site.start(HOLD, task=checking("sleep 7787; true"), driver="exec", image=None)]
@@ -191,6 +214,7 @@ def a_script_check_does_not_outlive_its_agent(site):
         job.finish()
 
 
+@STEPS.add
 def processes_can_open_their_streams_and_ignore_no_signal(site):
     streams = "cat /dev/stdin; : >/dev/stdout; : >/dev/stderr"
     mark = "$NOMAD_ALLOC_DIR/data/checked"
@@ -199,23 +223,3 @@ def processes_can_open_their_streams_and_ignore_no_signal(site):
     for driver, user in (("raw_exec", ""), ("raw_exec", "nobody"), ("exec", "")):
         task = checking(f"{streams}; touch {mark}") | {"User": user}
         expect(site.run(script, "small", driver=driver, image=None, task=task), "SigIgn:\t" + "0" * 16)
-
-
-def a_task_of_the_podman_driver_joins_the_network_of_another(site):
-    if not site.engine.is_podman:
-        return
-    script = "trap exit TERM; readlink /proc/self/ns/net >/alloc/data/net; while :; do sleep 0.2; done"
-    first = container_task(script, "first", "podman") | {"Lifecycle": {"Hook": "prestart", "Sidecar": True}}
-    job = site.start(f"readlink /proc/self/ns/net; {HOLD}", beside=[first], driver="podman", network_mode="task:first")
-    expect(job.reach().inspect()["Config"]["StopTimeout"], 10)
-    eventually(lambda: expect(job.output(), (job.directory / "alloc/data/net").read_text() or "nothing yet"))
-    job.finish()
-
-
-ALL = [a_volume_has_the_file_systems_in_it_and_is_never_made_anew,
-       a_script_check_that_hangs_is_killed_with_its_children, a_task_of_the_podman_driver_joins_the_network_of_another,
-       an_abandoned_exec_is_killed_with_its_children, a_change_script_that_hangs_is_killed_with_its_children,
-       root_has_dockers_capabilities_and_other_users_have_none, the_stop_signal_of_an_image_counts,
-       processes_can_open_their_streams_and_ignore_no_signal]
-ALONE = [an_exec_ends_with_its_agent_and_sees_no_end_of_input, an_exec_fails_if_the_engine_restarts_behind_its_socket,
-         a_script_check_does_not_outlive_its_agent]

@@ -8,13 +8,15 @@ import re
 import subprocess
 import threading
 
-from harness import Failure, eventually, expect, expect_in, fetch, shell, wait
+from harness import Failure, Steps, eventually, expect, expect_in, fetch, shell, wait
 from peers.conformance.task_replay import engine as relay
 
 from .registry import PRIVATE
 from .site import BRIDGE, HOLD, container_task, shows
 
 MEGABYTE = 1 << 20
+
+STEPS = Steps()
 
 
 def group_file(first, second):
@@ -44,6 +46,7 @@ def namespace(kind):
     return os.readlink(f"/proc/self/ns/{kind}")
 
 
+@STEPS.add
 @shows("entrypoint", "hostname", "work_dir", "labels", "sysctl", "cap_drop", "group_add", "init",
        "interactive", "readonly_rootfs", "shm_size", "pids_limit", "ulimit", "oom_score_adj", "security_opt",
        "healthchecks", "healthchecks.disable")
@@ -74,16 +77,13 @@ def keys_about_the_process(site):
     expect((description["State"].get("Health") or {}).get("Status") or "none", "none")
 
 
-@shows("command", "args")
-def a_command_gets_its_arguments(site):
-    expect(site.run("", command="/bin/printf", args=["<%s>", "a b", ""]), "<a b><>")
-
-
+@STEPS.add
 @shows("tty")
 def a_terminal_is_given_on_request(site):
     expect([site.run("[ -t 1 ]; echo $?", tty=tty) for tty in (True, False)], ["0", "1"])
 
 
+@STEPS.add
 @shows("cpuset_cpus", "cpu_hard_limit", "cpu_cfs_period", "memory_hard_limit")
 def keys_about_limits(site):
     last = str(os.cpu_count() - 1)
@@ -100,19 +100,7 @@ def keys_about_limits(site):
     expect_in(job.events(), "cpu_cfs_period (the kernel needs a longer one")
 
 
-def a_task_may_have_a_name_that_no_container_can_have(site):
-    names = ["my task", "my+task", "_\u00e9"]
-    job = site.start("true", beside=[container_task("echo $NOMAD_TASK_NAME", name) for name in names]).end()
-    expect([job.output(task=name).strip() for name in names], names)
-
-
-def a_seccomp_profile_counts(site):
-    profile = site.home / "profile.json"
-    profile.write_text(json.dumps({"defaultAction": "SCMP_ACT_ALLOW",
-                                   "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"}]}))
-    expect_in(site.run("mkdir /tmp/x; true", "open", security_opt=[f"seccomp={profile}"]), "not permitted")
-
-
+@STEPS.add
 @shows("isolation", "container_exists_attempts", "storage_opt", "volume_driver", "runtime", "docker.allow_runtimes")
 def what_cannot_be_done_is_named(site):
     expect_in(site.refusal(isolation="hyperv"), "isolation")
@@ -131,31 +119,7 @@ def what_cannot_be_done_is_named(site):
     expect(site.engine.ask("/volumes/driven")["Driver"], "local")
 
 
-def keys_that_the_network_of_a_group_overrules_are_named(site):
-    job = site.start("true", group=BRIDGE, ipv4_address="172.26.1.99", network_aliases=["a"], ports=["absent"])
-    expect_in(job.finish().events(), "ipv4_address, network_aliases (the container is in the network of its group)",
-              "ports (its labels that no network block defines)")
-
-
-def name_servers_without_a_network_are_written_or_named(site):
-    job = site.start("cat /etc/resolv.conf; true", network_mode="none", dns_servers=["192.0.2.1"]).finish()
-    expect(["192.0.2.1" in job.output(), "Ignored in config: dns_servers" in job.events()],
-           [not site.engine.is_podman, site.engine.is_podman])
-
-
-def an_empty_entrypoint_clears_that_of_the_image(site):
-    site.engine.add_image("entered:1", 'ENTRYPOINT ["/bin/echo", "entered"]')
-    expect(site.run("echo plain", image="entered:1", entrypoint=[]), "plain")
-
-
-def the_hosts_gateway_is_an_address_or_refused(site):
-    hosts = ["host.example:host-gateway"]
-    if site.engine.is_podman and site.engine.version.startswith("4."):
-        expect_in(site.refusal(extra_hosts=hosts), "host-gateway", "needs Podman 5")
-    else:
-        expect(site.run("grep -c '^[0-9.]*.host.example' /etc/hosts", extra_hosts=hosts), "1")
-
-
+@STEPS.add
 @shows("volumes", "mount", "mounts", "mount.type", "mount.source", "mount.target", "mount.readonly",
        "mount.bind_options", "mount.propagation", "mount.tmpfs_options", "mount.size", "mount.mode",
        "mount.volume_options", "mount.no_copy", "mount.labels", "mount.driver_config", "docker.volumes.enabled",
@@ -192,6 +156,7 @@ def keys_about_mounts(site):
     expect_in(site.refusal(volumes=[f"{host}:/host"]), "volumes.enabled")
 
 
+@STEPS.add
 @shows("ports", "port_map")
 def ports_are_published(site):
     port = {"Networks": [{"DynamicPorts": [{"Label": "web", "To": 80}]}]}
@@ -203,6 +168,7 @@ def ports_are_published(site):
         job.finish()
 
 
+@STEPS.add
 @shows("network_mode", "network_aliases", "ipv4_address", "ipv6_address", "advertise_ipv6_address")
 def keys_about_a_network_of_the_engine(site):
     ranges = [{"Subnet": "10.91.0.0/24"}, {"Subnet": "fd00:91::/64"}]
@@ -217,6 +183,7 @@ def keys_about_a_network_of_the_engine(site):
     expect(site.run("readlink /proc/self/ns/net", network_mode="host"), namespace("net"))
 
 
+@STEPS.add
 @shows("pid_mode", "ipc_mode", "uts_mode", "userns_mode", "cgroupns", "cap_add", "docker.allow_caps",
        "docker.allow_devices", "docker.allow_security_opts", "docker.allowed_modes.pid", "docker.allowed_modes.ipc",
        "docker.allowed_modes.uts", "docker.allowed_modes.userns", "docker.allowed_modes.cgroupns",
@@ -249,6 +216,7 @@ def what_the_operator_allows_is_given_and_nothing_else(site):
         expect_in(job.end("failed").events(), f"in {key}, ", "in the client's plugin")
 
 
+@STEPS.add
 def by_default_a_container_is_confined(site):
     # Docker's 14 capabilities without net_raw.
     probes = [({}, "echo $((0x$(grep CapBnd /proc/self/status | cut -f 2) & ~0xa80405fb))", "0"),
@@ -259,13 +227,7 @@ def by_default_a_container_is_confined(site):
     probe(site, probes, group=BRIDGE)
 
 
-@shows("mac_address")
-def a_hardware_address_needs_consent(site):
-    address = "02:00:00:00:00:42"
-    expect_in(site.refusal(mac_address=address), "in mac_address, ", "allow_caps")
-    expect(site.run("cat /sys/class/net/eth0/address", "particular", mac_address=address), address)
-
-
+@STEPS.add
 @shows("privileged", "docker.allow_privileged")
 def privileges_need_consent(site):
     expect_in(site.refusal(privileged=True), "allow_privileged")
@@ -336,6 +298,7 @@ def expect_no_collision_with_a_removal(site, artifact):
     agent.kill()
 
 
+@STEPS.add
 @shows("load")
 def an_image_is_loaded_from_an_archive(site):
     site.engine.add_image("packed:1", "ENV PACKED=yes")
@@ -365,12 +328,13 @@ def an_image_is_loaded_from_an_archive(site):
             server.kill()
 
 
+@STEPS.add
 @shows("working_dir", "tmpfs", "memory_reservation", "memory_swap", "memory_swappiness", "userns", "selinux_opts",
        "apparmor_profile", "logging.driver", "logging.options", "auth.tls_verify")
 def keys_of_the_podman_driver(site):
     if not site.engine.is_podman:
         expect("podman" in site.agent().ask("nodes")[0]["Drivers"], False)
-        return
+    site.needs_podman()
     expect_in(site.refusal(driver="podman", tmpfs=["/scratch:size=1m"]), "tmpfs takes paths without options")
     is_unified = os.path.exists("/sys/fs/cgroup/cgroup.controllers")
     description = probe(site, [
@@ -389,6 +353,7 @@ def keys_of_the_podman_driver(site):
     expect_in(job.finish().events(), "Ignored in config: auth.tls_verify")
 
 
+@STEPS.add
 @shows("docker.endpoint", "nomad-driver-podman.socket_path", "nomad-driver-podman.socket.socket_path")
 def settings_that_name_the_engine_count(site):
     absent = f'"unix://{site.home}/absent.sock"'
@@ -401,6 +366,65 @@ def settings_that_name_the_engine_count(site):
         agent.kill()
 
 
+@STEPS.add
+def keys_that_the_network_of_a_group_overrules_are_named(site):
+    job = site.start("true", group=BRIDGE, ipv4_address="172.26.1.99", network_aliases=["a"], ports=["absent"])
+    expect_in(job.finish().events(), "ipv4_address, network_aliases (the container is in the network of its group)",
+              "ports (its labels that no network block defines)")
+
+
+@STEPS.add
+def an_empty_entrypoint_clears_that_of_the_image(site):
+    site.engine.add_image("entered:1", 'ENTRYPOINT ["/bin/echo", "entered"]')
+    expect(site.run("echo plain", image="entered:1", entrypoint=[]), "plain")
+
+
+@STEPS.add
+def the_hosts_gateway_is_an_address_or_refused(site):
+    hosts = ["host.example:host-gateway"]
+    if site.engine.is_podman and site.engine.version.startswith("4."):
+        expect_in(site.refusal(extra_hosts=hosts), "host-gateway", "needs Podman 5")
+    else:
+        expect(site.run("grep -c '^[0-9.]*.host.example' /etc/hosts", extra_hosts=hosts), "1")
+
+
+@STEPS.add
+@shows("mac_address")
+def a_hardware_address_needs_consent(site):
+    address = "02:00:00:00:00:42"
+    expect_in(site.refusal(mac_address=address), "in mac_address, ", "allow_caps")
+    expect(site.run("cat /sys/class/net/eth0/address", "particular", mac_address=address), address)
+
+
+@STEPS.add
+@shows("command", "args")
+def a_command_gets_its_arguments(site):
+    expect(site.run("", command="/bin/printf", args=["<%s>", "a b", ""]), "<a b><>")
+
+
+@STEPS.add
+def name_servers_without_a_network_are_written_or_named(site):
+    job = site.start("cat /etc/resolv.conf; true", network_mode="none", dns_servers=["192.0.2.1"]).finish()
+    expect(["192.0.2.1" in job.output(), "Ignored in config: dns_servers" in job.events()],
+           [not site.engine.is_podman, site.engine.is_podman])
+
+
+@STEPS.add
+def a_task_may_have_a_name_that_no_container_can_have(site):
+    names = ["my task", "my+task", "_\u00e9"]
+    job = site.start("true", beside=[container_task("echo $NOMAD_TASK_NAME", name) for name in names]).end()
+    expect([job.output(task=name).strip() for name in names], names)
+
+
+@STEPS.add
+def a_seccomp_profile_counts(site):
+    profile = site.home / "profile.json"
+    profile.write_text(json.dumps({"defaultAction": "SCMP_ACT_ALLOW",
+                                   "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"}]}))
+    expect_in(site.run("mkdir /tmp/x; true", "open", security_opt=[f"seccomp={profile}"]), "not permitted")
+
+
+@STEPS.add
 @shows("nomad-driver-podman.volumes.enabled", "nomad-driver-podman.volumes.selinuxlabel",
        "nomad-driver-podman.allow_privileged", "nomad-driver-podman.allow_caps", "nomad-driver-podman.allow_runtimes",
        "nomad-driver-podman.allow_devices", "nomad-driver-podman.allow_security_opts",
@@ -411,8 +435,7 @@ def settings_that_name_the_engine_count(site):
        "nomad-driver-podman.gc.container", "nomad-driver-podman.logging.driver",
        "nomad-driver-podman.logging.options.*")
 def the_block_of_podman_counts_for_its_tasks_alone(site):
-    if not site.engine.is_podman:
-        return
+    site.needs_podman()
     (site.home / "note").write_text("of the host")
     logins = site.home / "podman-logins.json"
     logins.write_text("{}")
@@ -429,14 +452,3 @@ def the_block_of_podman_counts_for_its_tasks_alone(site):
         expect_in(site.refusal("own", driver="podman", **config), 'plugin "nomad-driver-podman"')
     logins.write_text("damaged")
     expect_in(site.refusal("own", driver="podman", image=f"{PRIVATE}/private/next:1"), logins.name)
-
-
-ALL = [keys_about_the_process, a_terminal_is_given_on_request, keys_about_limits, what_cannot_be_done_is_named,
-       keys_about_mounts, ports_are_published, keys_about_a_network_of_the_engine,
-       what_the_operator_allows_is_given_and_nothing_else, by_default_a_container_is_confined,
-       privileges_need_consent, an_image_is_loaded_from_an_archive, keys_of_the_podman_driver,
-       settings_that_name_the_engine_count, keys_that_the_network_of_a_group_overrules_are_named,
-       an_empty_entrypoint_clears_that_of_the_image, the_hosts_gateway_is_an_address_or_refused,
-       a_hardware_address_needs_consent, a_command_gets_its_arguments,
-       name_servers_without_a_network_are_written_or_named, a_task_may_have_a_name_that_no_container_can_have,
-       a_seccomp_profile_counts, the_block_of_podman_counts_for_its_tasks_alone]

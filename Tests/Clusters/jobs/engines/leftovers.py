@@ -1,12 +1,14 @@
 """Nothing is left in the engine, what others have left is cleared, and what belongs to others stays."""
 import shutil
 
-from harness import eventually, expect, expect_in, wait
+from harness import Steps, eventually, expect, expect_in, wait
 
 from .registry import ADDRESS
 from .site import BRIDGE, HOLD, container_task, shows
 
 RESTARTS = {"RestartPolicy": {"Attempts": 1, "Delay": 10**8, "Interval": 600 * 10**9, "Mode": "fail"}}
+
+STEPS = Steps()
 
 
 def has_image(site, name):
@@ -17,6 +19,7 @@ def containers_of(site, job):
     return [name for name in site.engine.containers() if job.id in name]
 
 
+@STEPS.add
 def an_images_volume_lasts_as_long_as_its_allocation(site):
     # The shell itself is in a volume, which the engine must fill from the image.
     site.engine.add_image("database:1", "VOLUME /data/", "VOLUME /bin", "VOLUME /mounted")
@@ -35,6 +38,7 @@ def an_images_volume_lasts_as_long_as_its_allocation(site):
     eventually(lambda: expect(site.engine.volumes(), before))
 
 
+@STEPS.add
 def anonymous_volumes_go_with_their_container(site):
     site.agents["sweeping"] = site.start_agent(
         "sweeping", 'plugin "docker" {\n config {\n volumes { enabled = true }\n gc { image_delay = "2s" }\n}\n}')
@@ -50,6 +54,7 @@ def anonymous_volumes_go_with_their_container(site):
     eventually(lambda: expect(site.engine.volumes(), sorted([*before, "kept"])))
 
 
+@STEPS.add
 def a_container_that_has_the_tasks_name_is_replaced(site):
     job = site.start("echo ran", beside=[container_task(HOLD, "first") | {"Lifecycle": {"Hook": "prestart"}}]).reach()
     site.engine.ask(f"/containers/create?name={job.container}", {"Image": "busybox:1", "Cmd": ["true"]})
@@ -57,27 +62,7 @@ def a_container_that_has_the_tasks_name_is_replaced(site):
     eventually(lambda: expect(containers_of(site, job), []))
 
 
-def a_container_that_somebody_has_paused_is_stopped(site):
-    job = site.start(HOLD).reach()
-    wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
-    site.engine.ask(f"/containers/{job.container}/pause", method="POST")
-    job.agent.ask(f"job/{job.name}", method="DELETE")
-    eventually(lambda: expect([job.allocation()["ClientStatus"], containers_of(site, job)], ["complete", []]))
-
-
-def a_container_that_somebody_has_renamed_is_recovered(site):
-    agent = site.start_agent("renaming")
-    site.agents["renaming"] = agent
-    job = site.start(f"echo ran; {HOLD}", "renaming").reach()
-    wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
-    site.engine.ask(f"/containers/{job.container}/rename?name={job.id}-renamed", method="POST")
-    agent.kill()
-    agent.start()
-    site.await_driver(agent)
-    expect(job.finish().output(), "ran\n")
-    eventually(lambda: expect(containers_of(site, job), []))
-
-
+@STEPS.add
 @shows("docker.gc.container")
 def an_exited_container_stays_if_the_operator_wants_it(site):
     job = site.start("echo ran; exit 3", "particular", group=RESTARTS).end("failed")
@@ -90,6 +75,7 @@ def an_exited_container_stays_if_the_operator_wants_it(site):
     eventually(lambda: expect(containers_of(site, job), []))
 
 
+@STEPS.add
 @shows("docker.gc.image", "docker.gc.image_delay")
 def only_the_images_that_the_client_has_pulled_are_removed(site):
     names = [f"{ADDRESS}/twice:1", f"{ADDRESS}/twice:2", f"{ADDRESS}/shared:1"]
@@ -106,6 +92,7 @@ def only_the_images_that_the_client_has_pulled_are_removed(site):
     expect([name for name in others if has_image(site, name)], others)
 
 
+@STEPS.add
 def an_image_whose_tag_has_moved_on_stays_only_if_somebody_else_has_named_it(site):
     def pull(repository, edition):
         site.registry.editions[repository] = edition
@@ -126,6 +113,30 @@ def an_image_whose_tag_has_moved_on_stays_only_if_somebody_else_has_named_it(sit
     expect([has_image(site, name) for name in (named, f"{ADDRESS}/named:kept")], [True, True])
 
 
+@STEPS.add
+def a_container_that_somebody_has_paused_is_stopped(site):
+    job = site.start(HOLD).reach()
+    wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
+    site.engine.ask(f"/containers/{job.container}/pause", method="POST")
+    job.agent.ask(f"job/{job.name}", method="DELETE")
+    eventually(lambda: expect([job.allocation()["ClientStatus"], containers_of(site, job)], ["complete", []]))
+
+
+@STEPS.add
+def a_container_that_somebody_has_renamed_is_recovered(site):
+    agent = site.start_agent("renaming")
+    site.agents["renaming"] = agent
+    job = site.start(f"echo ran; {HOLD}", "renaming").reach()
+    wait("the start", lambda: job.allocation()["ClientStatus"] == "running")
+    site.engine.ask(f"/containers/{job.container}/rename?name={job.id}-renamed", method="POST")
+    agent.kill()
+    agent.start()
+    site.await_driver(agent)
+    expect(job.finish().output(), "ran\n")
+    eventually(lambda: expect(containers_of(site, job), []))
+
+
+@STEPS.add
 @shows("docker.gc.dangling_containers.enabled", "docker.gc.dangling_containers.dry_run")
 def containers_of_a_lost_data_directory_are_removed_at_the_start(site):
     site.engine.add_image("forgotten:1", "VOLUME /data")
@@ -143,11 +154,3 @@ def containers_of_a_lost_data_directory_are_removed_at_the_start(site):
     site.engine.ask(f"/containers/{spared.container}?force=1", method="DELETE")
     expect_in(bystander.finish().events(), "Exit Code: 0")
     eventually(lambda: expect(containers_of(site, bystander), []))
-
-
-ALL = [an_images_volume_lasts_as_long_as_its_allocation,
-       anonymous_volumes_go_with_their_container, a_container_that_has_the_tasks_name_is_replaced,
-       an_exited_container_stays_if_the_operator_wants_it, only_the_images_that_the_client_has_pulled_are_removed,
-       an_image_whose_tag_has_moved_on_stays_only_if_somebody_else_has_named_it,
-       a_container_that_somebody_has_paused_is_stopped, a_container_that_somebody_has_renamed_is_recovered,
-       containers_of_a_lost_data_directory_are_removed_at_the_start]

@@ -4,10 +4,12 @@ import json
 import os
 import subprocess
 
-from harness import expect, expect_in
+from harness import Steps, expect, expect_in
 
 from .registry import ADDRESS, PASSWORD, PRIVATE, USER
 from .site import shows
+
+STEPS = Steps()
 
 
 def pull(site, repository, agent="plain", **config):
@@ -15,6 +17,7 @@ def pull(site, repository, agent="plain", **config):
     return site.run("cat /origin", agent, image=f"{registry}/{repository}:1", **config)
 
 
+@STEPS.add
 @shows("auth", "auth.username", "auth.password", "auth.server_address", "auth.email", "docker.auth.helper")
 def a_login_of_the_job_or_of_a_helper_is_used(site):
     expect_in(site.refusal(image=f"{PRIVATE}/private/none:1"), "Failed to pull")
@@ -25,6 +28,7 @@ def a_login_of_the_job_or_of_a_helper_is_used(site):
     expect(pull(site, "private/helper", "particular"), "private/helper 1")
 
 
+@STEPS.add
 @shows("docker.auth.config", "auth_soft_fail")
 def the_file_of_logins_is_read_by_dockers_rules(site):
     def stored(password, key=PRIVATE, gap=""):
@@ -64,6 +68,7 @@ def the_file_of_logins_is_read_by_dockers_rules(site):
     expect(pull(site, "soft", "open", auth_soft_fail=True), "soft 1")
 
 
+@STEPS.add
 @shows("image", "force_pull")
 def a_tag_is_pulled_again_only_on_request(site):
     agent = site.agent("idle")
@@ -77,20 +82,7 @@ def a_tag_is_pulled_again_only_on_request(site):
     expect([edition(), edition(force_pull=True)], ["1", "2"])
 
 
-def a_job_for_podman_is_told_where_a_short_name_leads(site):
-    if not site.engine.is_podman:
-        return
-    for image, is_told in (("absent:1", True), (f"{PRIVATE}/private/absent:1", False)):
-        expect("registries.conf do not apply" in site.refusal(driver="podman", image=image), is_told)
-
-
-def a_forced_pull_that_is_refused_does_not_start_the_local_image(site):
-    image = f"{PRIVATE}/private/forced:1"
-    expect(pull(site, "private/forced", "open", auth=[{"username": USER, "password": PASSWORD}]), "private/forced 1")
-    expect_in(site.refusal("open", image=image, force_pull=True, auth=[{"username": USER, "password": "expired"}]),
-              "Failed to pull")
-
-
+@STEPS.add
 @shows("image_pull_timeout", "docker.image_pull_timeout", "docker.pull_activity_timeout")
 def a_pull_that_stalls_is_given_up(site):
     def hasty(name, key):
@@ -107,6 +99,16 @@ def a_pull_that_stalls_is_given_up(site):
         site.registry.resumption.set()
 
 
-ALL = [a_login_of_the_job_or_of_a_helper_is_used, the_file_of_logins_is_read_by_dockers_rules,
-       a_tag_is_pulled_again_only_on_request, a_pull_that_stalls_is_given_up,
-       a_forced_pull_that_is_refused_does_not_start_the_local_image, a_job_for_podman_is_told_where_a_short_name_leads]
+@STEPS.add
+def a_forced_pull_that_is_refused_does_not_start_the_local_image(site):
+    image = f"{PRIVATE}/private/forced:1"
+    expect(pull(site, "private/forced", "open", auth=[{"username": USER, "password": PASSWORD}]), "private/forced 1")
+    expect_in(site.refusal("open", image=image, force_pull=True, auth=[{"username": USER, "password": "expired"}]),
+              "Failed to pull")
+
+
+@STEPS.add
+def a_job_for_podman_is_told_where_a_short_name_leads(site):
+    site.needs_podman()
+    for image, is_told in (("absent:1", True), (f"{PRIVATE}/private/absent:1", False)):
+        expect("registries.conf do not apply" in site.refusal(driver="podman", image=image), is_told)

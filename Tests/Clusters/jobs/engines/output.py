@@ -5,13 +5,16 @@ import pathlib
 import signal
 import time
 
-from harness import Failure, eventually, expect, expect_in, processes, wait
+from harness import Failure, Steps, eventually, expect, expect_in, processes, wait
 
 from .site import HOLD, LINES, PLUGINS, shows
 
 LARGE_LOGS = {"LogConfig": {"MaxFiles": 10, "MaxFileSizeMB": 10}}
 GAP = "[nomadd: output may be missing here"
 WARNING = "The task's logs may miss lines"
+
+SIDE_BY_SIDE = Steps()
+ALONE = Steps()
 
 
 def after(name):
@@ -56,6 +59,7 @@ def kill_standby(agent):
             os.kill(number, signal.SIGKILL)
 
 
+@SIDE_BY_SIDE.add
 def output_arrives_byte_for_byte(site):
     script = r"""seq 1 2000; yes same | head -n 500; printf '\n\n"\\<\t\001\r\né€😀\n'; seq 1 300 >&2
         head -c 40000 /dev/zero | tr '\0' x; echo; printf half; sleep 0.2; printf 'way\nno end'; printf nor >&2"""
@@ -67,6 +71,7 @@ def output_arrives_byte_for_byte(site):
         expect(WARNING in job.events(), False)
 
 
+@SIDE_BY_SIDE.add
 def output_need_not_be_text(site):
     # Docker splits lines at 16,384 bytes: here just before a line break, and inside a character.
     every_byte = "".join(f"\\{byte:03o}" for byte in range(256))
@@ -76,19 +81,13 @@ def output_need_not_be_text(site):
     expect(job.bytes(), bytes(16384) + f"\n{'€' * 12000}\n".encode() + bytes(range(256)))
 
 
-def a_log_that_may_drop_lines_is_named_in_an_event(site):
-    # The mode is Docker's.
-    if not site.engine.is_podman:
-        logging = [{"type": "json-file", "config": [{"mode": "non-blocking"}]}]
-        job = site.start("true", "indirect", logging=logging).end()
-        expect_in(job.events(), WARNING, "non-blocking")
-
-
+@SIDE_BY_SIDE.add
 def each_run_of_a_task_adds_its_output(site):
     policy = {"RestartPolicy": {"Attempts": 2, "Delay": 10**8, "Interval": 600 * 10**9, "Mode": "fail"}}
     expect(site.start("echo a; echo a; exit 1", group=policy).end("failed").output(), "a\n" * 6)
 
 
+@SIDE_BY_SIDE.add
 def a_small_log_of_the_engine_rotates_without_loss(site):
     # Each thousand lines are 50 to 80 KB there. The script goes on when the task's own log has the last of them.
     script = """for n in $(seq 0 1000 19000); do
@@ -101,6 +100,33 @@ def a_small_log_of_the_engine_rotates_without_loss(site):
     expect_numbers(job.finish().bytes(), 20_000)
 
 
+@SIDE_BY_SIDE.add
+@shows("docker.disable_log_collection", "nomad-driver-podman.disable_log_collection")
+def output_is_not_collected_where_the_operator_says_so(site):
+    expect(site.run("echo hello", "idle"), "")
+    if site.engine.is_podman:
+        expect([site.run("echo hello", "particular", driver=driver) for driver in ("docker", "podman")], ["hello", ""])
+
+
+@SIDE_BY_SIDE.add
+def a_log_that_may_drop_lines_is_named_in_an_event(site):
+    # The mode is Docker's.
+    site.needs_docker()
+    logging = [{"type": "json-file", "config": [{"mode": "non-blocking"}]}]
+    job = site.start("true", "indirect", logging=logging).end()
+    expect_in(job.events(), WARNING, "non-blocking")
+
+
+@SIDE_BY_SIDE.add
+def a_log_that_is_deleted_is_made_again(site):
+    for config in ({}, {"driver": "exec", "image": None}):
+        job = site.start(f"echo first; {HOLD}; echo second", **config)
+        eventually(lambda: expect(job.output(), "first\n"))
+        (job.directory / "alloc/logs/t.stdout.0").unlink()
+        expect(job.finish().output(), "second\n")
+
+
+@SIDE_BY_SIDE.add
 @shows("logging", "logging.type", "logging.config")
 def options_of_a_log_that_would_lose_output_are_overruled(site):
     options = {"max-size": "1m", "max-file": "10", "compress": "true"}
@@ -113,42 +139,22 @@ def options_of_a_log_that_would_lose_output_are_overruled(site):
     expect_in(job.events(), "logging.max-size (" if site.engine.is_podman else "logging.compress (")
 
 
-def a_log_that_is_deleted_is_made_again(site):
-    for config in ({}, {"driver": "exec", "image": None}):
-        job = site.start(f"echo first; {HOLD}; echo second", **config)
-        eventually(lambda: expect(job.output(), "first\n"))
-        (job.directory / "alloc/logs/t.stdout.0").unlink()
-        expect(job.finish().output(), "second\n")
-
-
-@shows("docker.disable_log_collection", "nomad-driver-podman.disable_log_collection")
-def output_is_not_collected_where_the_operator_says_so(site):
-    expect(site.run("echo hello", "idle"), "")
-    if site.engine.is_podman:
-        expect([site.run("echo hello", "particular", driver=driver) for driver in ("docker", "podman")], ["hello", ""])
-
-
-def a_log_out_of_reach_is_followed_through_the_api(site):
-    # Neither a compressed log of Docker's driver `local` nor a file of the job's own choice is read directly.
-    logging = ({"type": "k8s-file", "config": [{"path": f"{site.home}/own.log"}]} if site.engine.is_podman
-               else {"type": "local"})
-    script = f"yes a | head -n 3; echo e >&2; {after('second')}; yes a | head -n 2; {after('third')}; seq 1 3"
-    job = site.start(f"{script}; {ending(site)}", "open", logging=[logging])
-    eventually(lambda: expect(job.output(), "a\n" * 3))
+@ALONE.add
+def output_that_the_engine_has_dropped_is_marked(site):
+    steps = "for n in 1 2 3 4; do yes lost | head -n 3000; sleep 0.1; done"
+    job = site.start(f"echo first; {after('second')}; {steps}; echo last; {HOLD}", "small")
+    eventually(lambda: expect(job.output(), "first\n"))
     await_standby(job)
     job.agent.kill()
+    kill_standby(job.agent)
     job.signal("second")
-    eventually(lambda: expect(job.output(), "a\n" * 5))
+    wait("the last line", (job.directory / "alloc/data/held").exists)
     job.agent.start()
     site.await_driver(job.agent)
-    site.engine.kill()
-    job.signal("third")
-    site.engine.start()
-    job.finish()
-    expect([job.output(), job.output("stderr")], ["a\n" * 5 + "1\n2\n3\n", "e\n"])
-    expect(job.events().count(WARNING), 1)
+    expect_in(job.finish().output(), "first\n", GAP, "lost\nlast\n")
 
 
+@ALONE.add
 def numbered_lines_survive_the_death_of_agent_and_engine(site):
     count = LINES
     part = count // 5
@@ -215,20 +221,29 @@ def numbered_lines_survive_the_death_of_agent_and_engine(site):
         site.await_driver(each)
 
 
-def output_that_the_engine_has_dropped_is_marked(site):
-    steps = "for n in 1 2 3 4; do yes lost | head -n 3000; sleep 0.1; done"
-    job = site.start(f"echo first; {after('second')}; {steps}; echo last; {HOLD}", "small")
-    eventually(lambda: expect(job.output(), "first\n"))
+@ALONE.add
+def a_log_out_of_reach_is_followed_through_the_api(site):
+    # Neither a compressed log of Docker's driver `local` nor a file of the job's own choice is read directly.
+    logging = ({"type": "k8s-file", "config": [{"path": f"{site.home}/own.log"}]} if site.engine.is_podman
+               else {"type": "local"})
+    script = f"yes a | head -n 3; echo e >&2; {after('second')}; yes a | head -n 2; {after('third')}; seq 1 3"
+    job = site.start(f"{script}; {ending(site)}", "open", logging=[logging])
+    eventually(lambda: expect(job.output(), "a\n" * 3))
     await_standby(job)
     job.agent.kill()
-    kill_standby(job.agent)
     job.signal("second")
-    wait("the last line", (job.directory / "alloc/data/held").exists)
+    eventually(lambda: expect(job.output(), "a\n" * 5))
     job.agent.start()
     site.await_driver(job.agent)
-    expect_in(job.finish().output(), "first\n", GAP, "lost\nlast\n")
+    site.engine.kill()
+    job.signal("third")
+    site.engine.start()
+    job.finish()
+    expect([job.output(), job.output("stderr")], ["a\n" * 5 + "1\n2\n3\n", "e\n"])
+    expect(job.events().count(WARNING), 1)
 
 
+@ALONE.add
 def an_outage_of_dockerd_is_named_in_an_event(site):
     for stops_agent, stops_engine in ((True, False), (False, True), (True, True)):
         job = site.start(f"echo first; {HOLD}; echo last", "indirect").reach().await_start()
@@ -267,11 +282,3 @@ def rates(site):
               f"in {last - start:.1f} s: {len(set(lines)) / (last - start):,.0f} lines/s", flush=True)
         if name == "nomadd":
             expect_numbers(job.bytes(), count)
-
-
-SIDE_BY_SIDE = [output_arrives_byte_for_byte, output_need_not_be_text, each_run_of_a_task_adds_its_output,
-                a_small_log_of_the_engine_rotates_without_loss, output_is_not_collected_where_the_operator_says_so,
-                a_log_that_may_drop_lines_is_named_in_an_event, a_log_that_is_deleted_is_made_again,
-                options_of_a_log_that_would_lose_output_are_overruled]
-ALONE = [output_that_the_engine_has_dropped_is_marked, numbered_lines_survive_the_death_of_agent_and_engine,
-         a_log_out_of_reach_is_followed_through_the_api, an_outage_of_dockerd_is_named_in_an_event]

@@ -4,7 +4,7 @@ import itertools
 import pathlib
 import threading
 
-from harness import FULL, Failure, sandbox, shell, wait
+from harness import FULL, Failure, sandbox, shell, skip_unless, wait
 from jobs.workloads.machine import Host, Machine
 
 from .registry import Registry
@@ -124,6 +124,12 @@ class Site:
         self.registry = Registry(self.home)
         self.agents, self.lock = {}, threading.Lock()
         self.all_agents = []
+
+    def needs_docker(self):
+        skip_unless(not self.engine.is_podman, "it needs Docker")
+
+    def needs_podman(self):
+        skip_unless(self.engine.is_podman, "it needs Podman")
 
     def agent(self, name="plain"):
         """The agent with those of `PLUGINS`, which starts when it is first asked for."""

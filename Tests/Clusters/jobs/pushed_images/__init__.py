@@ -4,7 +4,7 @@ import os
 import re
 import shutil
 
-from harness import eventually, expect, expect_in, in_turn, marks, peers, sandbox, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox, wait
 from harness.agent import fetch
 from harness.engines import configure_podman
 from harness.traffic import Traffic, default_certificate, route
@@ -38,7 +38,12 @@ SERVICE = f"""count = 2
     }}"""
 QUICK = 'update { min_healthy_time = "1s" }'
 
+USUAL = Steps()
+CLASSIC_STORE = Steps()
+CONTAINERD_STORE = Steps()
 
+
+@USUAL.add
 def job_run_names_the_push_and_then_the_image_runs(site):
     site.build("one")
     site.nomad(f"job run {site.write('app', group=QUICK, config='force_pull = true')} >run.log 2>&1 &")
@@ -49,6 +54,7 @@ def job_run_names_the_push_and_then_the_image_runs(site):
     site.await_texts("app", ["one"])
 
 
+@USUAL.add
 def a_rebuild_is_a_release_and_can_be_reverted(site):
     site.build("two")
     expect(site.nomad("image push myapp:latest").count("Layer"), 1)
@@ -63,6 +69,7 @@ def a_rebuild_is_a_release_and_can_be_reverted(site):
     site.await_texts("app", ["one"])
 
 
+@USUAL.add
 def bad_images_are_refused(site):
     site.write_archive(b"layer", architecture="s390x")
     expect_in(site.nomad("image push -input image.tar bad", 1), "built for s390x", "--platform linux/")
@@ -74,6 +81,7 @@ def bad_images_are_refused(site):
     site.nomad("image delete bad")
 
 
+@USUAL.add
 def another_namespace_gets_nothing_by_a_digest(site):
     expect_in(site.nomad("image list -namespace '*'", namespace="other"), "No images")
     expect_in(site.nomad("image push -namespace shop myapp", 1, "other"), "Permission denied")
@@ -88,6 +96,7 @@ def another_namespace_gets_nothing_by_a_digest(site):
     site.nomad("job stop -detach -purge thief", namespace="other")
 
 
+@CLASSIC_STORE.add
 def a_lost_copy_is_replaced(site):
     def names():
         return [each.name for host in site.hosts for each in blobs(host) if each.name.split(".")[1] in digests]
@@ -97,6 +106,7 @@ def a_lost_copy_is_replaced(site):
     eventually(lambda: expect(sum(not name.endswith(".part") for name in names()) >= 2 * len(digests), True), 120, 1)
 
 
+@CONTAINERD_STORE.add
 def an_interrupted_push_continues(site):
     site.build("long", "long", 8_000_000)
     site.laptop.run("tc qdisc replace dev eth0 root tbf rate 4mbit burst 64k latency 50ms")
@@ -109,6 +119,7 @@ def an_interrupted_push_continues(site):
     site.nomad("image delete long")
 
 
+@CONTAINERD_STORE.add
 def a_node_that_joins_later_behind_nat_runs_it_under_a_new_leader(site):
     late = behind_nat("late")
     start_docker([late], site.settings)
@@ -121,6 +132,7 @@ def a_node_that_joins_later_behind_nat_runs_it_under_a_new_leader(site):
     site.nomad("job stop -detach -purge all")
 
 
+@CONTAINERD_STORE.add
 def releases_and_rollbacks_lose_no_request(site):
     token = json.loads(site.server.run("nomad acl token create -type management -json"))["SecretID"]
     shutil.copy(peers.path("traefik"), site.server.root / "traefik")
@@ -160,6 +172,7 @@ def releases_and_rollbacks_lose_no_request(site):
     site.nomad("job stop -detach -purge web")
 
 
+@CONTAINERD_STORE.add
 def the_loss_of_all_copies_is_reported_and_a_push_mends_it(site):
     site.build("rare", "rare")
     site.nomad("image push rare")
@@ -176,6 +189,8 @@ def the_loss_of_all_copies_is_reported_and_a_push_mends_it(site):
     site.nomad("image delete rare")
 
 
+@CLASSIC_STORE.add
+@CONTAINERD_STORE.add
 def what_no_job_names_is_collected(site):
     expect_in(site.nomad("image delete myapp"), "keep their builds")
     site.nomad("job stop -detach -purge app")
@@ -183,14 +198,10 @@ def what_no_job_names_is_collected(site):
     expect(site.images(), [])
 
 
-USUAL = [job_run_names_the_push_and_then_the_image_runs, a_rebuild_is_a_release_and_can_be_reverted,
-         bad_images_are_refused, another_namespace_gets_nothing_by_a_digest]
-
-
 @marks.docker
 @marks.lasts(3)
 def test_docker(package):
-    in_turn([*USUAL, a_lost_copy_is_replaced, what_no_job_names_is_collected], Site(routed("first", "second")))
+    in_turn(USUAL + CLASSIC_STORE, Site(routed("first", "second")))
 
 
 @marks.docker
@@ -201,11 +212,7 @@ def test_containerd_store_and_three_servers(package):
     install(peers.path("docker-26"))
     site = Site(routed("first", "second", "third"), {"features": {"containerd-snapshotter": True}}, "server")
     expect_in(site.laptop.run("docker info"), "io.containerd.snapshotter")
-    in_turn([
-        *USUAL, an_interrupted_push_continues, a_node_that_joins_later_behind_nat_runs_it_under_a_new_leader,
-        releases_and_rollbacks_lose_no_request, the_loss_of_all_copies_is_reported_and_a_push_mends_it,
-        what_no_job_names_is_collected,
-    ], site)
+    in_turn(USUAL + CONTAINERD_STORE, site)
 
 
 class PodmanSite(Site):

@@ -3,13 +3,16 @@ import json
 import os
 import pathlib
 
-from harness import expect, expect_in, sandbox, shell
+from harness import Steps, expect, expect_in, sandbox, shell
 from jobs.workloads.desk import FOREVER, becomes, task
 
 from .site import QUICK, block, failure, output, shows
 
 BRIDGE = 'network { mode = "bridge" }\n'
 STUB = "nameserver 127.0.0.53\noptions edns0\nsearch lan.example\n"
+
+SIDE_BY_SIDE = Steps()
+ALONE = Steps()
 
 
 def home(path):
@@ -34,6 +37,7 @@ def replace(path, text):
     os.replace(f"{path}.new", path)
 
 
+@SIDE_BY_SIDE.add
 @shows("group.volume", "volume.type", "volume.source", "task.volume_mount", "volume_mount.volume",
        "volume_mount.destination")
 def volumes_go_below_directories_of_the_host(desk):
@@ -53,26 +57,7 @@ def template(destination):
     return block("template", 'data = "found "', f'destination = "{destination}"')
 
 
-def templates_are_where_the_task_looks(desk):
-    more = 'env { AT = "${NOMAD_SECRETS_DIR}/y" }\n' + template("${AT}") + template("alloc/x")
-    for driver in ("exec", "raw_exec"):
-        expect(output(desk, task("cat $AT alloc/x", driver=driver, more=more)), "found found ")
-
-
-def a_template_below_a_link_is_refused_for_that(desk):
-    link = task("ln -s data ../alloc/link", "link", more='lifecycle { hook = "prestart" }')
-    expect_in(failure(desk, link + task("true", more=template("../alloc/link/x"))), "below a symbolic link")
-
-
-def a_command_ends_with_its_raw_exec_task(desk):
-    desk.run(task(FOREVER), options=["-detach"])
-    words = ["alloc", "exec", desk.find("running")[0], "sh", "-c", "echo begun; sleep 60"]
-    with desk.servers[0].begin(desk.command, words) as command:
-        expect(command.stdout.readline(), "begun\n")
-        desk.nomad("job", "stop", "-detach", desk.job)
-        expect(command.wait(), 137)
-
-
+@SIDE_BY_SIDE.add
 def a_mount_point_opens_nothing_else(desk):
     """The directories that get a mount point stay read-only and closed, and the agent's files stay covered."""
     script = "ls /etc/agent; for file in /etc/new /etc/passwd /etc/deep/new; do touch $file || echo refused; done"
@@ -83,6 +68,7 @@ def a_mount_point_opens_nothing_else(desk):
            "closed\n")
 
 
+@SIDE_BY_SIDE.add
 @shows("volume.read_only", "volume_mount.read_only")
 def volumes_go_into_read_only_volumes_in_any_order(desk):
     mounts = mount("data", "/srv/tools/inner", "read_only = true") + mount("tools", "/srv/tools")
@@ -93,12 +79,37 @@ def volumes_go_into_read_only_volumes_in_any_order(desk):
     expect(home("tools/inner").exists(), False)
 
 
+@SIDE_BY_SIDE.add
 def impossible_destinations_are_named(desk):
     for destination, reason in (("/", "own directory"), ("/etc/passwd", "cannot replace a file")):
         group = volumes("data") + task("true", driver="exec", more=mount("data", destination))
         expect_in(failure(desk, group), destination, reason)
 
 
+@SIDE_BY_SIDE.add
+def templates_are_where_the_task_looks(desk):
+    more = 'env { AT = "${NOMAD_SECRETS_DIR}/y" }\n' + template("${AT}") + template("alloc/x")
+    for driver in ("exec", "raw_exec"):
+        expect(output(desk, task("cat $AT alloc/x", driver=driver, more=more)), "found found ")
+
+
+@SIDE_BY_SIDE.add
+def a_template_below_a_link_is_refused_for_that(desk):
+    link = task("ln -s data ../alloc/link", "link", more='lifecycle { hook = "prestart" }')
+    expect_in(failure(desk, link + task("true", more=template("../alloc/link/x"))), "below a symbolic link")
+
+
+@SIDE_BY_SIDE.add
+def a_command_ends_with_its_raw_exec_task(desk):
+    desk.run(task(FOREVER), options=["-detach"])
+    words = ["alloc", "exec", desk.find("running")[0], "sh", "-c", "echo begun; sleep 60"]
+    with desk.servers[0].begin(desk.command, words) as command:
+        expect(command.stdout.readline(), "begun\n")
+        desk.nomad("job", "stop", "-detach", desk.job)
+        expect(command.wait(), 137)
+
+
+@SIDE_BY_SIDE.add
 def programs_come_from_volumes(desk):
     for command, more in (
             ("/opt/tools/hello", mount("tools", "/opt/tools")),
@@ -110,6 +121,7 @@ def programs_come_from_volumes(desk):
     expect_in(failure(desk, volumes("tools") + program("/opt/tools/none", mount("tools", "/opt/tools"))), "not found")
 
 
+@SIDE_BY_SIDE.add
 @shows("volume_mount.propagation_mode")
 def later_mounts_of_the_host_arrive_if_asked_for(desk):
     mounts = mount("shared", "/follows", 'propagation_mode = "host-to-task"') + mount("shared", "/private")
@@ -119,6 +131,7 @@ def later_mounts_of_the_host_arrive_if_asked_for(desk):
     expect(desk.nomad("alloc", "exec", "-t=false", one, "/bin/sh", "-c", "echo /*/later/*"), "/follows/later/file\n")
 
 
+@SIDE_BY_SIDE.add
 @shows("network.dns", "dns.servers", "dns.searches", "dns.options", "network.cni", "cni.args")
 def the_name_servers_of_a_cni_network_count(desk):
     def network(*lines):
@@ -134,6 +147,7 @@ def the_name_servers_of_a_cni_network_count(desk):
     expect(output(desk, network(own)), "nameserver 192.0.2.9\nsearch own.example\noptions ndots:3\n")
 
 
+@SIDE_BY_SIDE.add
 def the_stub_of_systemd_resolved_is_replaced_in_a_bridge(desk):
     expect(output(desk, task("cat /etc/resolv.conf", driver="exec")), STUB)
     searching = block("network", 'mode = "bridge"', 'dns { searches = ["own.example"] }')
@@ -147,11 +161,7 @@ def the_stub_of_systemd_resolved_is_replaced_in_a_bridge(desk):
            "nameserver 192.0.2.53\nsearch lan.example\noptions edns0\n")
 
 
-def a_volume_may_be_the_resolver(desk):
-    reader = task("head -n 1 /etc/resolv.conf", driver="exec", more=mount("file", "/etc/resolv.conf"))
-    expect(output(desk, BRIDGE + volumes("file") + reader), "file\n")
-
-
+@SIDE_BY_SIDE.add
 def the_command_reaches_the_agent_by_the_socket_of_a_task(desk):
     desk.nomad("var", "put", f"nomad/jobs/{desk.job}", "word=secret")
     script = "NOMAD_ADDR=$NOMAD_UNIX_ADDR %s node status -quiet | wc -l"
@@ -167,6 +177,13 @@ def the_command_reaches_the_agent_by_the_socket_of_a_task(desk):
         expect_in(desk.nomad("status", f"-address={address}", status=1), "socket /run/none.sock")
 
 
+@SIDE_BY_SIDE.add
+def a_volume_may_be_the_resolver(desk):
+    reader = task("head -n 1 /etc/resolv.conf", driver="exec", more=mount("file", "/etc/resolv.conf"))
+    expect(output(desk, BRIDGE + volumes("file") + reader), "file\n")
+
+
+@ALONE.add
 def a_link_out_of_the_tree_still_gives_name_servers(desk):
     shell("""mkdir /run/NetworkManager && echo nameserver 192.0.2.7 >/run/NetworkManager/resolv.conf
         ln -sf /run/NetworkManager/resolv.conf /etc/resolv.conf""")
@@ -177,6 +194,7 @@ def a_link_out_of_the_tree_still_gives_name_servers(desk):
     becomes(lambda: desk.logs(one), "nameserver 192.0.2.7\n" * 2)
 
 
+@ALONE.add
 def a_task_is_told_when_it_can_reach_no_name_server(desk):
     shell("rm /etc/resolv.conf /run/systemd/resolve/resolv.conf && echo nameserver 127.0.0.1 >/etc/resolv.conf")
     output(desk, BRIDGE + task("true", driver="exec"))
@@ -206,21 +224,19 @@ def run(site):
                for name in ("data", "file", "tools", "shared", "programs")]
     site.add_agent(f'cni_config_dir = "{home("cni")}"', f'cni_path = "{home("cni")}:/usr/lib/cni"', *offered,
                    'state_dir = "/etc/agent"', 'options { "user.denylist" = "" }')
-    site.play([volumes_go_below_directories_of_the_host, a_mount_point_opens_nothing_else,
-               volumes_go_into_read_only_volumes_in_any_order, impossible_destinations_are_named,
-               templates_are_where_the_task_looks, a_template_below_a_link_is_refused_for_that,
-               a_command_ends_with_its_raw_exec_task,
-               programs_come_from_volumes, later_mounts_of_the_host_arrive_if_asked_for,
-               the_name_servers_of_a_cni_network_count, the_stub_of_systemd_resolved_is_replaced_in_a_bridge,
-               the_command_reaches_the_agent_by_the_socket_of_a_task, a_volume_may_be_the_resolver], workers=4)
-    site.play([a_link_out_of_the_tree_still_gives_name_servers, a_task_is_told_when_it_can_reach_no_name_server])
+    site.play(SIDE_BY_SIDE, workers=4)
+    site.play(ALONE)
 
+    with_new_agents = Steps()
+
+    @with_new_agents.add
     def the_data_directory_may_be_a_link(desk):
         shell(f"mkdir {site.home}/larger && ln -s larger {site.home}/agent2")
         agent = site.add_agent()
         there = block("constraint", 'attribute = "${node.unique.name}"', f'value = "{agent.name}"')
         expect(output(desk, there + task("echo ran >/local/f; cat /local/f", driver="exec")), "ran\n")
 
+    @with_new_agents.add
     def a_strict_umask_closes_nothing_to_a_task(desk):
         former = os.umask(0o077)
         try:
@@ -236,4 +252,4 @@ def run(site):
         more += "".join(mount("data", place) for place in places)
         expect(output(desk, there + BRIDGE + volumes("data") + task(script, driver="exec", more=more)), "found ")
 
-    return site.play([the_data_directory_may_be_a_link, a_strict_umask_closes_nothing_to_a_task])
+    return site.play(with_new_agents)

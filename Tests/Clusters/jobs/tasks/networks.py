@@ -9,7 +9,7 @@ import shutil
 import signal
 import subprocess
 
-from harness import Failure, eventually, expect, expect_in, sandbox, shell, wait
+from harness import Failure, Steps, eventually, expect, expect_in, sandbox, shell, wait
 from jobs.workloads.desk import Desk, becomes, task
 
 from .site import QUICK, block, shows
@@ -31,6 +31,8 @@ echo = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 echo.bind(("", int(sys.argv[1])))
 while True:
     echo.sendto(sys.argv[1].encode(), echo.recvfrom(9)[1])"""
+
+STEPS = Steps()
 
 
 def web(port, word="hello"):
@@ -86,6 +88,7 @@ def attach(allocation, port):
     return holder, result["ips"][0]["address"].partition("/")[0]
 
 
+@STEPS.add
 @shows("group.network", "network.mode", "network.port", "port.static", "port.to")
 def a_rolling_update_keeps_one_static_port(desk):
     for word in ("one", "two", "three"):
@@ -95,6 +98,7 @@ def a_rolling_update_keeps_one_static_port(desk):
     becomes(lambda: sum("--to-destination" in line and "8001" in line for line in rules()), 2)
 
 
+@STEPS.add
 def what_others_break_is_repaired(desk):
     desk.run(web(8002))
     [one] = desk.find("running")
@@ -135,6 +139,7 @@ def what_others_break_is_repaired(desk):
     becomes(lambda: traces(one, own), [])
 
 
+@STEPS.add
 def the_routes_of_a_task_that_may_change_them_stay(desk):
     script = "ip route delete default; exec sleep 600"
     desk.run(QUICK + block("network", 'mode = "bridge"') + task(script, driver="raw_exec"))
@@ -151,6 +156,7 @@ def the_routes_of_a_task_that_may_change_them_stay(desk):
     expect(default_routes(), [])
 
 
+@STEPS.add
 def a_udp_sender_that_keeps_its_port_follows_the_rules(desk):
     def answer():
         words = [*OUTSIDE, "python3", "-c", SENDER, sandbox.ADDRESS]
@@ -177,6 +183,7 @@ def a_udp_sender_that_keeps_its_port_follows_the_rules(desk):
             echo.wait()
 
 
+@STEPS.add
 def saved_rules_do_not_keep_a_port(desk):
     desk.run(web(8003, "old"))
     [old] = desk.find("running")
@@ -193,6 +200,7 @@ def saved_rules_do_not_keep_a_port(desk):
     answers(8003, "new")
 
 
+@STEPS.add
 def only_what_nobody_uses_is_removed(desk):
     shell("iptables -A NOMAD-ADMIN -s 192.0.2.1 -j DROP; iptables -A CNI-FORWARD -s 10.88.0.2/32 -j ACCEPT")
     (neighbour, its_address), (ended, ended_address) = attach(NEIGHBOUR, 8004), attach(ENDED, 8005)
@@ -206,6 +214,7 @@ def only_what_nobody_uses_is_removed(desk):
     neighbour.communicate()
 
 
+@STEPS.add
 def a_repair_that_has_failed_is_tried_again(desk):
     desk.run(web(8010))
     [one] = desk.find("running")
@@ -218,6 +227,7 @@ def a_repair_that_has_failed_is_tried_again(desk):
     answers(8010, seconds=90)
 
 
+@STEPS.add
 def a_network_moves_once_into_another_subnet(desk):
     desk.run(web(8008))
     [old], agent = desk.find("running"), desk.clients[0]
@@ -240,6 +250,7 @@ def a_network_moves_once_into_another_subnet(desk):
     other.find("complete")
 
 
+@STEPS.add
 def networks_go_with_a_lost_data_directory(desk):
     desk.run(web(8006))
     [one] = desk.find("running")
@@ -258,8 +269,4 @@ def run(site):
     sandbox.add_machine("outside", "10.0.0.1")
     shell("iptables -P FORWARD DROP")
     site.add_agent()
-    return site.play([
-        a_rolling_update_keeps_one_static_port, what_others_break_is_repaired,
-        the_routes_of_a_task_that_may_change_them_stay, a_udp_sender_that_keeps_its_port_follows_the_rules,
-        saved_rules_do_not_keep_a_port, only_what_nobody_uses_is_removed, a_repair_that_has_failed_is_tried_again,
-        a_network_moves_once_into_another_subnet, networks_go_with_a_lost_data_directory])
+    return site.play(STEPS)

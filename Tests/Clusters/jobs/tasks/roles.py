@@ -4,7 +4,7 @@ import pathlib
 import pwd
 import re
 
-from harness import expect, sandbox, shell, wait
+from harness import Steps, expect, sandbox, shell, wait
 from jobs.workloads.desk import task
 
 from .shutdown import System, configure, control_group, install
@@ -33,6 +33,9 @@ def run(site):
         system.control("restart", "nomadd")
         wait("the leader", lambda: agent.ask("status/leader"))
 
+    steps = Steps()
+
+    @steps.add
     def a_server_gets_the_rights_for_tasks_only_while_it_is_a_client(desk):
         expect(rights(), ("nomadd", False, True))
         restart(BOTH)
@@ -49,12 +52,14 @@ def run(site):
         # The server can read what it wrote as root.
         expect(agent.ask(f"job/{desk.job}")["ID"], desk.job)
 
+    @steps.add
     def no_start_changes_the_owner_of_a_volume(_):
         shell(f"install -d -o 472 -g 473 {VOLUME} && install -o 472 -g 473 /dev/null {VOLUME}/rows")
         for settings in (BOTH, BOTH, SERVER, BOTH):
             restart(settings)
             expect([os.stat(path)[4:6] for path in (VOLUME, VOLUME / "rows")], [(472, 473)] * 2)
 
+    @steps.add
     def a_command_line_of_ones_own_keeps_the_data_directory(_):
         restart(SERVER)
         jobs = wait("the jobs", lambda: agent.ask("jobs"))
@@ -68,6 +73,5 @@ def run(site):
     with control_group() as group:
         system = System(group)
         wait("the leader", lambda: agent.ask("status/leader"))
-        site.play([a_server_gets_the_rights_for_tasks_only_while_it_is_a_client,
-                   no_start_changes_the_owner_of_a_volume, a_command_line_of_ones_own_keeps_the_data_directory])
+        site.play(steps)
         system.control("stop", "nomadd")

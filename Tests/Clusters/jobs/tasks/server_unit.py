@@ -4,7 +4,7 @@ import os
 import pathlib
 import signal
 
-from harness import expect, expect_in, sandbox, shell, wait
+from harness import Steps, expect, expect_in, sandbox, shell, wait
 
 from .shutdown import System, control_group, install
 from .site import SERVER
@@ -40,11 +40,15 @@ def run(site):
     # With this KillMode, only the agent can have ended its parser.
     (site.home / "units/nomadd.service.d/kill.conf").write_text("[Service]\nKillMode=process\n")
 
+    steps = Steps()
+
+    @steps.add
     def the_job_parser_limits_itself_under_the_unit(_):
         expect_in(parse(agent, 1000), "limited to 512 MiB")
         expect_in(parse(agent), PARSED)
         expect_in(pathlib.Path(f"/proc/{parsers()[0]}/status").read_text(), "Seccomp:\t2")
 
+    @steps.add
     def a_killed_job_parser_is_replaced(_):
         # SIGPROF is what the timer of processor time sends.
         for number, error in ((signal.SIGKILL, "ended by signal 9; try again"), (signal.SIGPROF, "and 10 seconds")):
@@ -55,6 +59,7 @@ def run(site):
             expect_in(answer.result(), error)
         expect_in(parse(agent), PARSED)
 
+    @steps.add
     def a_shutdown_kills_a_busy_job_parser(_):
         stall_parser(agent, pool)
         system.control("stop", "nomadd")
@@ -63,7 +68,6 @@ def run(site):
     with concurrent.futures.ThreadPoolExecutor() as pool, control_group() as group:
         system = System(group)
         wait("the leader", lambda: agent.ask("status/leader"))
-        site.play([the_job_parser_limits_itself_under_the_unit, a_killed_job_parser_is_replaced,
-                   a_shutdown_kills_a_busy_job_parser])
+        site.play(steps)
         # This removes the unit's private directories from the machine.
         system.control("stop", "nomadd")

@@ -10,7 +10,7 @@ import tarfile
 import threading
 import urllib.request
 
-from harness import Failure, eventually, expect, expect_in, fetch, in_turn, processes, shell, side_by_side
+from harness import Failure, Steps, eventually, expect, expect_in, fetch, in_turn, processes, shell, side_by_side
 
 from .desk import FOREVER, NO_RESTART, Desk, becomes, task, template
 
@@ -36,7 +36,14 @@ SERVICE = """
       }
     }\n"""
 
+WITH_EACH_DRIVER = Steps()
+SIDE_BY_SIDE = Steps()
+ALONE = Steps()
+# The first is not promised by Nomad, whose clients stop their tasks when the servers are empty.
+OURS_ONLY = Steps()
 
+
+@WITH_EACH_DRIVER.add
 def batch_with_output(desk, driver):
     desk.run(task("echo $NOMAD_META_word $NOMAD_ALLOC_INDEX; echo trouble >&2", driver=driver), "batch",
              'meta { word = "hello" }')
@@ -45,6 +52,7 @@ def batch_with_output(desk, driver):
     becomes(lambda: desk.ask(f"job/{desk.job}")["Status"], "dead")
 
 
+@WITH_EACH_DRIVER.add
 def restarts_and_rescheduling(desk, driver):
     policies = """
         restart {\nattempts = 1\ndelay = "1s"\ninterval = "10m"\nmode = "fail"\n}
@@ -56,6 +64,7 @@ def restarts_and_rescheduling(desk, driver):
     becomes(lambda: desk.ask(f"job/{desk.job}")["Status"], "dead")
 
 
+@WITH_EACH_DRIVER.add
 def order_of_steps(desk, driver):
     def step(name, script, hook=None, sidecar="false"):
         lifecycle = f'lifecycle {{\nhook = "{hook}"\nsidecar = {sidecar}\n}}' if hook else ""
@@ -70,6 +79,7 @@ def order_of_steps(desk, driver):
     expect(len(desk.events(done, "Main Tasks Dead", "beside")), 1)
 
 
+@WITH_EACH_DRIVER.add
 def leader_and_kill_timeout(desk, driver):
     stubborn = "trap '' INT TERM; touch $NOMAD_ALLOC_DIR/deaf; while :; do sleep 0.5; done"
     desk.run(task("until [ -e $NOMAD_ALLOC_DIR/deaf ]; do sleep 0.2; done", driver=driver, more="leader = true")
@@ -78,6 +88,7 @@ def leader_and_kill_timeout(desk, driver):
     expect([desk.exit_codes(done), desk.exit_codes(done, "stubborn")], [[0], [137]])
 
 
+@WITH_EACH_DRIVER.add
 def templates_follow_a_variable(desk, driver):
     text = 'WORD={{ with nomadVar "nomad/jobs/%s" }}{{ .word }}{{ end }}\n' % desk.job
     desk.nomad("var", "put", f"nomad/jobs/{desk.job}", "word=one")
@@ -90,6 +101,7 @@ def templates_follow_a_variable(desk, driver):
     becomes(lambda: (desk.logs(one), desk.logs(one, name="signalled")), ("one\ntwo\n", "ready\nWORD=two\n"))
 
 
+@WITH_EACH_DRIVER.add
 def exec_signal_and_restart(desk, driver):
     desk.run(QUICK % "" + task(f"trap 'echo signalled' USR1; echo started; {FOREVER}", driver=driver))
     [one] = desk.find("running")
@@ -104,6 +116,7 @@ def exec_signal_and_restart(desk, driver):
     becomes(lambda: [each["ClientStatus"] for each in desk.allocations()], ["complete", "running"])
 
 
+@WITH_EACH_DRIVER.add
 def variables_of_the_node(desk, driver):
     dns = 'network {\ndns { servers = ["${attr.unique.network.ip-address}"] }\n}\n'
     desk.run(dns + task("echo $${upper(node.datacenter)}; cat /etc/resolv.conf", driver=driver), "batch")
@@ -113,11 +126,13 @@ def variables_of_the_node(desk, driver):
         eventually(lambda: expect_in(desk.logs(done), f"nameserver {desk.client_of(done).address}"))
 
 
+@WITH_EACH_DRIVER.add
 def memory_limit(desk, driver):
     desk.run(NO_RESTART + NO_RESCHEDULE + task("exec tail /dev/zero", driver=driver, memory=24), "batch")
     expect(desk.exit_codes(*desk.find("failed")), [137])
 
 
+@WITH_EACH_DRIVER.add
 def log_rotation(desk, driver):
     padding = "." * 100
     # The engine rotates a log of its own, and Nomad loses lines if that happens several times a second.
@@ -130,6 +145,7 @@ def log_rotation(desk, driver):
     expect(lines == [str(number) for number in range(int(lines[0]), 35001)], True)
 
 
+@SIDE_BY_SIDE.add
 def rolling_update_and_revert(desk):
     for version in range(2):
         desk.run("count = 3\n" + QUICK % "" + task(f"echo v{version}; {FOREVER}"))
@@ -139,6 +155,7 @@ def rolling_update_and_revert(desk):
     becomes(lambda: [desk.logs(one) for one in desk.find("running", 3)], ["v0\n"] * 3)
 
 
+@SIDE_BY_SIDE.add
 def automatic_revert(desk):
     deadlines = 'healthy_deadline = "19s"\nprogress_deadline = "20s"\n'
     group = "count = 2\n" + NO_RESTART + QUICK % (deadlines + "auto_revert = true")
@@ -149,6 +166,7 @@ def automatic_revert(desk):
     expect(len(set(before) & set(desk.find("running", 2))), 1)
 
 
+@SIDE_BY_SIDE.add
 def canary(desk):
     group = "count = 2\n" + QUICK % "canary = 1"
     desk.run(group + task(FOREVER))
@@ -159,6 +177,7 @@ def canary(desk):
     becomes(desk.versions, [1, 1])
 
 
+@SIDE_BY_SIDE.add
 def scaling(desk):
     desk.run(QUICK % "" + task(FOREVER))
     [first] = desk.find("running")
@@ -168,6 +187,7 @@ def scaling(desk):
     expect(desk.find("running"), [first])
 
 
+@SIDE_BY_SIDE.add
 def dispatch(desk):
     script = "echo ${NOMAD_META_who} ${NOMAD_META_more}; cat local/input"
     desk.run(task(script, more='dispatch_payload { file = "input" }'), "batch",
@@ -178,11 +198,13 @@ def dispatch(desk):
     becomes(lambda: desk.logs(done), "me\npayload\n")
 
 
+@SIDE_BY_SIDE.add
 def periodic(desk):
     desk.run(task("true"), "batch", 'periodic {\ncrons = ["*/5 * * * * * *"]\ntime_zone = "Europe/Berlin"\n}')
     becomes(lambda: desk.ask(f"job/{desk.job}/summary")["Children"]["Dead"] >= 2, True)
 
 
+@SIDE_BY_SIDE.add
 def system_jobs(desk):
     for version in range(2):
         desk.run(QUICK % 'stagger = "1s"' + task(f"echo v{version}; {FOREVER}"), "system")
@@ -192,6 +214,7 @@ def system_jobs(desk):
     expect({desk.client_of(one) for one in desk.find("complete", len(desk.clients))}, set(desk.clients))
 
 
+@SIDE_BY_SIDE.add
 def services(desk):
     listing = '{{ range nomadService "%s" }}{{ .Port }} {{ end }}' % desk.job
     desk.run("count = 2\n" + QUICK % "" + SERVICE % ""
@@ -204,6 +227,7 @@ def services(desk):
     becomes(lambda: desk.ask(f"service/{desk.job}"), [])
 
 
+@SIDE_BY_SIDE.add
 def failing_check_restarts(desk):
     service = SERVICE % 'check_restart {\nlimit = 3\ngrace = "3s"\n}'
     desk.run(QUICK % "" + 'restart { delay = "1s" }' + service + task(WEB))
@@ -213,6 +237,7 @@ def failing_check_restarts(desk):
     expect_in(desk.events(one, "Restart Signaled")[0]["DisplayMessage"], "unhealthy")
 
 
+@SIDE_BY_SIDE.add
 def docker_ports_and_limits(desk):
     network = 'network {\nport "http" { to = 80 }\nport "fixed" {\nstatic = 8099\nto = 80\n}\n}\n'
     desk.run(QUICK % "" + network + task(WEB, "main", "docker", 'kill_timeout = "1s"', 'ports = ["http", "fixed"]', 40))
@@ -224,6 +249,7 @@ def docker_ports_and_limits(desk):
     becomes(lambda: shell(f"docker ps -aq --filter name={one}"), "")
 
 
+@SIDE_BY_SIDE.add
 def artifact(desk):
     home = pathlib.Path(desk.clients[0].machine.home)
     with tarfile.open(home / "files.tar.gz", "w:gz") as archive:
@@ -241,6 +267,7 @@ def artifact(desk):
     becomes(lambda: desk.logs(done), pathlib.Path("/etc/debian_version").read_text())
 
 
+@ALONE.add
 def drain_moves_the_disk(desk):
     desk.run(QUICK % "" + 'ephemeral_disk { migrate = true }\nmigrate { min_healthy_time = "1s" }'
              + task(f"cd $NOMAD_ALLOC_DIR/data; echo $NOMAD_ALLOC_ID >>history; cat history; {FOREVER}"))
@@ -255,6 +282,7 @@ def drain_moves_the_disk(desk):
     desk.nomad("node", "eligibility", "-enable", node)
 
 
+@ALONE.add
 def tasks_end_while_the_agent_is_away(desk):
     script = "cd $NOMAD_ALLOC_DIR; until [ -e end ]; do sleep 0.1; done; echo bye; exit 5"
     desk.run(QUICK % "" + 'restart {\ndelay = "1h"\ninterval = "3h"\n}' + task(FOREVER)
@@ -270,6 +298,7 @@ def tasks_end_while_the_agent_is_away(desk):
     expect([event["Type"] for event in desk.state(one)["Events"]], ["Received", "Task Setup", "Started"])
 
 
+@OURS_ONLY.add
 def a_broken_log_is_an_error(desk):
     desk.run(QUICK % "" + task(f"echo started; {FOREVER}"))
     [one] = desk.find("running")
@@ -286,6 +315,7 @@ def a_broken_log_is_an_error(desk):
     raise Failure("the log ended as if it were complete")
 
 
+@ALONE.add
 def a_terminal_is_not_repeated(desk):
     script = f"echo before; cd $NOMAD_ALLOC_DIR; until [ -e go ]; do sleep 0.1; done; echo after; {FOREVER}"
     desk.run(QUICK % "" + task(script, driver="docker", config="tty = true"))
@@ -298,6 +328,7 @@ def a_terminal_is_not_repeated(desk):
     becomes(lambda: desk.logs(one).split(), ["before", "after"])
 
 
+@ALONE.add
 def all_servers_restart(desk):
     desk.run("count = 2\n" + QUICK % "" + task(f"echo started; {FOREVER}"))
     before = desk.find("running", 2)
@@ -311,6 +342,7 @@ def all_servers_restart(desk):
     becomes(lambda: [desk.logs(one) for one in before], ["started\n"] * 2)
 
 
+@OURS_ONLY.add
 def servers_are_rebuilt_from_a_backup(desk):
     backup = f"{desk.servers[0].machine.home}/backup.snap"
     desk.run(QUICK % "" + task(f"echo started; {FOREVER}"))
@@ -326,16 +358,6 @@ def servers_are_rebuilt_from_a_backup(desk):
     desk.nomad("job", "scale", desk.job, "2")
     expect(desk.find("running", 2)[0], one)
     becomes(lambda: desk.logs(one), "started\n")
-
-
-WITH_EACH_DRIVER = [batch_with_output, restarts_and_rescheduling, order_of_steps, leader_and_kill_timeout,
-                    templates_follow_a_variable, exec_signal_and_restart, variables_of_the_node, memory_limit,
-                    log_rotation]
-SIDE_BY_SIDE = [rolling_update_and_revert, automatic_revert, canary, scaling, dispatch, periodic, system_jobs, services,
-                failing_check_restarts, docker_ports_and_limits, artifact]
-ALONE = [drain_moves_the_disk, tasks_end_while_the_agent_is_away, a_terminal_is_not_repeated, all_servers_restart]
-# The first is not promised by Nomad, whose clients stop their tasks when the servers are empty.
-OURS_ONLY = [a_broken_log_is_an_error, servers_are_rebuilt_from_a_backup]
 
 
 def run(machine, command, is_ours):

@@ -83,6 +83,10 @@ def test_drill(options):
     times = []
     for name in names:
         times.append(play(site, name))
+        if None in times[-1]:
+            steps.record(name, "failed", "the overview has not named the trouble, or has not become green again")
+        else:
+            steps.passed(name)
         refresh(site)
     failed = [name for name, pair in zip(names, times) if None in pair]
     late = sum(max(pair) > AIM for pair in times if None not in pair)

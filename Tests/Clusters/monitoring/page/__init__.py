@@ -3,9 +3,8 @@
 --only selects among `PARTS`. With --output, every page is saved there in both themes and at 390 px.
 """
 import os
-import time
 
-from harness import Failure, marks, sandbox
+from harness import Failure, marks, reported, sandbox
 from harness.steps import is_chosen
 
 from . import access, exposure, flows, size, steps
@@ -18,14 +17,12 @@ PARTS = {"flows": flows.CHECKS, "access": access.CHECKS, "exposure": exposure.CH
 
 def perform(check, browser, cluster, folder, provoked_before):
     """Returns the pattern of the failed requests that the check provokes. Their answers may arrive in the next one."""
-    began = time.monotonic()
     try:
         provoked = check(browser, cluster, folder) or r"$^"
         browser.expect_quiet(f"{provoked}|{provoked_before}")
     except Failure as failure:
         browser.picture(f"{sandbox.HOME}/failure.png")
         raise Failure(f"{check.__doc__}: {failure}") from failure
-    print(f"ok  {check.__doc__} ({time.monotonic() - began:.1f} s)")
     return provoked
 
 
@@ -45,7 +42,8 @@ def test_page(options):
     provoked = r"$^"
     for part in filter(is_chosen, PARTS):
         for check in PARTS[part]:
-            provoked = perform(check, browser, cluster, options.output, provoked)
+            with reported(f"{part} {check.__name__}"):
+                provoked = perform(check, browser, cluster, options.output, provoked)
         browser.driver.get("about:blank")
         cluster.kill()
 

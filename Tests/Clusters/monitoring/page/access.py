@@ -5,11 +5,13 @@ import re
 import socket
 import subprocess
 
-from harness import eventually, expect, sandbox, wait
+from harness import Steps, eventually, expect, sandbox, wait
 
 from . import looks
 from .cluster import NODE, SERVER, agent, job_file, run, running
 from .flows import ENTER, paste
+
+CHECKS = Steps()
 
 
 def start(cluster, name, number, settings):
@@ -100,6 +102,7 @@ def a_link_replaces_a_token_only_with_consent(browser, server, other):
         expect(browser.script("return sessionStorage.getItem('nomadd.token')"), expected)
 
 
+@CHECKS.add
 def tokens(browser, cluster, folder):
     """With ACLs: a token or a one-time link signs in, buttons follow its rights, and its end loses no text"""
     server = start(cluster, "guarded", 21, 'acl { enabled = true }\nui { label { text = "Production" } }\n')
@@ -172,6 +175,7 @@ def tokens(browser, cluster, folder):
     return "status of (403|500)"
 
 
+@CHECKS.add
 def operator(browser, cluster, folder):
     """With an operator's token: all may look, and only who has it may change things or open a shell"""
     server = start(cluster, "shared", 22, 'operator_token = "open-sesame-open-sesame"\n')
@@ -192,6 +196,7 @@ def operator(browser, cluster, folder):
     server.kill()
 
 
+@CHECKS.add
 def first_link(browser, cluster, folder):
     """The link of `nomadd init` opens over HTTPS before there is a leader, and signs in once there is one"""
     def set_up(number, *words):
@@ -216,6 +221,3 @@ def first_link(browser, cluster, folder):
     for each in agents:
         each.kill()
     return "exchange"
-
-
-CHECKS = [tokens, operator, first_link]

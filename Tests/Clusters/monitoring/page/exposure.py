@@ -1,10 +1,12 @@
 """What the page says about ports, on an agent that has a private and a public address."""
-from harness import eventually, expect, shell, wait
+from harness import Steps, eventually, expect, shell, wait
 
 from .cluster import NODE, SERVER, agent, job_file, run, running
 
 PUBLIC = 'client { host_network "public" { cidr = "198.51.100.1/32" } }\n'
 PORTS = 'network {\nport "db" {}\nport "web" { host_network = "public" }\n}'
+
+CHECKS = Steps()
 
 
 def add_public_address():
@@ -13,6 +15,7 @@ def add_public_address():
     shell("ip link add public mtu 1200 up type bridge && ip address add 198.51.100.1/32 dev public")
 
 
+@CHECKS.add
 def public_ports(browser, cluster, folder):
     """Only the port that answers on a public address is marked"""
     both = agent(cluster.program, "exposed", 1, SERVER % (1, "") + NODE % (2000, 2048) + PUBLIC).start()
@@ -30,6 +33,3 @@ def public_ports(browser, cluster, folder):
     both.ask("job/shop", method="DELETE")
     wait("its end", lambda: both.ask(f"allocation/{allocation}")["ClientStatus"] == "complete")
     both.kill()
-
-
-CHECKS = [public_ports]

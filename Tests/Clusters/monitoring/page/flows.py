@@ -1,18 +1,21 @@
 """What people do with a cluster that has no ACLs. Each check looks at the page, and at what the agent then says."""
-import os
 
-from harness import expect, expect_in, wait
+from harness import FULL, Steps, expect, expect_in, skip_unless, wait
 
 from . import looks, proxy
 from .cluster import CRASHES, PORT, job_file, run, running
 
 ENTER, ESCAPE, TAB, SHIFT = "\ue007", "\ue00c", "\ue004", "\ue008"
 
+# Each goes on from the one before, and may return a pattern for the failed requests that it provokes.
+CHECKS = Steps()
+
 
 def verdict(kind):
     return f".verdict[data-kind={kind}]"
 
 
+@CHECKS.add
 def forming(browser, cluster, folder):
     """A cluster is shown as it forms"""
     cluster.first.start()
@@ -35,6 +38,7 @@ def forming(browser, cluster, folder):
     browser.go("")
 
 
+@CHECKS.add
 def first_screen(browser, cluster, folder):
     """The first screen has each problem with its cause, without a click or a reload"""
     cluster.fill()
@@ -49,11 +53,13 @@ def first_screen(browser, cluster, folder):
         each["Summary"] for each in cluster.first.ask("overview")["Verdicts"])))
 
 
+@CHECKS.add
 def every_page(browser, cluster, folder):
     """Every page is legible and named, in both themes and at 390 px"""
     looks.every_page(browser, cluster, folder)
 
 
+@CHECKS.add
 def plain_words(browser, cluster, folder):
     """Meters, addresses, runs and a node's instances say what is so, and the search finds what has a name"""
     browser.go("clients")
@@ -99,6 +105,7 @@ def plain_words(browser, cluster, folder):
                           list(crons)), list(crons.values()))
 
 
+@CHECKS.add
 def keyboard(browser, cluster, folder):
     """The keyboard alone finds a job, and promotes its canary"""
     browser.go("")
@@ -130,6 +137,7 @@ def keyboard(browser, cluster, folder):
     expect(cluster.first.ask("job/api/deployment")["Status"], "successful")
 
 
+@CHECKS.add
 def late_events(browser, cluster, folder):
     """A dialog that the browser has closed, as on Escape, stays closed if the page is drawn before it hears of that"""
     browser.click("Search")
@@ -141,6 +149,7 @@ def late_events(browser, cluster, folder):
     })"""), False)
 
 
+@CHECKS.add
 def versions(browser, cluster, folder):
     """Versions show their difference and can be gone back to; a deployment can be paused and given up"""
     first = cluster.first
@@ -162,6 +171,7 @@ def versions(browser, cluster, folder):
     browser.click("Cancel")
 
 
+@CHECKS.add
 def logs(browser, cluster, folder):
     """The logs of all instances are merged, followed, filtered, paused and downloaded"""
     browser.go("jobs/web@default/logs")
@@ -202,6 +212,7 @@ def logs(browser, cluster, folder):
     browser.has(".line", 3)
 
 
+@CHECKS.add
 def job_actions(browser, cluster, folder):
     """A job is scaled, restarted in turn, stopped and started"""
     first = cluster.first
@@ -235,6 +246,7 @@ def job_actions(browser, cluster, folder):
     expect(first.ask("job/web")["TaskGroups"][0]["Count"], 2)
 
 
+@CHECKS.add
 def runs(browser, cluster, folder):
     """Runs are dispatched and forced, and a crashing task is retried from the first screen"""
     first = cluster.first
@@ -265,6 +277,7 @@ def paste(browser, text):
     browser.tool("Input.insertText", text=text)
 
 
+@CHECKS.add
 def running_a_file(browser, cluster, folder):
     """A file has its errors at their line, is planned, and runs only as it was planned"""
     text = job_file("shop", group=PORT % "shop")
@@ -293,6 +306,7 @@ def running_a_file(browser, cluster, folder):
     return "status of [45]00"
 
 
+@CHECKS.add
 def allocation(browser, cluster, folder):
     """A shell makes a file in a task, which is then browsed; the allocation is replaced"""
     old = wait("one instance", lambda: len(found := running(cluster.first, "shop")) == 1 and found[0]["ID"])
@@ -311,6 +325,7 @@ def allocation(browser, cluster, folder):
     browser.sees("Stopped", scope=".heading")
 
 
+@CHECKS.add
 def nodes(browser, cluster, folder):
     """A node has charts, is drained and enabled again; a lost one is forgotten"""
     name = running(cluster.first, "web")[0]["NodeName"]
@@ -336,6 +351,7 @@ def nodes(browser, cluster, folder):
     return f"{lost}.* status of 404"
 
 
+@CHECKS.add
 def variables(browser, cluster, folder):
     """Variables are masked, made, guarded against a change meanwhile, and deleted"""
     browser.go("variables")
@@ -358,6 +374,7 @@ def variables(browser, cluster, folder):
     return "status of 40[49]"
 
 
+@CHECKS.add
 def volumes(browser, cluster, folder):
     """A host volume is made and deleted"""
     browser.go("storage")
@@ -373,6 +390,7 @@ def volumes(browser, cluster, folder):
     return "status of 404"
 
 
+@CHECKS.add
 def hostile(browser, cluster, folder):
     """Hostile names, logs and files stay text"""
     markup = "<img/src=x/onerror=alert(1)>"
@@ -415,6 +433,7 @@ def hostile(browser, cluster, folder):
     return "status of 404"
 
 
+@CHECKS.add
 def addresses(browser, cluster, folder):
     """Nomad's addresses work, also behind a proxy's prefix and without the editor's package"""
     first = cluster.first
@@ -445,8 +464,10 @@ def addresses(browser, cluster, folder):
     return "status of 40[04]"
 
 
+@CHECKS.add
 def tabs(browser, cluster, folder):
     """With eight more tabs that follow logs, a change still shows at once"""
+    skip_unless(FULL, "it needs FULL=1")
     browser.open(cluster.first)
     browser.script("window.tabs = Array.from({length: 8}, () => open('jobs/web@default/logs', '', 'popup'))")
     wait("the tabs", lambda: browser.script("return tabs.every(tab => tab.document.querySelector('.line'))"))
@@ -457,6 +478,7 @@ def tabs(browser, cluster, folder):
     browser.script("tabs.forEach(tab => tab.close())")
 
 
+@CHECKS.add
 def at_a_client(browser, cluster, folder):
     """A client's agent serves the same page, and it stays live when the leader is lost"""
     browser.open(cluster.nodes["atlas"], "jobs/web@default/logs")
@@ -474,6 +496,7 @@ def at_a_client(browser, cluster, folder):
     return "status of 500"
 
 
+@CHECKS.add
 def outages(browser, cluster, folder):
     """Without a leader it says why and keeps the last state; it recovers from that and from a restart by itself"""
     browser.open(cluster.first)
@@ -499,11 +522,3 @@ def outages(browser, cluster, folder):
     browser.sees("Stopped", scope=".heading")
     expect(browser.script("return window.isSameDocument"), True)
     return "ERR_CONNECTION|WebSocket|status of 500"
-
-
-# Each goes on from the one before, and may return a pattern for the failed requests that it provokes.
-CHECKS = [
-    forming, first_screen, every_page, plain_words, keyboard, late_events, versions, logs, job_actions, runs,
-    running_a_file, allocation, nodes, variables, volumes, hostile, addresses,
-    *([tabs] if os.environ.get("FULL") else []), at_a_client, outages,
-]

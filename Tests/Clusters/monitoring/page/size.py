@@ -3,7 +3,7 @@ import statistics
 import time
 import uuid
 
-from harness import expect, rpc, wait
+from harness import Steps, expect, passed, rpc, wait
 
 from . import looks, proxy
 from .cluster import SERVER, agent, job_file, run, running
@@ -21,6 +21,8 @@ new MutationObserver(() => {
 """
 TRANSFERRED = """return ['navigation', 'resource'].flatMap(kind => performance.getEntriesByType(kind))
   .filter(entry => !entry.name.includes('/v1/')).reduce((sum, entry) => sum + entry.transferSize, 0)"""
+
+CHECKS = Steps()
 
 
 def small(name, count=0):
@@ -66,6 +68,7 @@ def add_node(server, number):
     rpc.call(server.address, "Node.UpdateStatus", node["SecretID"], NodeID=node["ID"], Status="ready")
 
 
+@CHECKS.add
 def large(browser, cluster, folder):
     """The cold load is small, and 20,000 allocations are neither all fetched nor all drawn"""
     server = start(cluster)
@@ -130,7 +133,7 @@ def beside_nomad(browser, cluster, program):
     ):
         browser.driver.get(f"http://127.0.0.1:8081/ui/{path}")
         browser.sees(*texts)
-        print(f"ok  Nomad's page in front of nomadd: /ui/{path}")
+        passed(f"Nomad's page in front of nomadd: /ui/{path}")
     use_nomads_buttons(browser, cluster.first)
 
 
@@ -142,7 +145,7 @@ def use_nomads_buttons(browser, server):
             browser.until(lambda: browser.driver.find_element(
                 "xpath", f"//button[not(@disabled)][starts-with(normalize-space(), '{label}')]").click())
         wait(f"the effect of {labels}", outcome)
-        print(f"ok  Nomad's page in front of nomadd: {', '.join(labels)}")
+        passed(f"Nomad's page in front of nomadd: {', '.join(labels)}")
 
     run(server, job_file("web", count=2, memory=128, canaries=1))
     press("jobs/web@default", ["Promote Canary"],
@@ -158,6 +161,3 @@ def use_nomads_buttons(browser, server):
     browser.driver.get(f"http://127.0.0.1:8081/ui/clients/{each['NodeID']}")
     browser.until(lambda: browser.driver.find_element("xpath", "//*[@role='button'][contains(., 'Drain')]").click())
     press(None, ["Drain"], lambda: server.ask(node)["SchedulingEligibility"] == "ineligible")
-
-
-CHECKS = [large]

@@ -1,7 +1,7 @@
 """Steps that can cost a service or its data say so first, in the page's dialogs and in the command alike."""
 import pathlib
 
-from harness import expect, expect_in, sandbox, wait
+from harness import Steps, expect, expect_in, sandbox, wait
 
 from . import looks
 from .cluster import CHECKED, HTTPD, NODE, SERVER, agent, job_file, run, running
@@ -14,11 +14,14 @@ TEMPLATE = """template {
       }
       env {"""
 
+CHECKS = Steps()
+
 
 def nomad(cluster, line, text="", status=0):
     return cluster.ash.run(pathlib.Path(cluster.program).with_name("nomad"), line.split(), text, status)
 
 
+@CHECKS.add
 def names(browser, cluster, folder):
     """The command takes the names of nodes, volumes, jobs and instances"""
     node = NODE.replace('"127.0.0.1:4647", "127.0.0.2:4647", "127.0.0.3:4647"', '"127.0.0.41:4647"') % (4000, 4096)
@@ -50,6 +53,7 @@ def drain_says(browser, cluster, sentence):
     expect_in(nomad(cluster, "node drain -enable cedar", "n\n"), sentence, "Canceling")
 
 
+@CHECKS.add
 def data(browser, cluster, folder):
     """A drain, a second volume of one name and a deletion name the job and the data that they touch"""
     ash = cluster.ash
@@ -91,6 +95,7 @@ def deploy(cluster, version, memory):
     deployed(cluster.ash, version)
 
 
+@CHECKS.add
 def going_back(browser, cluster, folder):
     """A revert says that it waits for canaries, and can do without them"""
     ash = cluster.ash
@@ -109,6 +114,7 @@ def going_back(browser, cluster, folder):
     expect_in(ash.ask("job/web/submission?version=3")["Source"], "canary = 1")
 
 
+@CHECKS.add
 def scaling(browser, cluster, folder):
     """After a scaling the file is marked as out of date, and can be run without undoing that"""
     ash = cluster.ash
@@ -133,6 +139,7 @@ def scaling(browser, cluster, folder):
     return "status of 404"
 
 
+@CHECKS.add
 def secrets(browser, cluster, folder):
     """Editing a variable shows no value, names the jobs that restart, and takes a .env file"""
     ash = cluster.ash
@@ -160,6 +167,7 @@ def secrets(browser, cluster, folder):
            {"password": "correct horse", "HOST": "a#b", "KEY": "x\ny # z", "EMPTY": "", "RAW": "a\\n"})
 
 
+@CHECKS.add
 def second_writer(browser, cluster, folder):
     """Scaling warns before a volume gets a second writer"""
     browser.go("jobs/db@default")
@@ -171,6 +179,7 @@ def second_writer(browser, cluster, folder):
     browser.click("Cancel")
 
 
+@CHECKS.add
 def schedules(browser, cluster, folder):
     """Stop and Run now name the runs that go on, and a disabled schedule promises no run"""
     top = 'type = "batch"\nperiodic {\n crons = ["@yearly"]\n prohibit_overlap = true\n enabled = %s\n}'
@@ -190,6 +199,7 @@ def schedules(browser, cluster, folder):
     browser.sees("Not scheduled", "Its schedule is disabled", scope=".heading")
 
 
+@CHECKS.add
 def editing(browser, cluster, folder):
     """The editor has the variables of the current version, however they were given, and marks an overtaken draft"""
     text = 'variable "a" { type = string }\nvariable "b" { type = list(string) }\n'
@@ -210,6 +220,7 @@ def editing(browser, cluster, folder):
     browser.sees("theirs → mine")
 
 
+@CHECKS.add
 def search(browser, cluster, folder):
     """The search finds volumes and images, and a job's page leads to what it uses"""
     task = {"Name": "t", "Driver": "docker", "Config": {"image": "postgres:15"}}
@@ -226,6 +237,7 @@ def search(browser, cluster, folder):
     browser.sees("password")
 
 
+@CHECKS.add
 def life(browser, cluster, folder):
     """A job's page has its checks and events, and a drain names a job that fits on no other node"""
     ash = cluster.ash
@@ -240,6 +252,7 @@ def life(browser, cluster, folder):
     drain_says(browser, cluster, "Job shop cannot move: no other node meets its constraints")
 
 
+@CHECKS.add
 def last_instance(browser, cluster, folder):
     """A drain names a job whose other instances fail their checks"""
     ash = cluster.ash
@@ -252,6 +265,7 @@ def last_instance(browser, cluster, folder):
     drain_says(browser, cluster, "Job cart works only on cedar: its other instances fail their checks")
 
 
+@CHECKS.add
 def end(browser, cluster, folder):
     """A drain by name moves what can move, and the volume of a lost node is not shown as ready"""
     browser.driver.get("about:blank")
@@ -265,8 +279,3 @@ def end(browser, cluster, folder):
     browser.sees("The data of pgdata stays on cedar.", scope="dialog")
     browser.driver.get("about:blank")
     cluster.ash.kill()
-
-
-CHECKS = [
-    names, data, going_back, scaling, secrets, second_writer, schedules, editing, search, life, last_instance, end,
-]

@@ -11,8 +11,7 @@ def test_names(options):
     containers.names(options)
 
 
-@marks.each("part", [containers.repository, peers.compared, peers.beside_consul, peers.nomad_servers, peers.init,
-                     containers.taken_port])
+@marks.each("part", containers.PARTS + peers.PARTS)
 def test_discovery(options, part):
     part(options)
 

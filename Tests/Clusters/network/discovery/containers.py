@@ -5,11 +5,13 @@ import pathlib
 import signal
 import socket
 
-from harness import eventually, expect, expect_in, fetch, peers, processes, sandbox, shell, wait
+from harness import Steps, eventually, expect, expect_in, fetch, peers, processes, sandbox, shell, wait
 
 from .site import NODE, OUTSIDE, Site, dig, service, task
 
 BRIDGE = 'network { mode = "bridge" }'
+
+PARTS = Steps()
 
 
 def names(options):
@@ -71,6 +73,7 @@ def names(options):
     expect(udp_sockets(), sockets)
 
 
+@PARTS.add
 def taken_port(options):
     """A standby whose TCP port is taken answers over UDP, and the next agent logs that"""
     site, address = Site(options, "task_dns = true"), "127.0.0.153"
@@ -155,6 +158,7 @@ END
     }"""
 
 
+@PARTS.add
 def repository(options):
     """Traefik, Prometheus and an application that were written for Consul run without it"""
     site = Site(options, "task_dns = true\nconsul_catalog {}", has_engine=True)

@@ -3,7 +3,7 @@ import concurrent.futures
 import json
 import socket
 
-from harness import eventually, expect, expect_in, host, request, sandbox, shell, wait
+from harness import Steps, eventually, expect, expect_in, host, request, sandbox, shell, wait
 from harness.consul import Consul
 
 from .site import NODE, OUTSIDE, UPSTREAM, Site, dig, service, task
@@ -32,6 +32,8 @@ PATHS = [
 UNCOMPARED = {"ID", "CreateIndex", "ModifyIndex", "TaggedAddresses", "ServiceTaggedAddresses", "NodeMeta", "Output",
               "Type", "consul-network-segment", "consul", "nomad", "nomad-client"}
 
+PARTS = Steps()
+
 
 def comparable(value):
     if isinstance(value, dict):
@@ -44,6 +46,7 @@ def ask(url):
     return status, comparable(json.loads(body)) if status == 200 else None
 
 
+@PARTS.add
 def compared(options):
     """The same DNS queries and HTTP requests get the same responses from Consul 1.7.3"""
     site = Site(options, "consul_catalog { listen_on_node_address = true }")
@@ -87,6 +90,7 @@ def compared(options):
     expect_in(shell(f"{stranger} curl -s --noproxy '*' {NODE}:8500/v1/catalog/services"), "consul_catalog.allow")
 
 
+@PARTS.add
 def beside_consul(options):
     """A real Consul keeps its names and its port, the agent does not take itself for one, and port 53 may be taken"""
     holder = socket.socket(type=socket.SOCK_DGRAM)
@@ -119,6 +123,7 @@ def beside_consul(options):
     expect([line for line in site.client.log.read_text().splitlines() if "Consul" in line], [])
 
 
+@PARTS.add
 def nomad_servers(options):
     """DNS and the catalog follow a server of Nomad 1.11.3"""
     site = Site(options, "consul_catalog {}", server=["env", "-u", "AWS_CA_BUNDLE", options.nomad, "agent"])
@@ -132,6 +137,7 @@ def nomad_servers(options):
     eventually(lambda: expect(dig("db.service.shop.nomad")[0], "NXDOMAIN"), 15)
 
 
+@PARTS.add
 def init(options):
     """After `init` and `join`, DNS for tasks is on, the catalog is off, and `job run` names its setting"""
     host.prepare(options.bin)

@@ -1,7 +1,5 @@
 """`nomad ingress` on two hosts, with the real Traefik, lego and Pebble."""
-import time
-
-from harness import expect, marks
+from harness import expect, marks, reported
 
 from . import field, steps, traffic
 from .site import Site
@@ -14,10 +12,9 @@ def play(options, *chosen):
     site = Site(options.traefik)
     orders = 0
     for step in chosen:
-        start = time.monotonic()
-        orders += step(site)
-        expect((step.__name__, site.pebble.orders), (step.__name__, orders))
-        print(f"passed {time.monotonic() - start:4.0f} s  {step.__name__}: {step.__doc__}")
+        with reported(step.__name__):
+            orders += step(site)
+            expect(site.pebble.orders, orders)
 
 
 @marks.lasts(7)

@@ -1,12 +1,15 @@
 """The private network, on four hosts with Docker and wireguard-go. Two are behind NAT, and the first has ufw."""
-from harness import eventually, expect, expect_in, in_turn, marks, sandbox, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox, wait
 from harness.host import Host
 
 from .site import PAGE, RANGE, SERVE, Site, behind_nat, group, inside, peers, reached
 
 UFW = "ufw allow 4646:4648/tcp && ufw allow 4647:4648/udp"
 
+STEPS = Steps()
 
+
+@STEPS.add
 def all_reach_all_and_the_wire_has_no_clear_text(site):
     host = site.hosts[1]
     host.run("setsid tcpdump -Z root --immediate-mode -Uni eth0 -w wire >capturing 2>&1 & echo $! >tcpdump")
@@ -17,6 +20,7 @@ def all_reach_all_and_the_wire_has_no_clear_text(site):
     expect(PAGE.encode() in (host.root / "wire").read_bytes(), False)
 
 
+@STEPS.add
 def a_neighbour_reaches_only_what_a_job_has_made_public(site):
     host, neighbour = site.hosts[1], Host("neighbour")
     public = 'static = {}\nhost_network = "public"'
@@ -30,6 +34,7 @@ def a_neighbour_reaches_only_what_a_job_has_made_public(site):
     site.server.run("nomad job stop -detach open")
 
 
+@STEPS.add
 def tasks_reach_no_other_program_of_a_host(site):
     host = site.hosts[1]
     host.run(f"setsid sh -c '{SERVE} -p 2222' </dev/null >/dev/null 2>&1")
@@ -39,6 +44,7 @@ def tasks_reach_no_other_program_of_a_host(site):
         eventually(lambda: expect(reached(each, {own, unnamed}, "plain"), {unnamed}))
 
 
+@STEPS.add
 def ufw_may_be_switched_on_and_rules_may_be_flushed(site):
     site.server.run(f"{UFW} && ufw logging off && ufw --force enable")
     site.hosts[1].run("nft delete table inet nomadd && ip link delete nomad-wg")
@@ -47,6 +53,7 @@ def ufw_may_be_switched_on_and_rules_may_be_flushed(site):
     expect_in(site.server.run("nomadd init"), UFW)
 
 
+@STEPS.add
 def the_tunnel_needs_no_agent_and_returns_without_servers(site):
     host = site.hosts[1]
     targets = {f"{site.address(site.server)}:7000"}
@@ -59,6 +66,7 @@ def the_tunnel_needs_no_agent_and_returns_without_servers(site):
     site.server.start()
 
 
+@STEPS.add
 def tasks_go_on_when_their_host_gets_another_address(site):
     host = site.hosts[1]
     container = host.run(f"{inside('plain')} hostname")
@@ -68,6 +76,7 @@ def tasks_go_on_when_their_host_gets_another_address(site):
     expect(host.run(f"{inside('plain')} hostname"), container)
 
 
+@STEPS.add
 def a_closed_port_is_reported(site):
     host, name = site.hosts[1], "unique.nomadd.network.unreachable"
     subnet = site.attributes(host)["unique.nomadd.network.subnet"]
@@ -78,6 +87,7 @@ def a_closed_port_is_reported(site):
     eventually(lambda: expect(site.attributes(site.server).get(name), None), pause=2)
 
 
+@STEPS.add
 def a_banned_node_is_out(site):
     *others, host = site.hosts
     node, = (each for each in site.server.api("/v1/nodes") if each["Name"] == host.name)
@@ -87,6 +97,7 @@ def a_banned_node_is_out(site):
     expect(reached(host, {f"{site.address(each)}:7000" for each in others}), set())
 
 
+@STEPS.add
 def a_range_that_collides_is_refused(_):
     host = Host("crowded")
     host.run(f"ip route add 10.0.0.0/8 via {sandbox.ADDRESS}")
@@ -100,9 +111,4 @@ def test_network(package):
     hosts = [Host("first"), Host("second")]
     for host in hosts:
         host.run(f"ip route add default via {sandbox.ADDRESS}")
-    in_turn([
-        all_reach_all_and_the_wire_has_no_clear_text, a_neighbour_reaches_only_what_a_job_has_made_public,
-        tasks_reach_no_other_program_of_a_host, ufw_may_be_switched_on_and_rules_may_be_flushed,
-        the_tunnel_needs_no_agent_and_returns_without_servers, tasks_go_on_when_their_host_gets_another_address,
-        a_closed_port_is_reported, a_banned_node_is_out, a_range_that_collides_is_refused,
-    ], Site([*hosts, behind_nat("home"), behind_nat("office")]))
+    in_turn(STEPS, Site([*hosts, behind_nat("home"), behind_nat("office")]))

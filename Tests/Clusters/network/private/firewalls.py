@@ -1,7 +1,7 @@
 """The private network under the hosts' own firewalls, opened only as nomadd says. Both are on before `init`."""
 import re
 
-from harness import eventually, expect, expect_in, in_turn, marks, sandbox
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox
 
 from .site import PAGE, SERVE, Site, group, install, reached, routed
 
@@ -23,6 +23,8 @@ BUS = """<busconfig><listen>unix:path=/run/dbus/system_bus_socket</listen>
 <allow send_destination="*"/><allow receive_sender="*"/></policy></busconfig>
 """
 
+STEPS = Steps()
+
 
 class GuardedSite(Site):
     def join(self):
@@ -40,11 +42,13 @@ def start_firewalld(host):
     eventually(lambda: host.run("firewall-cmd --state"), 240, 3)
 
 
+@STEPS.add
 def firewalld_and_ufw_were_on_before(site):
     site.check()
     expect([site.attributes(host).get(FAULT) for host in site.hosts], [None, None])
 
 
+@STEPS.add
 def they_still_guard_their_hosts_from_tasks(site):
     for host in site.hosts:
         host.run(f"setsid sh -c '{SERVE} -p 2222' </dev/null >/dev/null 2>&1")
@@ -53,12 +57,14 @@ def they_still_guard_their_hosts_from_tasks(site):
         expect(reached(host, targets, "plain") | reached(host, targets, "bridged"), set())
 
 
+@STEPS.add
 def they_are_reloaded(site):
     site.hosts[0].run("firewall-cmd --reload")
     site.hosts[1].run("ufw reload")
     site.check()
 
 
+@STEPS.add
 def tasks_reach_the_outside(site):
     outside, = routed("outside")
     outside.run(f"echo {PAGE} >index.html && busybox httpd </dev/null >/dev/null 2>&1")
@@ -67,6 +73,7 @@ def tasks_reach_the_outside(site):
             eventually(lambda: expect(reached(host, {outside.address}, task), {outside.address}))
 
 
+@STEPS.add
 def a_public_port_answers_or_the_overview_has_its_rule(site):
     stranger, = routed("stranger")
     public = 'static = {}\nhost_network = "public"'
@@ -91,6 +98,7 @@ def a_public_port_answers_or_the_overview_has_its_rule(site):
     site.server.run("nomad job stop -detach open")
 
 
+@STEPS.add
 def a_table_by_hand_is_named_until_it_has_the_printed_rules(site):
     host = site.hosts[1]
     host.run("nft -f -", answer=BY_HAND)
@@ -102,6 +110,7 @@ def a_table_by_hand_is_named_until_it_has_the_printed_rules(site):
     site.check()
 
 
+@STEPS.add
 def firewalld_is_switched_on_later(site):
     host = site.hosts[1]
     host.run("nft delete table inet mine || true; ufw disable")
@@ -110,6 +119,7 @@ def firewalld_is_switched_on_later(site):
     site.check()
 
 
+@STEPS.add
 def a_path_that_drops_full_packets_is_reported(site):
     host, name = site.hosts[1], "unique.nomadd.network.drops-full-packets"
     subnet = site.attributes(host)["unique.nomadd.network.subnet"]
@@ -134,9 +144,4 @@ def test_firewalls(package, options):
             mkdir /run/dbus && dbus-daemon --fork --config-file bus.xml""")
     start_firewalld(hosts[0])
     hosts[1].run("ufw logging off && ufw --force enable")
-    in_turn([
-        firewalld_and_ufw_were_on_before, they_still_guard_their_hosts_from_tasks, they_are_reloaded,
-        tasks_reach_the_outside, a_public_port_answers_or_the_overview_has_its_rule,
-        a_table_by_hand_is_named_until_it_has_the_printed_rules,
-        firewalld_is_switched_on_later, a_path_that_drops_full_packets_is_reported,
-    ], GuardedSite(hosts))
+    in_turn(STEPS, GuardedSite(hosts))

@@ -1,7 +1,7 @@
 """Tasks on the host's network, on two hosts without an engine."""
 import re
 
-from harness import eventually, expect, expect_in, in_turn, marks, sandbox
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox
 
 from .site import SERVE, Site, group, reached, routed
 
@@ -33,6 +33,8 @@ own.recv(99)
 """
 PYTHON = "/usr/bin/python3 -S"
 
+STEPS = Steps()
+
 
 class BareSite(Site):
     def __init__(self):
@@ -46,6 +48,7 @@ def answers(host, address, port, text="ping"):
     return host.attempt(f"{PYTHON} - {address} {port} {text}", answer=ASK)[0] == 0
 
 
+@STEPS.add
 def udp_ports_that_the_job_does_not_name_are_private(site):
     (host, other), stranger = site.hosts, site.stranger
     echo = f"{PYTHON} {sandbox.HOME}/echo.py"
@@ -68,6 +71,7 @@ def udp_ports_that_the_job_does_not_name_are_private(site):
     expect(reached(other, {f"{site.address(host)}:2222"}), set())
 
 
+@STEPS.add
 def an_excluded_host_is_out_after_the_printed_command(site):
     printed = site.server.run("nomadd rotate-ca --yes --without second").partition("are excluded")[2]
     expect_in(site.server.run("ip link"), "nomad-wg")
@@ -78,5 +82,4 @@ def an_excluded_host_is_out_after_the_printed_command(site):
 
 @marks.root
 def test_processes(package):
-    in_turn([udp_ports_that_the_job_does_not_name_are_private, an_excluded_host_is_out_after_the_printed_command],
-            BareSite())
+    in_turn(STEPS, BareSite())

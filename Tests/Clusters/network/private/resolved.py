@@ -4,7 +4,7 @@ import re
 import subprocess
 import textwrap
 
-from harness import eventually, expect_in, in_turn, marks, sandbox
+from harness import Steps, eventually, expect_in, in_turn, marks, sandbox
 from harness.host import ENVIRONMENT, SETTINGS, Host
 from jobs.tasks.shutdown import UNITS, System, control_group
 
@@ -24,6 +24,8 @@ while True:
     own.sendto(head + question + (b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4" + socket.inet_aton(sys.argv[1])) * count, sender)
 """
 TASKS = [f"nomad alloc exec -i=false -job -group {name} all" for name in ("bridged", "process")]
+
+STEPS = Steps()
 
 
 class BootedHost(Host):
@@ -55,11 +57,13 @@ def finds(host, task, *targets):
         eventually(lambda: expect_in(host.run(f"{task} timeout 5 busybox wget -qO- http://{target}"), PAGE))
 
 
+@STEPS.add
 def tasks_find_services_and_external_names(host):
     for task in TASKS:
         finds(host, task, "bridged:5432", "process:7000", "www.example.com")
 
 
+@STEPS.add
 def the_settings_of_the_guide_give_the_host_names_and_make_no_loop(host):
     host.run("getent hosts bridged.service.nomad", 2)
     guide = (sandbox.ROOT / "docs/guide/discovery.md").read_text()
@@ -104,7 +108,6 @@ def test_resolved(package, options):
             mount --bind /run/proc/sys/net /proc/sys/net
             dbus-daemon --fork --config-file bus.xml && systemctl start systemd-resolved""")
         host.ask(f"resolvectl dns switch {outside.address}")
-        in_turn([tasks_find_services_and_external_names,
-                 the_settings_of_the_guide_give_the_host_names_and_make_no_loop], BootedSite(host).server)
+        in_turn(STEPS, BootedSite(host).server)
         # This removes the unit's private directories from the machine.
         host.run("systemctl stop systemd-resolved")

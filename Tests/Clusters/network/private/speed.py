@@ -3,9 +3,11 @@ import json
 import statistics
 import time
 
-from harness import eventually, expect, expect_in, in_turn, marks, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, wait
 
 from .site import Site, inside, routed
+
+STEPS = Steps()
 
 
 def beside(task):
@@ -17,6 +19,7 @@ def container_address(host):
     return host.run(f"{inside('plain')} hostname -i").strip()
 
 
+@STEPS.add
 def containers_get_nine_tenths_of_a_tunnel_by_hand(site):
     """That tunnel has WireGuard's own MTU, and joins two networks of Docker.
 
@@ -47,6 +50,7 @@ def containers_get_nine_tenths_of_a_tunnel_by_hand(site):
     expect(ratios[0] >= 0.9, True)
 
 
+@STEPS.add
 def no_packet_is_lost_while_the_agents_restart(site):
     first, second = site.hosts
     first.run(f"{beside('plain')} busybox ping -i 0.02 -c 1000 {container_address(second)} >pings 2>&1 &")
@@ -59,6 +63,7 @@ def no_packet_is_lost_while_the_agents_restart(site):
     expect_in(pings.read_text()[-200:], "1000 packets received")
 
 
+@STEPS.add
 def a_new_node_answers_two_seconds_after_join(site):
     delays = []
     for number in range(2, 7):
@@ -78,5 +83,4 @@ def a_new_node_answers_two_seconds_after_join(site):
 def test_speed(package):
     site = Site(routed("first", "second"))
     site.check()
-    in_turn([containers_get_nine_tenths_of_a_tunnel_by_hand, no_packet_is_lost_while_the_agents_restart,
-             a_new_node_answers_two_seconds_after_join], site)
+    in_turn(STEPS, site)

@@ -3,11 +3,14 @@ import os
 import pathlib
 import signal
 
-from harness import eventually, expect, expect_in, in_turn, marks, peers, sandbox, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox, wait
 from harness.engines import configure_podman
 from harness.images import Image, start_docker
 
 from .site import GROUPS, Site, install, routed
+
+ON_DOCKER = Steps()
+ON_PODMAN = Steps()
 
 
 class PodmanSite(Site):
@@ -56,24 +59,14 @@ def node_id(site, host):
     return [each["ID"] for each in site.server.api("/v1/nodes") if each["Name"] == host.name][0]
 
 
+@ON_DOCKER.add
+@ON_PODMAN.add
 def all_reach_all(site):
     site.check()
 
 
-def a_node_that_was_forgotten_keeps_its_subnet(site):
-    host, successor = site.hosts[1], *routed("successor")
-    former, node = site.address(host), node_id(site, host)
-    successor.run("rm /etc/nomadd.d/test.hcl")
-    successor.join(site.server.token("client"))
-    eventually(lambda: site.attributes(successor)["unique.nomadd.network.subnet"], pause=1)
-    host.kill()
-    site.server.run(f"nomad operator api -X POST /v1/node/{node}/purge")
-    host.start()
-    eventually(lambda: node_id(site, host), pause=1)
-    site.check()
-    expect(site.address(host), former)
-
-
+@ON_DOCKER.add
+@ON_PODMAN.add
 def the_engine_is_pruned(site):
     host = site.hosts[1]
     site.server.run("nomad job stop -detach all")
@@ -83,6 +76,7 @@ def the_engine_is_pruned(site):
     site.check()
 
 
+@ON_DOCKER.add
 def the_rules_are_flushed_and_docker_restarts(site):
     host = site.hosts[1]
     host.run("nft flush ruleset")
@@ -91,6 +85,7 @@ def the_rules_are_flushed_and_docker_restarts(site):
     site.check()
 
 
+@ON_DOCKER.add
 def the_host_boots(site):
     host = site.hosts[1]
     host.kill()
@@ -102,6 +97,8 @@ def the_host_boots(site):
     site.check()
 
 
+@ON_DOCKER.add
+@ON_PODMAN.add
 def the_host_joins_anew_while_its_old_containers_run(site):
     host = site.hosts[1]
     former = site.address(host)
@@ -116,6 +113,22 @@ def the_host_joins_anew_while_its_old_containers_run(site):
     site.check()
 
 
+@ON_DOCKER.add
+def a_node_that_was_forgotten_keeps_its_subnet(site):
+    host, successor = site.hosts[1], *routed("successor")
+    former, node = site.address(host), node_id(site, host)
+    successor.run("rm /etc/nomadd.d/test.hcl")
+    successor.join(site.server.token("client"))
+    eventually(lambda: site.attributes(successor)["unique.nomadd.network.subnet"], pause=1)
+    host.kill()
+    site.server.run(f"nomad operator api -X POST /v1/node/{node}/purge")
+    host.start()
+    eventually(lambda: node_id(site, host), pause=1)
+    site.check()
+    expect(site.address(host), former)
+
+
+@ON_DOCKER.add
 def a_node_without_its_bridge_takes_no_work(site):
     host, = routed("third")
     host.run("""printf '#!/bin/sh\\n[ "$1" != -batch ] && exec %s "$@"\\necho no bridges >&2; exit 1' $(which ip) >ip
@@ -140,15 +153,10 @@ def test_docker_of_debian_13(package):
     install(peers.path("docker-26"))
     site = Site(routed("first", "second"))
     expect(site.attributes(site.server)["driver.docker.version"][:3], "26.")
-    in_turn([
-        all_reach_all, the_engine_is_pruned, the_rules_are_flushed_and_docker_restarts, the_host_boots,
-        the_host_joins_anew_while_its_old_containers_run, a_node_that_was_forgotten_keeps_its_subnet,
-        a_node_without_its_bridge_takes_no_work,
-    ], site)
+    in_turn(ON_DOCKER, site)
 
 
 @marks.engines(at_night=("podman-4", "podman-5"))
 @marks.lasts(3)
 def test_podman(package, options):
-    in_turn([all_reach_all, the_engine_is_pruned, the_host_joins_anew_while_its_old_containers_run],
-            PodmanSite(options.engine))
+    in_turn(ON_PODMAN, PodmanSite(options.engine))

@@ -4,7 +4,7 @@ import pathlib
 import re
 import subprocess
 
-from harness import Agent, Failure, sandbox
+from harness import Agent, Failure, sandbox, steps
 
 SHORT_LOG = 'raft_snapshot_threshold = 8\nraft_snapshot_interval = "1s"\nraft_trailing_logs = 8'
 
@@ -29,14 +29,13 @@ class Site:
     def check(self, title, step, *arguments, since=(1, 1)):
         """Runs one check, prints its line, and returns whether it passed."""
         if self.version < since:
-            print(f"{self.part}: -       {title}: not in this version of Nomad")
+            steps.record(title, "skipped", "it is not in this version of Nomad")
             return True
         try:
-            step(*arguments)
-            print(f"{self.part}: ok      {title}")
+            with steps.reported(title):
+                step(*arguments)
             self.results.append(True)
-        except Failure as failure:
-            print(f"{self.part}: FAILED  {title}: {' '.join(str(failure).split())[:500]}")
+        except Failure:
             self.results.append(False)
         return self.results[-1]
 

@@ -5,7 +5,7 @@ import signal
 import statistics
 import time
 
-from harness import Agent, Failure, eventually, expect, expect_in, fetch, in_turn, marks, sandbox, wait
+from harness import Agent, Failure, Steps, eventually, expect, expect_in, fetch, in_turn, marks, sandbox, wait
 from harness.consul import Consul, start_proxy_for_nomad
 from harness.issuer import openssl
 
@@ -14,6 +14,8 @@ from . import site
 SERVER = "server { enabled = true  bootstrap_expect = 3 }\n"
 ONLY_SERVER = "server { enabled = true  bootstrap_expect = 1 }\n"
 CLIENT = site.CLIENT % ""
+
+STEPS = Steps()
 
 
 def start(program, number, settings, bind=None, **variables):
@@ -53,11 +55,13 @@ def programs(options, consul):
             "nomadd": ([options.nomadd], {})}
 
 
+@STEPS.add
 def a_consul_that_starts_last_brings_them_together(consul, agents):
     await_cluster(agents[0], clients=2)
     await_healthy(consul, servers=3, clients=2)
 
 
+@STEPS.add
 def a_consul_that_has_lost_its_data_gets_the_services_again(consul, agents):
     consul.kill()
     shutil.rmtree(consul.data)
@@ -65,6 +69,7 @@ def a_consul_that_has_lost_its_data_gets_the_services_again(consul, agents):
     await_healthy(consul, servers=3, clients=2)
 
 
+@STEPS.add
 def an_agent_that_stops_takes_only_its_own_services_along(consul, agents):
     stop(agents[3])
     await_healthy(consul, servers=3, clients=1)
@@ -77,8 +82,7 @@ def test_agents(options):
     agents = [start([options.nomadd], number, settings)
               for number, settings in enumerate([SERVER, SERVER, SERVER + CLIENT, CLIENT], 2)]
     expect([line for each in agents for line in each.log.read_text().splitlines() if "agent.consul" in line], [])
-    in_turn([a_consul_that_starts_last_brings_them_together, a_consul_that_has_lost_its_data_gets_the_services_again,
-             an_agent_that_stops_takes_only_its_own_services_along], Consul(options.consul), agents)
+    in_turn(STEPS, Consul(options.consul), agents)
 
 
 @marks.nightly

@@ -2,12 +2,17 @@
 import json
 import signal
 
-from harness import eventually, expect, in_turn, marks, side_by_side, wait
+from harness import Steps, eventually, expect, in_turn, marks, side_by_side, wait
 from harness.consul import Consul
 
 from .site import ENVIRONMENT, Site, check, page, template
 
 OVERRIDABLE = 'tags = ["replica"]\nenable_tag_override = true'
+
+FIRST_ROUND = Steps()
+SECOND_ROUND = Steps()
+ALONE = Steps()
+WITHOUT_OUTPUT = Steps()
 
 
 def of_task(name, lines):
@@ -33,6 +38,7 @@ def fewest_healthy(site, name, status):
     return min(counts)
 
 
+@FIRST_ROUND.add
 def a_service_that_moves_to_its_task_keeps_its_instances(site):
     # Nomad 1.11.3 has no healthy instance until Consul's first probes.
     begin(site, "moved", check(interval="4s"), count=2)
@@ -42,6 +48,7 @@ def a_service_that_moves_to_its_task_keeps_its_instances(site):
                               ["-t-moved-http"] * 2))
 
 
+@FIRST_ROUND.add
 def a_move_that_consul_refuses_leaves_the_service_until_its_job_stops(site):
     begin(site, "stuck", "")
     site.run("stuck", None, of_task("stuck", 'meta { consul-version = "2" }'))
@@ -50,6 +57,7 @@ def a_move_that_consul_refuses_leaves_the_service_until_its_job_stops(site):
     eventually(lambda: expect(site.consul.instances("stuck"), []))
 
 
+@SECOND_ROUND.add
 def a_script_check_has_the_variables_of_its_task_and_no_input(site):
     first = ('task "first" {\ndriver = "raw_exec"\nlifecycle { hook = "prestart" }\n'
              'config { command = "/bin/true" }\n}')
@@ -59,6 +67,7 @@ def a_script_check_has_the_variables_of_its_task_and_no_input(site):
     site.await_deployment("scoped")
 
 
+@SECOND_ROUND.add
 def the_result_of_a_former_script_proves_nothing(site):
     script = ('check {\nname = "c"\ntype = "script"\ntask = "t"\ncommand = "/bin/sh"\ninterval = "1s"\n'
               'timeout = "60s"\nargs = ["-c", "%s"]\n}')
@@ -68,6 +77,7 @@ def the_result_of_a_former_script_proves_nothing(site):
     site.await_deployment("rewritten", "failed")
 
 
+@SECOND_ROUND.add
 def services_whose_names_become_equal_keep_their_checks(site):
     site.run("twin", check("/missing"), group='service {\nname = "${NOMAD_JOB_NAME}"\nport = "http"\n}', deadline="8s")
     site.await_deployment("twin", "failed")
@@ -86,6 +96,7 @@ def override_tags(site, service):
     eventually(register)
 
 
+@FIRST_ROUND.add
 def maintenance_and_overridden_tags_move_with_a_service(site):
     def run(is_moved):
         # The other service has the same name, and an ID that comes first.
@@ -119,6 +130,7 @@ def maintenance_and_overridden_tags_move_with_a_service(site):
     wait("the end of the maintenance", serving)
 
 
+@FIRST_ROUND.add
 def tags_that_were_just_overridden_survive_an_update(site):
     begin(site, "promoted", OVERRIDABLE)
     override_tags(site, site.consul.instances("promoted")[0]["Service"])
@@ -127,6 +139,7 @@ def tags_that_were_just_overridden_survive_an_update(site):
                                for each in site.consul.instances("promoted")], [("2", ["primary"])]))
 
 
+@FIRST_ROUND.add
 def services_go_whatever_their_group_is_called(site):
     site.run("slashed", count=0)
     job = site.ask("job/slashed")
@@ -137,6 +150,7 @@ def services_go_whatever_their_group_is_called(site):
     eventually(lambda: expect([each["Service"]["ID"] for each in site.consul.instances("slashed")], []))
 
 
+@FIRST_ROUND.add
 def a_tagged_address_goes_when_the_job_drops_it(site):
     def addresses():
         found = site.consul.instances("readdressed")[0]["Service"]["TaggedAddresses"]
@@ -149,6 +163,7 @@ def a_tagged_address_goes_when_the_job_drops_it(site):
         eventually(lambda: expect(addresses(), {"lan_ipv4": "127.0.0.1", "wan_ipv4": wan}))
 
 
+@ALONE.add
 def a_restart_of_the_agent_proves_no_changed_check(site):
     begin(site, "unproven", check())
     # This check is not probed during the test, and keeps the status that it has inherited.
@@ -160,6 +175,7 @@ def a_restart_of_the_agent_proves_no_changed_check(site):
     site.await_deployment("unproven", "failed")
 
 
+@ALONE.add
 def new_tags_arrive_after_both_sides_have_restarted(site):
     begin(site, "retagged", 'tags = ["old"]\nenable_tag_override = true')
     # A stopped Consul takes 15 s to be missed. Until then the node advertises it, and so gets the update.
@@ -187,12 +203,14 @@ def a_consul_without_a_leader_empties_no_list_of_datacenters(site):
     expect((site.rendered("elected"), site.restarts("elected")), (["[dc1]"], 0))
 
 
+@WITHOUT_OUTPUT.add
 def an_update_in_place_succeeds_without_the_output_of_checks(site):
     begin(site, "quiet", check())
     site.run("quiet", check(interval="2s"))
     expect(fewest_healthy(site, "quiet", "successful"), 1)
 
 
+@WITHOUT_OUTPUT.add
 def check_restart_works_without_the_output_of_checks(site):
     page("mute").touch()
     begin(site, "mute", check("/mute", more="check_restart {\nlimit = 2\n}"))
@@ -204,20 +222,14 @@ def check_restart_works_without_the_output_of_checks(site):
 @marks.lasts(2)
 def test_changes(options):
     site = Site([options.nomadd], Consul(options.consul)).await_consul()
-    side_by_side([
-        a_service_that_moves_to_its_task_keeps_its_instances, a_tagged_address_goes_when_the_job_drops_it,
-        a_move_that_consul_refuses_leaves_the_service_until_its_job_stops, services_go_whatever_their_group_is_called,
-        maintenance_and_overridden_tags_move_with_a_service, tags_that_were_just_overridden_survive_an_update], site)
-    side_by_side([
-        a_script_check_has_the_variables_of_its_task_and_no_input, the_result_of_a_former_script_proves_nothing,
-        services_whose_names_become_equal_keep_their_checks], site)
-    in_turn([a_restart_of_the_agent_proves_no_changed_check, new_tags_arrive_after_both_sides_have_restarted], site)
+    side_by_side(FIRST_ROUND, site)
+    side_by_side(SECOND_ROUND, site)
+    in_turn(ALONE, site)
 
 
 @marks.peers("consul")
 @marks.lasts(1)
 def test_without_the_output_of_checks(options):
     site = Site([options.nomadd], Consul(options.consul, {"discard_check_output": True})).await_consul()
-    side_by_side([an_update_in_place_succeeds_without_the_output_of_checks,
-                  check_restart_works_without_the_output_of_checks], site)
+    side_by_side(WITHOUT_OUTPUT, site)
     in_turn([a_consul_without_a_leader_empties_no_list_of_datacenters], site)

@@ -5,7 +5,7 @@ import pathlib
 import signal
 import socket
 
-from harness import Agent, Failure, eventually, expect, expect_in, fetch, marks, sandbox, side_by_side, wait
+from harness import Agent, Failure, Steps, eventually, expect, expect_in, fetch, marks, sandbox, side_by_side, wait
 from harness.consul import Consul
 from harness.issuer import openssl
 from harness.proxy import Proxy
@@ -14,6 +14,8 @@ from .site import CLIENT, ENVIRONMENT, Site, template
 
 # Not the default port, so that no client finds Consul by chance.
 PLAIN = {"CONSUL_HTTP_ADDR": "127.0.0.1:8510"}
+
+STEPS = Steps()
 
 
 def start_client(site, number, block="", shares_token=True, **variables):
@@ -53,16 +55,19 @@ def expect_no_services(site, name, reason):
     expect(site.allocations(name), [])
 
 
+@STEPS.add
 def by_a_host_name(site):
     expect_use(site, start_client(site, 11, 'address = "localhost:8510"\ntoken = "root"'))
 
 
+@STEPS.add
 def a_template_does_not_get_the_token_unasked(site):
     name = start_client(site, 30, 'token = "root"', shares_token=False, **PLAIN)
     run_on(site, name, task=template('{{ key "word" }}'))
     site.await_events(name, "use_client_consul_token = true")
 
 
+@STEPS.add
 def by_a_socket_and_a_token_file(site):
     file = pathlib.Path(sandbox.HOME, "token")
     file.write_text("root\n")
@@ -70,6 +75,7 @@ def by_a_socket_and_a_token_file(site):
                                   CONSUL_HTTP_TOKEN_FILE=str(file)))
 
 
+@STEPS.add
 def with_tls_from_the_configuration(site):
     expect_use(site, start_client(site, 13, f"""address = "localhost:8501"
         ssl = true
@@ -79,12 +85,14 @@ def with_tls_from_the_configuration(site):
         key_file = "{site.key}" """))
 
 
+@STEPS.add
 def with_tls_from_the_environment(site):
     expect_use(site, start_client(
         site, 14, CONSUL_HTTP_ADDR="https://127.0.0.1:8501", CONSUL_HTTP_TOKEN="root", CONSUL_CACERT=site.certificate,
         CONSUL_CLIENT_CERT=site.certificate, CONSUL_CLIENT_KEY=site.key, CONSUL_TLS_SERVER_NAME="localhost"))
 
 
+@STEPS.add
 def through_a_proxy(site):
     proxy = Proxy()
     block = 'address = "consul.invalid:8510"\ntoken = "root"'
@@ -92,6 +100,7 @@ def through_a_proxy(site):
     expect_in(proxy.heads[0], "GET http://consul.invalid:8510/v1/agent/")
 
 
+@STEPS.add
 def through_the_tunnel_of_a_proxy_with_a_password(site):
     proxy = Proxy()
     expect_use(site, start_client(
@@ -102,6 +111,7 @@ def through_the_tunnel_of_a_proxy_with_a_password(site):
     expect([head for head in proxy.heads if "X-Consul-Token" in head], [])
 
 
+@STEPS.add
 def a_client_whose_consul_is_silent_takes_no_services_from_the_start(site):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         name = start_client(site, 20, f'address = "127.0.0.1:{silent.getsockname()[1]}"')
@@ -110,6 +120,7 @@ def a_client_whose_consul_is_silent_takes_no_services_from_the_start(site):
         expect_no_services(site, name, "deadline exceeded")
 
 
+@STEPS.add
 def a_client_waits_for_consul_as_long_as_it_is_told(site):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(90)
@@ -120,6 +131,7 @@ def a_client_waits_for_consul_as_long_as_it_is_told(site):
             raise Failure(f"the client has given up on {call.makefile().read()!r}")
 
 
+@STEPS.add
 def a_client_that_does_not_trust_its_consul_takes_no_services(site):
     name = start_client(site, 15, f"""address = "https://localhost:8501"
         cert_file = "{site.certificate}"
@@ -127,10 +139,12 @@ def a_client_that_does_not_trust_its_consul_takes_no_services(site):
     expect_no_services(site, name, "tls: ")
 
 
+@STEPS.add
 def a_client_with_an_unknown_token_takes_no_services(site):
     expect_no_services(site, start_client(site, 16, 'token = "unknown"', **PLAIN), "ACL not found")
 
 
+@STEPS.add
 def a_token_that_may_only_read_fails_the_deployment(site):
     site.consul.ask("acl/policy", {"Name": "read", "Rules": 'service_prefix "" { policy = "read" }'})
     token = site.consul.ask("acl/token", {"Policies": [{"Name": "read"}]})["SecretID"]
@@ -140,6 +154,7 @@ def a_token_that_may_only_read_fails_the_deployment(site):
     site.await_events(name, "Consul has refused", "Permission denied")
 
 
+@STEPS.add
 def a_token_that_may_not_read_nodes_can_deploy(site):
     rules = 'service_prefix "" { policy = "write" }\nagent_prefix "" { policy = "read" }'
     site.consul.ask("acl/policy", {"Name": "services", "Rules": rules})
@@ -150,6 +165,7 @@ def a_token_that_may_not_read_nodes_can_deploy(site):
     expect(len(site.consul.instances(name)), 1)
 
 
+@STEPS.add
 def a_service_leaves_the_catalog_after_its_first_token_was_deleted(site):
     first = site.consul.ask("acl/token", {"Policies": [{"Name": "global-management"}]})
     file = pathlib.Path(sandbox.HOME, "rotated-token")
@@ -184,10 +200,4 @@ def test_finding(options):
     consul.ask("kv/word", "found")
     site = Site([options.nomadd], consul)
     site.certificate, site.key, site.clients = certificate, key, {}
-    side_by_side([
-        by_a_host_name, by_a_socket_and_a_token_file, with_tls_from_the_configuration, with_tls_from_the_environment,
-        a_client_that_does_not_trust_its_consul_takes_no_services, a_client_with_an_unknown_token_takes_no_services,
-        a_token_that_may_only_read_fails_the_deployment, through_a_proxy, a_token_that_may_not_read_nodes_can_deploy,
-        through_the_tunnel_of_a_proxy_with_a_password, a_client_waits_for_consul_as_long_as_it_is_told,
-        a_service_leaves_the_catalog_after_its_first_token_was_deleted, a_template_does_not_get_the_token_unasked,
-        a_client_whose_consul_is_silent_takes_no_services_from_the_start], site)
+    side_by_side(STEPS, site)

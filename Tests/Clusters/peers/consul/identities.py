@@ -3,7 +3,7 @@ import base64
 import ctypes
 import pathlib
 
-from harness import eventually, expect, expect_in, in_turn, marks, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, wait
 from harness.consul import Consul
 from harness.consul_login import ConsulLogin
 
@@ -19,6 +19,9 @@ SETTINGS = """consul {
       service_identity { aud = ["consul.io"]  ttl = "1h" }
       task_identity { aud = ["consul.io"]  ttl = "2h" }
     }"""
+
+SHARED = Steps()
+OURS_ONLY = Steps()
 
 
 def tokens(site, job):
@@ -41,6 +44,7 @@ def file(site, job, path):
     return site.agent.data / "alloc" / site.allocations(job)[0]["ID"] / "t" / path
 
 
+@SHARED.add
 def each_task_and_service_has_a_consul_token_of_its_own(site):
     site.run("web", check(), template('{{ key "app/word" }}') + 'service { name = "of-web" }', "consul {}")
     site.run("own", 'identity {\naud = ["consul.io"]\n}', "consul {}")
@@ -67,6 +71,7 @@ def each_task_and_service_has_a_consul_token_of_its_own(site):
         *(f"{name}={own['t']}".encode() for name in ("CONSUL_TOKEN", "CONSUL_HTTP_TOKEN"))))
 
 
+@SHARED.add
 def no_template_reads_with_the_token_of_the_agent(site):
     site.run("nosy", None, "consul {}\n" + template('{{ key "private" }}'))
     site.run("nameless", None, template('{{ key "private" }}'))
@@ -75,6 +80,7 @@ def no_template_reads_with_the_token_of_the_agent(site):
     expect(read_with(site, "private"), {"", tokens(site, "nosy")["t"]})
 
 
+@SHARED.add
 def templates_sort_by_distance_hash_passwords_and_write_bytes(site):
     for name, distance in [("a", 3), ("b", 1), ("c", 2)]:
         site.consul.ask("catalog/register", {"Node": name, "Address": "192.0.2.1", "Service": {"Service": "db"}})
@@ -96,6 +102,14 @@ def templates_sort_by_distance_hash_passwords_and_write_bytes(site):
     expect(any("peer=east" in each[1] and "near=_agent" in each[1] for each in site.login.requests), True)
 
 
+@SHARED.add
+def the_stand_in_refuses_claims_under_another_signature(site):
+    first, second, *_ = (body for _, path, _, body in site.login.requests if path == "/v1/acl/login")
+    forged = first["BearerToken"].rpartition(".")[0] + "." + second["BearerToken"].rpartition(".")[2]
+    expect(site.login.log_in(first | {"BearerToken": forged})[0], 500)
+
+
+@SHARED.add
 def a_restarted_agent_keeps_the_tokens(site):
     before = set(site.login.logins)
     site.agent.kill()
@@ -105,12 +119,14 @@ def a_restarted_agent_keeps_the_tokens(site):
     expect((set(site.login.logins), site.login.live_tokens()), (before, before))
 
 
+@SHARED.add
 def a_stopped_job_is_logged_out(site):
     site.ask("job/own", method="DELETE")
     eventually(lambda: expect((tokens(site, "own"), site.consul.instances("own")), ({}, [])))
     expect(len(tokens(site, "web")), 3)
 
 
+@OURS_ONLY.add
 def deleted_tokens_are_replaced(site):
     site.agent.kill()
     for token in tokens(site, "web").values():
@@ -124,6 +140,7 @@ def deleted_tokens_are_replaced(site):
     eventually(lambda: expect((tokens(site, "web"), site.consul.instances("web")), ({}, [])))
 
 
+@OURS_ONLY.add
 def a_refused_login_fails_the_deployment_and_says_why(site):
     site.run("stranger", 'identity {\naud = ["other"]\n}', deadline="8s")
     site.run("waiting", None, 'identity {\nname = "consul_default"\naud = ["other"]\n}')
@@ -133,6 +150,7 @@ def a_refused_login_fails_the_deployment_and_says_why(site):
     expect((registered_with(site, "stranger"), site.states("waiting")[0]["State"]), ([], "pending"))
 
 
+@OURS_ONLY.add
 def a_logout_survives_an_outage_and_a_restart(site):
     site.consul.kill()
     site.ask("job/functions", method="DELETE")
@@ -143,18 +161,6 @@ def a_logout_survives_an_outage_and_a_restart(site):
     site.agent.start(ENVIRONMENT)
     eventually(lambda: expect(tokens(site, "functions"), {}))
     expect([token for token in site.login.logins if token in site.agent.log.read_text()], [])
-
-
-def the_stand_in_refuses_claims_under_another_signature(site):
-    first, second, *_ = (body for _, path, _, body in site.login.requests if path == "/v1/acl/login")
-    forged = first["BearerToken"].rpartition(".")[0] + "." + second["BearerToken"].rpartition(".")[2]
-    expect(site.login.log_in(first | {"BearerToken": forged})[0], 500)
-
-
-SHARED = [
-    each_task_and_service_has_a_consul_token_of_its_own, no_template_reads_with_the_token_of_the_agent,
-    templates_sort_by_distance_hash_passwords_and_write_bytes, the_stand_in_refuses_claims_under_another_signature,
-    a_restarted_agent_keeps_the_tokens, a_stopped_job_is_logged_out]
 
 
 def begin(program, options):
@@ -173,9 +179,7 @@ def begin(program, options):
 @marks.peers("consul")
 @marks.lasts(2)
 def test_identities(options):
-    in_turn(SHARED + [
-        deleted_tokens_are_replaced, a_refused_login_fails_the_deployment_and_says_why,
-        a_logout_survives_an_outage_and_a_restart], begin([options.nomadd], options))
+    in_turn(SHARED + OURS_ONLY, begin([options.nomadd], options))
 
 
 @marks.nightly

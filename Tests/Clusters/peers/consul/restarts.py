@@ -1,12 +1,14 @@
 """The agent restarts, or Consul does, or both."""
 import shutil
 
-from harness import eventually, expect, expect_in, in_turn, marks, wait
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, wait
 from harness.consul import Consul
 
 from .site import ENVIRONMENT, Site, check, template
 
 READER = '{{ range service "db" }}{{ .Port }}{{ end }} {{ range services }}{{ if eq .Name "db" }}db{{ end }}{{ end }}'
+
+STEPS = Steps()
 
 
 def begin(site):
@@ -30,6 +32,7 @@ def restart_and_settle(site):
     wait("the further job", lambda: site.consul.healthy(name))
 
 
+@STEPS.add
 def what_others_have_set_survives_a_restart_of_the_agent(site):
     def view():
         found = site.consul.instances("kept")[0]
@@ -47,6 +50,7 @@ def what_others_have_set_survives_a_restart_of_the_agent(site):
     expect(view(), (["primary"], ["Service Maintenance Mode", "foreign", "up"]))
 
 
+@STEPS.add
 def the_absence_of_consul_empties_no_template(site):
     site.consul.kill()
     site.agent.kill()
@@ -66,6 +70,7 @@ def the_absence_of_consul_empties_no_template(site):
     expect((site.rendered("reader"), site.restarts("reader")), (["5432 db"], 0))
 
 
+@STEPS.add
 def services_return_to_a_consul_that_has_lost_its_data(site):
     site.consul.kill()
     eventually(lambda: expect(site.attributes()["consul.version"], "0.0.0+unavailable"))
@@ -78,6 +83,7 @@ def services_return_to_a_consul_that_has_lost_its_data(site):
     expect(site.restarts("kept"), 0)
 
 
+@STEPS.add
 def a_rolling_update_waits_while_the_node_is_in_maintenance(site):
     site.run("held", count=2)
     site.await_deployment("held")
@@ -95,6 +101,7 @@ def a_rolling_update_waits_while_the_node_is_in_maintenance(site):
     site.await_deployment("held")
 
 
+@STEPS.add
 def services_go_with_a_lost_data_directory(site):
     neighbour = Site(site.agent.program, site.consul, address="127.0.0.3").await_consul()
     neighbour.run("neighbour")
@@ -114,7 +121,4 @@ def services_go_with_a_lost_data_directory(site):
 def test_restarts(options):
     site = Site([options.nomadd], Consul(options.consul)).await_consul()
     begin(site)
-    in_turn([
-        what_others_have_set_survives_a_restart_of_the_agent, the_absence_of_consul_empties_no_template,
-        services_return_to_a_consul_that_has_lost_its_data, a_rolling_update_waits_while_the_node_is_in_maintenance,
-        services_go_with_a_lost_data_directory], site)
+    in_turn(STEPS, site)

@@ -1,10 +1,13 @@
 """Where a service goes to Consul, Consul's word counts. The behaviour of Consul that is named here is that of 1.7.3."""
 import time
 
-from harness import Failure, eventually, expect, expect_in, marks, side_by_side, wait
+from harness import Failure, Steps, eventually, expect, expect_in, marks, side_by_side, wait
 from harness.consul import Consul, start_proxy_for_nomad
 
 from .site import Site, check, page, template
+
+FIRST_ROUND = Steps()
+SECOND_ROUND = Steps()
 
 
 def healthy_counts(site, name, interval):
@@ -29,11 +32,13 @@ def healthy_counts(site, name, interval):
     return counts
 
 
+@FIRST_ROUND.add
 def a_rolling_update_always_leaves_a_healthy_instance(site):
     # A first probe may come so soon that nobody sees the instance missing.
     expect_in([[2, 1, 2, 1, 2], [2, 1, 2], [2]], healthy_counts(site, "rolling", "10s"))
 
 
+@SECOND_ROUND.add
 def a_requested_restart_ends_when_consul_passes_the_new_run(site):
     site.run("restarted", check(more="success_before_passing = 4"))
     site.await_deployment("restarted")
@@ -43,6 +48,7 @@ def a_requested_restart_ends_when_consul_passes_the_new_run(site):
     eventually(lambda: expect(site.restarts("restarted"), 2))
 
 
+@FIRST_ROUND.add
 def a_version_that_consul_refuses_fails_and_replaces_no_other(site):
     site.run("refused", count=2)
     site.await_deployment("refused")
@@ -55,6 +61,7 @@ def a_version_that_consul_refuses_fails_and_replaces_no_other(site):
     eventually(lambda: expect_in(" ".join(each["Cause"] for each in site.verdicts("refused")), "Consul has refused"))
 
 
+@FIRST_ROUND.add
 def an_update_in_place_is_judged_by_its_own_check(site):
     site.run("changed", check(interval="3s"))
     site.await_deployment("changed")
@@ -64,6 +71,7 @@ def an_update_in_place_is_judged_by_its_own_check(site):
     eventually(lambda: expect([each["Status"] for each in site.consul.ask("health/checks/changed")], ["critical"]))
 
 
+@SECOND_ROUND.add
 def a_changed_or_added_check_takes_no_instance_out(site):
     site.run("rechecked", check(interval="3s"), count=2)
     site.await_deployment("rechecked")
@@ -80,6 +88,7 @@ def a_changed_or_added_check_takes_no_instance_out(site):
     expect((counts, len(site.allocations("rechecked"))), ({2}, 2))
 
 
+@FIRST_ROUND.add
 def a_redirect_to_an_error_is_a_failure(site):
     # The server redirects to the name with a slash, and has no index there. Consul follows.
     page("folder").mkdir()
@@ -87,24 +96,28 @@ def a_redirect_to_an_error_is_a_failure(site):
     site.await_deployment("redirected", "failed")
 
 
+@FIRST_ROUND.add
 def a_deployment_waits_while_consul_counts_successes(site):
     site.run("counted", check(more="success_before_passing = 8"))
     site.await_deployment("counted")
     expect([each["Status"] for each in site.consul.local_checks("counted")], ["passing"])
 
 
+@FIRST_ROUND.add
 def an_initial_status_is_no_result(site):
     site.run("initial", check("/missing", "10000h", 'initial_status = "passing"'), deadline="20s")
     eventually(lambda: expect([each["Status"] for each in site.consul.local_checks("initial")], ["passing"]))
     site.await_deployment("initial", "failed")
 
 
+@FIRST_ROUND.add
 def a_key_that_this_consul_lacks_is_refused_by_name(site):
     site.run("newer", check(more="failures_before_warning = 2"))
     site.await_deployment("newer", "failed")
     site.await_events("newer", "FailuresBeforeWarning")
 
 
+@SECOND_ROUND.add
 def a_partition_that_this_consul_lacks_keeps_a_job_from_the_node(site):
     site.run("parted", group='consul { partition = "other" }')
     failed = wait("the decision", lambda: [each["FailedTGAllocs"] for each in site.ask("job/parted/evaluations")
@@ -113,6 +126,7 @@ def a_partition_that_this_consul_lacks_keeps_a_job_from_the_node(site):
     expect(site.allocations("parted"), [])
 
 
+@FIRST_ROUND.add
 def check_restart_follows_consul(site):
     page("calm").touch()
     page("hasty").touch()
@@ -127,6 +141,7 @@ def check_restart_follows_consul(site):
     expect((site.restarts("calm"), len(site.consul.healthy("calm"))), (0, 1))
 
 
+@FIRST_ROUND.add
 def the_overview_says_what_consul_says(site):
     page("watched").touch()
     site.run("watched", check("/watched"))
@@ -142,6 +157,7 @@ def the_overview_says_what_consul_says(site):
     eventually(lambda: expect(site.verdicts("watched"), []))
 
 
+@SECOND_ROUND.add
 def the_overview_says_what_others_have_set_in_consul(site):
     site.run("excluded")
     site.await_deployment("excluded")
@@ -157,6 +173,7 @@ def the_overview_says_what_others_have_set_in_consul(site):
     eventually(lambda: expect(site.verdicts("excluded"), []))
 
 
+@FIRST_ROUND.add
 def the_keys_of_a_service_arrive_in_consul(site):
     site.run("keys", """
         tags = ["a", "${NOMAD_JOB_NAME}"]
@@ -200,6 +217,7 @@ def the_keys_of_a_service_arrive_in_consul(site):
     eventually(lambda: expect(site.consul.instances("keys"), []))
 
 
+@SECOND_ROUND.add
 def a_name_is_split_from_its_port_and_a_missing_weight_is_one(site):
     site.run("partial", 'tagged_addresses { named = "host.example:99" }\nweights { passing = 5 }')
     service = wait("the service", lambda: site.consul.instances("partial"))[0]["Service"]
@@ -207,6 +225,7 @@ def a_name_is_split_from_its_port_and_a_missing_weight_is_one(site):
     expect(service["Weights"], {"Passing": 5, "Warning": 1})
 
 
+@FIRST_ROUND.add
 def a_canary_has_its_own_tags_and_meta_until_it_is_promoted(site):
     def listed():
         return sorted((each["Service"]["Tags"], each["Service"]["Meta"]["is"])
@@ -225,6 +244,7 @@ def a_canary_has_its_own_tags_and_meta_until_it_is_promoted(site):
     eventually(lambda: expect(listed(), [(["live"], "live")]))
 
 
+@SECOND_ROUND.add
 def a_canary_fails_if_consul_would_refuse_its_promotion(site):
     site.run("doomed", 'canary_meta { is = "new" }')
     site.await_deployment("doomed")
@@ -238,6 +258,7 @@ def a_canary_fails_if_consul_would_refuse_its_promotion(site):
     eventually(lambda: expect(len(site.consul.healthy("doomed")), 1))
 
 
+@SECOND_ROUND.add
 def a_service_can_have_as_many_meta_keys_as_with_nomad(site):
     for count, status in ((63, "successful"), (64, "failed")):
         site.run(f"keys{count}", "meta {\n%s}" % "".join(f'k{number} = "v"\n' for number in range(count)))
@@ -245,6 +266,7 @@ def a_service_can_have_as_many_meta_keys_as_with_nomad(site):
     expect_in(site.consul.healthy("keys63")[0]["Service"]["Meta"], *(f"k{number}" for number in range(63)))
 
 
+@SECOND_ROUND.add
 def a_script_check_cannot_count_its_results(site):
     script = 'check {\ntype = "script"\ntask = "t"\ncommand = "/bin/true"\ninterval = "1s"\ntimeout = "1s"\n}'
     site.run("uncounted", script, count=0)
@@ -253,6 +275,7 @@ def a_script_check_cannot_count_its_results(site):
     expect_in(site.ask("validate/job", {"Job": job})["Error"], "success_before_passing has no effect")
 
 
+@FIRST_ROUND.add
 def templates_have_the_aggregated_status_and_reachable_datacenters(site):
     site.consul.ask("agent/service/register", {"Name": "slow", "Check": {"TTL": "1h", "Status": "warning"}})
     source = '{{ range service "slow|any" }}{{ .Checks.AggregatedStatus }}{{ end }} {{ datacenters true }}'
@@ -260,6 +283,7 @@ def templates_have_the_aggregated_status_and_reachable_datacenters(site):
     eventually(lambda: expect(site.rendered("rendered"), ["warning [dc1]"]))
 
 
+@SECOND_ROUND.add
 def a_value_that_is_no_text_is_written_as_it_is(site):
     site.consul.ask("kv/app/a", 1)
     source = ('{{ range ls "app" }}{{ if eq .Key "a" }}{{ .Value }}{{ end }}{{ end }} {{ len (tree "app" | explode) }} '
@@ -279,21 +303,8 @@ def a_value_that_is_no_text_is_written_as_it_is(site):
 def test_verdicts(options):
     site = Site([options.nomadd], Consul(options.consul)).await_consul()
     # In two rounds, because Consul syncs its disk for each registration, and takes them one at a time.
-    side_by_side([
-        a_rolling_update_always_leaves_a_healthy_instance, a_version_that_consul_refuses_fails_and_replaces_no_other,
-        an_update_in_place_is_judged_by_its_own_check, a_redirect_to_an_error_is_a_failure,
-        an_initial_status_is_no_result,
-        a_deployment_waits_while_consul_counts_successes, a_key_that_this_consul_lacks_is_refused_by_name,
-        check_restart_follows_consul, the_overview_says_what_consul_says, the_keys_of_a_service_arrive_in_consul,
-        a_canary_has_its_own_tags_and_meta_until_it_is_promoted,
-        templates_have_the_aggregated_status_and_reachable_datacenters], site)
-    side_by_side([
-        a_changed_or_added_check_takes_no_instance_out, a_name_is_split_from_its_port_and_a_missing_weight_is_one,
-        a_partition_that_this_consul_lacks_keeps_a_job_from_the_node,
-        a_service_can_have_as_many_meta_keys_as_with_nomad,
-        a_canary_fails_if_consul_would_refuse_its_promotion, a_script_check_cannot_count_its_results,
-        the_overview_says_what_others_have_set_in_consul, a_requested_restart_ends_when_consul_passes_the_new_run,
-        a_value_that_is_no_text_is_written_as_it_is], site)
+    side_by_side(FIRST_ROUND, site)
+    side_by_side(SECOND_ROUND, site)
 
 
 @marks.nightly

@@ -8,7 +8,7 @@ import shutil
 import signal
 import time
 
-from harness import Failure, eventually, expect, expect_in, processes, wait
+from harness import Failure, Steps, eventually, expect, expect_in, processes, wait
 from harness.issuer import openssl
 
 from .jobs import secret, template
@@ -16,7 +16,12 @@ from .region import ENVIRONMENT
 
 AWKWARD = ["a #b", 'say "hi"', "it's", " blanks ", "two\nlines\n", "${node.datacenter} %{ héé \\", ""]
 
+CASES = Steps()
+# These disturb all others.
+IN_TURN = Steps()
 
+
+@CASES.add
 def values_arrive_byte_for_byte(region):
     items = {f"k-{number}": value for number, value in enumerate(AWKWARD)}
     region.vault.ask("one/bytes", items)
@@ -28,6 +33,7 @@ def values_arrive_byte_for_byte(region):
     expect(base64.b64decode(task.lines(1)[0]).decode(), "|".join(AWKWARD * 2) * 2)
 
 
+@CASES.add
 def a_short_lease_is_not_slow(region):
     region.vault.ask("one/short", {"v": "old", "ttl": "5s"})
     task = region.run("short", "vault {}\n" + template('{{ (secret "one/short").Data.v }}\n', "local/v"), "cat local/v")
@@ -38,6 +44,7 @@ def a_short_lease_is_not_slow(region):
     expect(task.lines(2), ["old", "new"])
 
 
+@CASES.add
 def a_token_and_its_leases_are_replaced_before_they_end(region):
     region.vault.role("ending", token_ttl="12s", token_max_ttl="18s")
     region.vault.mount("leased", leased_passthrough="true")
@@ -56,6 +63,7 @@ def a_token_and_its_leases_are_replaced_before_they_end(region):
     task.stop()
 
 
+@CASES.add
 def a_certificate_and_its_key_change_together(region):
     source = '{{ (pkiCert "pki/issue/any" "common_name=two" "ttl=9s").%s }}'
     blocks = template(source % "Cert", "secrets/c", 'change_mode = "signal"', 'change_signal = "SIGUSR1"')
@@ -69,6 +77,7 @@ def a_certificate_and_its_key_change_together(region):
         expect(openssl("x509", "-noout", "-pubkey", given=pem), openssl("pkey", "-pubout", given=pem))
 
 
+@CASES.add
 def the_leases_of_a_prestart_task_last_as_long_as_its_allocation(region):
     region.vault.role("fetching", token_period="10s")
     region.vault.mount("fetched", leased_passthrough="true")
@@ -99,6 +108,7 @@ def the_leases_of_a_prestart_task_last_as_long_as_its_allocation(region):
     wait("the end of the token", lambda: not region.vault.accepts(token))
 
 
+@CASES.add
 def a_task_does_not_restart_with_a_token_that_has_ended(region):
     region.vault.role("expiring", token_ttl="8s")
     task = region.run("expiring", 'vault {\nrole = "expiring"\nallow_token_expiration = true\n}', 'echo "$VAULT_TOKEN"')
@@ -127,6 +137,7 @@ def restarts_obey_update(region):
         raise Failure(f"restarts after {second - first:.1f} s and {third - second:.1f} s")
 
 
+@IN_TURN.add
 def a_task_waits_for_a_sealed_vault(region):
     region.vault.ask("sys/seal", {})
     try:
@@ -138,6 +149,7 @@ def a_task_waits_for_a_sealed_vault(region):
     expect(task.lines(1), ["started"])
 
 
+@IN_TURN.add
 def secrets_outlive_the_agent_but_reach_no_disk(region):
     values = ["from-a-block", "from-a-variable", "from-a-template"]
     region.vault.ask("one/kept", {"a": values[0], "c": values[2]})
@@ -188,12 +200,3 @@ def secrets_outlive_the_agent_but_reach_no_disk(region):
     region.client.start(ENVIRONMENT)
     again = task.lines(6)[4:6]
     expect((again[0], again[1] == first[1]), (first[0], False))
-
-
-CASES = [
-    values_arrive_byte_for_byte, a_short_lease_is_not_slow, a_token_and_its_leases_are_replaced_before_they_end,
-    a_certificate_and_its_key_change_together, the_leases_of_a_prestart_task_last_as_long_as_its_allocation,
-    a_task_does_not_restart_with_a_token_that_has_ended,
-]
-# These disturb all others.
-IN_TURN = [a_task_waits_for_a_sealed_vault, secrets_outlive_the_agent_but_reach_no_disk]

@@ -1,8 +1,10 @@
 """Job files that must work alike on both programs."""
 import json
 
-from harness import Failure, Refusal, expect, expect_in
+from harness import Failure, Refusal, Steps, expect, expect_in
 from harness.issuer import openssl
+
+CASES = Steps()
 
 
 def template(source, destination, *options):
@@ -13,6 +15,7 @@ def secret(name, provider, path, config=""):
     return f'secret "{name}" {{\nprovider = "{provider}"\npath = "{path}"\n{config}\n}}\n'
 
 
+@CASES.add
 def a_task_gets_a_token_that_names_it(region):
     task = region.run("token", "vault {}", 'echo "$VAULT_TOKEN/$VAULT_ADDR"')
     token = task.lines(1)[0].removesuffix("/")
@@ -24,6 +27,7 @@ def a_task_gets_a_token_that_names_it(region):
     expect(task.lines(2)[1], token + "/")
 
 
+@CASES.add
 def a_token_can_be_hidden_from_its_task(region):
     region.vault.ask("one/hidden", {"v": "seen"})
     blocks = "vault {\nenv = false\ndisable_file = true\n}\n"
@@ -32,6 +36,7 @@ def a_token_can_be_hidden_from_its_task(region):
     expect(task.lines(1), ["seen"])
 
 
+@CASES.add
 def templates_read_list_and_write(region):
     for version in ["old", "new"]:
         region.vault.ask("secret/data/app/a%20b", {"data": {"s": version, "n": 5, "f": 1234567.5, "o": {"k": [1, 2]}}})
@@ -55,6 +60,7 @@ def templates_read_list_and_write(region):
     expect(region.vault.ask("secret/data/written")["data"]["data"], {"k": "v=w"})
 
 
+@CASES.add
 def a_certificate_comes_with_its_key(region):
     source = '{{ with pkiCert "pki/issue/any" "common_name=web" "ttl=1h" }}{{ .Cert }}{{ .Key }}{{ .CA }}{{ end }}'
     pem = region.run("pki", "vault {}\n" + template(source, "secrets/v"), "cat secrets/v").await_output().encode()
@@ -62,6 +68,7 @@ def a_certificate_comes_with_its_key(region):
     expect(pem.count(b"\n-----BEGIN"), 2)
 
 
+@CASES.add
 def secret_blocks_fill_env_and_config(region):
     region.vault.ask("secret/data/block", {"data": {"a": "two", "n": 2}})
     region.vault.ask("one/block", {"a": "one"})
@@ -78,6 +85,7 @@ def secret_blocks_fill_env_and_config(region):
     expect(*task.lines(2))
 
 
+@CASES.add
 def a_revoked_token_is_replaced(region):
     region.vault.role("brief", token_period="8s")
     blocks = 'vault {\nrole = "brief"\nchange_mode = "signal"\nchange_signal = "sigusr1"\n}'
@@ -89,12 +97,14 @@ def a_revoked_token_is_replaced(region):
     task.stop()
 
 
+@CASES.add
 def an_unknown_role_fails_the_task(region):
     task = region.run("role", 'vault { role = "none" }')
     task.await_event("Vault: failed to derive vault token: ")
     expect_in(task.events, 'role "none" could not be found')
 
 
+@CASES.add
 def a_task_waits_for_a_secret(region):
     blocks = "vault {}\n" + template('{{ (secret "one/late").Data.v }}\n', "local/v")
     task = region.run("missing", blocks, "cat local/v")
@@ -103,6 +113,7 @@ def a_task_waits_for_a_secret(region):
     expect(task.lines(1), ["here"])
 
 
+@CASES.add
 def servers_refuse_what_cannot_work(region):
     for blocks, text in [
         ('vault { cluster = "other" }', 'Vault "other" not enabled but used in the job'),
@@ -117,10 +128,3 @@ def servers_refuse_what_cannot_work(region):
             expect_in(refusal.text, text)
         else:
             raise Failure(f"accepted: {blocks}")
-
-
-CASES = [
-    a_task_gets_a_token_that_names_it, a_token_can_be_hidden_from_its_task, templates_read_list_and_write,
-    a_certificate_comes_with_its_key, secret_blocks_fill_env_and_config, a_revoked_token_is_replaced,
-    an_unknown_role_fails_the_task, a_task_waits_for_a_secret, servers_refuse_what_cannot_work,
-]

@@ -6,7 +6,7 @@ import socket
 import time
 import urllib.parse
 
-from harness import eventually, expect, expect_in, rpc, wait
+from harness import Steps, eventually, expect, expect_in, rpc, wait
 from harness.websocket import Closed, WebSocket
 from security.client_access import ACL, CLIENT, GROUP, SERVER, UNKNOWN, execute, running, start, through_socket
 
@@ -20,6 +20,8 @@ RULES = """namespace "default" {
   variables { path "app/*" { capabilities = ["write", "read", "destroy"] } }
 }"""
 HUSH = "hush-4f9a"
+
+CHECKS = Steps()
 
 
 def files(agent):
@@ -219,6 +221,7 @@ def unwritable(leader, agent, ada, command):
     eventually(lambda: expect("audit log" in leader.run(command, ["status"]), False))
 
 
+@CHECKS.add
 def every_write_and_every_exec_leaves_a_line(programs):
     agent, command = f"{programs}/nomadd", f"{programs}/nomad"
     leader = start(agent, "leader", "127.0.0.1", SERVER + ACL + ONE_VOTER)
@@ -256,6 +259,7 @@ def every_write_and_every_exec_leaves_a_line(programs):
         each.kill()
 
 
+@CHECKS.add
 def an_exec_that_the_node_forbids_is_recorded_as_refused(programs):
     server = start(f"{programs}/nomadd", "relay", "127.0.0.1", SERVER + ACL)
     settings = CLIENT.replace("client {", "client {\n  disable_remote_exec = true")
@@ -271,6 +275,3 @@ def an_exec_that_the_node_forbids_is_recorded_as_refused(programs):
     wait("the task's end", lambda: server.ask(f"allocation/{allocation}")["ClientStatus"] == "complete")
     for agent in (client, server):
         agent.kill()
-
-
-CHECKS = [an_exec_that_the_node_forbids_is_recorded_as_refused, every_write_and_every_exec_leaves_a_line]

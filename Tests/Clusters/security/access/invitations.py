@@ -6,7 +6,7 @@ import re
 import subprocess
 
 from forming import joining
-from harness import Failure, eventually, expect, expect_in, sandbox
+from harness import Failure, Steps, eventually, expect, expect_in, sandbox
 
 JOB = """job "web" {
   type = "batch"
@@ -21,7 +21,10 @@ JOB = """job "web" {
 }"""
 VOLUME = 'volume "v" {\n type = "host"\n source = "%s"\n}'
 
+CHECKS = Steps()
 
+
+@CHECKS.add
 def an_invitation_gives_no_more_than_its_policy(programs):
     joining.PROGRAMS = programs
     server, laptop = joining.Machine("server1", 1), joining.Machine("laptop", 50)
@@ -100,6 +103,3 @@ def an_invitation_gives_no_more_than_its_policy(programs):
     expect_in(nomad("job", "status", status=1, NOMAD_INVITATION=viewer), "certificate")
     server.stop()
     print("an invitation is all that a person or a CI system needs, and gives no more than its policy")
-
-
-CHECKS = [an_invitation_gives_no_more_than_its_policy]

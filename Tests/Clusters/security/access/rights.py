@@ -1,8 +1,10 @@
 """Rights that are taken away, or denied in a way that would not count."""
 import subprocess
 
-from harness import Failure, eventually, expect, expect_in, wait
+from harness import Failure, Steps, eventually, expect, expect_in, wait
 from security.client_access import ACL, CLIENT, GROUP, SERVER, TASK, capabilities, make_token, running, start
+
+CHECKS = Steps()
 
 
 def a_shell_on_the_host_ends_with_alloc_node_exec(server, command, allocation):
@@ -35,6 +37,7 @@ def a_denial_that_would_deny_nothing_is_refused(server):
     expect_in(server.request("/v1/acl/policy/p", policy, "PUT")[2].decode(), 'write capabilities = ["deny"]')
 
 
+@CHECKS.add
 def rights_end_and_mislead_nobody(programs):
     server = start(f"{programs}/nomadd", "granting", "127.0.0.1", SERVER + ACL)
     client = start(f"{programs}/nomadd", "serving", "127.0.0.2", CLIENT + ACL)
@@ -49,6 +52,3 @@ def rights_end_and_mislead_nobody(programs):
     wait("the task's end", lambda: server.ask(f"allocation/{allocation}")["ClientStatus"] == "complete")
     for agent in (client, server):
         agent.kill()
-
-
-CHECKS = [rights_end_and_mislead_nobody]

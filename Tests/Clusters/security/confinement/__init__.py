@@ -11,11 +11,11 @@ from . import callers, detours, jobs, locks, neighbours, open_cluster, ports, th
 @marks.engines("docker")
 def test_promises(options):
     # Once Docker runs, its firewall drops what one machine sends to another, so the cluster of two comes first.
-    for make, checks in ((theft.Joined, theft.ALL + locks.ALL), (open_cluster.Open, open_cluster.ALL),
-                         (jobs.Secured, jobs.BY_DEFAULT + neighbours.ALL + detours.BY_DEFAULT + callers.ALL),
+    for make, checks in ((theft.Joined, theft.STEPS + locks.STEPS), (open_cluster.Open, open_cluster.STEPS),
+                         (jobs.Secured, jobs.BY_DEFAULT + neighbours.STEPS + detours.BY_DEFAULT + callers.STEPS),
                          (jobs.Hardened, jobs.HARDENED + ports.HARDENED + detours.HARDENED),
-                         (ports.Multihomed, ports.ALL),
-                         (unprivileged.Unprivileged, unprivileged.ALL), (tokens.Tapped, tokens.ALL)):
+                         (ports.Multihomed, ports.STEPS),
+                         (unprivileged.Unprivileged, unprivileged.STEPS), (tokens.Tapped, tokens.STEPS)):
         if chosen := [check for check in checks if steps.is_chosen(check.__name__)]:
             cluster = make(options)
             in_turn(chosen, cluster)
@@ -26,4 +26,4 @@ def test_promises(options):
 @marks.root
 @marks.peers("nomad")
 def test_tokens_at_nomads_clients(options):
-    in_turn(tokens.ALL, tokens.Tapped(options, f"{options.nomad} agent"))
+    in_turn(tokens.STEPS, tokens.Tapped(options, f"{options.nomad} agent"))

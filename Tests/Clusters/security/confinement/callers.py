@@ -4,11 +4,13 @@ import os
 import pty
 import subprocess
 
-from harness import eventually, expect, expect_in, wait
+from harness import Steps, eventually, expect, expect_in, wait
 
 from .jobs import CONFIGURATION, DATA
 
 BELL = "\a"
+
+STEPS = Steps()
 
 
 def headers_for(agent, name, rules):
@@ -16,6 +18,7 @@ def headers_for(agent, name, rules):
     return {"X-Nomad-Token": agent.ask("acl/token", {"Type": "client", "Policies": [name]})["SecretID"]}
 
 
+@STEPS.add
 def a_page_of_plain_http_changes_nothing_over_https(cluster):
     def status(origin):
         return cluster.agent.request("/v1/namespace/paged", {"Name": "paged"}, headers={"Origin": origin})[0]
@@ -23,6 +26,7 @@ def a_page_of_plain_http_changes_nothing_over_https(cluster):
     expect([status(cluster.agent.url), status(cluster.agent.url.replace("https:", "http:"))], [200, 403])
 
 
+@STEPS.add
 def a_refusal_names_no_right_that_the_token_has(cluster):
     def refusal(name, rules):
         headers = headers_for(cluster.agent, name, rules)
@@ -33,6 +37,7 @@ def a_refusal_names_no_right_that_the_token_has(cluster):
     expect([("node pool" in text, "node:read" in text) for text in texts], [(True, False), (False, True), (True, True)])
 
 
+@STEPS.add
 def a_long_identity_is_named_in_the_audit_log(cluster):
     identity = {"Name": "default", "File": True, "Audience": ["nomadproject.io", "a" * 8000]}
     task = {"Name": "t", "Driver": "exec", "Config": {"command": "/bin/sleep", "args": ["600"]}, "Identity": identity}
@@ -48,6 +53,7 @@ def a_long_identity_is_named_in_the_audit_log(cluster):
     expect_in(lines[0], '"caller":"task"')
 
 
+@STEPS.add
 def no_text_of_a_job_steers_a_terminal(cluster):
     agent = cluster.agent
     environment = {"PATH": os.environ["PATH"], "NOMAD_ADDR": agent.url, "NOMAD_TOKEN": agent.token,
@@ -79,9 +85,3 @@ def no_text_of_a_job_steers_a_terminal(cluster):
     expect_in(shown("nomadd", "config", "validate", text), "ring?ring")
     for words in commands:
         expect_in(subprocess.check_output([f"{cluster.bin}/nomad", *words], env=environment, text=True), text)
-
-
-ALL = [
-    a_page_of_plain_http_changes_nothing_over_https, a_refusal_names_no_right_that_the_token_has,
-    a_long_identity_is_named_in_the_audit_log, no_text_of_a_job_steers_a_terminal,
-]

@@ -2,11 +2,14 @@
 import pathlib
 import subprocess
 
-from harness import expect, expect_in, sandbox, wait
+from harness import Steps, expect, expect_in, sandbox, wait
 
 SECOND = 10**9
 CONTAINER = {"Name": "t", "Driver": "docker", "Config": {"image": "busybox:1"}}
 PROCESS = {"Name": "t", "Driver": "exec", "Config": {"command": "/bin/true"}}
+
+BY_DEFAULT = Steps()
+HARDENED = Steps()
 
 
 def job(task, namespace="default", **group):
@@ -22,6 +25,7 @@ def own_port(**port):
     return {"Resources": {"Networks": [{"DynamicPorts": [{"Label": "web"} | port]}]}}
 
 
+@BY_DEFAULT.add
 def a_group_without_its_network_has_no_checks(cluster):
     agent = cluster.agent
     # The agent holds this port, so the network fails at each of the task's attempts.
@@ -38,6 +42,7 @@ def a_group_without_its_network_has_no_checks(cluster):
     expect(([each["Output"] for each in checks.values()], len(listed)), ([], 0))
 
 
+@BY_DEFAULT.add
 def a_check_aims_at_no_port_that_may_be_unmapped(cluster):
     def is_refused(task, **group):
         errors = cluster.agent.ask("validate/job", job(task | own_port(), "closed", **group))["Error"]
@@ -49,41 +54,7 @@ def a_check_aims_at_no_port_that_may_be_unmapped(cluster):
     expect([is_refused(serving), is_refused(joining), is_refused(CONTAINER, Services=[service()])], [False, True, True])
 
 
-def a_check_aims_at_no_address_that_may_be_the_hosts(cluster):
-    def is_refused(network, mode, task=PROCESS):
-        network |= {"DynamicPorts": [{"Label": "web"}]}
-        services = {"Services": [service(AddressMode=mode)]}
-        group = {"Tasks": [task | services]} if mode == "driver" else services
-        errors = cluster.agent.ask("validate/job", job(task, "closed", Networks=[network], **group))["Error"]
-        return "forbids the host's network" in errors
-
-    cluster.agent.ask("namespace/closed", {"Name": "closed", "Capabilities": {"DisabledNetworkModes": ["host"]}})
-    lab, bridge = {"Mode": "cni/lab"}, {"Mode": "bridge"}
-    choosing = CONTAINER | {"Config": {"image": "busybox:1", "network_mode": "lan", "ipv4_address": "192.0.2.1"}}
-    expect([is_refused(lab, "alloc"), is_refused(bridge, "driver", CONTAINER)], [False, False])
-    expect([is_refused(lab, "host"), is_refused(lab | {"CNI": {"Args": {"IP": "192.0.2.1"}}}, "alloc"),
-            is_refused(bridge, "driver", choosing)], [True] * 3)
-
-
-def a_network_without_an_address_has_no_checks(cluster):
-    group = {"Networks": [{"Mode": "cni/bare", "DynamicPorts": [{"Label": "web", "To": 4646}]}]}
-    expect(cluster.run("echo runs", group=group), "runs")
-    group["Services"] = [service(AddressMode="alloc")]
-    expect_in(cluster.run("true", group=group), "failed: ", "has no IPv4 address")
-
-
-def the_logs_are_read_only_in_every_mount_of_a_container(cluster):
-    script = "for d in /alloc/logs /a/logs /b /c/logs /d /a/data /c/data; do touch $d/new 2>&- && echo $d; done"
-    mounts = [{"type": "bind", "source": source, "target": target}
-              for source, target in (("../alloc", "/c"), ("../alloc/logs", "/d"))]
-    volumes = ["../alloc:/a", "../alloc/logs:/b:rw"]
-    # Beside another container, the engine gets other paths for the sources.
-    sibling = CONTAINER | {"Name": "sibling", "Config": {"image": "busybox:1", "command": "true"}}
-    for beside in ([], [sibling]):
-        written = cluster.run(script, "docker", beside=beside, volumes=volumes, mount=mounts)
-        expect(written.split(), ["/a/data", "/c/data"])
-
-
+@BY_DEFAULT.add
 def the_rule_for_a_volume_holds_for_its_indexed_names(cluster):
     agent = cluster.agent
     rules = """namespace "default" { policy = "write" }
@@ -101,6 +72,7 @@ def the_rule_for_a_volume_holds_for_its_indexed_names(cluster):
     expect(found, [403, 403, 200, 200])
 
 
+@BY_DEFAULT.add
 def no_socket_of_an_engine_is_dropped(cluster):
     def is_refused(docker, podman):
         file = pathlib.Path(sandbox.HOME, "sockets.hcl")
@@ -118,6 +90,45 @@ def no_socket_of_an_engine_is_dropped(cluster):
     expect([is_refused(*pair) for pair in pairs], [False, True, True, True])
 
 
+@BY_DEFAULT.add
+def a_check_aims_at_no_address_that_may_be_the_hosts(cluster):
+    def is_refused(network, mode, task=PROCESS):
+        network |= {"DynamicPorts": [{"Label": "web"}]}
+        services = {"Services": [service(AddressMode=mode)]}
+        group = {"Tasks": [task | services]} if mode == "driver" else services
+        errors = cluster.agent.ask("validate/job", job(task, "closed", Networks=[network], **group))["Error"]
+        return "forbids the host's network" in errors
+
+    cluster.agent.ask("namespace/closed", {"Name": "closed", "Capabilities": {"DisabledNetworkModes": ["host"]}})
+    lab, bridge = {"Mode": "cni/lab"}, {"Mode": "bridge"}
+    choosing = CONTAINER | {"Config": {"image": "busybox:1", "network_mode": "lan", "ipv4_address": "192.0.2.1"}}
+    expect([is_refused(lab, "alloc"), is_refused(bridge, "driver", CONTAINER)], [False, False])
+    expect([is_refused(lab, "host"), is_refused(lab | {"CNI": {"Args": {"IP": "192.0.2.1"}}}, "alloc"),
+            is_refused(bridge, "driver", choosing)], [True] * 3)
+
+
+@BY_DEFAULT.add
+def a_network_without_an_address_has_no_checks(cluster):
+    group = {"Networks": [{"Mode": "cni/bare", "DynamicPorts": [{"Label": "web", "To": 4646}]}]}
+    expect(cluster.run("echo runs", group=group), "runs")
+    group["Services"] = [service(AddressMode="alloc")]
+    expect_in(cluster.run("true", group=group), "failed: ", "has no IPv4 address")
+
+
+@BY_DEFAULT.add
+def the_logs_are_read_only_in_every_mount_of_a_container(cluster):
+    script = "for d in /alloc/logs /a/logs /b /c/logs /d /a/data /c/data; do touch $d/new 2>&- && echo $d; done"
+    mounts = [{"type": "bind", "source": source, "target": target}
+              for source, target in (("../alloc", "/c"), ("../alloc/logs", "/d"))]
+    volumes = ["../alloc:/a", "../alloc/logs:/b:rw"]
+    # Beside another container, the engine gets other paths for the sources.
+    sibling = CONTAINER | {"Name": "sibling", "Config": {"image": "busybox:1", "command": "true"}}
+    for beside in ([], [sibling]):
+        written = cluster.run(script, "docker", beside=beside, volumes=volumes, mount=mounts)
+        expect(written.split(), ["/a/data", "/c/data"])
+
+
+@BY_DEFAULT.add
 def validation_checks_the_values_of_driver_options(cluster):
     file = pathlib.Path(sandbox.HOME, "values.hcl")
     for key, value, status in [
@@ -132,6 +143,7 @@ def validation_checks_the_values_of_driver_options(cluster):
         expect((key, result.returncode, f'"{value}"' in result.stderr), (key, status, status == 1))
 
 
+@HARDENED.add
 def no_port_becomes_public_unannounced(cluster):
     def is_announced(task):
         network = {"Mode": "none", "DynamicPorts": [{"Label": "web", "HostNetwork": "public"}]}
@@ -144,6 +156,7 @@ def no_port_becomes_public_unannounced(cluster):
     expect_in(answer[2].decode(), "not on its host_network")
 
 
+@HARDENED.add
 def rotated_logs_are_covered_too(cluster):
     logs = pathlib.Path("/usr/local/logs")
 
@@ -159,14 +172,6 @@ def rotated_logs_are_covered_too(cluster):
     expect(cluster.run(f"cat {rotated} {logs}/other.log"), "other")
 
 
+@HARDENED.add
 def a_task_inherits_no_password_of_a_proxy(cluster):
     expect(cluster.run("echo $FTP_PROXY $VAULT_PROXY_ADDR $RSYNC_PROXY"), "proxy:1")
-
-
-BY_DEFAULT = [
-    a_group_without_its_network_has_no_checks, a_check_aims_at_no_port_that_may_be_unmapped,
-    the_rule_for_a_volume_holds_for_its_indexed_names, no_socket_of_an_engine_is_dropped,
-    a_check_aims_at_no_address_that_may_be_the_hosts, a_network_without_an_address_has_no_checks,
-    the_logs_are_read_only_in_every_mount_of_a_container, validation_checks_the_values_of_driver_options,
-]
-HARDENED = [no_port_becomes_public_unannounced, rotated_logs_are_covered_too, a_task_inherits_no_password_of_a_proxy]

@@ -11,13 +11,16 @@ import ssl
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import Agent, eventually, expect, expect_in, request, sandbox, shell, wait
+from harness import Agent, Steps, eventually, expect, expect_in, request, sandbox, shell, wait
 from harness.engines import Engine
 
 NUMBERS = itertools.count()
 # Both lie in directories that exec tasks see.
 CONFIGURATION, DATA = pathlib.Path("/etc/cluster"), pathlib.Path("/usr/local/state")
 DISKS = pathlib.Path("/usr/local/disks")
+
+BY_DEFAULT = Steps()
+HARDENED = Steps()
 
 
 class SingleAgent:
@@ -99,13 +102,6 @@ class Secured(SingleAgent):
         super().stop()
 
 
-def a_task_never_sees_the_agents_files(cluster):
-    # Not even if their modes would let it.
-    shell(f"chmod -R a+rX {CONFIGURATION} && chmod a+rx {DATA}")
-    expect(cluster.run(f"find {CONFIGURATION} {DATA} -mindepth 1 | head -3"), "")
-    expect(cluster.run(f"ls {CONFIGURATION} {DATA} 2>&- | head -3", "docker"), "")
-
-
 @contextlib.contextmanager
 def passed_directory(cluster, name):
     """A descriptor of the directory, from an exec task that runs until the end of the block."""
@@ -124,105 +120,7 @@ def passed_directory(cluster, name):
         expect(output.result(), "")
 
 
-def the_covers_outlast_their_task(cluster):
-    with passed_directory(cluster, DATA.parent) as directory:
-        kept = os.dup(directory)
-    expect([os.access(name, os.F_OK, dir_fd=kept) for name in (DATA.name, f"{DATA.name}/server")], [True, False])
-    os.close(kept)
-
-
-def a_passed_directory_shows_root_no_closed_files(cluster):
-    shell("install -d -m 710 -g more /etc/keys && echo key > /etc/keys/key && chmod 644 /etc/keys/key")
-    with passed_directory(cluster, "/etc") as directory:
-        expect([os.stat(name, dir_fd=directory).st_size > 0 for name in ("passwd", "only-root")], [True, False])
-        expect(os.access("keys/key", os.F_OK, dir_fd=directory), False)
-    expect(cluster.run("cat /etc/keys/key", task={"User": "app"}), "key")
-
-
-def a_task_that_is_not_root_has_no_rights_over_roots_files(cluster):
-    expect_in(cluster.run("cat /etc/only-root"), "Permission denied")
-    expect(cluster.run("/usr/local/privileged-id -u; grep CapEff /proc/self/status").split(),
-           ["65534", "CapEff:", "0000000000000400"])
-    expect_in(cluster.run("true", cap_add=["dac_override"]), "failed: ", "allow_caps")
-
-
-def a_task_has_its_users_groups(cluster):
-    expect(cluster.run("id -u; id -G", task={"User": "app"}).split(), ["4100", "4100", "4200"])
-    expect(cluster.run("id -G; grep Groups /proc/self/status").split(), ["65534", "Groups:"])
-    group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks"}}}
-    task = {"User": "app", "VolumeMounts": [{"Volume": "v", "Destination": "/etc/more"}]}
-    expect(cluster.run("id -G", task=task, group=group), "4100 4200")
-    task["VolumeMounts"][0]["Destination"] = "/etc"
-    expect_in(cluster.run("true", task=task, group=group), "failed: ")
-    (DISKS / "resolv.conf").unlink(missing_ok=True)
-
-
-def a_task_owns_what_the_agent_writes_for_it(cluster):
-    template = {"DestPath": "local/made/key", "EmbeddedTmpl": "mine", "Perms": "0600"}
-    script = "cat local/made/key && touch local/made/more secrets/more alloc/data/more tmp/more"
-    for user in ("", "app"):
-        expect(cluster.run(script, task={"User": user, "Templates": [template]}), "mine")
-    shell(f"mkdir -p {sandbox.HOME}/www/tree && cd {sandbox.HOME}/www && echo hi > tree/a && tar czf tree.tgz tree")
-    server = subprocess.Popen(["busybox", "httpd", "-f", "-p", "8000", "-h", f"{sandbox.HOME}/www"])
-    artifact = {"GetterSource": f"http://{sandbox.ADDRESS}:8000/tree.tgz", "RelativeDest": "local/deep/er"}
-    eventually(lambda: request(artifact["GetterSource"]))
-    script = "cd local/deep && touch b er/b er/tree/b && cat er/tree/a"
-    expect(cluster.run(script, task={"Artifacts": [artifact]}), "hi")
-    server.kill()
-
-
-def a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own(cluster):
-    output = cluster.run("grep Seccomp: /proc/self/status; cat /proc/self/oom_score_adj; unshare --user true")
-    expect(output.split()[:3], ["Seccomp:", "2", "0"])
-    expect_in(output, "Operation not permitted")
-    # Threads are made by a call that the profile has to look into.
-    expect(cluster.run("/usr/bin/python3 -c 'import threading; threading.Thread(target=print, args=[1]).start()'"), "1")
-
-
-def a_job_stays_in_its_allocation(cluster):
-    expect(cluster.run("echo $$"), "1")
-    for driver, setting, config in (
-            ("exec", "allowed_modes.pid", {"pid_mode": "host"}), ("exec", "allowed_modes.ipc", {"ipc_mode": "host"}),
-            ("docker", "allow_devices", {"devices": [{"host_path": "/dev/loop0"}]}),
-            ("docker", "allowed_modes.network", {"network_mode": "container:other"}),
-            ("docker", "allow_security_opts", {"security_opt": ["seccomp=unconfined"]})):
-        expect_in(cluster.run("true", driver, **config), "failed: ", setting)
-    expect(cluster.run("ls /dev/usual", "docker", devices=[{"host_path": "/dev/zero", "container_path": "/dev/usual"}]),
-           "/dev/usual")
-
-
-def a_forbidden_path_that_is_made_of_a_secret_is_not_logged(cluster):
-    agent, secret = cluster.agent, "hush-7c1e"
-    agent.ask("var/nomad/jobs/curious", {"Items": {"path": secret}}, "PUT")
-    text = "{{with nomadVar `nomad/jobs/curious`}}{{nomadVar .path.Value}}{{end}}"
-    task = {"Name": "t", "Driver": "exec", "Config": {"command": "/bin/true"},
-            "Templates": [{"DestPath": "local/f", "EmbeddedTmpl": text}]}
-    agent.ask("jobs", {"Job": {"ID": "curious", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}})
-    wait("the event", lambda: "Missing: nomad.var.block([redacted]" in agent.log.read_text())
-    agent.ask("job/curious", method="DELETE")
-    expect_in(agent.log.read_text(), "error querying for a template")
-    expect([line for line in agent.log.read_text().splitlines() if secret in line], [])
-
-
-def no_secret_appears_in_a_log_at_any_level(cluster):
-    agent = cluster.agent
-    link = agent.ask("acl/token/onetime", method="POST")["OneTimeToken"]["OneTimeSecretID"]
-    agent.request(f"/ui/?ott={link}")
-    agent.ask("acl/token/onetime/exchange", {"OneTimeSecretID": link})
-    token = agent.ask("acl/token", {"Type": "management"})["SecretID"]
-    agent.request(f"/v1/jobs?token={token}", headers={"X-Nomad-Token": token + "0"})
-    agent.ask("var/a", {"Items": {"password": "value-of-a-variable"}}, "PUT")
-    expect(agent.request("/v1/var/a?cas=1", {"Items": {"password": "other"}}, "PUT")[0], 409)
-    agent.request("/v1/client/allocation/none/exec?command=argument-of-a-command")
-    gossip = re.search(r'encrypt += "(.*)"', (CONFIGURATION / "secure.hcl").read_text())[1]
-    agent.ask("agent/keyring/install", {"Key": gossip})
-    agent.ask("jobs?prefix=last")
-    eventually(lambda: expect_in(agent.log.read_text(), "/v1/jobs?prefix=last"))
-    log = agent.log.read_text().partition("Log data will stream")[2]
-    secrets = [link, token, agent.token, gossip, "value-of-a-variable", "argument-of-a-command", "eyJ"]
-    expect([secret for secret in secrets if secret in log], [])
-
-
+@BY_DEFAULT.add
 def a_jobs_templates_and_config_expressions_run_in_a_child_process(cluster):
     def signal_interpreters(number):
         for pid, command in sandbox.processes().items():
@@ -259,13 +157,121 @@ def a_jobs_templates_and_config_expressions_run_in_a_child_process(cluster):
     wait("its end", lambda: state()["State"] == "dead", 120)
 
 
-BY_DEFAULT = [
-    a_jobs_templates_and_config_expressions_run_in_a_child_process, a_passed_directory_shows_root_no_closed_files,
-    a_task_never_sees_the_agents_files, a_task_that_is_not_root_has_no_rights_over_roots_files,
-    the_covers_outlast_their_task, a_task_has_its_users_groups, a_task_owns_what_the_agent_writes_for_it,
-    a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own, a_job_stays_in_its_allocation,
-    a_forbidden_path_that_is_made_of_a_secret_is_not_logged, no_secret_appears_in_a_log_at_any_level,
-]
+@BY_DEFAULT.add
+def a_passed_directory_shows_root_no_closed_files(cluster):
+    shell("install -d -m 710 -g more /etc/keys && echo key > /etc/keys/key && chmod 644 /etc/keys/key")
+    with passed_directory(cluster, "/etc") as directory:
+        expect([os.stat(name, dir_fd=directory).st_size > 0 for name in ("passwd", "only-root")], [True, False])
+        expect(os.access("keys/key", os.F_OK, dir_fd=directory), False)
+    expect(cluster.run("cat /etc/keys/key", task={"User": "app"}), "key")
+
+
+@BY_DEFAULT.add
+def a_task_never_sees_the_agents_files(cluster):
+    # Not even if their modes would let it.
+    shell(f"chmod -R a+rX {CONFIGURATION} && chmod a+rx {DATA}")
+    expect(cluster.run(f"find {CONFIGURATION} {DATA} -mindepth 1 | head -3"), "")
+    expect(cluster.run(f"ls {CONFIGURATION} {DATA} 2>&- | head -3", "docker"), "")
+
+
+@BY_DEFAULT.add
+def a_task_that_is_not_root_has_no_rights_over_roots_files(cluster):
+    expect_in(cluster.run("cat /etc/only-root"), "Permission denied")
+    expect(cluster.run("/usr/local/privileged-id -u; grep CapEff /proc/self/status").split(),
+           ["65534", "CapEff:", "0000000000000400"])
+    expect_in(cluster.run("true", cap_add=["dac_override"]), "failed: ", "allow_caps")
+
+
+@BY_DEFAULT.add
+def the_covers_outlast_their_task(cluster):
+    with passed_directory(cluster, DATA.parent) as directory:
+        kept = os.dup(directory)
+    expect([os.access(name, os.F_OK, dir_fd=kept) for name in (DATA.name, f"{DATA.name}/server")], [True, False])
+    os.close(kept)
+
+
+@BY_DEFAULT.add
+def a_task_has_its_users_groups(cluster):
+    expect(cluster.run("id -u; id -G", task={"User": "app"}).split(), ["4100", "4100", "4200"])
+    expect(cluster.run("id -G; grep Groups /proc/self/status").split(), ["65534", "Groups:"])
+    group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks"}}}
+    task = {"User": "app", "VolumeMounts": [{"Volume": "v", "Destination": "/etc/more"}]}
+    expect(cluster.run("id -G", task=task, group=group), "4100 4200")
+    task["VolumeMounts"][0]["Destination"] = "/etc"
+    expect_in(cluster.run("true", task=task, group=group), "failed: ")
+    (DISKS / "resolv.conf").unlink(missing_ok=True)
+
+
+@BY_DEFAULT.add
+def a_task_owns_what_the_agent_writes_for_it(cluster):
+    template = {"DestPath": "local/made/key", "EmbeddedTmpl": "mine", "Perms": "0600"}
+    script = "cat local/made/key && touch local/made/more secrets/more alloc/data/more tmp/more"
+    for user in ("", "app"):
+        expect(cluster.run(script, task={"User": user, "Templates": [template]}), "mine")
+    shell(f"mkdir -p {sandbox.HOME}/www/tree && cd {sandbox.HOME}/www && echo hi > tree/a && tar czf tree.tgz tree")
+    server = subprocess.Popen(["busybox", "httpd", "-f", "-p", "8000", "-h", f"{sandbox.HOME}/www"])
+    artifact = {"GetterSource": f"http://{sandbox.ADDRESS}:8000/tree.tgz", "RelativeDest": "local/deep/er"}
+    eventually(lambda: request(artifact["GetterSource"]))
+    script = "cd local/deep && touch b er/b er/tree/b && cat er/tree/a"
+    expect(cluster.run(script, task={"Artifacts": [artifact]}), "hi")
+    server.kill()
+
+
+@BY_DEFAULT.add
+def a_task_has_a_seccomp_profile_and_an_oom_score_of_its_own(cluster):
+    output = cluster.run("grep Seccomp: /proc/self/status; cat /proc/self/oom_score_adj; unshare --user true")
+    expect(output.split()[:3], ["Seccomp:", "2", "0"])
+    expect_in(output, "Operation not permitted")
+    # Threads are made by a call that the profile has to look into.
+    expect(cluster.run("/usr/bin/python3 -c 'import threading; threading.Thread(target=print, args=[1]).start()'"), "1")
+
+
+@BY_DEFAULT.add
+def a_job_stays_in_its_allocation(cluster):
+    expect(cluster.run("echo $$"), "1")
+    for driver, setting, config in (
+            ("exec", "allowed_modes.pid", {"pid_mode": "host"}), ("exec", "allowed_modes.ipc", {"ipc_mode": "host"}),
+            ("docker", "allow_devices", {"devices": [{"host_path": "/dev/loop0"}]}),
+            ("docker", "allowed_modes.network", {"network_mode": "container:other"}),
+            ("docker", "allow_security_opts", {"security_opt": ["seccomp=unconfined"]})):
+        expect_in(cluster.run("true", driver, **config), "failed: ", setting)
+    expect(cluster.run("ls /dev/usual", "docker", devices=[{"host_path": "/dev/zero", "container_path": "/dev/usual"}]),
+           "/dev/usual")
+
+
+@BY_DEFAULT.add
+def a_forbidden_path_that_is_made_of_a_secret_is_not_logged(cluster):
+    agent, secret = cluster.agent, "hush-7c1e"
+    agent.ask("var/nomad/jobs/curious", {"Items": {"path": secret}}, "PUT")
+    text = "{{with nomadVar `nomad/jobs/curious`}}{{nomadVar .path.Value}}{{end}}"
+    task = {"Name": "t", "Driver": "exec", "Config": {"command": "/bin/true"},
+            "Templates": [{"DestPath": "local/f", "EmbeddedTmpl": text}]}
+    agent.ask("jobs", {"Job": {"ID": "curious", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}})
+    wait("the event", lambda: "Missing: nomad.var.block([redacted]" in agent.log.read_text())
+    agent.ask("job/curious", method="DELETE")
+    expect_in(agent.log.read_text(), "error querying for a template")
+    expect([line for line in agent.log.read_text().splitlines() if secret in line], [])
+
+
+@BY_DEFAULT.add
+def no_secret_appears_in_a_log_at_any_level(cluster):
+    agent = cluster.agent
+    link = agent.ask("acl/token/onetime", method="POST")["OneTimeToken"]["OneTimeSecretID"]
+    agent.request(f"/ui/?ott={link}")
+    agent.ask("acl/token/onetime/exchange", {"OneTimeSecretID": link})
+    token = agent.ask("acl/token", {"Type": "management"})["SecretID"]
+    agent.request(f"/v1/jobs?token={token}", headers={"X-Nomad-Token": token + "0"})
+    agent.ask("var/a", {"Items": {"password": "value-of-a-variable"}}, "PUT")
+    expect(agent.request("/v1/var/a?cas=1", {"Items": {"password": "other"}}, "PUT")[0], 409)
+    agent.request("/v1/client/allocation/none/exec?command=argument-of-a-command")
+    gossip = re.search(r'encrypt += "(.*)"', (CONFIGURATION / "secure.hcl").read_text())[1]
+    agent.ask("agent/keyring/install", {"Key": gossip})
+    agent.ask("jobs?prefix=last")
+    eventually(lambda: expect_in(agent.log.read_text(), "/v1/jobs?prefix=last"))
+    log = agent.log.read_text().partition("Log data will stream")[2]
+    secrets = [link, token, agent.token, gossip, "value-of-a-variable", "argument-of-a-command", "eyJ"]
+    expect([secret for secret in secrets if secret in log], [])
+
 
 HARDENING = """
 trusted_networks = ["10.0.0.0/24"]
@@ -323,6 +329,7 @@ class Hardened(SingleAgent):
         self.await_driver("exec")
 
 
+@HARDENED.add
 def a_protection_is_never_accepted_and_dropped(cluster):
     expect_in(cluster.run("true", "raw_exec"), "failed: ", "denied_host_uids")
     expect_in(cluster.run("true", task={"User": "app"}), "failed: ", "denied_host_uids")
@@ -333,11 +340,13 @@ def a_protection_is_never_accepted_and_dropped(cluster):
     expect(sorted(cluster.agent.ask("nodes")[0]["Drivers"]), ["exec", "raw_exec"])
 
 
+@HARDENED.add
 def the_operators_consent_counts(cluster):
     expect(cluster.run("grep CapEff /proc/self/status", cap_add=["ipc_lock"]).split()[-1], "0000000000004400")
     expect(cluster.run("[ $$ != 1 ] && echo shared", pid_mode="host"), "shared")
 
 
+@HARDENED.add
 def a_key_file_is_hidden_in_a_volume_too(cluster):
     group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "etc", "ReadOnly": True}}}
     task = {"VolumeMounts": [{"Volume": "v", "Destination": "/host"}]}
@@ -345,6 +354,7 @@ def a_key_file_is_hidden_in_a_volume_too(cluster):
            "/host/passwd")
 
 
+@HARDENED.add
 def ports_are_open_only_where_the_operator_expects(cluster):
     task = {"Name": "t", "Driver": "exec", "Config": {"command": "/bin/busybox", "args": ["httpd", "-f", "-p", "8080"]}}
     network = {"Mode": "bridge", "ReservedPorts": [{"Label": "web", "Value": 8001, "To": 8080}]}
@@ -364,9 +374,3 @@ def ports_are_open_only_where_the_operator_expects(cluster):
     expect(answers("198.51.100.1"), False)
     cluster.agent.ask("job/web", method="DELETE")
     wait("its end", lambda: cluster.agent.ask("job/web/allocations")[0]["ClientStatus"] == "complete")
-
-
-HARDENED = [
-    a_protection_is_never_accepted_and_dropped, the_operators_consent_counts, a_key_file_is_hidden_in_a_volume_too,
-    ports_are_open_only_where_the_operator_expects,
-]

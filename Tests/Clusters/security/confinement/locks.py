@@ -7,10 +7,13 @@ import signal
 import subprocess
 
 from forming import joining
-from harness import expect, expect_in, wait
+from harness import Steps, expect, expect_in, wait
 from harness.host import sleepers
 
+STEPS = Steps()
 
+
+@STEPS.add
 def a_command_does_not_outlive_its_lock(cluster):
     api = cluster.api
     environment = {"PATH": os.environ["PATH"], "NOMAD_ADDR": api.url, "NOMAD_TOKEN": api.token,
@@ -50,6 +53,3 @@ def a_command_does_not_outlive_its_lock(cluster):
     expect_in(start("-shell=false", "absent", "no-such-program").communicate(timeout=60)[1], "not found")
     os.close(screen)
     os.close(terminal)
-
-
-ALL = [a_command_does_not_outlive_its_lock]

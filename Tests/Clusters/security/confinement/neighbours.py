@@ -16,12 +16,14 @@ import threading
 import time
 
 from forming import joining
-from harness import expect, expect_in, sandbox, shell, wait
+from harness import Steps, expect, expect_in, sandbox, shell, wait
 from security.client_access import running
 
 from .jobs import CONFIGURATION, DISKS
 
 BRIDGE = {"Networks": [{"Mode": "bridge"}]}
+
+STEPS = Steps()
 
 
 def inside(*words):
@@ -29,6 +31,7 @@ def inside(*words):
     return ["nsenter", "--net=/run/netns/secured", *words]
 
 
+@STEPS.add
 def a_read_only_volume_is_read_only_in_all_its_file_systems(cluster):
     group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks", "ReadOnly": True}}}
     task = {"VolumeMounts": [{"Volume": "v", "Destination": "/v"}]}
@@ -38,6 +41,7 @@ def a_read_only_volume_is_read_only_in_all_its_file_systems(cluster):
     shell(f"touch '{DISKS}/second disk/by-the-host'")
 
 
+@STEPS.add
 def the_engine_gets_no_path_in_a_read_only_volume(cluster):
     """Another job could rename the directories on such a path before the engine has followed it."""
     group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks", "ReadOnly": True}}}
@@ -54,6 +58,7 @@ def the_engine_gets_no_path_in_a_read_only_volume(cluster):
     expect(["/.mounts." in sources[place] for place in ("/v", "/v/second disk")], [True, True])
 
 
+@STEPS.add
 def no_text_of_a_job_becomes_an_option_of_the_engine(cluster):
     group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks"}}}
     mount = {"Volume": "v", "Destination": "/v,b"}
@@ -67,6 +72,7 @@ def no_text_of_a_job_becomes_an_option_of_the_engine(cluster):
     expect_in(cluster.run("true", "docker", logging=[{"config": [{"MAX-SIZE": "1m"}]}]), "failed: ", "volumes.enabled")
 
 
+@STEPS.add
 def the_agents_files_are_covered_wherever_a_mount_lands(cluster):
     # Another task has put a link where /etc will be mounted.
     link = {"Name": "link", "Driver": "docker", "Lifecycle": {"Hook": "prestart"}, "Resources": {"MemoryMB": 64},
@@ -78,6 +84,7 @@ def the_agents_files_are_covered_wherever_a_mount_lands(cluster):
     expect([line for line in shell("cat /proc/self/mounts").splitlines() if "/views" in line], [])
 
 
+@STEPS.add
 def the_runtime_follows_no_link_that_a_task_can_make(cluster):
     home, runtime = pathlib.Path(sandbox.HOME), shutil.which("runc")
     shutil.copy(runtime, home / "runc")
@@ -103,6 +110,15 @@ def the_runtime_follows_no_link_that_a_task_can_make(cluster):
     expect_in(cluster.run("true", beside=[link]), "failed: ", "/dev is no longer a directory")
 
 
+@STEPS.add
+def a_job_chooses_no_address_on_the_bridge(cluster):
+    for name, value in (("MAC", "02:00:00:00:00:42"), ("IP", "172.26.64.42")):
+        group = {"Networks": [{"Mode": "bridge", "CNI": {"Args": {name: value}}}]}
+        expect_in(cluster.run("true", group=group), "failed: ", f"the bridge takes no {name}")
+    expect(cluster.run("echo ran", group={"Networks": [{"Mode": "bridge", "CNI": {"Args": {"TEAM": "a"}}}]}), "ran")
+
+
+@STEPS.add
 def no_file_of_a_task_is_where_the_runtime_works(cluster):
     link = {"Name": "link", "Driver": "docker", "Lifecycle": {"Hook": "prestart"}, "Resources": {"MemoryMB": 64},
             "Config": {"image": "busybox:1", "command": "ln", "args": ["-s", "local", "/t/alloc"],
@@ -113,12 +129,14 @@ def no_file_of_a_task_is_where_the_runtime_works(cluster):
     expect_in(cluster.run("true", task=task, group=group), "failed: ", "the runtime relies on /sys")
 
 
+@STEPS.add
 def a_working_directory_is_entered_with_the_rights_of_the_task(cluster):
     shell("mkdir -p /usr/local/closed/inner && chmod 700 /usr/local/closed")
     expect_in(cluster.run("true", work_dir="/usr/local/closed/inner"), "failed: ", "Exit Code: 126")
     expect(cluster.run("touch file; pwd; env | grep WORK_DIR", work_dir="/local/new/inner"), "/local/new/inner")
 
 
+@STEPS.add
 def a_link_as_the_target_of_a_mount_leaves_the_logs_read_only(cluster):
     link = {"Name": "link", "Driver": "exec", "Lifecycle": {"Hook": "prestart"}, "Resources": {"MemoryMB": 64},
             "Config": {"command": "sh", "args": ["-c", "ln -s . /alloc/data/link; ln -s /local /alloc/link"]}}
@@ -126,17 +144,12 @@ def a_link_as_the_target_of_a_mount_leaves_the_logs_read_only(cluster):
     expect_in(cluster.run("touch /alloc/data/logs/new", "docker", beside=[link], mount=[mount]), "Read-only")
 
 
-def a_job_chooses_no_address_on_the_bridge(cluster):
-    for name, value in (("MAC", "02:00:00:00:00:42"), ("IP", "172.26.64.42")):
-        group = {"Networks": [{"Mode": "bridge", "CNI": {"Args": {name: value}}}]}
-        expect_in(cluster.run("true", group=group), "failed: ", f"the bridge takes no {name}")
-    expect(cluster.run("echo ran", group={"Networks": [{"Mode": "bridge", "CNI": {"Args": {"TEAM": "a"}}}]}), "ran")
-
-
+@STEPS.add
 def an_allocations_directory_is_closed_to_the_local_users_and_no_container_opens_it(cluster):
     expect_in(cluster.run("true", "docker", volumes=["..:/x"]), "failed: ", "volumes.enabled")
 
 
+@STEPS.add
 def the_pause_container_runs_the_agents_own_image(cluster):
     def image():
         script = "until [ -e /alloc/data/seen ]; do sleep 0.1; done"
@@ -159,6 +172,7 @@ def the_pause_container_runs_the_agents_own_image(cluster):
     expect(cluster.run("echo imported again", "docker", group=BRIDGE), "imported again")
 
 
+@STEPS.add
 def a_job_takes_no_port_from_a_program_of_the_host(cluster):
     def run(port, driver="exec"):
         network = {"Mode": "bridge", "ReservedPorts": [{"Label": "web", "Value": port, "To": 8080}]}
@@ -176,6 +190,7 @@ def a_job_takes_no_port_from_a_program_of_the_host(cluster):
     expect([run(8002), run(8002, "docker")], ["mapped", "mapped"])
 
 
+@STEPS.add
 def a_stream_at_a_servers_own_client_ends_with_its_token(cluster):
     agent = cluster.agent
     task = {"Name": "t", "Driver": "exec", "Resources": {"MemoryMB": 64},
@@ -198,11 +213,13 @@ def a_stream_at_a_servers_own_client_ends_with_its_token(cluster):
     expect(is_in_time, True)
 
 
+@STEPS.add
 def a_secured_client_looks_for_no_consul(cluster):
     expect(cluster.false_consul.poll(), None)
     expect_in(cluster.agent.log.read_text(), "not looking for Consul")
 
 
+@STEPS.add
 def with_acls_dns_listens_on_loopback(cluster):
     joining.PROGRAMS = cluster.bin
     machine = joining.Machine("bound", 31)
@@ -213,6 +230,7 @@ def with_acls_dns_listens_on_loopback(cluster):
     expect(found, ["0100007F"])
 
 
+@STEPS.add
 def the_token_of_the_local_agent_goes_to_no_other(cluster):
     tokens = []
 
@@ -244,6 +262,7 @@ def the_token_of_the_local_agent_goes_to_no_other(cluster):
     expect_in(advice, "Send it no token")
 
 
+@STEPS.add
 def strangers_have_little_room_for_large_bodies(cluster):
     def begin(token):
         connection = cluster.agent.context.wrap_socket(
@@ -264,18 +283,3 @@ def strangers_have_little_room_for_large_bodies(cluster):
     wait("the warning", lambda: "requests are using too much memory" in cluster.agent.log.read_text())
     expect([is_answered(each) for each in known], [True] * 4)
     expect(all([is_answered(each) for each in unknown]), False)
-
-
-ALL = [
-    a_read_only_volume_is_read_only_in_all_its_file_systems, the_engine_gets_no_path_in_a_read_only_volume,
-    no_text_of_a_job_becomes_an_option_of_the_engine, the_agents_files_are_covered_wherever_a_mount_lands,
-    the_runtime_follows_no_link_that_a_task_can_make, a_job_chooses_no_address_on_the_bridge,
-    no_file_of_a_task_is_where_the_runtime_works, a_working_directory_is_entered_with_the_rights_of_the_task,
-    a_link_as_the_target_of_a_mount_leaves_the_logs_read_only,
-    an_allocations_directory_is_closed_to_the_local_users_and_no_container_opens_it,
-    the_pause_container_runs_the_agents_own_image,
-    a_job_takes_no_port_from_a_program_of_the_host, a_stream_at_a_servers_own_client_ends_with_its_token,
-    a_secured_client_looks_for_no_consul,
-    with_acls_dns_listens_on_loopback, the_token_of_the_local_agent_goes_to_no_other,
-    strangers_have_little_room_for_large_bodies,
-]

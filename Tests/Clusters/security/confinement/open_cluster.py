@@ -5,7 +5,7 @@ import os
 import socket
 import subprocess
 
-from harness import Agent, expect, expect_in, rpc, sandbox, shell, wait
+from harness import Agent, Steps, expect, expect_in, rpc, sandbox, shell, wait
 
 SETTINGS = """
 server {
@@ -19,6 +19,8 @@ JOB = {"ID": "j", "TaskGroups": [{"Name": "g", "Count": 0, "Tasks": [
     {"Name": "t", "Driver": "raw_exec", "Config": {"command": "true"}}]}]}
 NODE = {"ID": "11111111-2222-4333-8444-555555555555", "SecretID": "99999999-2222-4333-8444-555555555555",
         "Name": "guest", "Datacenter": "dc1", "Attributes": {"nomad.version": "1.11.3"}}
+
+STEPS = Steps()
 
 
 class Open:
@@ -44,6 +46,7 @@ class Open:
             return str(error)
 
 
+@STEPS.add
 def ports_4646_http_and_4647_rpc_and_raft_show_jobs_but_no_variable(cluster):
     cluster.locally("var", "put", "listed", "password=hush")
     expect(cluster.agent.request("/v1/jobs")[0], 200)
@@ -52,6 +55,7 @@ def ports_4646_http_and_4647_rpc_and_raft_show_jobs_but_no_variable(cluster):
     expect_in(cluster.refusal("Variables.Read", Path="listed"), "is not allowed from")
 
 
+@STEPS.add
 def changes_over_http_are_open_only_to_trusted_hosts(cluster):
     cluster.locally("var", "put", "a", "password=hush")
     expect(cluster.agent.request("/v1/jobs")[0], 200)
@@ -59,6 +63,7 @@ def changes_over_http_are_open_only_to_trusted_hosts(cluster):
         expect((path, cluster.agent.request("/v1/" + path, body)[0]), (path, 403))
 
 
+@STEPS.add
 def rpcs_that_could_take_down_a_region_come_only_from_trusted_hosts(cluster):
     for method in ("Operator.RaftRemovePeerByID", "Operator.TransferLeadershipToPeer",
                    "Operator.SchedulerSetConfiguration", "Operator.AutopilotSetConfiguration", "Job.Deregister",
@@ -67,12 +72,14 @@ def rpcs_that_could_take_down_a_region_come_only_from_trusted_hosts(cluster):
         expect_in(cluster.refusal(method), "is not allowed from")
 
 
+@STEPS.add
 def keyring_get_returns_the_root_keys_only_to_trusted_hosts(cluster):
     cluster.locally("var", "put", "b", "password=hush")
     key = json.loads(cluster.agent.request("/.well-known/jwks.json")[2])["keys"][0]["kid"]
     expect_in(cluster.refusal("Keyring.Get", KeyID=key), "is not allowed from")
 
 
+@STEPS.add
 def raft_connections_are_accepted_only_from_the_hosts_of_servers(cluster):
     # A server that took it for Raft would wait for a message. One that refuses it closes or resets it.
     with rpc.connect(cluster.agent.address) as connection, contextlib.suppress(ConnectionResetError):
@@ -80,10 +87,12 @@ def raft_connections_are_accepted_only_from_the_hosts_of_servers(cluster):
         expect(connection.recv(1), b"")
 
 
+@STEPS.add
 def a_server_without_encrypt_warns_once(cluster):
     expect(cluster.agent.log.read_text().count("gossip is not encrypted"), 1)
 
 
+@STEPS.add
 def dns_serves_only_private_addresses(cluster):
     shell(f"ip address add {PUBLIC}/32 dev lo && ip -n open route add {PUBLIC} via {sandbox.ADDRESS}")
     question = b"\x00\x01\x01\x00\x00\x01" + bytes(6) + b"\x03web\x07service\x05nomad\x00\x00\x01\x00\x01"
@@ -98,15 +107,6 @@ def dns_serves_only_private_addresses(cluster):
     expect([is_refused(sandbox.ADDRESS), is_refused(PUBLIC)], [False, True])
 
 
+@STEPS.add
 def anyone_who_can_reach_port_4647_can_register_as_a_client(cluster):
     expect_in(cluster.refusal("Node.Register", Node=NODE), "answered")
-
-
-ALL = [
-    ports_4646_http_and_4647_rpc_and_raft_show_jobs_but_no_variable,
-    changes_over_http_are_open_only_to_trusted_hosts, rpcs_that_could_take_down_a_region_come_only_from_trusted_hosts,
-    keyring_get_returns_the_root_keys_only_to_trusted_hosts,
-    raft_connections_are_accepted_only_from_the_hosts_of_servers,
-    a_server_without_encrypt_warns_once, dns_serves_only_private_addresses,
-    anyone_who_can_reach_port_4647_can_register_as_a_client,
-]

@@ -1,7 +1,7 @@
 """Who gets the traffic of a mapped port, and what a task on the bridge reaches, on a client with two addresses."""
 import subprocess
 
-from harness import Agent, eventually, expect, expect_in, sandbox, shell, wait
+from harness import Agent, Steps, eventually, expect, expect_in, sandbox, shell, wait
 
 from .jobs import SingleAgent, prepare_host
 
@@ -17,6 +17,9 @@ client {
 }
 """
 ADDRESSES = ("10.0.0.3", "10.0.0.4")
+
+STEPS = Steps()
+HARDENED = Steps()
 
 
 class Multihomed(SingleAgent):
@@ -52,6 +55,7 @@ def stop(cluster, name):
         "complete"})
 
 
+@STEPS.add
 def a_job_takes_no_port_from_another_allocation(cluster):
     def answers(word):
         eventually(lambda: expect([fetch(address, 8001) for address in ADDRESSES], [word, word]), 90)
@@ -72,6 +76,7 @@ def a_job_takes_no_port_from_another_allocation(cluster):
     stop(cluster, "first")
 
 
+@STEPS.add
 def a_task_on_the_bridge_does_not_reach_the_hosts_loopback(cluster):
     cluster.agent.ask("jobs", web("inner", 8002, "mapped"))
     eventually(lambda: expect(fetch("127.0.0.1", 8002, cluster.inside), "mapped"), 90)
@@ -97,6 +102,7 @@ def a_task_on_the_bridge_does_not_reach_the_hosts_loopback(cluster):
     stop(cluster, "inner")
 
 
+@HARDENED.add
 def one_rule_keeps_a_neighbour_on_the_public_link_from_private_ports(cluster):
     """Runs the remedy of docs/security/hardening.md on `jobs.Hardened`, which maps each port on its own address."""
     neighbour = ["nsenter", "--net=/run/netns/neighbour"]
@@ -120,7 +126,3 @@ def one_rule_keeps_a_neighbour_on_the_public_link_from_private_ports(cluster):
     shell(f"nsenter --net=/run/netns/hardened {remedy}")
     expect(reached(), ["", "", "private"])
     stop(cluster, "private")
-
-
-ALL = [a_job_takes_no_port_from_another_allocation, a_task_on_the_bridge_does_not_reach_the_hosts_loopback]
-HARDENED = [one_rule_keeps_a_neighbour_on_the_public_link_from_private_ports]

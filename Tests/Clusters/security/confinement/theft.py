@@ -15,7 +15,7 @@ import threading
 import uuid
 
 from forming import joining
-from harness import Agent, Failure, eventually, expect, expect_in, rpc, sandbox, wait
+from harness import Agent, Failure, Steps, eventually, expect, expect_in, rpc, sandbox, wait
 from security.client_access import through_socket
 
 SCRIPT = "echo $NOMAD_UNIX_ADDR $NOMAD_TOKEN > ../alloc/data/access; while :; do echo tick; sleep 1; done"
@@ -26,6 +26,8 @@ TASK = {
 }
 # Without the ban, its allocation would outlast a silent node by an hour.
 GROUP = {"Name": "g", "Tasks": [TASK], "Disconnect": {"LostAfter": 3600 * 10**9}}
+
+STEPS = Steps()
 
 
 class Joined:
@@ -87,6 +89,7 @@ class Joined:
         return any(self.api.request(path, headers={"X-Nomad-Token": token})[0] == 200 for path in paths)
 
 
+@STEPS.add
 def without_any_secret_a_stranger_learns_little(cluster):
     cluster.allocation()
 
@@ -99,6 +102,7 @@ def without_any_secret_a_stranger_learns_little(cluster):
         expect((path, status(path)), (path, 403))
 
 
+@STEPS.add
 def a_tasks_secrets_api_sock_needs_a_valid_token_on_every_path(cluster):
     ask, _ = through_socket(cluster.client, cluster.allocation())
     for path in ("status/leader", "agent/health", "metrics", "regions"):
@@ -107,6 +111,7 @@ def a_tasks_secrets_api_sock_needs_a_valid_token_on_every_path(cluster):
     os.chdir(sandbox.HOME)
 
 
+@STEPS.add
 def only_the_operating_system_user_reads_the_data_directory_and_an_allocations(cluster):
     def readable(*paths):
         # The directories above belong to the test, so they are opened for the question.
@@ -120,6 +125,7 @@ def only_the_operating_system_user_reads_the_data_directory_and_an_allocations(c
     expect([name for name in public if re.search("key|token|secure", name)], [])
 
 
+@STEPS.add
 def a_path_that_another_user_has_planted_is_refused(cluster):
     shared = pathlib.Path(sandbox.HOME) / "sticky"
     planted, own = shared / "planted", shared / "own"
@@ -137,6 +143,7 @@ def a_path_that_another_user_has_planted_is_refused(cluster):
     expect(list(shared.rglob("*.pem")), [])
 
 
+@STEPS.add
 def a_snapshot_or_the_raft_log_gives_nothing_once_its_secrets_are_replaced(cluster):
     """The steps of the guide. The task keeps running, and goes on reading its variables."""
     api, allocation = cluster.api, cluster.allocation()
@@ -173,6 +180,7 @@ def a_snapshot_or_the_raft_log_gives_nothing_once_its_secrets_are_replaced(clust
     wait("a new identity", lambda: cluster.works(cluster.credentials()[2]), 60)
 
 
+@STEPS.add
 def a_node_returns_to_a_snapshot_from_before_its_new_secret(cluster):
     api, before = cluster.api, cluster.credentials()[0]
     snapshot = api.request("/v1/operator/snapshot")[2]
@@ -183,6 +191,7 @@ def a_node_returns_to_a_snapshot_from_before_its_new_secret(cluster):
     wait("the new secret again", lambda: cluster.works(after) and not cluster.works(before), 120)
 
 
+@STEPS.add
 def a_ban_ends_all_that_a_key_has_obtained(cluster):
     api, client, allocation = cluster.api, cluster.client, cluster.allocation()
     stolen = eventually(cluster.working_credentials)
@@ -225,6 +234,7 @@ def a_ban_ends_all_that_a_key_has_obtained(cluster):
     eventually(cluster.working_credentials)
 
 
+@STEPS.add
 def a_disk_is_fetched_only_from_the_key_of_its_node(cluster):
     api, spare = cluster.api, joining.Machine("spare", 23)
     spare.config.mkdir(parents=True)
@@ -274,6 +284,7 @@ def a_disk_is_fetched_only_from_the_key_of_its_node(cluster):
         spare.stop()
 
 
+@STEPS.add
 def the_node_of_a_disk_neither_redirects_nor_sends_too_many_files(cluster):
     """Runs the agent's fetcher by itself, so that the limit can be small."""
     disk = io.BytesIO()
@@ -309,14 +320,3 @@ def the_node_of_a_disk_neither_redirects_nor_sends_too_many_files(cluster):
     expect_in(outcomes[1], "limit of 10 files")
     expect_in(outcomes[2], "bad response code: 302")
     expect(requests, [("/disk", None), ("/disk", None), ("/moved", None)])
-
-
-ALL = [
-    without_any_secret_a_stranger_learns_little, a_tasks_secrets_api_sock_needs_a_valid_token_on_every_path,
-    only_the_operating_system_user_reads_the_data_directory_and_an_allocations,
-    a_path_that_another_user_has_planted_is_refused,
-    a_snapshot_or_the_raft_log_gives_nothing_once_its_secrets_are_replaced,
-    a_node_returns_to_a_snapshot_from_before_its_new_secret,
-    a_ban_ends_all_that_a_key_has_obtained, a_disk_is_fetched_only_from_the_key_of_its_node,
-    the_node_of_a_disk_neither_redirects_nor_sends_too_many_files,
-]

@@ -8,13 +8,15 @@ import socket
 import threading
 import time
 
-from harness import Agent, Failure, eventually, expect, expect_in, rpc, wait
+from harness import Agent, Failure, Steps, eventually, expect, expect_in, rpc, wait
 from harness.websocket import Closed, WebSocket
 from security.client_access import ACL, CLIENT, SERVER, execute, make_token, running, start, status
 
 RELAY = "127.0.0.9"
 TASK = {"Name": "t", "Driver": "raw_exec",
         "Config": {"command": "sh", "args": ["-c", "trap '' HUP; while :; do echo tick; sleep 0.5; done"]}}
+
+STEPS = Steps()
 
 
 class Tapped:
@@ -65,6 +67,7 @@ class Tapped:
             agent.kill()
 
 
+@STEPS.add
 def a_callers_token_never_reaches_a_node(cluster):
     server, allocation, node = cluster.server, cluster.allocation, cluster.node
     for path in ("overview", f"client/stats?node_id={node}", f"client/metadata?node_id={node}",
@@ -87,6 +90,7 @@ def a_callers_token_never_reaches_a_node(cluster):
     expect(server.token in cluster.heard(), False)
 
 
+@STEPS.add
 def what_a_node_gets_instead_is_good_for_nothing_else(cluster):
     server = cluster.server
     cluster.forget()
@@ -125,6 +129,7 @@ def converse(agent, path, secret):
     return lambda: [peer.receive()]
 
 
+@STEPS.add
 def the_end_of_a_token_holds_on_connections_that_are_open(cluster):
     server, allocation = cluster.server, running(cluster.server)
     rules = """namespace "default" {
@@ -165,6 +170,7 @@ def the_end_of_a_token_holds_on_connections_that_are_open(cluster):
                     raise Failure(f"{name} goes on without its token")
 
 
+@STEPS.add
 def one_address_cannot_keep_a_client_from_serving(cluster):
     query = "GET /v1/acl/auth-methods?index=999999&wait=5m HTTP/1.1\r\nHost: a\r\n\r\n"
     with contextlib.ExitStack() as stack:
@@ -177,9 +183,3 @@ def one_address_cannot_keep_a_client_from_serving(cluster):
         answered = wait("a refusal", lambda: select.select(connections, [], [], 0)[0])
         expect_in(answered[0].recv(100).decode(), "429")
         expect(status(cluster.client, "jobs", cluster.server.token), 200)
-
-
-ALL = [
-    a_callers_token_never_reaches_a_node, what_a_node_gets_instead_is_good_for_nothing_else,
-    the_end_of_a_token_holds_on_connections_that_are_open, one_address_cannot_keep_a_client_from_serving,
-]

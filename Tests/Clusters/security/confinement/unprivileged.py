@@ -2,13 +2,15 @@
 import json
 import socket
 
-from harness import Agent, eventually, expect, expect_in
+from harness import Agent, Steps, eventually, expect, expect_in
 
 from .jobs import SingleAgent, start_engine
 
 SETTINGS = "server {\n  enabled = true\n  bootstrap_expect = 1\n}\nclient { enabled = true }\n"
 SIBLING = {"Name": "other", "Driver": "docker", "Resources": {"MemoryMB": 64},
            "Config": {"image": "busybox:1", "command": "true"}}
+
+STEPS = Steps()
 
 
 class Unprivileged(SingleAgent):
@@ -22,6 +24,7 @@ class Unprivileged(SingleAgent):
         self.await_driver("docker")
 
 
+@STEPS.add
 def an_agent_that_may_not_mount_passes_on_no_source_that_a_sibling_can_replace(cluster):
     for source in ("../alloc/data", "../alloc/logs", "../other/local"):
         expect_in(cluster.run("true", "docker", beside=[SIBLING], volumes=[f"{source}:/x"]),
@@ -33,6 +36,7 @@ def an_agent_that_may_not_mount_passes_on_no_source_that_a_sibling_can_replace(c
     expect_in(cluster.run("true", "docker", volumes=["../alloc/data:/x"]), "failed: ", "may not mount")
 
 
+@STEPS.add
 def a_containers_own_ports_take_none_from_a_program_of_the_host(cluster):
     def run(**config):
         network = {"ReservedPorts": [{"Label": "web", "Value": 8003, "To": 8080}]}
@@ -46,6 +50,7 @@ def a_containers_own_ports_take_none_from_a_program_of_the_host(cluster):
     expect([run(), run()], ["started", "started"])
 
 
+@STEPS.add
 def the_arguments_of_a_program_in_retry_join_are_not_shown(cluster):
     # The program repeats its argument in its error.
     secret = "hush-of-a-program"
@@ -59,6 +64,7 @@ def the_arguments_of_a_program_in_retry_join_are_not_shown(cluster):
         expect((role, secret in shown), (role, False))
 
 
+@STEPS.add
 def the_arguments_of_the_backup_command_are_not_shown(cluster):
     # The program repeats its argument in its error.
     secret = "hush-of-a-backup"
@@ -70,10 +76,3 @@ def the_arguments_of_the_backup_command_are_not_shown(cluster):
     shown = json.dumps(agent.ask("agent/self")) + overview + agent.log.read_text()
     agent.kill()
     expect(secret in shown, False)
-
-
-ALL = [
-    an_agent_that_may_not_mount_passes_on_no_source_that_a_sibling_can_replace,
-    a_containers_own_ports_take_none_from_a_program_of_the_host, the_arguments_of_a_program_in_retry_join_are_not_shown,
-    the_arguments_of_the_backup_command_are_not_shown,
-]

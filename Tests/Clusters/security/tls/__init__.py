@@ -5,13 +5,13 @@ from . import mixed, own, speed
 from .site import Site
 
 
-@marks.each("part", [own.refusals, own.reload, own.upgrade, own.openssl, own.crowd])
+@marks.each("part", own.PARTS)
 def test_tls(options, part):
     part(Site(part.__name__, options.bin, options.nomad))
 
 
 @marks.manual
 @marks.peers("nomad")
-@marks.each("part", [mixed.with_ours, mixed.with_theirs, mixed.fallback, speed.heartbeats])
+@marks.each("part", [*mixed.PARTS, speed.heartbeats])
 def test_beside_nomad(options, part):
     part(Site(part.__name__, options.bin, options.nomad))

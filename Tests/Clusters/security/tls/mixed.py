@@ -1,5 +1,5 @@
 """A region with servers and clients of both programs, and a second region."""
-from harness import eventually, expect, expect_in, shell
+from harness import Steps, eventually, expect, expect_in, shell
 
 JOB = """job "%s" {
   group "main" {
@@ -25,15 +25,20 @@ JOB = """job "%s" {
   }
 }"""
 
+PARTS = Steps()
 
+
+@PARTS.add
 def with_ours(site):
     run(site, site.make_authority())
 
 
+@PARTS.add
 def with_theirs(site):
     run(site, site.make_authority(site.nomad))
 
 
+@PARTS.add
 def fallback(site):
     authority = site.make_authority()
     theirs = site.server("theirs", 2, site.theirs).start()

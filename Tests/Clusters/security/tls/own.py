@@ -7,8 +7,10 @@ import re
 import socket
 import ssl
 
-from harness import Agent, Authority, eventually, expect, expect_in, request, shell
+from harness import Agent, Authority, Steps, eventually, expect, expect_in, request, shell
 from harness.certificates import Certificate
+
+PARTS = Steps()
 
 
 def dial(server, context):
@@ -29,6 +31,7 @@ def ping(connection):
         return "closed"
 
 
+@PARTS.add
 def refusals(site):
     authority, foreign = site.make_authority(), Authority([site.command], "foreign")
     own = authority.issue("server")
@@ -85,6 +88,7 @@ def refusals(site):
             agent.logs(sentence)
 
 
+@PARTS.add
 def reload(site):
     authority = site.make_authority()
     server = site.server("server").secure(authority.issue("server")).start()
@@ -118,6 +122,7 @@ def reload(site):
             expect(shown(), pathlib.Path(renewed.file).read_text())
 
 
+@PARTS.add
 def upgrade(site):
     authority = site.make_authority()
     servers = [site.server(f"server{number}", 3).start() for number in range(3)]
@@ -192,6 +197,7 @@ CHECKED = """job "checked" {
 }"""
 
 
+@PARTS.add
 def openssl(site):
     folder = site.make_authority().folder
 
@@ -237,6 +243,7 @@ def openssl(site):
         eventually(outcomes, 30)
 
 
+@PARTS.add
 def crowd(site):
     authority = site.make_authority()
     # On loopback, because the bench dials from many such addresses.
