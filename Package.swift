@@ -164,7 +164,7 @@ let package = Package(
     .target(name: "CAllocations", path: "Tools/Bench/CAllocations"),
     module("Testing/Harness", ["Crypto", "HTTP"], in: "Tools"),
     module("Simulators/RaftSimulator", ["Raft"], in: "Tools"),
-    module("Simulators/Simulator", ["Agent"], in: "Tools"),
+    module("Simulators/Simulator", ["Agent", "Discovery"], in: "Tools"),
     executable(
       "Bench/nomad-bench", ["APIClient", "CAllocations", "CBench", "Harness", "Reactor", "Server"], in: "Tools"),
     module("Build/Distribution", ["Product", "nomad-bench"], in: "Tools"),
@@ -201,7 +201,7 @@ let package = Package(
     tests("Server/Region", ["Region"]),
     tests("Server/State", ["State"], excluding: ["Corpus"]),
     tests("Server/Scheduler", ["JSON", "JobRules", "Scheduler"], excluding: ["Corpus"]),
-    tests("Server/Server", ["JobRules", "Server"], excluding: ["Corpus"]),
+    tests("Server/Server", ["Discovery", "JobRules", "Server"], excluding: ["Corpus"]),
 
     tests("System/Reactor", ["Reactor"]),
     tests("System/Durable", ["Durable"]),

@@ -110,6 +110,7 @@ nav:
       - docs/internals/glossary.md
       - docs/internals/access.md
       - docs/internals/client.md
+      - docs/internals/catalog-feed.md
       - docs/internals/private-network.md
       - docs/internals/volume-data.md
       - docs/internals/csi.md

@@ -11,8 +11,7 @@ public struct CatalogCall: Hashable, Sendable {
   var allowsStale = true
   var maxQueryTime = CatalogCall.wait
 
-  /// How long a server may hold the call. A node's registration does not wake a blocking query about services, so the
-  /// client may learn of a new node only after this time.
+  /// How long a server may hold the call. A server that has been cut off from its leader is left after this time.
   static let wait = Interval.seconds(20)
 
   /// The encoded request.
@@ -43,15 +42,9 @@ struct CatalogFollower: Sendable {
 
   private var state = State.idle
   private var usedAt = Instant.start
-  /// The Raft index of the last reply.
-  private var index: UInt64 = 0
+  private var cursor = CatalogCursor()
   /// Whether the replica is following the servers' changes.
   private var isCurrent = false
-  /// The last reply had no room for some large shards, so the next query must not block.
-  private var hasMore = false
-  /// A server has replied with a lower index than before. Either that server lags or a backup was restored, so the next
-  /// query goes to the leader, whose index is authoritative.
-  private var needsLeader = false
   /// The scan in progress. A scan is the fallback for Nomad servers, which cannot send the catalog in shards.
   private var scan: CatalogScan?
   /// The namespaces that a scan reads because of the settings, and those that queries have named, oldest first.
@@ -61,6 +54,8 @@ struct CatalogFollower: Sendable {
   private var scanned: [String]?
   /// Whether the replica has ever been complete.
   private(set) var hasCatalog = false
+  /// Whether the replica has all lists of its shards, which neither Nomad's servers nor those of 0.1.0 send.
+  private(set) var hasAllLists = false
   /// Whether the last call has failed.
   private(set) var isFailing = false
 
@@ -91,7 +86,18 @@ struct CatalogFollower: Sendable {
   func isReady(for namespace: String?) -> Bool { covers(namespace) && (isCurrent || isFailing) }
 
   /// The replica was filled from an earlier run of the agent.
-  mutating func recordRestore() { hasCatalog = true }
+  mutating func recordRestore() {
+    hasCatalog = true
+    cursor.forgetPosition()
+    // A server that lags could take back what the last run knew, such as the ban of a node.
+    cursor.needsLeader = true
+  }
+
+  /// Stops answering from the replica until a server has sent all of it again.
+  mutating func expire() {
+    self = CatalogFollower(namespaces: configured)
+    cursor.forgetPosition()
+  }
 
   /// Notes that the replica is in use, so that it is kept current for another `idleTime`. `namespace` is the one that a
   /// query has named, or nil for the configured namespaces.
@@ -105,7 +111,7 @@ struct CatalogFollower: Sendable {
   }
 
   /// The call that is due, which replaces any that is under way.
-  mutating func nextCall(for replica: CatalogReplica, at now: Instant, effects: inout Effects) -> CatalogCall? {
+  mutating func nextCall(at now: Instant, effects: inout Effects) -> CatalogCall? {
     if case .calling(let timeout) = state, timeout <= now { fail("no server has responded", at: now, &effects) }
     guard case .pausing(let until) = state, until <= now else { return nil }
     guard now < usedAt + Self.idleTime else {
@@ -115,11 +121,8 @@ struct CatalogFollower: Sendable {
       isFailing = false
       return nil
     }
-    var query = CatalogChangesQuery()
-    query.checksums = replica.shards.map(\.checksum)
-    var call = CatalogCall(method: .serviceRegistrationList, namespace: "default", fields: EncodedFields(of: query))
-    call.index = isCurrent && !hasMore && asked.allSatisfy(covers) ? index : 0
-    call.allowsStale = !needsLeader
+    var call = cursor.nextCall
+    if !isCurrent || !asked.allSatisfy(covers) { call.index = 0 }
     // Nomad 1.11.3 does not always wake this query for a change in another namespace, though its index covers all.
     if let scanned, scanned.count > 1 { call.maxQueryTime = .seconds(1) }
     call = scan?.nextCall ?? call
@@ -140,12 +143,16 @@ struct CatalogFollower: Sendable {
         finishScan(&replica, at: now)
       }
     } catch {
-      fail("the reply cannot be decoded: \(error)", at: now, &effects)
+      cursor.forgetPosition()
+      retry(after: "the reply cannot be decoded: \(error)", at: now, &effects)
     }
   }
 
   mutating func fail(_ reason: String, at now: Instant, _ effects: inout Effects) {
-    guard case .calling = state else { return }
+    if case .calling = state { retry(after: reason, at: now, &effects) }
+  }
+
+  private mutating func retry(after reason: String, at now: Instant, _ effects: inout Effects) {
     if !isFailing {
       effects.log.logRateLimited(
         .warn, "discovery", "cannot read the service catalog; answering from the last copy, if there is one",
@@ -154,46 +161,43 @@ struct CatalogFollower: Sendable {
     scan = nil
     isCurrent = false
     isFailing = true
-    needsLeader = false
+    cursor.interrupt()
     state = .pausing(until: now + effects.random.interval(.milliseconds(250), .seconds(1)))
   }
 
   private mutating func handleChanges(
     _ reply: [UInt8], _ replica: inout CatalogReplica, at now: Instant, _ effects: inout Effects
   ) throws(WireError) {
-    let changes = try CatalogChanges(decoding: reply.bytes)
-    let newIndex = max(1, try QueryMeta(decoding: reply.bytes).index)
-    needsLeader = newIndex < index && !needsLeader
-    if needsLeader {
+    let formerIndex = cursor.index
+    guard let changes = try cursor.advance(by: reply) else {
       isCurrent = false
       return
     }
-    let isUnchanged = isCurrent && newIndex == index && scanned != nil && asked.allSatisfy(covers)
-    index = newIndex
-    hasMore = changes.hasMore
+    hasAllLists = changes.supportsEdits && (hasAllLists || !changes.hasMore)
     guard changes.isSupported else {
+      let isUnchanged = isCurrent && cursor.index == formerIndex && scanned != nil && asked.allSatisfy(covers)
       if !isUnchanged { scan = CatalogScan(namespaces: configured + asked, startedAt: now) }
       return
     }
-    replica.apply(changes.shards)
-    if changes.shards.contains(where: { shard in shard.omittedCount > 0 }) {
+    let truncated = replica.truncatedNamespaces
+    try replica.apply(changes)
+    if replica.truncatedNamespaces != truncated, !replica.truncatedNamespaces.allSatisfy(\.isEmpty) {
       let namespaces = Set(replica.truncatedNamespaces.joined()).sorted().joined(separator: ", ")
       effects.log.logRateLimited(.warn, "discovery", Self.truncationText, ["namespace": namespaces], at: now)
     }
     // Queries wait only for the first copy. Large services that keep changing must not delay those for other names.
-    if hasMore, !hasCatalog || scanned != nil { return }
+    if changes.hasMore, !hasCatalog || scanned != nil || changes.shards.isEmpty { return }
     scanned = nil
-    // Every query of every client costs a server one pass over the catalog, so a large region is asked less often.
-    let nodeCount = replica.shards.reduce(0) { sum, shard in sum + shard.hosts.count }
-    let recordCount = replica.shards.reduce(nodeCount) { sum, shard in sum + shard.instances.count }
-    // Decoding a large reply blocks the event loop, so the next call also waits at least 32 ms for each MiB.
-    let milliseconds = max(nodeCount * recordCount / 250, reply.count >> 15, 20)
-    complete(pausing: .milliseconds(Int64(min(milliseconds, 10_000))), at: now)
+    // A query costs a server of 0.1.0 one pass over the catalog.
+    let passes = changes.supportsEdits ? 0 : replica.rowCount / 50
+    complete(
+      pausing: CatalogCursor.pause(hostCount: replica.hostCount * (1 + passes), replyBytes: reply.count), at: now)
   }
 
   private mutating func finishScan(_ replica: inout CatalogReplica, at now: Instant) {
     guard let finished = scan, finished.nextCall == nil else { return }
     replica.apply(finished.shards)
+    cursor.forgetPosition()
     scan = nil
     scanned = finished.namespaces
     complete(pausing: min(max((now - finished.startedAt) * 2, .milliseconds(100)), .seconds(10)), at: now)

@@ -1,4 +1,5 @@
 import Base
+import Wire
 import Workload
 
 /// The client's copy of the service catalog, indexed by name.
@@ -60,6 +61,8 @@ struct CatalogReplica: Sendable {
   /// For each shard, the namespaces of which the server has left instances out.
   private(set) var truncatedNamespaces = [[String]](repeating: [], count: CatalogShard.count)
   private(set) var hostCount = 0
+  /// The `index` of the last change of the private network's members.
+  private(set) var membersIndex: UInt64
   private let settings: DiscoverySettings
 
   // These estimates need only have the right order of magnitude, because they decide when a caller is slowed down.
@@ -70,6 +73,7 @@ struct CatalogReplica: Sendable {
   init(index: UInt64, _ settings: DiscoverySettings) {
     self.index = index
     consulIndex = index
+    membersIndex = index
     self.settings = settings
   }
 
@@ -89,6 +93,8 @@ struct CatalogReplica: Sendable {
 
   var hosts: [CatalogShard.Host] { shards.flatMap(\.hosts).sorted { first, second in first.name < second.name } }
 
+  var rowCount: Int { shards.reduce(hostCount) { sum, shard in sum + shard.instances.count } }
+
   func hosts(named name: String) -> [CatalogShard.Host] {
     shards[CatalogShard.number(of: name)].hosts.filter { host in host.name.lowercased() == name }
   }
@@ -97,6 +103,22 @@ struct CatalogReplica: Sendable {
   mutating func advanceIndex() {
     index += 1
     consulIndex = index
+  }
+
+  /// Applies all of a server's reply, or throws and applies nothing.
+  mutating func apply(_ changes: CatalogChanges) throws(WireError) {
+    var changed: [Int64: CatalogShard] = [:]
+    for encoded in changes.shards {
+      if let shard = try encoded.decoded() { changed[shard.number] = shard }
+    }
+    for encoded in changes.edits {
+      guard let edit = try encoded.decoded(), shards.indices.contains(Int(clamping: edit.number)) else {
+        throw .malformed
+      }
+      try changed[edit.number, default: shards[Int(edit.number)]].apply(edit)
+      changed[edit.number]?.number = edit.number
+    }
+    apply(changed.values.sorted { first, second in first.number < second.number })
   }
 
   /// Replaces shards. One with an unknown number is skipped.
@@ -110,6 +132,7 @@ struct CatalogReplica: Sendable {
       // An instance without a name is a marker: the server has left some instances of its namespace out of the shard.
       truncatedNamespaces[number] = (groups.removeValue(forKey: "") ?? []).map(\.registration.key.namespace)
       if shard.hosts != shards[number].hosts { consulIndex = next }
+      if shard.members != shards[number].members { membersIndex = next }
       for name in shards[number].instances.map({ $0.registration.name.lowercased() }) where groups[name] == nil {
         services[name] = nil
         if consulNames.remove(name) != nil { consulIndex = next }

@@ -41,8 +41,7 @@ struct CatalogScan: Sendable {
     shards = (0..<CatalogShard.count).map { number in
       var shard = CatalogShard()
       shard.number = Int64(number)
-      // This placeholder differs from the checksums that servers compute, so a nomadd server that is asked later sends
-      // every shard again.
+      // Zero would mark the shard as empty, and it would not be saved.
       shard.checksum = 1
       return shard
     }

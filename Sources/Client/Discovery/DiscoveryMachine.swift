@@ -44,6 +44,14 @@ public struct DiscoveryMachine {
   /// The shards of the replica, to be saved for `restore`; nil unless the replica is being kept current. A shard holds
   /// the services and nodes whose names hash to its number. Empty shards have the checksum 0 and are left out.
   public var shards: [CatalogShard]? { revision == 0 ? nil : view.replica.shards.filter { $0.checksum != 0 } }
+  /// How many instances and nodes the replica has.
+  public var rowCount: Int { view.replica.rowCount }
+  /// Changes whenever `members` does; nil unless a server has sent them all in this run.
+  public var membersRevision: UInt64? { follower.hasAllLists ? view.replica.membersIndex : nil }
+  /// The nodes of the private network, in the order of their IDs.
+  public var members: [PrivateNetwork.Member] {
+    PrivateNetwork.Member.resolvingSightings(view.replica.shards.flatMap(\.members))
+  }
   /// When `endTurn` must be called at the latest.
   public var deadline: Instant? { earliest(follower.deadline, earliest(names.deadline, catalog.deadline)) }
 
@@ -66,13 +74,16 @@ public struct DiscoveryMachine {
     follower.recordUse(of: nil, at: now)
   }
 
+  /// Follows the catalog for the next ten minutes, even if no name is looked up.
+  public mutating func follow(at now: Instant) { follower.recordUse(of: nil, at: now) }
+
   /// Keeps following the catalog if it is in use. A task that has looked up a name may need it again at any time.
   public mutating func keepFollowing(at now: Instant) {
     if !follower.isIdle { follower.recordUse(of: nil, at: now) }
   }
 
   /// Stops answering from the replica until a server responds. Other names are still forwarded.
-  public mutating func expireCatalog() { follower = CatalogFollower(namespaces: view.settings.namespaces) }
+  public mutating func expireCatalog() { follower.expire() }
 
   /// A datagram has arrived at the DNS socket with the address `local`.
   public mutating func handleDatagram(
@@ -133,7 +144,7 @@ public struct DiscoveryMachine {
   public mutating func endTurn(at now: Instant, effects: inout Effects) {
     if let due = names.deadline, due <= now { names.advance(view, follower, at: now, &effects) }
     catalog.serve(view, &follower, at: now, &effects)
-    if let call = follower.nextCall(for: view.replica, at: now, effects: &effects) {
+    if let call = follower.nextCall(at: now, effects: &effects) {
       names.directives.append(.call(call))
     }
   }

@@ -2,6 +2,7 @@ import Agent
 import Base
 import Client
 import Configuration
+import Discovery
 import Mesh
 import Reactor
 import Region
@@ -11,14 +12,16 @@ import State
 import Wire
 import Workload
 
-/// Connects the runner's private network with the agent: follows the servers' list of members with a blocking query,
-/// and puts what the network reports into the node's registration.
+/// Connects the runner's private network with the agent: hands it the members from the catalog's feed, and puts what
+/// the network reports into the node's registration. While the feed does not list this node, as under servers of 0.1.0,
+/// a blocking query gets the members or the reason.
 final class PrivateNetworkLink {
   private unowned let shell: AgentShell
   private let network: PrivateNetworkShell
+  private var membersRevision: UInt64?
   private var call: LocalCallID?
   private var index: UInt64 = 0
-  /// When the next query is due, or the running one is given up.
+  /// When the next query is due, or the running one is given up; nil while the feed serves.
   private(set) var deadline: Instant? = .start
   /// The leader at the time of the last query.
   private var leader = ""
@@ -52,12 +55,14 @@ final class PrivateNetworkLink {
   }
 
   func endTurn() {
+    takeMembersFromFeed()
     guard let due = deadline, due <= shell.loop.now, let client = shell.agent.client else { return }
     if let former = call.take() { shell.agent.cancelOwnCall(former, at: shell.loop.moment) }
     guard client.status.isRegistered else {
       deadline = shell.loop.now + .milliseconds(100)
       return
     }
+    shell.discovery?.follow()
     leader = client.status.leaderAddress
     // Only the leader answers, because a server that lags would let a banned node in again.
     var options = QueryOptions(region: shell.configuration.region, allowStale: false)
@@ -68,6 +73,23 @@ final class PrivateNetworkLink {
     EncodedFields().pack(with: options, into: &body)
     deadline = shell.loop.now + Self.wait + .seconds(10)
     call = shell.agent.call(.nomaddNetworkMembers, body, at: shell.loop.moment)
+  }
+
+  private func takeMembersFromFeed() {
+    guard let discovery = shell.discovery, discovery.machine.membersRevision != membersRevision else { return }
+    membersRevision = discovery.machine.membersRevision
+    let members = membersRevision == nil ? [] : discovery.machine.members
+    let own = shell.agent.client?.persisted.nodeID
+    guard members.contains(where: { $0.nodeID == own }) else {
+      deadline = deadline ?? shell.loop.now
+      return
+    }
+    if let former = call.take() { shell.agent.cancelOwnCall(former, at: shell.loop.moment) }
+    deadline = nil
+    index = 0
+    failures = 0
+    describeNode()
+    network.setMembers(members)
   }
 
   func finish(_ answered: LocalCallID, _ result: Result<[UInt8], RPCErrorMessage>) {

@@ -65,6 +65,8 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   case clustersMix
   /// Each address of a name counts as a host that might form another first quorum.
   case addressesCountAsMachines
+  /// One of several changes that are applied together does not reach the catalog's feed.
+  case catalogChangeLost
 
   // Bugs in running jobs, one of each kind.
 
@@ -97,7 +99,7 @@ package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// The bugs found by the simulation of whole agents; the others are found with Raft alone.
   package static let ofAgents: [PlantedBug] = [
     .snapshotClaimsMore, .barrierRefused, .replacedServerFlaps, .heartbeatTimersGrow, .clustersMix,
-    .addressesCountAsMachines, .detourForgotten,
+    .addressesCountAsMachines, .detourForgotten, .catalogChangeLost,
   ]
   package static let ofConsensus = allCases.filter { !(ofAgents + ofTasks + ofData).contains($0) }
 }

@@ -27,6 +27,8 @@ public struct ServerConfiguration: Sendable {
   public var isAudited = false
   /// The range from which nodes get their subnets; nil if the region has no private network.
   public var privateNetwork: PrivateNetwork?
+  /// How much of the catalog's recent edits a server keeps for clients that are behind.
+  package var catalogHistoryBytes = 1 << 20
   /// Which new nodes may register.
   public var introduction = IntroductionSettings()
   /// Minimum time between two snapshots of this server, unless the log grows to four times the threshold.

@@ -37,6 +37,7 @@ public struct ServerMachine {
   var backups = BackupService()
   var pings = NodePingService()
   var alerts = AlertService()
+  var catalogFeed = CatalogFeed()
   /// Health findings that are cached from one metrics scrape to the next.
   var scrapedHealth = HealthCache.Shared()
   /// Requests that did not fit into the budget of their turn, that is, one iteration of the event loop.

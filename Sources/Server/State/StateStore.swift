@@ -176,6 +176,7 @@ public struct StateStore: Hashable, Sendable {
     private(set) var jobs: Set<JobKey> = []
     private var topics: [WatchTopic] = []
     private(set) var records: [RecordChange] = []
+    var catalog: [CatalogChange] = []
     /// Events that do not follow from `records`.
     private(set) var events: [StateEvent] = []
     /// A plan touches the same job and deployment for each of its allocations.
@@ -193,6 +194,7 @@ public struct StateStore: Hashable, Sendable {
     mutating func touchNode(_ id: NodeID) {
       topics += [.node(id), .nodes]
       records.append(.node(id))
+      catalog.append(.node(id))
     }
 
     mutating func touchStorage() { records.append(.storage) }
@@ -240,6 +242,7 @@ public struct StateStore: Hashable, Sendable {
     func wake(_ watches: inout WatchTable) {
       for topic in topics { watches.wake(topic) }
       watches.recordChanges(records)
+      watches.recordChanges(catalog)
     }
   }
 }

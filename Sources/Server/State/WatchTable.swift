@@ -26,6 +26,8 @@ public enum WatchTopic: Hashable, Sendable {
   case deployment(DeploymentID)
   case deployments
   case catalog(CatalogTable)
+  /// The catalog as clients replicate it. Whoever derives it from the state wakes these waiters.
+  case catalogFeed
   case access(ACLTableName)
   case scheduler
   case autopilot
@@ -46,6 +48,9 @@ public struct WatchTable: Sendable {
   private var woken: [WaiterID] = []
   /// Changes since the last `takeChanges`. Nil when not tracked; only the leader tracks them.
   private var changes: [RecordChange]?
+  /// Whether anybody has ever watched `.catalogFeed`. From then on, changes are kept for `takeCatalogChanges`.
+  public private(set) var isCatalogFollowed = false
+  private var catalogChanges: [CatalogChange] = []
   /// The recent events, for subscribers of the event stream.
   public var eventBuffer = EventBuffer()
 
@@ -58,6 +63,7 @@ public struct WatchTable: Sendable {
   public mutating func watch(_ topic: WatchTopic, _ waiter: WaiterID) -> Bool {
     precondition(topics[waiter] == nil)
     guard topics.count < Self.waitersMax else { return false }
+    if case .catalogFeed = topic { isCatalogFollowed = true }
     topics[waiter] = topic
     waiters[topic, default: []].insert(waiter)
     return true
@@ -91,7 +97,15 @@ public struct WatchTable: Sendable {
     return gathered
   }
 
-  mutating func wake(_ topic: WatchTopic) {
+  mutating func recordChanges(_ changes: [CatalogChange]) {
+    if isCatalogFollowed { catalogChanges += changes }
+  }
+
+  /// Removes and returns the changes since the last call, oldest first.
+  public mutating func takeCatalogChanges() -> [CatalogChange] { exchange(&catalogChanges, with: []) }
+
+  /// Moves the topic's waiters to those that `takeWoken` returns.
+  public mutating func wake(_ topic: WatchTopic) {
     guard !waiters.isEmpty, let list = waiters.removeValue(forKey: topic) else { return }
     for waiter in list { topics[waiter] = nil }
     woken.append(contentsOf: list.sorted())

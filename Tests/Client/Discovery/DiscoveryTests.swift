@@ -80,6 +80,28 @@ import Workload
     #expect(driver.machine.shards?.flatMap(\.instances) == [])
   }
 
+  @Test func `an edit that does not fit the copy changes nothing, and all shards are asked for again`() throws {
+    var driver = Driver([db])
+    func send(offset: Int64) throws -> CatalogChangesQuery {
+      var edit = CatalogEdit()
+      edit.number = Int64(CatalogShard.number(of: "db"))
+      edit.checksum = 7
+      edit.offset = offset
+      edit.row = Encoded(bytes: Driver.instance("db", 2).packed)
+      var changes = CatalogChanges()
+      changes.isSupported = true
+      changes.supportsEdits = true
+      changes.edits = [Encoded(edit)]
+      driver.reply(changes, index: 11)
+      if driver.call == nil { driver.wait(.seconds(1)) }
+      let body = try #require(driver.call).fields.packed
+      return try CatalogChangesQuery(decoding: body.bytes)
+    }
+    #expect(try send(offset: 1).checksums.isEmpty)
+    #expect(try Set(send(offset: 3).checksums) == [1])
+    #expect(driver.ask("db.service.nomad") == [1, 2])
+  }
+
   @Test func `the catalog is followed only while it is used, and outlasts the servers`() {
     #expect(Driver(nil).machine.deadline == nil)
     var driver = Driver([db])

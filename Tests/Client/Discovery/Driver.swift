@@ -86,10 +86,15 @@ struct Driver {
     var changes = CatalogChanges()
     changes.isSupported = true
     changes.hasMore = hasMore
-    changes.shards = CatalogScan(namespaces: [], startedAt: now).shards
+    var shards = CatalogScan(namespaces: [], startedAt: now).shards
     for instance in instances {
-      changes.shards[CatalogShard.number(of: instance.registration.name)].instances.append(instance)
+      shards[CatalogShard.number(of: instance.registration.name)].instances.append(instance)
     }
+    changes.shards = shards.map { Encoded($0) }
+    reply(changes, index: index)
+  }
+
+  mutating func reply(_ changes: CatalogChanges, index: UInt64) {
     var fields = EncodedFields(of: changes)
     fields.append("Index", index)
     machine.handleReply(fields.packed, at: now, effects: &effects)

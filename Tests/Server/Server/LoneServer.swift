@@ -126,7 +126,10 @@ final class LoneServer {
 
   /// Makes a call, and leaves the disk and the planner where they are.
   func send(_ method: RPCMethod, _ fields: JSONObject, from host: IPAddress = .loopback) -> UInt64 {
-    let body = encode(fields)
+    send(method, body: encode(fields), from: host)
+  }
+
+  func send(_ method: RPCMethod, body: [UInt8], from host: IPAddress = .loopback) -> UInt64 {
     let id = nextCall
     nextCall += 1
     machine.call(LocalCallID(number: id, host: host), method.name, body, at: now, effects: &effects)
@@ -141,10 +144,17 @@ final class LoneServer {
     return body
   }
 
-  func answer(to id: UInt64) throws -> JSONObject {
+  /// The encoded reply; nil if there is none within a second.
+  func reply(to id: UInt64) throws -> [UInt8]? { try outcome(of: id)?.get() }
+
+  private func outcome(of id: UInt64) -> Result<[UInt8], RPCErrorMessage>? {
     settle()
     for _ in 0..<100 where answers[id] == nil { pass(.milliseconds(10)) }
-    let answer = answers.removeValue(forKey: id)
+    return answers.removeValue(forKey: id)
+  }
+
+  func answer(to id: UInt64) throws -> JSONObject {
+    let answer = outcome(of: id)
     switch try #require(answer) {
     case .success(let bytes):
       var reader = MessagePackReader(bytes.bytes)

@@ -20,19 +20,18 @@ import Workload
 
   @Test func `a flood of instances pushes out no other namespace, job or node`() {
     let others = [instance(namespace: "z"), instance(job: "z"), instance(node: "z")]
-    for budget in [CatalogBudget(namespaceBytes: 8000), CatalogBudget(shardBytes: 8000)] {
-      var shards = [CatalogShard](repeating: CatalogShard(), count: CatalogShard.count)
-      let sizes = budget.distribute(Array(repeating: instance(), count: 100) + others, over: &shards)
-      let kept = shards[CatalogShard.number(of: "db")].instances
-      #expect(Set(kept).isSuperset(of: others) && sizes.reduce(0, +) < 9000)
-      let markers = kept.filter { instance in instance.registration.name.isEmpty }
-      #expect(markers.map { marker in marker.registration.key.namespace } == ["a"])
+    for budget in [
+      CatalogBudget(historyBytes: 0, namespaceBytes: 8000), CatalogBudget(historyBytes: 0, shardBytes: 8000),
+    ] {
+      let (kept, omitted) = budget.divide(Array(repeating: instance(), count: 100) + others)
+      #expect(Set(kept).isSuperset(of: others) && kept.map(\.estimatedMemory).reduce(0, +) < 9000)
+      #expect(Set(omitted) == [instance()])
     }
   }
 
   @Test func `a large shard that keeps changing holds back no other`() {
     let sizes = [4 << 20, 4 << 20, 1000]
-    let replies = (0..<32).map { seed in DiscoveryService.select([0, 1, 2], sizes: sizes, seed: UInt64(seed)).sorted() }
+    let replies = (0..<32).map { seed in CatalogStore.select([0, 1, 2], sizes: sizes, seed: UInt64(seed)).sorted() }
     #expect(Set(replies) == [[0, 2], [1, 2]])
   }
 

@@ -1,9 +1,9 @@
 import Wire
 
-/// A part of the service catalog, as clients replicate it for DNS and for the Consul-compatible API.
+/// A part of the service catalog, as clients replicate it for DNS, the Consul-compatible API and the private network.
 ///
-/// Services and nodes are spread over the shards by their names. A client sends the checksums of its shards and gets
-/// those that differ, so a server needs no history of changes, and any server can answer.
+/// Rows are spread over the shards by their names. A client follows the `CatalogEdit`s of all shards. One that is new or
+/// has fallen behind sends its checksums, and gets the shards that differ.
 public struct CatalogShard: Record, Hashable, Sendable {
   /// The fields of a node that service discovery exposes.
   public struct Host: Record, Hashable, Sendable {
@@ -49,8 +49,7 @@ public struct CatalogShard: Record, Hashable, Sendable {
   public var checksum: UInt64 = 0
   public var instances: [Instance] = []
   public var hosts: [Host] = []
-  /// How many instances were left out because the shard was too large.
-  public var omittedCount: Int64 = 0
+  public var members: [PrivateNetwork.Member] = []
 
   /// The number of shards, which is part of the protocol.
   public static let count = 256
@@ -59,10 +58,10 @@ public struct CatalogShard: Record, Hashable, Sendable {
 
   public mutating func declare(_ field: inout Fields) {
     field("Checksum", &checksum)
-    field("Hosts", &hosts)
-    field("Instances", &instances)
+    field(List.hosts.field, &hosts)
+    field(List.instances.field, &instances)
+    field(List.members.field, &members, .omitEmpty)
     field("Number", &number)
-    field("Omitted", &omittedCount)
   }
 
   /// The shard of a service or node. DNS ignores case, so names that differ only in case share a shard.
@@ -71,33 +70,6 @@ public struct CatalogShard: Record, Hashable, Sendable {
   /// 64-bit FNV-1a, which is the same in every process.
   public static func hash(_ text: String, seed: UInt64 = 0) -> UInt64 {
     text.utf8.reduce(0xCBF2_9CE4_8422_2325 ^ seed) { hash, byte in (hash ^ UInt64(byte)) &* 0x100_0000_01B3 }
-  }
-}
-
-/// The field by which `ServiceRegistration.List` asks for `CatalogChanges`. Nomad's servers ignore it.
-public struct CatalogChangesQuery: Record, Sendable {
-  /// The checksum of each of the client's shards; empty in an ordinary request for the list.
-  public var checksums: [UInt64] = []
-
-  public init() {}
-
-  public mutating func declare(_ field: inout Fields) { field("NomaddShardChecksums", &checksums, .omitEmpty) }
-}
-
-/// The reply to a `CatalogChangesQuery`.
-public struct CatalogChanges: Record, Sendable {
-  /// False in the reply of a server that has ignored the query's checksums.
-  public var isSupported = false
-  public var shards: [CatalogShard] = []
-  /// Further shards differ, and did not fit into this reply.
-  public var hasMore = false
-
-  public init() {}
-
-  public mutating func declare(_ field: inout Fields) {
-    field("NomaddHasMore", &hasMore)
-    field("NomaddShards", &shards)
-    field("NomaddSupportsShards", &isSupported)
   }
 }
 

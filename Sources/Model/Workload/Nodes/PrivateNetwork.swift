@@ -103,6 +103,12 @@ extension PrivateNetwork {
     public var endpoints: [String] = []
     /// Those under which other nodes see it.
     public var observed: [String] = []
+    /// The `subnet=ip:port` under which this node sees others. The feed carries these in place of `observed`, so that a
+    /// row depends on one node alone.
+    public var sightings: [String] = []
+
+    /// The limit on `endpoints`, and on `observed`.
+    public static let endpointsMax = 4
 
     public init() {}
 
@@ -111,7 +117,23 @@ extension PrivateNetwork {
       field("Key", &key)
       field("NodeID", &nodeID)
       field("Observed", &observed)
+      field("Sightings", &sightings, .omitEmpty)
       field("Subnet", &subnet)
+    }
+
+    /// The members in the order of their IDs, with their `sightings` turned into each other's `observed`.
+    public static func resolvingSightings(_ members: [Member]) -> [Member] {
+      var observed: [String: Set<String>] = [:]
+      for pair in members.flatMap(\.sightings).map({ $0.split(separator: "=").map(String.init) }) where pair.count == 2
+      {
+        if let address = SocketAddress(pair[1]) { observed[pair[0], default: []].insert("\(address)") }
+      }
+      return members.sorted { $0.nodeID < $1.nodeID }.map { member in
+        var member = member
+        member.sightings = []
+        member.observed = Array((observed[member.subnet] ?? []).sorted().prefix(endpointsMax))
+        return member
+      }
     }
   }
 }

@@ -95,7 +95,7 @@ extension AgentShell {
 
   func endDiscoveryTurn() {
     guard let discovery else { return }
-    if runner?.dns.hasTasks == true { discovery.keepFollowing() }
+    if networkLink != nil || runner?.dns.hasTasks == true { discovery.keepFollowing() }
     discovery.endTurn()
     discovery.effects.log.drain { line in
       let details = line.fields.map { field in "\(field.key): \(field.value)" }.joined(separator: ", ")
@@ -219,13 +219,14 @@ extension AgentShell {
     let saved = SavedDiscovery(shell, configuration.discovery)
     let shards = shell.machine.shards
     let start = loop.now
+    let pauseMin = Interval.milliseconds(5) * shell.machine.rowCount
     discoveryProgress.savedRevision = shell.machine.revision
     discoveryProgress.saveAllowedAt = nil
     loop.submitWork {
       saved.write(with: shards, to: path)
     } completion: { [unowned self] failure in
-      // Wait ten times as long as the save took, so that a large catalog that keeps changing cannot saturate the disk.
-      discoveryProgress.saveAllowedAt = loop.now + min((loop.now - start) * 10, .seconds(10))
+      // The whole catalog is written, so a large one that keeps changing, or a slow disk, gets longer pauses.
+      discoveryProgress.saveAllowedAt = loop.now + min(max((loop.now - start) * 10, pauseMin), .seconds(10))
       guard let failure else { return }
       discoveryProgress.savedRevision = nil
       discoveryProgress.saveAllowedAt = loop.now + .seconds(10)

@@ -68,6 +68,8 @@ final class DiscoveryShell {
 
   func restore(_ shards: [CatalogShard]) { machine.restore(shards, at: loop.now) }
 
+  func follow() { machine.follow(at: loop.now) }
+
   func keepFollowing() { machine.keepFollowing(at: loop.now) }
 
   func expireCatalog() { machine.expireCatalog() }

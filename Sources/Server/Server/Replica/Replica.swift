@@ -12,6 +12,8 @@ struct Replica: Sendable {
   /// `NodeDigest` relies on.
   var epoch: UInt64 = 0
   var watches = WatchTable()
+  /// What clients replicate of `state`; nil until `CatalogFeed` has made it.
+  var catalog: CatalogProjection?
   /// The state differs from the majority's: this server answers no reads, leads only if nobody else can, and asks for
   /// the leader's state.
   var hasDiverged = false

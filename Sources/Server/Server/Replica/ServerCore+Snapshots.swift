@@ -127,6 +127,7 @@ extension ServerCore {
     replica.snapshots.isObsolete = replica.snapshots.isEncoding
     pending.release(through: replica.appliedIndex)
     replica.epoch &+= 1
+    replica.catalog = nil
     replica.watches.wakeAll()
     replica.watches.eventBuffer.restart()
     return true

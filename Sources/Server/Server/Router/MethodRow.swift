@@ -62,6 +62,8 @@ struct PreparedRead {
   var topic: WatchTopic?
   /// The index at which the answer last changed.
   var index: UInt64 = 0
+  /// Whether the query waits for `topic`; nil if that follows from `index`.
+  var blocks: Bool?
   /// Whether the reply is expensive enough to be built on a worker thread.
   var isLong: () -> Bool = { false }
   /// Whether a follower should forward the read to the leader even if the caller accepts stale data.

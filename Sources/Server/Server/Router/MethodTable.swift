@@ -176,9 +176,8 @@ extension RPCMethod {
 
     // MARK: Services
     case .serviceRegistrationList:
-      .read(.services, of: .allocations, with: .affectsRunningTasks, isLong: DiscoveryService.hasLongList) {
-        try DiscoveryService(query: $0).list()
-      }
+      .anyReplica(
+        ReadRow(unsupportedTables: .allocations, traits: .affectsRunningTasks, prepare: DiscoveryService.list))
     case .serviceRegistrationGetService:
       .read(.services, of: .allocations, with: .affectsRunningTasks, isLong: DiscoveryService.hasManyInstances) {
         try DiscoveryService(query: $0).instances()

@@ -93,6 +93,6 @@ extension PreparedRead {
 
   /// What a query with these options has to wait for; nil if it is answered at once.
   func topic(blocking options: QueryOptions) -> WatchTopic? {
-    options.minQueryIndex > 0 && index <= options.minQueryIndex ? topic : nil
+    blocks ?? (options.minQueryIndex > 0 && index <= options.minQueryIndex) ? topic : nil
   }
 }

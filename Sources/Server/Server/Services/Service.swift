@@ -51,6 +51,9 @@ extension ServerMachine {
       { $0.checks.deadline($0.core) },
       { server, event, effects in server.checks.handle(event, &server.core, &effects) })
     visit(
+      { $0.catalogFeed.deadline($0.core) },
+      { server, event, effects in server.catalogFeed.handle(event, &server.core, &effects) })
+    visit(
       { $0.streams.deadline($0.core) },
       { server, event, effects in server.streams.handle(event, &server.core, &effects) })
     visit(

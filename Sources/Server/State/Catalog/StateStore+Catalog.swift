@@ -109,7 +109,7 @@ extension StateStore {
       new.indexes = RecordIndexes(at: change.index, replacing: old?.indexes)
       catalog.store(new)
       change.addEvent(.service(new))
-      touch(.services, &change)
+      touchInstance(new.key, &change)
     }
   }
 
@@ -118,7 +118,13 @@ extension StateStore {
     let isSame =
       (new.clientStatus == .unknown) == (old.clientStatus == .unknown)
       && new.failingChecks.elementsEqual(old.failingChecks) { first, second in first.serviceID == second.serviceID }
-    if !isSame, !catalog.servicesOfAllocation[new.id].isEmpty { touch(.services, &change) }
+    guard !isSame else { return }
+    for key in catalog.servicesOfAllocation[new.id] { touchInstance(key, &change) }
+  }
+
+  private mutating func touchInstance(_ key: ScopedName, _ change: inout Change) {
+    touch(.services, &change)
+    change.catalog.append(.instance(key))
   }
 
   mutating func removeServices(of allocation: AllocationID, _ change: inout Change) {
@@ -129,7 +135,7 @@ extension StateStore {
     for key in keys where service(key) != nil {
       change.addEvent(service(key).map(StateEvent.service))
       catalog.removeService(key)
-      touch(.services, &change)
+      touchInstance(key, &change)
     }
   }
 

@@ -3,50 +3,71 @@ import Wire
 import Workload
 
 /// Divides the room in the clients' copies of the catalog, so that whoever takes up most of it loses instances first.
-struct CatalogBudget {
-  /// The limit on what one namespace adds to the memory of every client.
-  var namespaceBytes = 16 << 20
-  /// The limit on the instances of one shard, and separately on its nodes.
-  var shardBytes = 4 << 20
+struct CatalogBudget: Sendable {
+  private enum Account: Hashable {
+    case namespace(String)
+    case shard(Int, CatalogShard.List)
+  }
 
   private struct Entry {
     let instance: CatalogShard.Instance
     let size: Int
   }
 
-  /// Spreads instances over their shards, and returns the size of each shard's instances.
-  ///
-  /// A shard gets one instance without a name for each namespace that has lost some there. By that a client can tell
-  /// a service that does not exist from one that may have been left out.
-  func distribute(_ instances: [CatalogShard.Instance], over shards: inout [CatalogShard]) -> [Int] {
-    var truncated = [Set<String>](repeating: [], count: shards.count)
-    func omit(_ entry: Entry) {
-      let number = CatalogShard.number(of: entry.instance.registration.name)
-      shards[number].omittedCount += 1
-      truncated[number].insert(entry.instance.registration.key.namespace)
+  /// The limit on the edits that a server keeps.
+  let historyBytes: Int
+  /// The limit on what one namespace adds to the memory of every client.
+  private let namespaceBytes: Int
+  /// The limit on each list of one shard.
+  private let shardBytes: Int
+  private var usage: [Account: Int] = [:]
+  private var reservations: [CatalogStore.Key: (size: Int, shard: Int)] = [:]
+
+  init(historyBytes: Int, namespaceBytes: Int = 16 << 20, shardBytes: Int = 4 << 20) {
+    self.historyBytes = historyBytes
+    self.namespaceBytes = namespaceBytes
+    self.shardBytes = shardBytes
+  }
+
+  /// Takes room for a row in place of what it had. Returns false if there is none, and the row then has none.
+  mutating func reserve(_ size: Int, for key: CatalogStore.Key, inShard shard: Int) -> Bool {
+    release(key)
+    let limits = limits(of: key, inShard: shard)
+    guard limits.allSatisfy({ usage[$0.account, default: 0] + size <= $0.bytes }) else { return false }
+    for (account, _) in limits { usage[account, default: 0] += size }
+    reservations[key] = (size, shard)
+    return true
+  }
+
+  mutating func release(_ key: CatalogStore.Key) {
+    guard let (size, shard) = reservations.removeValue(forKey: key) else { return }
+    for (account, _) in limits(of: key, inShard: shard) {
+      usage[account]? -= size
+      if usage[account] == 0 { usage[account] = nil }
     }
-    let entries = instances.map { instance in
-      Entry(instance: instance, size: instance.registration.estimatedMemory + instance.host.estimatedMemory)
-    }
+  }
+
+  private func limits(of key: CatalogStore.Key, inShard shard: Int) -> [(account: Account, bytes: Int)] {
+    // Nodes have no namespace.
+    let namespace = key.name.namespace
+    return [(.shard(shard, key.list), shardBytes), (.namespace(namespace), namespace.isEmpty ? .max : namespaceBytes)]
+  }
+
+  /// Chooses the instances that get room, whatever has been reserved so far.
+  func divide(_ instances: [CatalogShard.Instance]) -> (kept: [CatalogShard.Instance], omitted: [CatalogShard.Instance])
+  {
+    var omitted: [CatalogShard.Instance] = []
+    func omit(_ entry: Entry) { omitted.append(entry.instance) }
+    let entries = instances.map { instance in Entry(instance: instance, size: instance.estimatedMemory) }
     let namespaces = Dictionary(grouping: entries) { entry in entry.instance.registration.key.namespace }
-    var candidates = [[Entry]](repeating: [], count: shards.count)
+    var candidates = [[Entry]](repeating: [], count: CatalogShard.count)
     for name in namespaces.keys.sorted() {
       for entry in Self.fit(namespaces[name] ?? [], into: namespaceBytes, omit: omit) {
-        candidates[CatalogShard.number(of: entry.instance.registration.name)].append(entry)
+        candidates[entry.instance.shardNumber].append(entry)
       }
     }
-    var sizes: [Int] = []
-    for number in shards.indices {
-      let kept = Self.fit(candidates[number], into: shardBytes, omit: omit)
-      shards[number].instances = kept.map(\.instance)
-      sizes.append(kept.reduce(0) { sum, entry in sum + entry.size })
-      for namespace in truncated[number].sorted() {
-        var marker = CatalogShard.Instance()
-        marker.registration.key = ScopedName("", in: namespace)
-        shards[number].instances.append(marker)
-      }
-    }
-    return sizes
+    let kept = candidates.flatMap { shard in Self.fit(shard, into: shardBytes, omit: omit) }
+    return (kept.map(\.instance), omitted)
   }
 
   /// Max-min fairness among namespaces, among the jobs of a namespace, and among the nodes of a job.
@@ -84,6 +105,11 @@ extension ServiceRegistration {
     for (name, value) in meta { total += name.utf8.count + value.utf8.count + 2 * textOverhead }
     return total
   }
+}
+
+extension CatalogShard.Instance {
+  var estimatedMemory: Int { registration.estimatedMemory + host.estimatedMemory }
+  var shardNumber: Int { CatalogShard.number(of: registration.name) }
 }
 
 extension CatalogShard.Host {

@@ -8,7 +8,7 @@ import Workload
 /// The native service catalog. Write methods validate a request and return its log message.
 struct DiscoveryService {
   private static let perAllocationMax = 1024
-  /// Every query of every client reads all registrations, also those that exceed the `CatalogBudget`.
+  /// A new `CatalogProjection` reads all registrations, also those that exceed the `CatalogBudget`.
   private static let bytesPerAllocationMax = 4 << 20
   private static let tagsMax = 1024
   /// The room for fields of newer peers in one registration, which `estimatedMemory` does not count.
@@ -16,10 +16,18 @@ struct DiscoveryService {
 
   let query: StateQuery
 
+  /// `ServiceRegistration.List`, which also carries the queries of the catalog's feed.
+  static func list(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws -> PreparedRead {
+    if let changes = try CatalogFeed.read(request, core) { return changes }
+    let query = StateQuery(request, core)
+    return PreparedRead(
+      .catalog(.services), index: query.state.index(ofCatalog: .services),
+      isLong: query.isLong(reading: .services) || isLong(query.state.services)
+    ) { try Self(query: query).names() }
+  }
+
   /// The names of the services in each namespace, with the tags of all their instances.
-  func list() throws -> EncodedFields {
-    let checksums = try query.decoded(as: CatalogChangesQuery.self).checksums
-    guard checksums.isEmpty else { return EncodedFields(of: try changes(since: checksums)) }
+  private func names() throws -> EncodedFields {
     var tags: [String: [String: Set<String>]] = [:]
     // An unauthenticated caller may ask about all namespaces, and must not cost a pass over the table.
     let seesSome = query.namespace != "*" || query.caller.rights.allows(.readJob, in: "*")
@@ -41,10 +49,6 @@ struct DiscoveryService {
         }
       }
     }
-  }
-
-  static func hasLongList(_ query: StateQuery) -> Bool {
-    query.isLong(reading: .services) || query.state.nodeCount > LongList.length || isLong(query.state.services)
   }
 
   static func hasManyInstances(_ query: StateQuery) -> Bool {

@@ -6,8 +6,6 @@ import Workload
 /// The servers' part of the private network. A node's subnet is one of its attributes, so the lease ends with the
 /// node's record, and Nomad's servers meet no log entry that they do not know.
 extension PrivateNetwork {
-  private static let endpointsMax = 4
-
   /// The body of a `Node.Register` in which the node has a subnet and a key that no other node has. Nil if the node
   /// claims no part in the network. O(nodes).
   func leasing(_ registration: RawSpan, in state: StateStore) throws -> [UInt8]? {
@@ -34,7 +32,7 @@ extension PrivateNetwork {
     return try [UInt8].patched(registration) { $0.set("Node") { $0 += node.packed } }
   }
 
-  /// `Nomadd.NetworkMembers`, the blocking query of every node in the network.
+  /// `Nomadd.NetworkMembers`, the blocking query of nodes that the catalog's feed does not serve, as those of 0.1.0.
   static func readMembers(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws -> PreparedRead {
     guard let network = core.configuration.privateNetwork else {
       throw RequestError.refused("this server has no private_network")
@@ -42,7 +40,11 @@ extension PrivateNetwork {
     let state = core.replica.state
     var read = PreparedRead(topic: .nodes, index: state.nodesIndex) { meta in
       var out: [UInt8] = []
-      EncodedFields("Members", network.members(in: state)).pack(with: meta, into: &out)
+      var members: [Member] = []
+      state.forEachNode { node in
+        if let member = network.member(for: node, in: state) { members.append(member) }
+      }
+      EncodedFields("Members", Member.resolvingSightings(members)).pack(with: meta, into: &out)
       return out
     }
     read.isLong = { state.nodeCount > 16 }
@@ -50,29 +52,20 @@ extension PrivateNetwork {
   }
 
   /// A node that is down stays a member, because its tasks may be running. A banned one does not.
-  private func members(in state: StateStore) -> [Member] {
-    var members: [Member] = []
-    var observed: [String: Set<String>] = [:]
-    state.forEachNode { node in
-      guard let own = subnet(node.attribute(Attribute.subnet)), !state.isBanned(node.id) else { return }
-      let list = { (name: String) in
-        String((node.attribute(name) ?? "").prefix(4096)).split(separator: ",").map(String.init)
-      }
-      var member = Member()
-      member.nodeID = node.idAsRegistered
-      member.subnet = own.description
-      member.key = node.attribute(Attribute.key).flatMap { $0.utf8.count == 44 ? $0 : nil } ?? ""
-      member.endpoints = list(Attribute.endpoints).prefix(Self.endpointsMax).compactMap {
-        SocketAddress($0)?.description
-      }
-      members.append(member)
-      for pair in list(Attribute.observed).map({ $0.split(separator: "=").map(String.init) }) where pair.count == 2 {
-        if let address = SocketAddress(pair[1]) { observed[pair[0], default: []].insert("\(address)") }
-      }
+  func member(for node: Node, in state: StateStore) -> Member? {
+    guard let own = subnet(node.attribute(Attribute.subnet)), !state.isBanned(node.id) else { return nil }
+    func list(_ name: String) -> [String] {
+      String(decoding: (node.attribute(name) ?? "").utf8.prefix(4096), as: UTF8.self).split(separator: ",").map(
+        String.init)
     }
-    for (index, member) in members.enumerated() {
-      members[index].observed = Array((observed[member.subnet] ?? []).sorted().prefix(Self.endpointsMax))
+    var member = Member()
+    member.nodeID = node.idAsRegistered
+    member.subnet = own.description
+    member.key = node.attribute(Attribute.key).flatMap { $0.utf8.count == 44 ? $0 : nil } ?? ""
+    member.endpoints = list(Attribute.endpoints).prefix(Member.endpointsMax).compactMap {
+      SocketAddress($0)?.description
     }
-    return members
+    member.sightings = list(Attribute.observed)
+    return member
   }
 }

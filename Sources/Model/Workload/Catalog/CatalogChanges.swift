@@ -1,0 +1,105 @@
+import Wire
+
+/// The fields by which `ServiceRegistration.List` asks for `CatalogChanges`. Nomad's servers ignore them, and those of
+/// nomadd 0.1.0 know only the checksums.
+public struct CatalogChangesQuery: Record, Sendable {
+  /// The sum of the client's checksums, if it takes edits. It names the content of a copy and not a place in one
+  /// server's history, so it holds on every server, and across restarts and restores.
+  public var position: UInt64?
+  /// The checksum of each of the client's shards; empty while the client expects its position to be known.
+  public var checksums: [UInt64] = []
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("NomaddPosition", &position, .omitEmpty)
+    field("NomaddShardChecksums", &checksums, .omitEmpty)
+  }
+}
+
+/// The reply to a `CatalogChangesQuery`: the edits since its position, or else the shards that differ.
+public struct CatalogChanges: Record, Sendable {
+  /// False in the reply of a server that has taken the query for an ordinary one.
+  public var isSupported = false
+  /// False for nomadd 0.1.0, whose shards have only instances and hosts.
+  public var supportsEdits = false
+  /// Oldest first.
+  public var edits: [Encoded<CatalogEdit>] = []
+  public var shards: [Encoded<CatalogShard>] = []
+  /// Further shards differ. They did not fit into this reply, or the query lacked the checksums to tell which.
+  public var hasMore = false
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("NomaddEdits", &edits, .omitEmpty)
+    field("NomaddHasMore", &hasMore, .omitEmpty)
+    field("NomaddShards", &shards, .omitEmpty)
+    field("NomaddSupportsEdits", &supportsEdits)
+    field("NomaddSupportsShards", &isSupported)
+  }
+}
+
+/// Inserts, replaces or removes one row of a shard. It needs no key, because shards with equal checksums have the same
+/// rows in the same order.
+public struct CatalogEdit: Record, Sendable {
+  /// The shard's number.
+  public var number: Int64 = 0
+  /// The shard's checksum afterwards.
+  public var checksum: UInt64 = 0
+  /// The raw value of a `CatalogShard.List`.
+  public var list: Int64 = 0
+  public var offset: Int64 = 0
+  /// Whether the row at `offset` goes.
+  public var removes = false
+  /// The row to put at `offset`; empty for none.
+  public var row = Encoded<Untyped>()
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Checksum", &checksum)
+    field("List", &list, .omitEmpty)
+    field("Number", &number)
+    field("Offset", &offset, .omitEmpty)
+    field("Removes", &removes, .omitEmpty)
+    field("Row", &row, .omitEmpty)
+  }
+}
+
+extension CatalogShard {
+  /// The lists of a shard. Their raw values are part of the protocol.
+  public enum List: Int, CaseIterable, Sendable {
+    case instances, hosts, members
+
+    /// The list's field in an encoded shard.
+    public var field: StaticString {
+      switch self {
+      case .instances: "Instances"
+      case .hosts: "Hosts"
+      case .members: "Members"
+      }
+    }
+  }
+
+  /// Throws if the edit was not made for this shard's rows. A list of a later version is ignored.
+  public mutating func apply(_ edit: CatalogEdit) throws(WireError) {
+    switch List(rawValue: Int(clamping: edit.list)) {
+    case .instances: try instances.apply(edit)
+    case .hosts: try hosts.apply(edit)
+    case .members: try members.apply(edit)
+    case nil: break
+    }
+    checksum = edit.checksum
+  }
+}
+
+extension Array where Element: Record {
+  fileprivate mutating func apply(_ edit: CatalogEdit) throws(WireError) {
+    let start = Int(clamping: edit.offset)
+    let length = edit.removes ? 1 : 0
+    guard start >= 0, start <= count - length else { throw .malformed }
+    let row = try Encoded<Element>(bytes: edit.row.bytes).decoded()
+    replaceSubrange(start..<start + length, with: row.map { [$0] } ?? [])
+  }
+}
