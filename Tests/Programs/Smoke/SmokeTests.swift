@@ -1,6 +1,7 @@
 import Base
 import FoundationEssentials
 import Harness
+import Raft
 import Simulator
 import Testing
 
@@ -9,6 +10,11 @@ import Testing
   @Test func `a simulated cluster with clients survives chaos`() {
     let result = ScenarioResult.run(ChaosScenario.self, seed: 4711)
     #expect(result.violations == [], "\(result.configuration)\n\(result.standing)")
+  }
+
+  @Test(arguments: [false, true]) func `the clients' catalogs equal the state, unless a change is lost`(isLost: Bool) {
+    let result = ScenarioResult.run(CatalogScenario(seed: 1, plantedBug: isLost ? .catalogChangeLost : nil))
+    #expect(result.violations.map { $0.contains("differs in") } == (isLost ? [true] : []), "\(result.violations)")
   }
 
   @Test(.timeLimit(.minutes(3))) func `three real servers form a cluster, and a client runs a job`() async throws {

@@ -17,12 +17,13 @@ struct Stage: Sendable {
   let play: @Sendable (_ seed: UInt64, _ plantedBug: PlantedBug?, _ trace: ((String) -> Void)?) -> Played
 
   static let operation = Stage("operation") { OperationScenario(seed: $0, plantedBug: $1) }
+  static let catalog = Stage("catalog") { CatalogScenario(seed: $0, plantedBug: $1) }
   static let setup = Stage("setup") { SetupScenario(seed: $0, plantedBug: $1) }
   static let tasks = Stage("tasks") { TaskScenario(seed: $0, plantedBug: $1) }
   static let reach = Stage("reach") { ReachScenario(seed: $0, plantedBug: $1) }
   static let data = Stage("data") { DataScenario(seed: $0, plantedBug: $1) }
   static let all = [
-    operation, tasks, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
+    operation, tasks, catalog, Stage("chaos") { seed, _ in ChaosScenario(seed: seed) },
     Stage("bootstrap") { seed, _ in BootstrapScenario(seed: seed) },
     Stage("formation") { seed, _ in FormationScenario(seed: seed) },
     Stage("clients") { seed, _ in ClientScenario(seed: seed) },
@@ -50,6 +51,7 @@ struct Stage: Sendable {
     if PlantedBug.ofTasks.contains(plantedBug) { return tasks }
     if PlantedBug.ofData.contains(plantedBug) { return data }
     if plantedBug == .detourForgotten { return reach }
+    if plantedBug == .catalogChangeLost { return catalog }
     if plantedBug == .clustersMix || plantedBug == .addressesCountAsMachines { return setup }
     return PlantedBug.ofConsensus.contains(plantedBug) ? raft : operation
   }
