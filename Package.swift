@@ -86,6 +86,7 @@ let package = Package(
     module("Support/Base"),
     module("Support/Descriptors"),
     module("Support/Subreaper", ["CSubreaper"]),
+    module("Support/Lanes"),
     module("Support/Flags", ["Base"]),
     module("Support/Patterns", ["CPatterns"]),
     module("Support/Crypto", ["Base", "COpenSSL"]),
@@ -127,9 +128,9 @@ let package = Package(
     module("Server/Scheduler", ["CSI", "Patterns"]),
     module(
       "Server/Server",
-      ["Archive", "Audit", "Diagnostics", "JobRules", "Joining", "RPC", "Region", "Scheduler", "State"]),
+      ["Archive", "Audit", "Diagnostics", "JobRules", "Joining", "Lanes", "RPC", "Region", "Scheduler", "State"]),
 
-    module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto", "Descriptors"]),
+    module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto", "Descriptors", "Lanes"]),
     module("System/Durable", ["Base", "CLMDB", "Descriptors"]),
 
     module("Client/Client", ["ACLRecords", "Audit", "Policies", "JobFile", "Metrics", "RPC", "Templates", "CSI"]),

@@ -3,6 +3,7 @@ import Archive
 import Base
 import Dashboard
 import HTTP
+import Lanes
 import Region
 import Server
 import State
@@ -41,6 +42,16 @@ public indirect enum LongWork: Sendable {
     case metrics([(LocalCallID, APIAnswer)])
     case library(LibraryFile, WebUIFile?)
     case dashboard(DashboardWork.Outcome)
+  }
+
+  /// The share of the thread pool that the work counts against.
+  public var lane: WorkLane {
+    switch self {
+    case .server(let work): work.lane
+    case .list, .route, .render, .compress, .events, .metrics, .parse, .dashboard: .replies
+    case .testAlert: .outside
+    case .library: .disk
+    }
   }
 
   /// Does the work on the calling thread, which may take long. Failures are part of the outcome.

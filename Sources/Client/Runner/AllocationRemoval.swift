@@ -25,7 +25,7 @@ final class AllocationRemoval {
   /// Saves the tail of the task's logs. A removal that is requested later waits for this.
   func keepLogs(of id: TaskID) {
     steps.enqueue { [self] in
-      loop.submitWork { [settings] in
+      loop.submitWork(in: .disk) { [settings] in
         RetainedLogs(settings).keep(id)
       } completion: { [self] _ in
         steps.next()
@@ -43,7 +43,7 @@ final class AllocationRemoval {
     let keptPath = unmovedDisks.remove(id).map { "\(settings.allocations)/unmoved.\($0)" }
     let finish = { [self] in
       guard steps.isRunning else { return }
-      loop.submitWork { [settings] in
+      loop.submitWork(in: .bulk) { [settings] in
         Self.removeProcesses(of: id, scansAllProcesses: isUnclaimed, settings)
         Self.removeFiles(of: id, keepingAt: keptPath, settings)
         unsafe unlink(markerPath)

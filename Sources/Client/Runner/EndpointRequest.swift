@@ -97,7 +97,7 @@ final class EndpointRequest {
   private func send(_ file: OpenedFile, _ range: Range<Int64>, then rest: ArraySlice<UploadPart>) {
     guard connection != nil else { return }
     guard !range.isEmpty else { return send(rest) }
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       file.read(at: range.lowerBound, Int(min(range.upperBound - range.lowerBound, 1 << 20)))
     } completion: { [self] chunk in
       guard !chunk.isEmpty else {

@@ -59,13 +59,13 @@ final class HookRunner {
       queue.removeAll { $0.task == id }
       fetches.removeValue(forKey: id)?.cancel()
     case .answer(let query):
-      loop.submitWork { [settings] in
+      loop.submitWork(in: .disk) { [settings] in
         query.kind == .file ? Self.read(query.name, of: id, in: settings.allocations) : settings.addresses(query.name)
       } completion: { [weak self] in
         self?.report(id, .answered(query, $0))
       }
     case .readHostFile(let query):
-      loop.submitWork {
+      loop.submitWork(in: .disk) {
         Self.read(onHost: query.name)
       } completion: { [weak self] in
         self?.report(id, .answered(query, $0))

@@ -93,7 +93,7 @@ final class SharedCores {
     }
     guard !onHost.isEmpty else { return }
     pendingCount += 1
-    loop.submitWork { [onHost] in
+    loop.submitWork(in: .disk) { [onHost] in
       Self.move(onHost, to: cores)
     } completion: { [weak self] in
       self?.finish($0)

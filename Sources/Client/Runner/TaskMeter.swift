@@ -29,7 +29,7 @@ public final class TaskMeter {
     waiting.append(completion)
     guard waiting.count == 1 else { return }
     let tasks = ids.map { (name: $0.task, where: runner.processes(of: $0)) }
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       zip(TaskUsage.measure(tasks), ids).map { usage, id in
         (usage, usage.containerCounters ?? CgroupUsage.counters(of: usage.processes, mark: id.allocation.description))
       }

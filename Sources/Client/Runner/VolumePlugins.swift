@@ -67,13 +67,14 @@ public final class VolumePlugins {
     switch (directive.action, volume.plugin) {
     case (.check, _): verify(volume, completion)
     // A volume without a plugin was only registered, so its files are left alone.
-    case (.delete, ""): loop.submitWork({ VolumeOutcome.done(volume) }, completion: completion)
+    case (.delete, ""): loop.submitWork(in: .disk, { VolumeOutcome.done(volume) }, completion: completion)
     case (.create, "mkdir"):
       loop.submitWork(
-        { [volumes] in Self.make(volume, in: volumes, formerPath: directive.formerPath) }, completion: completion)
+        in: .disk, { [volumes] in Self.make(volume, in: volumes, formerPath: directive.formerPath) },
+        completion: completion)
     case (.delete, "mkdir"):
       deletions.enqueue { [self] in
-        loop.submitWork { () -> VolumeOutcome in
+        loop.submitWork(in: .bulk) { () -> VolumeOutcome in
           HostSystem.removeTree(path)
           return FileTree.status(path) == nil ? .done(volume) : .failure("cannot remove all files in \(path)")
         } completion: { [self] in
@@ -97,6 +98,7 @@ public final class VolumePlugins {
 
   private func verify(_ volume: HostVolumeConfig, _ completion: @escaping (VolumeOutcome) -> Void) {
     loop.submitWork(
+      in: .outside,
       { () -> VolumeOutcome in
         let path = volume.path
         let start = "could not verify host path for \(volume.name.quoted)"
@@ -166,7 +168,8 @@ public final class VolumePlugins {
     var volume = directive.volume
     guard program(volume.plugin) != nil else {
       return loop.submitWork(
-        { [volume] in VolumeOutcome.failure("no such plugin: \(volume.plugin.quoted)") }, completion: completion)
+        in: .disk, { [volume] in VolumeOutcome.failure("no such plugin: \(volume.plugin.quoted)") },
+        completion: completion)
     }
     let parameters = JSONObject(members: volume.parameters.map { .init(name: $0.name, value: .string($0.value)) })
     var environment: NameMap<String> = [
@@ -237,7 +240,7 @@ public final class VolumePlugins {
       runs[number] = (run, pipe)
     } catch {
       pipe.close()
-      loop.submitWork({ error }, completion: { completion(.failure($0)) })
+      loop.submitWork(in: .disk, { error }, completion: { completion(.failure($0)) })
     }
   }
 }

@@ -22,7 +22,7 @@ extension AgentShell {
     let lock = SetUpLock.path(for: configuration)
     let serverDirectory = configuration.isServer ? configuration.serverDirectory : nil
     let allocations = clientStorage.map(configuration.allocationsDirectory)
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       DirectoryCheckResult(
         missingServerPath: serverCheck?(), missingClientPath: clientCheck?(),
         isSetUpLockHeld: lock.map(SetUpLock.isHeld) ?? false,

@@ -46,7 +46,7 @@ extension AgentShell {
     isWritingPeers = true
     committedConfiguration = nil
     let text = committed.recoveryText(legacy: configuration.server.region.raftProtocol < 3)
-    loop.submitWork { () -> DurableError? in
+    loop.submitWork(in: .disk) { () -> DurableError? in
       do throws(DurableError) {
         try file.replace(text)
         return nil
@@ -80,7 +80,7 @@ extension AgentShell {
   func synchronizeCommitMark() {
     guard let due = commitMarkSync.deadline, due <= loop.now, let file = serverStorage?.commitMarkFile else { return }
     commitMarkSync = CommitMarkSync(allowedAt: nil)
-    loop.submitWork { () -> DurableError? in
+    loop.submitWork(in: .disk) { () -> DurableError? in
       do throws(DurableError) {
         try file.synchronize()
         return nil
@@ -108,7 +108,7 @@ extension AgentShell {
   private func writeGossip() {
     guard !isWritingGossip, let write = serverStorage?.takeGossipWrite() else { return }
     isWritingGossip = true
-    loop.submitWork(write) { [unowned self] error in
+    loop.submitWork(in: .disk, write) { [unowned self] error in
       isWritingGossip = false
       if let error {
         agent.effects.log.log(.warn, "nomad.serf", "cannot write the gossip snapshot", ["error": "\(error)"])

@@ -8,7 +8,7 @@ import Server
 extension AgentShell {
   func lookUp(_ lookup: Lookup) {
     let directory = configuration.serverDirectory
-    loop.submitWork { () -> Lookup.Answer in
+    loop.submitWork(in: .outside) { () -> Lookup.Answer in
       switch lookup {
       case .bootstrapReset:
         Result { try directory.flatMap { try SmallFile($0 + "/acl-bootstrap-reset").read() } ?? [] }

@@ -32,7 +32,7 @@ extension AgentShell {
   }
 
   private func send(_ spool: Spool, at offset: Int, to id: ConnectionID) {
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       Result { try spool.chunk(at: offset) }
     } completion: { [unowned self] result in
       guard network.isOpen(id) else { return }
@@ -57,7 +57,7 @@ extension AgentShell {
       return
     }
     transfers.storing[id] = false
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       spool.spill()
     } completion: { [unowned self] in
       if transfers.storing.removeValue(forKey: id) == true { agent.effects.outbox.resumeReading(id) }

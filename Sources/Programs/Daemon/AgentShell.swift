@@ -175,7 +175,8 @@ final class AgentShell: LoopDelegate {
     guard !host.isMeasuringVolumes else { return }
     host.isMeasuringVolumes = true
     let findDockerDirectory = runner?.findEngineDirectory
-    loop.submitWork { () -> (volumes: [(name: String, disk: HostStatistics.Disk)], engine: HostStatistics.Disk?) in
+    loop.submitWork(in: .outside) {
+      () -> (volumes: [(name: String, disk: HostStatistics.Disk)], engine: HostStatistics.Disk?) in
       func measure(_ path: String) -> HostStatistics.Disk? { HostStatistics.disk(device: "", mountPoint: path) }
       let disks: [(name: String, disk: HostStatistics.Disk)] = volumes.compactMap { name, path in
         measure(path).map { (name, $0) }
@@ -311,7 +312,7 @@ final class AgentShell: LoopDelegate {
     case .storeDeparture: storeDeparture()
     case .work(.parse(let request)): parseJob(request)
     case .work(let work):
-      loop.submitWork {
+      loop.submitWork(in: work.lane) {
         work.carryOut()
       } completion: { [unowned self] in
         trimmer.recordWork(at: loop.now)

@@ -128,9 +128,7 @@ struct AgentStart {
   private mutating func run(_ loop: Loop, _ network: NetworkShell, seed: UInt64) throws(StartFailure) -> Int32 {
     // Make the allocator return large freed blocks to the operating system.
     HostSystem.returnLargeBlocks()
-    // A snapshot, a backup and two large list queries may together occupy five threads for a minute. The other three
-    // remain for scheduling, signing and file I/O.
-    loop.startPool(threads: 8)
+    loop.startPool()
     network.streamsMax = HostSystem.raiseDescriptorLimit()
     let resolved = try ResolvedAddresses(configuration)
     // Lock the directory before binding ports. If the same agent is started twice, a port conflict would mislead.

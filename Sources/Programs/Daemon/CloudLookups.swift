@@ -22,7 +22,7 @@ final class CloudLookups {
     if let answer = answers[query], answer.isFresh(at: loop.now) { return completion(answer) }
     waiting[query, default: []].append(completion)
     guard waiting[query]?.count == 1 else { return }
-    loop.submitWork { [cancellation] in
+    loop.submitWork(in: .outside) { [cancellation] in
       let access = CloudAccess(within: .minutes(2)) { cancellation.isSet.load(ordering: .relaxed) }
       return Result { () throws(CloudFailure) in try query.addresses(access) }
     } completion: { [self] result in

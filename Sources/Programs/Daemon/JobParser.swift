@@ -39,7 +39,7 @@ extension AgentShell {
   func stopIdleJobParser() {
     guard let (process, until) = jobParser.idle, until <= loop.now else { return }
     jobParser.idle = nil
-    loop.submitWork({ process.stop() }, completion: { _ in })
+    loop.submitWork(in: .replies, { process.stop() }, completion: { _ in })
   }
 
   /// Ends the process. A busy one would delay the shutdown, and an agent that executes itself again would keep an idle
@@ -54,7 +54,7 @@ extension AgentShell {
     jobParser.isBusy = true
     let kept = jobParser.idle.take()?.process
     let cancellation = jobParser.cancellation
-    loop.submitWork {
+    loop.submitWork(in: .replies) {
       var process = kept
       let result = JobParserProcess.parse(request.file, in: &process) { cancellation.isSet.load(ordering: .relaxed) }
       return (outcome: request.outcome(of: result), process: process)

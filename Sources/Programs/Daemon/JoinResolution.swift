@@ -44,7 +44,7 @@ final class JoinResolution {
         }
       }
     case .service(let query):
-      loop.submitWork {
+      loop.submitWork(in: .names) {
         ServiceLookup.addresses(of: query)
       } completion: { [self] result in
         switch result {
@@ -58,7 +58,7 @@ final class JoinResolution {
         finishEntry(position, found, failure: answer.failure.map { "\(query): \($0)" })
       }
     case .program(let arguments, let port):
-      loop.submitWork {
+      loop.submitWork(in: .outside) {
         ProgramCall(arguments, within: .seconds(10))
       } completion: { [self] call in
         if call.isSuccess {
@@ -69,7 +69,7 @@ final class JoinResolution {
         }
       }
     case .file(let path, let port):
-      loop.submitWork {
+      loop.submitWork(in: .disk) {
         Self.content(of: path)
       } completion: { [self] text in
         guard let text else { return finishEntry(position, [], failure: "file=\(path): it cannot be read") }

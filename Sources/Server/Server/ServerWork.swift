@@ -1,4 +1,5 @@
 import Base
+import Lanes
 
 /// Work that is too slow for the event loop. The I/O layer calls `carryOut` on any thread, and hands the outcome to
 /// `ServerMachine.finished`.
@@ -10,6 +11,7 @@ public struct ServerWork: Sendable {
 
   /// What kind of work it is, such as `plan`, so that a test can delay one kind.
   public let name: String
+  public let lane: WorkLane
   /// Does the work on the calling thread, from copies of what it needs.
   public let carryOut: @Sendable () -> Outcome
 }
@@ -17,9 +19,10 @@ public struct ServerWork: Sendable {
 extension ServerCore {
   /// Runs `work` on another thread. Anything may have changed when `finish` gets the result, including leadership.
   mutating func offLoop<Result: Sendable>(
-    _ name: String, _ work: @escaping @Sendable () -> Result, then finish: @escaping Continuation<Result>
+    _ name: String, in lane: WorkLane, _ work: @escaping @Sendable () -> Result,
+    then finish: @escaping Continuation<Result>
   ) {
-    let work = ServerWork(name: name) {
+    let work = ServerWork(name: name, lane: lane) {
       let result = work()
       return ServerWork.Outcome { server, effects in finish(&server, result, &effects) }
     }

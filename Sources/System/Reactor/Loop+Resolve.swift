@@ -26,15 +26,36 @@ public enum ResolveError: Error, Hashable, Sendable, CustomStringConvertible {
 /// A name lookup on the thread pool.
 @safe private final class NameLookup: PoolRequest {
   let request: UnsafeMutablePointer<uv_getaddrinfo_t>
+  let name: String
   let completion: (Result<[IPAddress], ResolveError>) -> Void
 
-  init(on loop: Loop, _ completion: @escaping (Result<[IPAddress], ResolveError>) -> Void) {
+  init(_ name: String, on loop: Loop, _ completion: @escaping (Result<[IPAddress], ResolveError>) -> Void) {
     unsafe request = allocateHandle(uv_getaddrinfo_t.self)
+    self.name = name
     self.completion = completion
-    super.init(on: loop)
+    super.init(in: .names, on: loop)
   }
 
   deinit { unsafe request.deallocate() }
+
+  override func start() {
+    var hints = unsafe addrinfo()
+    unsafe hints.ai_family = AF_UNSPEC
+    unsafe hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
+    unsafe request.pointee.data = Unmanaged.passRetained(self).toOpaque()
+    let code = unsafe uv_getaddrinfo(
+      loop.raw, request,
+      { request, status, list in
+        let lookup = unsafe Unmanaged<NameLookup>.fromOpaque(request!.pointee.data).takeRetainedValue()
+        unsafe lookup.complete(status, list)
+        if let list = unsafe list { unsafe uv_freeaddrinfo(list) }
+      }, name, nil, &hints)
+    guard code != 0 else { return }
+    unsafe Unmanaged<NameLookup>.fromOpaque(request.pointee.data).release()
+    // libuv has not taken the request, so a shutdown must not ask it to cancel.
+    loop.work[ObjectIdentifier(self)] = nil
+    loop.postpone { [self] in unsafe complete(code, nil) }
+  }
 
   override func cancel() {
     unsafe uv_cancel(UnsafeMutableRawPointer(request).assumingMemoryBound(to: uv_req_t.self))
@@ -66,26 +87,8 @@ extension Loop {
 
   /// Looks up all IPv4 and IPv6 addresses of a name, in the system's order of preference, without duplicates. A numeric
   /// address resolves to itself. `completion` runs later on the loop.
-  ///
-  /// libuv allows lookups at most half of the pool's threads, so a dead name server cannot hold up disk writes.
   public func resolve(_ name: String, completion: @escaping (Result<[IPAddress], ResolveError>) -> Void) {
-    let lookup = NameLookup(on: self, completion)
-    var hints = unsafe addrinfo()
-    unsafe hints.ai_family = AF_UNSPEC
-    unsafe hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-    unsafe lookup.request.pointee.data = Unmanaged.passRetained(lookup).toOpaque()
-    let code = unsafe uv_getaddrinfo(
-      raw, lookup.request,
-      { request, status, list in
-        let lookup = unsafe Unmanaged<NameLookup>.fromOpaque(request!.pointee.data).takeRetainedValue()
-        unsafe lookup.complete(status, list)
-        if let list = unsafe list { unsafe uv_freeaddrinfo(list) }
-      }, name, nil, &hints)
-    guard code == 0 else {
-      unsafe Unmanaged<NameLookup>.fromOpaque(lookup.request.pointee.data).release()
-      return postpone { completion(.failure(ResolveError(code: code))) }
-    }
-    lookup.begin()
+    NameLookup(name, on: self, completion).submit()
   }
 }
 

@@ -2,6 +2,7 @@ import Base
 import CLibUV
 import CSystem
 import Glibc
+import Lanes
 
 /// The only thread of the process that owns sockets and protocol state machines: a libuv loop with one deadline,
 /// signals, a mailbox for other threads and a thread pool for blocking work.
@@ -31,10 +32,11 @@ import Glibc
   private var postponed: [() -> Void] = []
   private var shutDownHooks: [(owner: ObjectIdentifier?, run: () -> Void)] = []
   private var isShutDown = false
-  /// Unfinished work on the thread pool, for `shutDown`.
+  var lanes = LaneQueue<PoolRequest>()
+  /// The work that libuv has been given and has not finished, for `shutDown`.
   var work: [ObjectIdentifier: PoolRequest] = [:]
   /// Number of unfinished blocking jobs and name lookups.
-  public var pendingWork: Int { work.count }
+  public var pendingWork: Int { lanes.count }
 
   /// Also makes the process ignore SIGPIPE. Throws if libuv cannot create a loop.
   public init() throws(LoopError) {
@@ -222,6 +224,7 @@ import Glibc
     guard !isShutDown else { return true }
     isShutDown = true
     while !shutDownHooks.isEmpty { shutDownHooks.removeFirst().run() }
+    lanes.removeWaiting()
     for request in work.values { request.cancel() }
     mailbox.close()
     deadlineTimer?.close()

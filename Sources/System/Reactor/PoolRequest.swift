@@ -1,20 +1,34 @@
 import Base
 import CLibUV
 import Glibc
+import Lanes
 
 /// One request on libuv's thread pool. The loop keeps track of it until it completes.
 class PoolRequest {
   unowned let loop: Loop
+  private let lane: WorkLane
   private var isWanted = true
 
-  init(on loop: Loop) { self.loop = loop }
+  init(in lane: WorkLane, on loop: Loop) {
+    self.lane = lane
+    self.loop = loop
+  }
 
-  func begin() { loop.work[ObjectIdentifier(self)] = self }
+  /// Calls `start` as soon as the lane has a thread.
+  func submit() {
+    loop.lanes.append(self, to: lane)
+    loop.startNextRequest()
+  }
+
+  /// Hands the request to libuv.
+  func start() {}
 
   /// Ends the request; returns true if its completion should run.
   func end() -> Bool {
     guard isWanted else { return false }
     loop.work[ObjectIdentifier(self)] = nil
+    loop.lanes.finish(in: lane)
+    loop.startNextRequest()
     return true
   }
 
@@ -31,14 +45,18 @@ class PoolRequest {
   let completion: (Value) -> Void
   var value: Value?
 
-  init(on loop: Loop, _ body: @escaping @Sendable () -> Value, _ completion: @escaping (Value) -> Void) {
+  init(
+    in lane: WorkLane, on loop: Loop, _ body: @escaping @Sendable () -> Value, _ completion: @escaping (Value) -> Void
+  ) {
     unsafe request = allocateHandle(uv_work_t.self)
     self.body = body
     self.completion = completion
-    super.init(on: loop)
+    super.init(in: lane, on: loop)
   }
 
   deinit { unsafe request.deallocate() }
+
+  override func start() { unsafe WorkTicket(self).queue(request, on: loop) }
 
   override func cancel() {
     unsafe uv_cancel(UnsafeMutableRawPointer(request).assumingMemoryBound(to: uv_req_t.self))
@@ -65,31 +83,12 @@ extension BlockingWork: WorkSteps {
 private final class WorkTicket {
   let steps: any WorkSteps
   init(_ steps: any WorkSteps) { self.steps = steps }
-}
 
-extension Loop {
-  /// Starts libuv's pool with this many threads, unless `UV_THREADPOOL_SIZE` says otherwise or it already runs. Call it
-  /// while no other thread reads the environment.
-  public func startPool(threads: Int) {
-    let name = "UV_THREADPOOL_SIZE"
-    guard unsafe getenv(name) == nil else { return }
-    // libuv reads the variable once. It is unset again, because tasks inherit the environment and may use libuv too.
-    unsafe setenv(name, "\(threads)", 1)
-    submitWork({}, completion: { _ in })
-    unsafe unsetenv(name)
-  }
-
-  /// Runs `body` on a thread of libuv's pool, and then `completion` with its result on the loop. Work cancelled by
-  /// `shutDown` never completes. libuv takes care of memory ordering between the two threads.
-  public func submitWork<Value: Sendable>(
-    _ body: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
-  ) {
-    let work = BlockingWork(on: self, body, completion)
-    work.begin()
-    unsafe work.request.pointee.data = Unmanaged.passRetained(WorkTicket(work)).toOpaque()
+  func queue(_ request: UnsafeMutablePointer<uv_work_t>, on loop: Loop) {
+    unsafe request.pointee.data = Unmanaged.passRetained(self).toOpaque()
     // Fails only if there is no callback.
     unsafe uv_queue_work(
-      raw, work.request,
+      loop.raw, request,
       { request in
         unsafe Unmanaged<WorkTicket>.fromOpaque(request!.pointee.data)._withUnsafeGuaranteedRef { $0.steps.perform() }
       },
@@ -97,5 +96,32 @@ extension Loop {
         let ticket = unsafe Unmanaged<WorkTicket>.fromOpaque(request!.pointee.data).takeRetainedValue()
         ticket.steps.complete(status)
       })
+  }
+}
+
+extension Loop {
+  /// Starts libuv's pool with the threads that `WorkLane` shares out, unless it already runs. Call it while no other
+  /// thread reads the environment.
+  public func startPool() {
+    // libuv reads the variable once. It is then restored, because tasks inherit the environment and may use libuv too.
+    let name = "UV_THREADPOOL_SIZE"
+    let inherited = unsafe getenv(name).map { unsafe String(cString: $0) }
+    unsafe setenv(name, "\(WorkLane.threadCount)", 1)
+    submitWork(in: .disk, {}, completion: { _ in })
+    if let inherited { unsafe setenv(name, inherited, 1) } else { unsafe unsetenv(name) }
+  }
+
+  /// Runs `body` on libuv's pool once `lane` has a thread, and then `completion` with its result on the loop. Work
+  /// cancelled by `shutDown` never completes. libuv takes care of memory ordering between the two threads.
+  public func submitWork<Value: Sendable>(
+    in lane: WorkLane, _ body: @escaping @Sendable () -> Value, completion: @escaping (Value) -> Void
+  ) {
+    BlockingWork(in: lane, on: self, body, completion).submit()
+  }
+
+  fileprivate func startNextRequest() {
+    guard let request = lanes.startNext() else { return }
+    work[ObjectIdentifier(request)] = request
+    request.start()
   }
 }

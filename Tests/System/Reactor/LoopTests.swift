@@ -77,11 +77,14 @@ import Testing
       let mailbox = station.loop.mailbox
       let results = Mutex<[Int]>([])
       let loopThread = UInt(pthread_self())
-      station.loop.submitWork({
-        for number in 0..<100 {
-          mailbox.post { results.withLock { $0.append(UInt(pthread_self()) == loopThread ? number : -1) } }
+      station.loop.submitWork(
+        in: .disk,
+        {
+          for number in 0..<100 {
+            mailbox.post { results.withLock { $0.append(UInt(pthread_self()) == loopThread ? number : -1) } }
+          }
         }
-      }) {}
+      ) {}
       station.wait("letters") { results.withLock { $0.count } == 100 }
       #expect(results.withLock { $0 } == Array(0..<100))
     }
@@ -107,7 +110,7 @@ import Testing
     try Station.with { station in
       var result: UInt?
       var completedOn: UInt?
-      station.loop.submitWork({ UInt(pthread_self()) }) {
+      station.loop.submitWork(in: .disk, { UInt(pthread_self()) }) {
         result = $0
         completedOn = UInt(pthread_self())
       }
@@ -126,12 +129,15 @@ import Testing
     let gate = Mutex(false)
     let mailbox = station.loop.mailbox
     for _ in 0..<64 {
-      station.loop.submitWork({
-        begun.withLock { $0 += 1 }
-        // Wakes the loop, which is waiting for this.
-        mailbox.post {}
-        while !gate.withLock({ $0 }) { sched_yield() }
-      }) {}
+      station.loop.submitWork(
+        in: .disk,
+        {
+          begun.withLock { $0 += 1 }
+          // Wakes the loop, which is waiting for this.
+          mailbox.post {}
+          while !gate.withLock({ $0 }) { sched_yield() }
+        }
+      ) {}
     }
     station.wait("first work") { begun.withLock { $0 } > 0 }
     // Lets the running work finish once the loop is shutting down, which is the case when it rejects closures.

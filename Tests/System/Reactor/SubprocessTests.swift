@@ -23,6 +23,17 @@ import Testing
     #expect(!call.isSuccess && call.errors.contains(reason))
   }
 
+  @Test func `the last words of a noisy tool are kept`() throws {
+    let call = try ProgramCall(tool: ["sh", "-c", "yes | head -c 3000000; echo last >&2; sleep 0.2; exit 3"]) {}
+    #expect(call.exitCode == 3 && call.errors.hasSuffix("y\nlast\n") && call.errors.utf8.count == 64 << 10)
+  }
+
+  @Test func `a long run ends when its caller gives up`() {
+    #expect(throws: ResolveError.local) { try ProgramCall(tool: ["sleep", "600"]) { throw ResolveError.local } }
+    #expect(ProgramCall(unattended: ["sleep", "600"], within: .hours(1)) { true }.errors == "it was cancelled")
+    #expect(ProgramCall(unattended: ["sleep", "600"], within: .zero) { false }.errors.contains("has not ended"))
+  }
+
   @Test func `a NUL byte in an argument or a variable is refused`() {
     for call in [ProgramCall(["true", "a\0b"]), ProgramCall(["true"], environment: ["WORD=a\0b"])] {
       #expect(!call.isSuccess && call.errors.contains("NUL byte"))

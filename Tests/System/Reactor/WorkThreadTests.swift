@@ -44,7 +44,7 @@ import Testing
     try Station.with { station in
       let gate = Mutex(false)
       for _ in 0..<16 {
-        station.loop.submitWork({ while !gate.withLock({ $0 }) { sched_yield() } }) {}
+        station.loop.submitWork(in: .disk, { while !gate.withLock({ $0 }) { sched_yield() } }) {}
       }
       defer { gate.withLock { $0 = true } }
       let disk = try WorkThread(on: station.loop)

@@ -69,6 +69,18 @@ extension Simulation {
     }
   }
 
+  /// The thread pool takes a while, and the agent continues meanwhile.
+  private func startPoolWork(_ agent: VirtualAgent) {
+    guard let process = agent.process, let work = process.pool.startNext() else { return }
+    var hang = Interval.zero
+    if case .server(let piece) = work, piece.name == "backup" { hang = max(.zero, agent.backupsHangUntil - now) }
+    after(hang + random.interval(.zero, .milliseconds(50))) { [self, weak process, life = agent.life] in
+      process?.pool.finish(in: work.lane)
+      startPoolWork(agent)
+      turn(agent, life: life) { $0.finished(work.carryOut(), at: $1) }
+    }
+  }
+
   // MARK: Directives
 
   private func carryOut(_ event: AgentEvent, _ agent: VirtualAgent, _ process: VirtualProcess) {
@@ -96,14 +108,8 @@ extension Simulation {
       process.machine.tokenUsesStored(for: id, failure: nil, at: moment(agent))
     case .task(let directive): if agent.runner?.perform(directive) != true { carryOut(directive, agent, life) }
     case .work(let work):
-      // The thread pool takes a while, and the agent continues meanwhile.
-      var hang = Interval.zero
-      if case .server(let piece) = work, piece.name == "backup" { hang = max(.zero, agent.backupsHangUntil - now) }
-      agent.busyThreads += 1
-      after(hang + random.interval(.zero, .milliseconds(50))) { [self] in
-        agent.busyThreads -= 1
-        turn(agent, life: life) { $0.finished(work.carryOut(), at: $1) }
-      }
+      process.pool.append(work, to: work.lane)
+      startPoolWork(agent)
     case .resolve(let query):
       let answer = agent.joinSource?()
       after(answer?.delay ?? random.interval(.zero, .milliseconds(3))) { [self] in

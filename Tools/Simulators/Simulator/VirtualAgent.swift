@@ -2,6 +2,7 @@ import Agent
 import Base
 import Client
 import HTTP
+import Lanes
 import Raft
 import Region
 import Server
@@ -77,7 +78,7 @@ public final class VirtualAgent {
   /// No access to the backup directory returns before this time.
   var backupsHangUntil = Instant.start
   /// How many pieces of work the thread pool has not completed.
-  var busyThreads = 0
+  var busyThreads: Int { process?.pool.count ?? 0 }
   /// Until this time, only packets that fit `Simulation.smallPacketBytes` leave this machine.
   var dropsLargePacketsUntil = Instant.start
   /// Until this time, only packets that fit `Simulation.smallPacketBytes` reach this machine.
@@ -115,6 +116,7 @@ public final class VirtualAgent {
 /// The machine of a running agent, stored separately so that inspecting it copies nothing.
 final class VirtualProcess {
   var machine: AgentMachine
+  var pool = LaneQueue<LongWork>()
 
   init(_ machine: AgentMachine) { self.machine = machine }
 }

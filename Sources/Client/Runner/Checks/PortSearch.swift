@@ -28,7 +28,7 @@ final class PortSearch {
     let requests = waiting
     waiting = []
     isSearching = true
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       Self.answer(requests)
     } completion: { [weak self] answers in
       guard let self else { return }

@@ -92,7 +92,7 @@ extension DockerEngine {
         let id = result.json?["Pid"]?.integer.flatMap({ Int32(exactly: $0) }),
         id > 1
       else { return }
-      loop.submitWork {
+      loop.submitWork(in: .disk) {
         TaskUsage.kill(below: id, in: container)
       } completion: {
       }

@@ -249,7 +249,7 @@ final class DockerTask: DriverTask {
   private func resetConntrack() {
     let numbers = prepared?.request.mappedPorts.compactMap { UInt16(exactly: $0.value) } ?? []
     guard !numbers.isEmpty else { return }
-    loop.submitWork { () -> String? in
+    loop.submitWork(in: .host) { () -> String? in
       do throws(LoopError) { try Conntrack.deleteUDP(from: 0, orTo: numbers) } catch { return "\(error)" }
       return nil
     } completion: { [networkWatch] failure in
@@ -324,7 +324,7 @@ final class DockerTask: DriverTask {
       request.acceptsAnyStatus = true
     case .rootFileSystem: lookAtRootFileSystem(completion)
     case .freePorts:
-      loop.submitWork { [trustedPorts, ports = prepared?.request.mappedPorts ?? []] () -> TaskFailure? in
+      loop.submitWork(in: .disk) { [trustedPorts, ports = prepared?.request.mappedPorts ?? []] () -> TaskFailure? in
         do throws(TaskFailure) { try PortHolder.requireFree(ports, everywhere: false, trusted: trustedPorts) } catch {
           return error
         }
@@ -345,7 +345,7 @@ final class DockerTask: DriverTask {
       case .failure(let failure): return completion(.failure(failure))
       case .success(let response): path = String(decoding: response.body.prefix { $0 != 0x0A }, as: UTF8.self)
       }
-      loop.submitWork {
+      loop.submitWork(in: .disk) {
         ContainerRoot.irregularity(at: path)
       } completion: { [self] irregularity in
         engine.sendRequest("POST", PodmanAdditions.path(ofContainer: name, action: "unmount")) { result in
@@ -384,7 +384,7 @@ final class DockerTask: DriverTask {
     guard paths.count == 1 else {
       throw TaskFailure(.driver, "security_opt names \(paths.count) seccomp profiles; keep one")
     }
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       OpenedFile(onHost: path)?.text(maximum: 1 << 20)
     } completion: { [self] seccomp in
       if machine.isPreparing { findImage(config, seccomp: seccomp) }

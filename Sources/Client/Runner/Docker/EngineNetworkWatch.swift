@@ -86,7 +86,7 @@ final class EngineNetworkWatch {
     let mapped = containers.values.filter { $0.needsRules != false }
     var tools: [EngineRules.Tool] = mapped.allSatisfy(\.requirement.isDocker) ? [.iptables] : EngineRules.Tool.allCases
     if mapped.isEmpty, !containers.isEmpty { tools = [] }
-    loop.submitWork { [tools] () -> Look in
+    loop.submitWork(in: .host) { [tools] () -> Look in
       var look = Look()
       for tool in tools { look.rules[tool] = Result { () throws(TaskFailure) in try tool.read() } }
       for (id, container) in containers {

@@ -242,7 +242,8 @@ final class ImageStore {
   ) {
     let jobCredentials = RegistryCredentials(user: config.user, password: config.password)
     let settings = settings.applying(to: config.driver)
-    loop.submitWork { () -> Result<RegistryCredentials, TaskFailure> in
+    loop.submitWork(in: jobCredentials == RegistryCredentials() ? .credentials : .disk) {
+      () -> Result<RegistryCredentials, TaskFailure> in
       guard jobCredentials == RegistryCredentials() else { return .success(jobCredentials) }
       return Result { () throws(TaskFailure) in try RegistryCredentials.find(for: image, settings) }
     } completion: { [self] result in

@@ -67,7 +67,7 @@ public final class AllocationFiles {
     case .ask(let id, .usage(let allocation, let tasks)): measure(allocation, tasks, for: id)
     case .ask(let id, let query):
       let allocations = allocations
-      loop.submitWork {
+      loop.submitWork(in: .replies) {
         Result { () throws(FileFailure) in try Self.answer(query, in: allocations) }
       } completion: { [weak self] in
         self?.receiver.answerFiles(id, $0)
@@ -153,7 +153,7 @@ public final class AllocationFiles {
     let tasks = names.map {
       (name: $0, where: runner.processes(of: TaskID(allocation: allocation, task: $0)))
     }
-    loop.submitWork {
+    loop.submitWork(in: .replies) {
       TaskUsage.measure(tasks)
     } completion: { [weak self] usages in
       guard let self else { return }
@@ -169,7 +169,7 @@ public final class AllocationFiles {
   private func readNext(_ id: FileReaderID) {
     guard let file = readers[id]?.file, readers[id]?.isPaused == false else { return }
     readers[id]?.file = nil
-    loop.submitWork {
+    loop.submitWork(in: .replies) {
       var file = file
       let step = file.next()
       return (file, step)

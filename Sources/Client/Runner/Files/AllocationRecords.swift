@@ -118,7 +118,7 @@ public final class AllocationRecords {
     isFsyncRunning = true
     awaitingFsync = []
     waiting = []
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       for path in paths {
         let descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { continue }

@@ -24,7 +24,7 @@ final class FullDiskWatch {
     let start = loop.now
     guard start >= allowedAt, Self.capacityMB(ifFull: directory) != nil else { return }
     allowedAt = .distantFuture
-    loop.submitWork { [directory] in
+    loop.submitWork(in: .bulk) { [directory] in
       Self.usedMB(in: directory)
     } completion: { [weak self] used in
       guard let self else { return }

@@ -35,7 +35,9 @@ public final class BlobStore {
     else { return completion(ImageProgress(failure: "the image has no such layer", isDamaged: true)) }
     switch order.verb {
     case .survey: inTurn({ $0.survey(removing: Set(order.unwanted)) }, then: completion)
-    case .read: loop.submitWork({ [directory] in directory.read(order.chunk, of: order.image) }, completion: completion)
+    case .read:
+      loop.submitWork(
+        in: .disk, { [directory] in directory.read(order.chunk, of: order.image) }, completion: completion)
     case .write:
       guard uploadCount < Self.uploadsMax else {
         return completion(ImageProgress(failure: "too many images are being pushed; try again"))
@@ -84,7 +86,7 @@ public final class BlobStore {
   /// Runs work that may change files.
   func inTurn(_ work: @escaping @Sendable (BlobDirectory) -> ImageProgress, then next: @escaping Completion) {
     writes.serialize { [self] endTurn in
-      loop.submitWork { [directory] in
+      loop.submitWork(in: .bulk) { [directory] in
         work(directory)
       } completion: { [self] in
         endTurn()

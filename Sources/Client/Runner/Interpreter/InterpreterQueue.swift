@@ -63,7 +63,7 @@ final class InterpreterQueue {
   private var idleTimer: DelayedCall?
   private var isClosed = false
 
-  /// Each process occupies a thread. Half of the thread pool stays free for scheduling, file reads and DNS lookups.
+  /// Each process occupies a thread of `WorkLane.host`, which the networks of tasks need too.
   private static let processesMax = 2
   private static let batchCountMax = 32
   /// Starting a process costs many times as much as a usual template, so it is kept for this long after the last one.
@@ -133,7 +133,7 @@ final class InterpreterQueue {
       jobQueues[index].items.removeFirst(items.count)
       if jobQueues[index].items.isEmpty { jobQueues.remove(at: index) }
       running.insert(owner)
-      loop.submitWork { [settings, kept = idle.popLast()] in
+      loop.submitWork(in: .host) { [settings, kept = idle.popLast()] in
         Self.run(items, settings, reusing: kept)
       } completion: { [weak self] outcomes, process in
         guard let self, !isClosed else { return process?.stop() ?? () }
@@ -205,7 +205,9 @@ final class InterpreterQueue {
     idle.append(process)
     idleTimer?.cancel()
     idleTimer = DelayedCall(on: loop, after: Self.idleTime) { [weak self] in
-      while let process = self?.idle.popLast() { self?.loop.submitWork({ process.stop() }, completion: { _ in }) }
+      while let process = self?.idle.popLast() {
+        self?.loop.submitWork(in: .host, { process.stop() }, completion: { _ in })
+      }
     }
   }
 }

@@ -62,7 +62,7 @@ final class GroupNetworks {
     pendingRemovals.insert(id)
     steps.enqueue { [self] in
       let attachment = NetworkAttachment(id, settings)
-      loop.submitWork {
+      loop.submitWork(in: .host) {
         attachment.exists ? attachment.tearDown() : []
       } completion: { [self] (failures: [String]) in
         guard steps.isRunning else { return }
@@ -97,7 +97,7 @@ final class GroupNetworks {
   private func attach(
     _ request: NetworkRequest, to owner: PauseContainer.Running?, then finish: @escaping (NetworkReport) -> Void
   ) {
-    loop.submitWork { [settings] () -> (NetworkReport, NetworkReconciler) in
+    loop.submitWork(in: .host) { [settings] () -> (NetworkReport, NetworkReconciler) in
       var attachment = NetworkAttachment(request.allocation, settings)
       var reconciler = NetworkReconciler(settings)
       do throws(TaskFailure) {
@@ -122,7 +122,7 @@ final class GroupNetworks {
     // Retry the networks whose pause containers could not be removed.
     for id in pendingRemovals.sorted() { disconnect(id) }
     steps.enqueue { [self] in
-      loop.submitWork { [settings, pendingRemovals] () -> NetworkReconciler in
+      loop.submitWork(in: .host) { [settings, pendingRemovals] () -> NetworkReconciler in
         var reconciler = NetworkReconciler(settings)
         reconciler.reconcile(NetworkAttachment.recorded(settings).filter { !pendingRemovals.contains($0) })
         return reconciler

@@ -158,7 +158,7 @@ public final class TaskDNS {
   /// Admits DNS queries from `network`, because a firewall such as ufw drops what a bridge sends to the host.
   private func openFirewall(to network: TaskNetwork) {
     guard networks.privateSubnet?.contains(network.gateway) != true, checking.insert(network).inserted else { return }
-    loop.submitWork { () -> String? in
+    loop.submitWork(in: .host) { () -> String? in
       let rules = String(decoding: ProgramCall(["iptables", "-w", "-S", "INPUT"]).output, as: UTF8.self)
       let words = rules.split(whereSeparator: \.isWhitespace)
       guard words.contains("DROP") || words.contains("REJECT") else { return nil }

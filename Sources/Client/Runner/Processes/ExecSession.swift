@@ -156,7 +156,7 @@ final class ExecSession {
     }
     guard !isClosed else {
       if isRelay { return kill() }
-      loop.submitWork { [id = process.id] in
+      loop.submitWork(in: .disk) { [id = process.id] in
         TaskUsage.kill(below: id)
       } completion: { [self] in
         kill()
@@ -177,7 +177,7 @@ final class ExecSession {
   func endWithTask() {
     hasTaskEnded = true
     guard !isClosed, !hasExited, let id = process?.id else { return }
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       TaskUsage.kill(below: id)
     } completion: { [self] in
       if !isClosed, !hasExited { process?.signal(SIGKILL, wholeGroup: true) }
@@ -213,7 +213,7 @@ final class ExecSession {
     guard !isClosed, !hasExited, !isRelay, let id = process?.id else { return close() }
     // Nothing more is sent, and the streams stay open so that the program does not exit before its children are found.
     isClosed = true
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       TaskUsage.kill(below: id)
     } completion: { [self] in
       close()

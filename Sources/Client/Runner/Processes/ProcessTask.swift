@@ -143,7 +143,7 @@ final class ProcessTask: DriverTask {
     process?.close()
     let command = launch.removalCommand(specification)
     if command == nil, !hasLostRecord, group?.remove() != false { return finishLogs(outcome) }
-    loop.submitWork { [group, hasLostRecord, directory] in
+    loop.submitWork(in: .host) { [group, hasLostRecord, directory] in
       if hasLostRecord { RecordedProcess.killUnrecorded(below: directory.task) }
       Self.remove(group, with: command)
     } completion: { [weak self] _ in

@@ -81,7 +81,7 @@ final class ProgramRun {
   private func timeOut(on loop: Loop) {
     guard !isRelay, let id = process?.id else { return finish(.success(-1)) }
     process?.close()
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       TaskUsage.kill(below: id)
     } completion: { [self] in
       finish(.success(-1))

@@ -27,7 +27,7 @@ public final class CSICalls {
       return ask(CSIQuestion.allCases[...], directive.instance, at: directive.paths, completion)
     }
     // A look at a network file system can hang, so directories are handled on the pool.
-    loop.submitWork {
+    loop.submitWork(in: .outside) {
       guard let path = directive.mountPoint, [.stage, .publish].contains(directive.action) else { return }
       // The plugin itself creates the last part of the target.
       VolumePlugins.makeDirectories(path.pathParts.dropLast(directive.action == .stage ? 0 : 1).joined(separator: "/"))
@@ -35,7 +35,7 @@ public final class CSICalls {
       // Staging may format or check a large disk.
       let limit = Interval.minutes(directive.mountPoint == nil ? 2 : 30)
       call(directive.action.rawValue, directive.request, at: directive.paths, within: limit) { [loop] reply in
-        loop.submitWork({ Self.outcome(of: directive, reply) }, completion: completion)
+        loop.submitWork(in: .outside, { Self.outcome(of: directive, reply) }, completion: completion)
       }
     }
   }

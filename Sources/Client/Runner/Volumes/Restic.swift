@@ -15,45 +15,11 @@ public struct VolumeFailure: Error, CustomStringConvertible {
   init(cannot action: String) { description = "cannot \(action): \(TaskDirectory.reason)" }
 }
 
-/// A run of rsync or restic to its end. Blocks.
-struct ToolRun {
-  let code: Int32
-  /// The end of its standard output and error.
-  let text: String
-
-  private static let textBytesMax = 16 << 10
-
-  /// Calls `check` ten times a second, and ends the tool if that throws. `output` replaces the standard output.
-  init(
-    _ command: [String], environment: [String] = [], input: Int32 = -1, output: Int32? = nil, check: () throws -> Void
-  ) throws {
-    guard let (reader, writer) = ProgramRun.makeSocketPair() else { throw VolumeFailure(cannot: "create a socket") }
-    defer { for end in [reader, writer] { close(end) } }
-    let child = try Subprocess(
-      command, environment: environment, input: input, output: output ?? writer, errors: writer, isDetached: true)
-    var printed: [UInt8] = []
-    var buffer = [UInt8](repeating: 0, count: Self.textBytesMax)
-    while true {
-      let code = child.wait(within: .milliseconds(100))
-      while case let count = unsafe read(reader, &buffer, Self.textBytesMax), count > 0 {
-        printed = Array((printed + buffer[..<count]).suffix(Self.textBytesMax))
-      }
-      if let code {
-        self.code = code
-        text = String(decoding: printed, as: UTF8.self)
-        return
-      }
-      do { try check() } catch {
-        child.interrupt(within: .seconds(5))
-        throw error
-      }
-    }
-  }
-
-  /// The lines that most likely name the cause of a failure.
+extension ProgramCall {
+  /// The lines that most likely say why rsync or restic has failed.
   var reason: String {
-    let lines = text.split(whereSeparator: \.isNewline).filter { !$0.contains(#""message_type":"s"#) }
-    return lines.isEmpty ? "exit status \(code)" : lines.prefix(2).joined(separator: " ")
+    let lines = errors.split(whereSeparator: \.isNewline).filter { !$0.contains(#""message_type":"s"#) }
+    return lines.isEmpty ? "exit status \(exitCode ?? -1)" : lines.prefix(2).joined(separator: " ")
   }
 
   /// It asks no shell, because a server's systemd unit allows none.
@@ -72,7 +38,7 @@ public struct Restic {
   /// restic is interrupted as soon as `check` throws. Throws if restic is not installed, or if this user cannot
   /// share the repository with the clients.
   public init(_ repository: BackupRepository, check: @escaping () throws -> Void) throws {
-    try ToolRun.require("restic")
+    try ProgramCall.require("restic")
     // restic makes its files readable only for their owner, and clients run it as root.
     if repository.location.hasPrefix("/"), geteuid() != 0 {
       throw VolumeFailure(
@@ -89,12 +55,12 @@ public struct Restic {
     // restic retries an unreachable storage for a quarter of an hour.
     let limit = Loop.monotonicNow() + .seconds(60)
     var found = try attempt(words, until: limit)
-    if creating, found.code != 0, !found.text.contains("wrong password") {
+    if creating, !found.isSuccess, !found.errors.contains("wrong password") {
       try requireSuccess(attempt(["init"], until: limit))
       found = try attempt(words, until: limit)
     }
     try requireSuccess(found)
-    guard let id = try JSONValue(parsing: Array(found.text.drop { $0 != "{" }.utf8))["id"]?.string else {
+    guard let id = try JSONValue(parsing: Array(found.errors.drop { $0 != "{" }.utf8))["id"]?.string else {
       throw VolumeFailure("restic has printed no ID of the repository")
     }
     return id
@@ -117,7 +83,7 @@ public struct Restic {
     let found = try attempt(words, until: Loop.monotonicNow() + .seconds(60))
     try requireSuccess(found)
     // Other lines are warnings, such as those of ssh.
-    guard let line = found.text.split(whereSeparator: \.isNewline).last(where: { $0.hasPrefix("[") }),
+    guard let line = found.errors.split(whereSeparator: \.isNewline).last(where: { $0.hasPrefix("[") }),
       let snapshots = try JSONValue(parsing: Array(line.utf8)).array
     else { throw VolumeFailure("restic has printed no list of snapshots; install version 0.14 or later") }
     guard let latest = snapshots.last else { return nil }
@@ -170,22 +136,24 @@ public struct Restic {
   private func run(_ arguments: [String], input: Int32 = -1) throws -> String {
     var result = try attempt(arguments, input: input)
     // `unlock` removes only the locks of processes that have ended.
-    if result.code != 0, result.text.contains("already locked"), try attempt(["unlock"]).code == 0 {
+    if !result.isSuccess, result.errors.contains("already locked"), try attempt(["unlock"]).isSuccess {
       if input >= 0 { lseek(input, 0, SEEK_SET) }
       result = try attempt(arguments, input: input)
     }
     try requireSuccess(result)
-    return result.text
+    return result.errors
   }
 
   private func attempt(_ arguments: [String], input: Int32 = -1, output: Int32? = nil, until limit: Instant? = nil)
-    throws -> ToolRun
+    throws -> ProgramCall
   {
     let environment =
       ["RESTIC_REPOSITORY=" + repository.location, "RESTIC_PASSWORD=" + repository.password]
       + ["RESTIC_REPOSITORY_FILE=", "RESTIC_PASSWORD_FILE=", "RESTIC_PASSWORD_COMMAND="]
       + repository.credentials.map { "\($0.name)=\($0.value)" }
-    return try ToolRun(["restic", "--no-cache"] + arguments, environment: environment, input: input, output: output) {
+    return try ProgramCall(
+      tool: ["restic", "--no-cache"] + arguments, environment: environment, input: input, output: output
+    ) {
       try check()
       guard let limit, Loop.monotonicNow() > limit else { return }
       throw VolumeFailure("the repository does not answer; check its address, its credentials and the network")
@@ -193,8 +161,8 @@ public struct Restic {
   }
 
   /// restic 0.14 has one exit code for all causes.
-  private func requireSuccess(_ run: ToolRun) throws {
-    guard run.code != 0 else { return }
+  private func requireSuccess(_ run: ProgramCall) throws {
+    guard !run.isSuccess else { return }
     let known = [
       (
         "wrong password",
@@ -203,12 +171,12 @@ public struct Restic {
       ("already locked", "another restic has locked the repository; wait, or run 'restic unlock --remove-all'"),
       ("no space left", "restic has run out of disk space; free some, or keep fewer snapshots"),
     ]
-    if let cause = known.first(where: { run.text.contains($0.0) }) { throw VolumeFailure(cause.1) }
+    if let cause = known.first(where: { run.errors.contains($0.0) }) { throw VolumeFailure(cause.1) }
     let remedy =
       if repository.location.hasPrefix("/") {
         "check that every host has the folder mounted, and may write to it"
       } else if repository.location.hasPrefix("sftp:") {
-        Self.sftpRemedy(for: run.text)
+        Self.sftpRemedy(for: run.errors)
       } else {
         "check the repository's address and credentials"
       }

@@ -83,14 +83,14 @@ public struct VolumeWorker {
     }
     try Self.confine(directories.scratch)
     guard unsafe chdir(directories.scratch) == 0 else { throw VolumeFailure(cannot: "enter \(directories.scratch)") }
-    if order.verb != .restore { try ToolRun.require("rsync") }
+    if order.verb != .restore { try ProgramCall.require("rsync") }
     // A volume must be able to leave a disk that is full.
     let sender = Rsync(scratch: directories.scratch, check: Self.requireAgent)
     switch order.verb {
     case .backup: return try backUp(openSource())
     case .measure: return try measure(openSource(), with: sender)
     case .send:
-      try sender.copy(order.pass, from: openSource(), to: nil, since: order.snapshot.time, isLive: order.pass == .live)
+      try sender.send(order.pass, from: openSource(), since: order.snapshot.time)
     case .receive, .restore:
       do { try fetch() } catch {
         // A repeated move builds on what has arrived, unless that crowds the disk.
@@ -118,11 +118,11 @@ public struct VolumeWorker {
     let found = try measure(source, with: rsync)
     try requireRoom(for: found.bytes)
     var since = found.time
-    try rsync.copy(.live, from: source, to: directories.copy, since: since, isLive: true)
+    try rsync.copy(.live, from: source, to: directories.copy, since: since)
     // Much can change during a long pass. Catching up shortens the pause, and counts only if it has missed no file.
     if Loop.wallNow() - since > .seconds(10) {
       let later = try rsync.markTime(in: source)
-      let round = Result { try rsync.copy(.changed, from: source, to: directories.copy, since: since, isLive: false) }
+      let round = Result { try rsync.copy(.changed, from: source, to: directories.copy, since: since) }
       if case .success = round { since = later }
     }
     let pause = try findWriters().freeze(within: order.repository.pauseMax) { checkTime in
@@ -131,7 +131,7 @@ public struct VolumeWorker {
         try requireRoom(for: 0)
       }
       for pass in [VolumeOrder.Pass.changed, .rest] {
-        try hurried.copy(pass, from: source, to: directories.copy, since: since, isLive: false)
+        try hurried.copy(pass, from: source, to: directories.copy, since: since)
       }
     }
     guard try Self.ask(.resume).kind == .done else { throw VolumeFailure("a task has started meanwhile; try again") }

@@ -167,6 +167,7 @@ public final class VolumeWorkers {
     case .adopt, .retire:
       let directories = VolumeDirectories(parent: directory, id: id)
       loop.submitWork(
+        in: .disk,
         { () -> Result<VolumeProgress, NodeFailure> in
           do {
             return .success(
@@ -215,7 +216,7 @@ public final class VolumeWorkers {
       let trash = scratch + ".trash"
       // After the rename, a new worker cannot meet the removal. It fails if there is nothing to remove.
       unsafe rename(scratch, trash)
-      loop.submitWork({ HostSystem.removeTree(trash) }, completion: { _ in })
+      loop.submitWork(in: .bulk, { HostSystem.removeTree(trash) }, completion: { _ in })
     }
   }
 }

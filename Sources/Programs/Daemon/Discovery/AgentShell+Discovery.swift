@@ -222,7 +222,7 @@ extension AgentShell {
     let pauseMin = Interval.milliseconds(5) * shell.machine.rowCount
     discoveryProgress.savedRevision = shell.machine.revision
     discoveryProgress.saveAllowedAt = nil
-    loop.submitWork {
+    loop.submitWork(in: .disk) {
       saved.write(with: shards, to: path)
     } completion: { [unowned self] failure in
       // The whole catalog is written, so a large one that keeps changing, or a slow disk, gets longer pauses.

@@ -32,7 +32,7 @@ extension AgentShell {
     else { return }
     configuration.server.region.hasFormed = true
     let region = configuration.region
-    loop.submitWork { () -> DurableError? in
+    loop.submitWork(in: .disk) { () -> DurableError? in
       var origin = secrets.origin ?? ServerOrigin()
       origin.hasFormed = true
       origin.region = region

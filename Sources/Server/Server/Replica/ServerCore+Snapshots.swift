@@ -21,7 +21,7 @@ extension ServerCore {
     // Tests can inject a wrong index here, to prove that the simulator detects it.
     let index = hasPlantedBug(.snapshotClaimsMore) ? region.raft.deliveredIndex : replica.appliedIndex
     // A spool is a byte buffer that can spill to disk, so the snapshot need not fit into memory.
-    offLoop("snapshot") { [state = replica.state, empty = effects.makeSpool()] in
+    offLoop("snapshot", in: .bulk) { [state = replica.state, empty = effects.makeSpool()] in
       Result {
         var snapshot = empty
         try state.writeSnapshot { piece in
@@ -94,7 +94,7 @@ extension ServerCore {
   /// Decodes a snapshot from the leader and tells Raft whether it is valid, before it replaces anything in memory or on
   /// disk.
   mutating func check(_ snapshot: Spool, at index: LogIndex) {
-    offLoop("decode") {
+    offLoop("decode", in: .bulk) {
       Result { try StateStore(snapshot: snapshot, index: index.value) }
     } then: { server, result, effects in
       var defect: String?
@@ -108,7 +108,7 @@ extension ServerCore {
 
   /// Frees a state store on a worker thread, because freeing a million records takes about a second.
   mutating func discard(_ state: StateStore) {
-    offLoop("discard") { [last = LastReference(state)] in
+    offLoop("discard", in: .bulk) { [last = LastReference(state)] in
       last.state.withLock { $0 = nil }
     } then: { _, _, _ in
     }

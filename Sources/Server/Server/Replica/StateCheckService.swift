@@ -84,7 +84,7 @@ struct StateCheckService: Service {
       begin(at: entry.index)
       let state = core.replica.state
       let index = core.replica.appliedIndex
-      core.offLoop("digest", { state.digest() }) { server, digest, effects in
+      core.offLoop("digest", in: .bulk, { state.digest() }) { server, digest, effects in
         server.checks.stateDigested(digest, at: index, &server.core, &effects)
       }
     case .agreed(let settled, let digest):

@@ -125,8 +125,8 @@ struct LongList: Sendable {
 
 /// The long reads that wait for a thread. Addresses take turns.
 struct LongLists {
-  /// The most reads that run at once. With two, one slow filter does not block all others; more would take worker
-  /// threads from the scheduler and from snapshots.
+  /// The most reads that run at once. With two, one slow filter does not block all others; more would take the
+  /// threads of short replies.
   fileprivate static let runningCountMax = 2
   /// One write may wake thousands of blocking queries.
   private static let waitingCountMax = 16_384
@@ -209,7 +209,7 @@ extension ServerMachine {
       guard isWanted else { continue }
       core.longLists.running += 1
       // 1 KiB of the message is left for the RPC header.
-      core.offLoop("list") { [limit = core.configuration.rpc.messageBytesMax - 1024] in
+      core.offLoop("list", in: .replies) { [limit = core.configuration.rpc.messageBytesMax - 1024] in
         Result { try list.read(messageBytes: limit) }
       } then: { server, result, effects in
         server.longListFinished(list, result, &effects)

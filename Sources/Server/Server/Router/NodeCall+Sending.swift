@@ -33,7 +33,7 @@ extension NodeCall {
     }
     if core.connectionLookup(node, for: .newest, &effects, then: relay) { return }
     // There is no server to ask. The empty piece of work only postpones the failure to a later turn.
-    core.offLoop("node", { nil }, then: relay)
+    core.offLoop("node", in: .replies, { nil }, then: relay)
   }
 
   private static func result(of answer: PeerResponse) -> Result<Reply, NodeFailure> {

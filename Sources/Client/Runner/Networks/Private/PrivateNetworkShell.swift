@@ -126,7 +126,7 @@ public final class PrivateNetworkShell {
     isRunning = true
     isStale = false
     isProbeDue = false
-    loop.submitWork { [round] () -> PrivateNetworkRound in
+    loop.submitWork(in: .host) { [round] () -> PrivateNetworkRound in
       var round = round
       round.perform(input)
       return round

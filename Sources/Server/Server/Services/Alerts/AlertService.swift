@@ -67,7 +67,7 @@ struct AlertService: Service {
     record(&core, &effects)
     guard region != nil, !isScanning, let scan = HealthScan(core) else { return }
     isScanning = true
-    core.offLoop("alerts") {
+    core.offLoop("alerts", in: .bulk) {
       scan.report().diagnostics.map { Alert($0) }
     } then: { [generation] server, problems, _ in
       server.alerts.healthScanFinished(problems, generation: generation, &server.core)
@@ -110,7 +110,7 @@ struct AlertService: Service {
     guard !alerts.isEmpty, let receiver = core.configuration.alertReceiver else { return }
     let own = core.configuration.region
     let message = AlertMessage(alerts, region: own.name, server: own.serverName)
-    core.offLoop("alerts") {
+    core.offLoop("alerts", in: .outside) {
       receiver.deliver(message)
     } then: { [generation] server, result, effects in
       var succeeded = false

@@ -145,7 +145,7 @@ struct BackupService: Service {
       peers.announceChange(at: core.now.instant)
     }
     stage = .busy
-    core.offLoop("backup") {
+    core.offLoop("backup", in: .backups) {
       Result { try found.newest() }
     } then: { server, result, effects in
       server.backups.existingBackupsListed(found, result, &server.core, &effects)
@@ -198,7 +198,7 @@ struct BackupService: Service {
       return peers.announceChange(at: core.now.instant)
     }
     isCheckingPresence = true
-    core.offLoop("backup") {
+    core.offLoop("backup", in: .backups) {
       // A directory that cannot be listed is reported by the search that follows.
       (try? store.names())?.contains(member.name) ?? false
     } then: { server, isThere, _ in
@@ -293,7 +293,7 @@ struct BackupService: Service {
     let add = Self.prepare(series, at: position, core, &effects)
     let retained = core.configuration.backup.retained
     stage = .busy
-    core.offLoop("backup") {
+    core.offLoop("backup", in: .backups) {
       Result { () throws -> Written in
         let member = try add()
         return Written(member: member, pruning: Result { try series.prune(keeping: retained) })
@@ -366,7 +366,7 @@ struct BackupService: Service {
     guard let series, let name = newest?.member.name else { return scheduleNextStep(core) }
     stage = .busy
     peers.announceChange(at: core.now.instant)
-    core.offLoop("backup") {
+    core.offLoop("backup", in: .backups) {
       Result { try series.runCopyCommand(name) }
     } then: { server, result, effects in
       server.backups.copied(result, &server.core, &effects)

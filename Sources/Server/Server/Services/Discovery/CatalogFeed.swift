@@ -26,7 +26,7 @@ struct CatalogFeed: Service {
     missed = []
     let network = core.configuration.privateNetwork
     let budget = CatalogBudget(historyBytes: core.configuration.catalogHistoryBytes)
-    core.offLoop("catalog") { [state = core.replica.state] in
+    core.offLoop("catalog", in: .replies) { [state = core.replica.state] in
       CatalogProjection(state, network: network, budget: budget)
     } then: { [epoch = core.replica.epoch, start = core.now.instant] server, made, _ in
       server.catalogFeed.install(made, of: epoch, begunAt: start, &server.core)

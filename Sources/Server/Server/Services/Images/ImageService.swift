@@ -183,7 +183,7 @@ struct ImageService: Service {
   /// `Nomadd.ListImages`.
   func list(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore) {
     let query = StateQuery(request, core)
-    core.offLoop("list") { [holders] in
+    core.offLoop("list", in: .replies) { [holders] in
       Result {
         let catalog =
           try query.namespace == "*" ? ImageCatalog(query.state) : ImageCatalog(query.state, query.namespace)
@@ -247,7 +247,7 @@ struct ImageService: Service {
     }
     guard !isCollecting else { return }
     isCollecting = true
-    core.offLoop("images") {
+    core.offLoop("images", in: .bulk) {
       Set(catalog.garbage(state, at: now.wall).map(\.namespace)).sorted()
     } then: { server, namespaces, effects in
       server.images.isCollecting = false

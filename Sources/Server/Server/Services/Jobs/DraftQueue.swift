@@ -57,7 +57,8 @@ struct DraftQueue {
     let kept = core.retainRequest(request.received, until: core.now.instant)
     if isBusy { return try wait(kept) }
     isBusy = true
-    core.offLoop("draft", { [admitter] in Self.runAdmission(step, kept.body, admitter) }) { server, outcome, effects in
+    core.offLoop("draft", in: .planning, { [admitter] in Self.runAdmission(step, kept.body, admitter) }) {
+      server, outcome, effects in
       // The request is routed again, because leadership may have moved.
       var kept = kept
       kept.until = server.core.now.instant + ServerCore.rpcHoldTimeout

@@ -156,7 +156,7 @@ struct KeyringDuties: Service {
     let work = KeyWork(
       tasks: tasks, deliveries: deliveries, signer: signer, region: core.configuration.region.name,
       seed: effects.random.next(), makeSigningKey: core.configuration.makeSigningKey)
-    core.offLoop("keys", { work.carryOut() }) { server, outcome, effects in
+    core.offLoop("keys", in: .planning, { work.carryOut() }) { server, outcome, effects in
       server.keyring.finished(outcome, &server.core, &effects)
     }
     return true

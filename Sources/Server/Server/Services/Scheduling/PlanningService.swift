@@ -318,7 +318,7 @@ struct PlanningService: Service {
   private mutating func beginDraft(_ launch: DueLaunch, _ core: inout ServerCore, _ effects: inout Effects) {
     let seed = beginOffLoopStep(&effects.random)
     let work = { @Sendable in launch.draft() }
-    core.offLoop("draft", work) { server, child, effects in
+    core.offLoop("draft", in: .planning, work) { server, child, effects in
       guard server.planning.endOffLoopStep(seed: seed) else { return }
       let outcome = server.planning.periodic.finish(launch, child: child, &server.core, &effects)
       server.planning.carryOut(outcome, &server.core, &effects)

@@ -31,7 +31,7 @@ public struct PlanningWork: Sendable {
   }
 
   func begin(_ core: inout ServerCore) {
-    core.offLoop("plan", { carryOut() }) { server, outcome, effects in
+    core.offLoop("plan", in: .planning, { carryOut() }) { server, outcome, effects in
       server.planning.planned(outcome, &server.core, &effects)
     }
   }

@@ -80,7 +80,7 @@ extension StreamService {
     isArchiving = true
     backup.description = (description, milliseconds / 1000)
     // Hashing the state and reading it back take as long as compressing it, so two threads encode it side by side.
-    core.offLoop("check") {
+    core.offLoop("check", in: .bulk) {
       Result {
         let sum = IncrementalSHA256()
         try state.writeSnapshot { sum.add($0) }
@@ -90,7 +90,7 @@ extension StreamService {
       server.streams.backup.checksum = result
       server.streams.seal(id, &server.core)
     }
-    core.offLoop("pack") {
+    core.offLoop("pack", in: .bulk) {
       Result {
         var writer = SnapshotArchive.Writer(into: empty)
         var (encoder, piece, hasMore) = (SnapshotEncoder(state), [UInt8](), true)
@@ -113,7 +113,7 @@ extension StreamService {
       return
     }
     backup = PendingBackup()
-    core.offLoop("seal") {
+    core.offLoop("seal", in: .bulk) {
       Result {
         let archive = try writer.get().finish(
           description.metadata, checksum: checksum.get(), unixSeconds: description.unixSeconds)
@@ -202,7 +202,7 @@ extension StreamService {
       return grantWindow(id, task.toNext.uncreditedBytes, &core, &effects)
     }
     tasks[id]?.isBusy = true
-    core.offLoop("spill") { [archive = task.archive] in
+    core.offLoop("spill", in: .disk) { [archive = task.archive] in
       archive.spill()
     } then: { server, _, effects in
       server.streams.tasks[id]?.isBusy = false
@@ -224,7 +224,7 @@ extension StreamService {
     let empty = effects.makeSpool()
     let spare = effects.makeSpool()
     let replicatesOtherRegion = core.configuration.acl.isEnabled && !ACLAuthority.isLocalRegion(core)
-    core.offLoop("unpack") { [former = core.replica.state, now = core.now.wall] in
+    core.offLoop("unpack", in: .bulk) { [former = core.replica.state, now = core.now.wall] in
       Result {
         try UnpackedSnapshot(archive, into: empty, spare: spare) { state in
           let hasLaunches = state.skipLaunches(until: now, replacing: former)

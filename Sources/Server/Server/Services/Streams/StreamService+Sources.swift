@@ -24,7 +24,7 @@ extension StreamService {
   mutating func produce(_ id: StreamTaskID, _ core: inout ServerCore) {
     guard let source = tasks[id]?.source else { return }
     tasks[id]?.isBusy = true
-    core.offLoop("piece") {
+    core.offLoop("piece", in: .replies) {
       Result { try source.piece(source.position) }
     } then: { server, result, effects in
       server.streams.produced(result, for: id, &server.core, &effects)

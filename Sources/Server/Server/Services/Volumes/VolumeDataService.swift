@@ -94,7 +94,7 @@ struct VolumeDataService: Service {
     guard !isConfiguring else { throw RequestError.coded(429, "a repository is being opened; try again") }
     let origin = try StateOrigin(core)
     isConfiguring = true
-    core.offLoop("repository") { [wanted] in
+    core.offLoop("repository", in: .backups) { [wanted] in
       Result { try tool.open(wanted, for: origin) }
     } then: { [name = core.configuration.region.serverName] server, result, effects in
       server.volumeData.isConfiguring = false

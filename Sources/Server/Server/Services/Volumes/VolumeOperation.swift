@@ -178,7 +178,7 @@ struct VolumeOperation {
     _ core: inout ServerCore, _ body: @escaping @Sendable (any RepositoryTool) throws -> VolumeSnapshot
   ) throws -> Wait {
     guard let tool = core.configuration.repositoryTool else { throw RequestError.unsupported("restic here") }
-    core.offLoop("repository") {
+    core.offLoop("repository", in: .backups) {
       Result { try body(tool) }.mapError { RequestError($0) }
     } then: { [id = activity.id] server, result, _ in
       server.volumeData.update(id) { $0.wait = .tool(result) }
