@@ -23,6 +23,19 @@ import Testing
     }
   }
 
+  /// Any other task, actor or sleep would run on threads of Swift's runtime, beside the loop.
+  @Test func `only the runner awaits, and only on the loop`() {
+    let files = SourceTree.sources.filter { !$0.path.contains("/Reactor/Async/") }
+    let leavesLoop = #"(^|[ (])(Task( \{|\(|\.(detached|sleep))|actor \w+ \{|@MainActor|async let)"#
+    let found =
+      SourceTree.offences(files.filter { $0.module != "Runner" }) { $0.has(" await ") }
+      + SourceTree.offences(files.filter { ["Runner", "Reactor", "Daemon"].contains($0.module) }) {
+        ($0.has("Task") || $0.has("ctor") || $0.has("async"))
+          && $0.range(of: leavesLoop, options: .regularExpression) != nil
+      }
+    #expect(found.isEmpty, "\(found.joined(separator: "\n"))")
+  }
+
   @Test func `no service extends the server's core`() {
     let services = SourceTree.sources.filter { $0.path.contains("/Server/Services/") }
     let found = SourceTree.offences(services) { $0.hasPrefix("extension ServerCore") }

@@ -40,6 +40,7 @@ final class EndpointRequest {
   private var completion: ((Result<HTTPResponse, HTTPRequestFailure>) -> Void)?
   private var connection: PipeEndpoint?
   private var timer: DelayedCall?
+  private var silence: (limit: Interval, timer: DelayedCall)?
 
   init(
     on loop: Loop, bodyBytesMax: Int = 64 << 20, stream: (([UInt8]) -> Void)?,
@@ -110,6 +111,14 @@ final class EndpointRequest {
     }
   }
 
+  /// Ends the request when the peer has sent nothing for this long.
+  func fail(afterSilence limit: Interval) {
+    guard completion != nil else { return }
+    silence?.timer.cancel()
+    let failure = HTTPRequestFailure(status: 0, text: "context canceled")
+    silence = (limit, DelayedCall(on: loop, after: limit) { [weak self] in self?.finish(.failure(failure)) })
+  }
+
   /// No callbacks follow.
   func cancel() {
     completion = nil
@@ -117,6 +126,7 @@ final class EndpointRequest {
     connection = nil
     timer?.cancel()
     timer = nil
+    silence.take()?.timer.cancel()
   }
 
   /// The peer is silent until the handshake begins, so nothing follows the headers of a successful `CONNECT` response.
@@ -149,6 +159,7 @@ final class EndpointRequest {
   }
 
   private func received(_ bytes: [UInt8]) {
+    if let silence { fail(afterSilence: silence.limit) }
     var offset = 0
     do throws(HTTPClient.Failure) {
       let response = try parser.parse(bytes.bytes, from: &offset) ?? (expectsOnlyHead ? parser.head : nil)
@@ -201,5 +212,6 @@ extension JSONValue {
 extension Result<HTTPResponse, HTTPRequestFailure> {
   /// The body of a successful response.
   var json: JSONValue? { if case .success(let response) = self { EndpointRequest.json(response.body) } else { .none } }
+  var isSuccessOrNotFound: Bool { failure == nil || failure?.status == 404 }
   var failure: HTTPRequestFailure? { if case .failure(let failure) = self { failure } else { nil } }
 }

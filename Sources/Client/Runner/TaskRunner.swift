@@ -427,7 +427,7 @@ public final class TaskRunner {
     }
     consul?.close()
     vault?.close()
-    images.close()
+    images.tasks.close()
     networkWatch.close()
     privateNetwork?.close()
     standby.close(isNeeded: !killingTasks)

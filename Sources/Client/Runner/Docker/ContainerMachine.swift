@@ -196,7 +196,7 @@ struct ContainerMachine {
   /// An empty `signal` means the image's stop signal.
   mutating func stop(signal: String, within limit: Interval, at now: Instant) {
     stop = .wanted(signal: signal, limit: limit)
-    // A pull can take minutes, and continues without this task.
+    // A pull can take minutes, so the task does not wait for it.
     if state == .preparing { end(.lost) }
     if isRunning { beginStop(at: now) }
   }

@@ -64,18 +64,23 @@ final class DockerEngine {
     return request
   }
 
+  /// Throws only `CancellationError`.
+  func response(_ method: String, _ path: String) async throws -> Result<HTTPResponse, HTTPRequestFailure> {
+    try await callback { sendRequest(method, path, completion: $0).cancel }
+  }
+
   /// Removes a container, whether or not it runs, together with its anonymous volumes.
-  func remove(
+  @discardableResult func remove(
     container: String, within limit: Interval = DockerEngine.limit,
     completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
-  ) {
+  ) -> EndpointRequest {
     sendRequest("DELETE", "/containers/\(container)?force=1&v=1", within: limit, completion: completion)
   }
 
   /// Posts a tar file of any size, which is read in chunks on another thread.
   func upload(
     _ parts: [UploadPart], to path: String, completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void
-  ) {
+  ) -> EndpointRequest {
     let size = parts.reduce(Int64(0)) { $0 + Int64($1.bytes.count) + ($1.file?.size ?? 0) }
     let headers = ["Host: docker", "Connection: close", "Content-Type: application/x-tar", "Content-Length: \(size)"]
     let head = (["POST \(path) HTTP/1.1"] + headers + ["", ""]).joined(separator: "\r\n")
@@ -84,5 +89,6 @@ final class DockerEngine {
     // A timeout of one second per megabyte is enough even for an SD card.
     request.begin(socket, Array(head.utf8), within: Self.limit + .seconds(min(size >> 20, 86_400)))
     request.send(parts[...])
+    return request
   }
 }

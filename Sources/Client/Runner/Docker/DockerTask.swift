@@ -39,6 +39,7 @@ final class DockerTask: DriverTask {
   private var prepared: (request: ContainerRequest, image: ImageStore.LocalImage)?
   /// Reported only if the container starts, so that it is not mistaken for the cause of a failure.
   private var volumeWarning: String?
+  private var cancelImage: (() -> Void)?
   private var wait: EndpointRequest?
   private var timer: DelayedCall?
   private var processWatch: ContainerProcessWatch?
@@ -118,6 +119,7 @@ final class DockerTask: DriverTask {
   func detach() {
     machine.detach()
     direct.close()
+    cancelImage.take()?()
     wait?.cancel()
     networkWatch.remove(machine.container)
     images.garbageCollector.onDisconnect[machine.container] = nil
@@ -177,7 +179,7 @@ final class DockerTask: DriverTask {
       report(taskReport)
     case .end(let outcome):
       detach()
-      images.garbageCollector.heldImages[specification.id] = nil
+      images.garbageCollector.images.held[specification.id] = nil
       standby.remove(specification.id)
       pins.release()
       // `docker cp` needs the mounts of a container that is kept.
@@ -393,8 +395,11 @@ final class DockerTask: DriverTask {
 
   /// `seccomp` is the content of the seccomp profile that the task names.
   private func findImage(_ config: DockerConfig, seccomp: String?) {
-    images.provide(config, pushed: specification.pushedImage, in: directory) { [self] text in
-      if machine.isPreparing { report(.message(text, details: ["image": config.image])) }
+    cancelImage.take()?()
+    cancelImage = images.tasks.start { [self] in
+      try await images.provide(config, pushed: specification.pushedImage, in: directory) { [self] text in
+        if machine.isPreparing { report(.message(text, details: ["image": config.image])) }
+      }
     } completion: { [self] result in
       switch result {
       case .success(let image):
@@ -412,12 +417,12 @@ final class DockerTask: DriverTask {
           isMissing: { OpenedFile(onHost: $0) == nil && errno == ENOENT }, engine: image.engine,
           canAccessDockerStore: store.directory != nil, imageUser: image.user,
           needsPingSysctl: !image.engine.allowsPing && PingSysctl.isSupportedByPodman(at: settings.socket))
-        if machine.isPreparing { images.garbageCollector.heldImages[specification.id] = image.id }
+        if machine.isPreparing { images.garbageCollector.images.held[specification.id] = image.id }
         guard let (network, subnet) = privateNetwork else { return finishPreparing(request, image) }
         network.provide(subnet, on: engine, isPodman: request.isPodman) { [self] failure in
           if let failure { step { $0.handleFailure(failure) } } else { finishPreparing(request, image) }
         }
-      case .failure(let failure): step { $0.handleFailure(failure) }
+      case .failure(let error): step { $0.handleFailure(error as? TaskFailure ?? TaskFailure(.driver, "\(error)")) }
       }
     }
   }

@@ -1,58 +1,32 @@
+import Reactor
+
 /// Keeps the client's operations on images from interleaving. An engine loads, pulls and removes images by name, and
 /// cannot be asked to remove a name only while it refers to a certain image.
-///
-/// Each `work` must call the function that it gets exactly once, when it has ended.
 final class ImageLocks {
-  typealias Work = (_ release: @escaping () -> Void) -> Void
-
-  /// Only the first is in progress.
-  private var queue: [Work] = []
+  /// Loads and removals take turns, because an archive may take any name.
+  let turns: SerialTasks
   /// The number of tasks that are fetching each name.
   private var fetchCounts: [String: Int] = [:]
   private var namesInRemoval: Set<String> = []
-  private var waitingFetches: [() -> Void] = []
 
-  /// Runs loads and removals one at a time and in order, because an archive may take any name.
-  func serialize(_ work: @escaping Work) {
-    queue.append(work)
-    if queue.count == 1 { runNext() }
-  }
+  init(_ tasks: LoopTasks) { turns = SerialTasks(tasks) }
 
   /// Runs a task's lookup, pull or load of `name` once no removal of that name is in progress.
-  func fetch(_ name: String, _ work: @escaping Work) {
+  func fetching<Value>(_ name: String, _ work: () async throws -> Value) async throws -> Value {
     let key = Self.key(name)
     fetchCounts[key, default: 0] += 1
-    let begin = { [self] in
-      work { [self] in fetchCounts[key] = fetchCounts[key].flatMap { $0 > 1 ? $0 - 1 : nil } }
-    }
-    if namesInRemoval.contains(key) { waitingFetches.append(begin) } else { begin() }
+    defer { fetchCounts[key] = fetchCounts[key].flatMap { $0 > 1 ? $0 - 1 : nil } }
+    if namesInRemoval.contains(key) { try await turns.run {} }
+    return try await work()
   }
 
   func isFetching(_ name: String) -> Bool { fetchCounts[Self.key(name)] != nil }
 
-  /// Holds back new fetches of `names` during `work`. Call this only within `serialize`.
-  func remove(_ names: [String], _ work: Work) {
+  /// Holds back new fetches of `names` during `work`. Call this only in a turn.
+  func removing<Value>(_ names: [String], _ work: () async throws -> Value) async rethrows -> Value {
     namesInRemoval = Set(names.map(Self.key))
-    work { [self] in
-      let fetches = waitingFetches
-      namesInRemoval = []
-      waitingFetches = []
-      for begin in fetches { begin() }
-    }
-  }
-
-  /// Drops all work that has not begun.
-  func close() {
-    queue = []
-    waitingFetches = []
-  }
-
-  private func runNext() {
-    guard let work = queue.first else { return }
-    work { [self] in
-      queue = Array(queue.dropFirst())
-      runNext()
-    }
+    defer { namesInRemoval = [] }
+    return try await work()
   }
 
   /// The key omits the registry and the path, because the engines complete a short name in different ways.

@@ -2,7 +2,7 @@ import Base
 import HTTP
 import Reactor
 
-/// One image pull, shared by all tasks that are waiting for it.
+/// Pulls images. Tasks that want the same image share a pull, which ends when the last of them is stopped.
 final class ImagePull {
   /// What tasks must agree on to share a pull. No task benefits from, or fails because of, another's login or timeout.
   struct Key: Hashable {
@@ -17,60 +17,42 @@ final class ImagePull {
     }
   }
 
-  var waiters: [(emitEvent: (String) -> Void, finish: (_ error: String?) -> Void)] = []
-  private var progress = PullProgress()
-  private let loop: Loop
-  private let startedAt: Instant
-  private var lastActivity: Instant
-  private var reportsAt: Instant
-  private var request: EndpointRequest?
-  private var timer: DelayedCall?
+  private let engine: DockerEngine
+  private let tasks: LoopTasks
+  private let pulls: SharedTasks<Key, String?>
+  private var progress: [Key: PullProgress] = [:]
 
-  /// A task keeps only ten events, so progress is reported early and then at doubling intervals.
-  private static let firstReport = Interval.seconds(10)
-  private static let reportIntervalMax = Interval.minutes(2)
-
-  init(on loop: Loop) {
-    self.loop = loop
-    startedAt = loop.now
-    lastActivity = loop.now
-    reportsAt = loop.now + Self.firstReport
+  init(_ engine: DockerEngine, _ tasks: LoopTasks) {
+    self.engine = engine
+    self.tasks = tasks
+    pulls = SharedTasks(tasks)
   }
 
-  /// Starts the pull. It fails after the key's timeout, or when the engine has sent nothing for the duration `silence`.
-  func begin(_ key: Key, _ engine: DockerEngine, silence: Interval, completion: @escaping (_ error: String?) -> Void) {
+  /// Returns the error, if any. It fails after the key's timeout, or when the engine has sent nothing for `silence`.
+  func run(_ key: Key, silence: Interval, emitEvent: @escaping (String) -> Void) async throws -> String? {
+    let stopReports = tasks.start { [self, loop = tasks.loop, start = tasks.loop.now] in
+      while true {
+        // A task keeps only ten events, so progress is reported early and then at doubling intervals.
+        try await loop.sleep(for: max(.seconds(10), min(loop.now - start, .minutes(2))))
+        emitEvent(progress[key, default: PullProgress()].text(after: loop.now - start))
+      }
+    }
+    defer { stopReports() }
+    return try await pulls.run(key) { try await self.pull(key, silence: silence) }
+  }
+
+  private func pull(_ key: Key, silence: Interval) async throws -> String? {
     let path = "/images/create?fromImage=\(key.image.repository.percentEncoded())&tag=\(key.image.tag.percentEncoded())"
-    let follow = { [self] (bytes: [UInt8]) in
-      lastActivity = loop.now
-      progress.take(bytes)
+    var current = PullProgress() { didSet { progress[key] = current } }
+    defer { progress[key] = nil }
+    let result = try await callback { finish in
+      let request = engine.sendRequest(
+        "POST", path, headers: key.credentials.headers, within: key.timeout,
+        stream: { current.take($0) }, completion: finish)
+      request.fail(afterSilence: silence)
+      return request.cancel
     }
-    request = engine.sendRequest("POST", path, headers: key.credentials.headers, within: key.timeout, stream: follow) {
-      [self] in
-      cancel()
-      progress.take([UInt8(ascii: "\n")])
-      completion($0.failure?.text ?? progress.error)
-    }
-    watchProgress(silence, completion)
-  }
-
-  func cancel() {
-    request?.cancel()
-    request = nil
-    timer?.cancel()
-    timer = nil
-  }
-
-  private func watchProgress(_ silence: Interval, _ completion: @escaping (String?) -> Void) {
-    timer = DelayedCall(on: loop, after: .seconds(1)) { [self] in
-      guard loop.now < lastActivity + silence else {
-        cancel()
-        return completion("context canceled")
-      }
-      if loop.now >= reportsAt {
-        reportsAt = loop.now + min(loop.now - startedAt, Self.reportIntervalMax)
-        for waiter in waiters { waiter.emitEvent(progress.text(after: loop.now - startedAt)) }
-      }
-      watchProgress(silence, completion)
-    }
+    current.take([UInt8(ascii: "\n")])
+    return result.failure?.text ?? current.error
   }
 }

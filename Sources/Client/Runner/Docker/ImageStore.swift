@@ -30,55 +30,44 @@ final class ImageStore {
     }
   }
 
-  typealias Completion = (Result<LocalImage, TaskFailure>) -> Void
-
+  /// All work on images, which ends when this is closed.
+  let tasks: LoopTasks
   let garbageCollector: DockerGarbageCollector
   let blobs: BlobStore
   /// The IDs of the pushed images that were loaded, by tag. With the containerd store they are not the digests.
   private var loadedIDs: [String: String] = [:]
-  private let loop: Loop
   private let settings: DockerSettings
   private let runnerSettings: RunnerSettings
   private let engine: DockerEngine
-  private var pulls: [ImagePull.Key: ImagePull] = [:]
-  private let locks = ImageLocks()
-  /// The process that copies an archive. There is one at most, because loads take turns.
-  private var repacking: ProgramRun?
+  private let pulls: ImagePull
+  private let locks: ImageLocks
   private var repackCount = 0
-  private var isClosed = false
 
   /// No registry has this name, so the tag of a pushed image replaces no other.
   private static let pushedPrefix = "nomadd.invalid/"
   private static let ignoredLoad = "Ignored in config: load (the node has the image; force_pull loads it anyway)"
 
   init(_ settings: RunnerSettings, on loop: Loop) {
-    self.loop = loop
+    tasks = LoopTasks(on: loop)
+    locks = ImageLocks(tasks)
     self.settings = settings.docker
     runnerSettings = settings
-    blobs = BlobStore(path: settings.records + "/pushed-images", on: loop)
+    blobs = BlobStore(path: settings.records + "/pushed-images", tasks)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
-    garbageCollector = DockerGarbageCollector(settings, locks: locks, on: loop)
+    garbageCollector = DockerGarbageCollector(settings, locks: locks, tasks)
+    pulls = ImagePull(engine, tasks)
   }
 
-  /// `emitEvent` receives messages for task events.
+  /// `emitEvent` receives messages for task events. Throws a `TaskFailure`, unless it is cancelled.
   func provide(
     _ config: DockerConfig, pushed: ImageReference? = nil, in directory: TaskDirectory,
-    emitEvent: @escaping (String) -> Void, completion: @escaping Completion
-  ) {
-    locks.fetch(pushed.map(Self.tag) ?? config.image) { [self] release in
-      let finish: Completion = { result in
-        release()
-        guard pushed == nil, case .success(let image) = result, image.isPushed else { return completion(result) }
-        let text =
-          "\(config.image) is a pushed image, which jobs of its namespace use by its name; see 'nomad image list'"
-        completion(.failure(TaskFailure(.driver, text)))
-      }
-      guard let pushed else { return fetchInTurn(config, in: directory, emitEvent: emitEvent, completion: finish) }
-      find(pushed, completion: finish) { [self] in
-        emitEvent("Downloading pushed image \(pushed.digest.prefix(12))")
-        fetch(pushed, completion: finish)
-      }
-    }
+    emitEvent: @escaping (String) -> Void
+  ) async throws -> LocalImage {
+    if let pushed { return try await locks.fetching(Self.tag(of: pushed)) { try await fetch(pushed, emitEvent) } }
+    let image = try await locks.fetching(config.image) { try await fetch(config, in: directory, emitEvent) }
+    guard image.isPushed else { return image }
+    let text = "\(config.image) is a pushed image, which jobs of its namespace use by its name; see 'nomad image list'"
+    throw TaskFailure(.driver, text)
   }
 
   private static func tag(of image: ImageReference) -> String {
@@ -86,220 +75,150 @@ final class ImageStore {
     return "\(pushedPrefix)\(name.isEmpty ? "image" : name):\(image.digest)"
   }
 
-  /// The tag proves nothing, because any job's archive can take it.
-  private func find(_ pushed: ImageReference, completion: @escaping Completion, orElse next: @escaping () -> Void) {
+  /// The tag proves nothing, because any job's archive can take it. An unreadable image is loaded anew.
+  private func find(_ pushed: ImageReference) async -> LocalImage? {
     let tag = Self.tag(of: pushed)
-    inspect(DockerImage(tag)) { [self] local, _ in
-      guard let local, local.id.hasSuffix(pushed.digest) || local.id == loadedIDs[tag] else { return next() }
-      completion(.success(local))
+    guard let local = try? await inspect(DockerImage(tag)) else { return nil }
+    return local.id.hasSuffix(pushed.digest) || local.id == loadedIDs[tag] ? local : nil
+  }
+
+  private func fetch(_ pushed: ImageReference, _ emitEvent: (String) -> Void) async throws -> LocalImage {
+    if let local = await find(pushed) { return local }
+    emitEvent("Downloading pushed image \(pushed.digest.prefix(12))")
+    let image = try await blobs.provide(pushed)
+    return try await locks.turns.run { [self] in
+      // Another task may have loaded it meanwhile.
+      if let local = await find(pushed) { local } else { try await load(image) }
     }
   }
 
-  private func fetch(_ pushed: ImageReference, completion: @escaping Completion) {
-    blobs.fetch(pushed) { [self] progress in
-      guard let image = progress.image, progress.missing.isEmpty, progress.failure.isEmpty else {
-        let cause = progress.failure.isEmpty ? "" : " (\(progress.failure))"
-        let lost = "no running node has all its layers; run '\(pushed.pushCommand)', and the job again\(cause)"
-        let text = "Failed to pull `\(pushed.name)`: \(progress.missing.isEmpty ? progress.failure : lost)"
-        return completion(.failure(TaskFailure(.driver, text, isFinal: false)))
-      }
-      locks.serialize { [self] endTurn in
-        let finish: Completion = { result in
-          endTurn()
-          completion(result)
-        }
-        // Another task may have loaded it meanwhile.
-        find(pushed, completion: finish) { [self] in load(image, completion: finish) }
-      }
-    }
-  }
-
-  private func load(_ image: PushedImage, completion: @escaping Completion) {
+  private func load(_ image: PushedImage) async throws -> LocalImage {
     let tag = Self.tag(of: image.reference)
     guard let archive = blobs.directory.archive(of: image, tag: tag) else {
-      return completion(.failure(Self.failure(loading: image.name, "a layer has been removed")))
+      throw Self.failure(loading: image.name, "a layer has been removed")
     }
-    upload(archive, of: image.name) { [self] result in
-      if case .success(let loaded) = result {
-        loadedIDs[tag] = loaded[0].id
-        garbageCollector.adopt(image: loaded[0].id, named: tag)
-        return completion(.success(loaded[0]))
-      }
-      blobs.inTurn { directory in
-        directory.removeDamaged(of: image)
-        return ImageProgress()
-      } then: { _ in
-        completion(result.map { $0[0] })
-      }
+    do {
+      let loaded = try await upload(archive, of: image.name)[0]
+      loadedIDs[tag] = loaded.id
+      garbageCollector.images.adopt(image: loaded.id, named: tag)
+      return loaded
+    } catch {
+      try await blobs.inTurn { $0.removeDamaged(of: image) }
+      throw error
     }
   }
 
-  private func fetchInTurn(
-    _ config: DockerConfig, in directory: TaskDirectory, emitEvent: @escaping (String) -> Void,
-    completion: @escaping Completion
-  ) {
-    guard !config.hostArchive.isEmpty || config.texts["load"]?.isEmpty == false else {
-      return fetch(config, in: directory, emitEvent: emitEvent, completion: completion)
-    }
-    // The engine reports only the name of a loaded image, and any other archive may take that name. So no load begins
-    // before the previous one has its image's ID.
-    let enqueue = { [self] in
-      locks.serialize { [self] endTurn in
-        fetch(config, in: directory, emitEvent: emitEvent) { result in
-          endTurn()
-          completion(result)
-        }
-      }
-    }
-    let image = DockerImage(config.image)
-    guard config.hostArchive.isEmpty, !image.isLatest, !config.flags.contains("force_pull") else { return enqueue() }
-    // A task whose image is already present does not queue behind other tasks' archives.
-    inspect(image) { local, _ in
-      guard let local else { return enqueue() }
-      emitEvent(Self.ignoredLoad)
-      completion(.success(local))
-    }
-  }
-
-  private func fetch(
-    _ config: DockerConfig, in directory: TaskDirectory, emitEvent: @escaping (String) -> Void,
-    completion: @escaping Completion
-  ) {
+  private func fetch(_ config: DockerConfig, in directory: TaskDirectory, _ emitEvent: @escaping (String) -> Void)
+    async throws -> LocalImage
+  {
     guard config.hostArchive.isEmpty else {
-      return load(config.hostArchive, directory) { result in completion(result.map { $0[0] }) }
+      return try await locks.turns.run { try await self.load(config.hostArchive, directory)[0] }
     }
     let image = DockerImage(config.image)
     let archive = config.texts["load"] ?? ""
-    inspect(image) { [self] local, failure in
-      if let failure, failure.status != 404 {
-        return completion(.failure(TaskFailure(.driver, failure.text, isFinal: !failure.isTransient)))
-      }
+    func isUsable(_ local: LocalImage) -> Bool {
       // A local image is used as it is, unless its tag is `latest` or the job sets `force_pull`.
-      if let local, !image.isLatest, !config.flags.contains("force_pull") {
-        if !archive.isEmpty { emitEvent(Self.ignoredLoad) }
-        return completion(.success(local))
+      guard !image.isLatest, !config.flags.contains("force_pull") else { return false }
+      if !archive.isEmpty { emitEvent(Self.ignoredLoad) }
+      return true
+    }
+    let local = try await inspect(image)
+    if let local, isUsable(local) { return local }
+    if archive.isEmpty { return try await pull(image, config, replacing: local, emitEvent) }
+    // The engine reports only the name of a loaded image, and any other archive may take that name. So no load begins
+    // before the previous one has its image's ID.
+    return try await locks.turns.run { [self] in
+      let local = try await inspect(image)
+      if let local, isUsable(local) { return local }
+      let loaded = try await load("local/\(archive)", directory)
+      guard let fresh = try? await inspect(image), fresh.id != local?.id || loaded.map(\.id).contains(fresh.id) else {
+        let text = "the image archive local/\(archive) does not contain the image \(config.image)"
+        throw TaskFailure(.driver, text, isFinal: false)
       }
-      let finish = { [self] (error: String?) in
-        inspect(image) { [self] fresh, _ in
-          guard let fresh, error == nil || !config.flags.contains("force_pull") else {
-            let text = "Failed to pull `\(config.image)`: \(error ?? "image not found after the download")"
-            return completion(.failure(TaskFailure(.driver, text, isFinal: false)))
-          }
-          // An unreachable registry must not prevent using a local image, unless the job has asked for a fresh one.
-          if let error { emitEvent("Image could not be updated; using the local one: \(error)") }
-          if fresh.id != local?.id { garbageCollector.adopt(image: fresh.id, named: image.name) }
-          completion(.success(fresh))
-        }
-      }
-      let fail = { (text: String) in completion(.failure(TaskFailure(.driver, text))) }
-      if archive.isEmpty { return pull(image, config, emitEvent, fail, finish) }
-      load("local/\(archive)", directory) { [self] result in
-        switch result {
-        case .failure(let failure): completion(.failure(failure))
-        case .success(let loaded):
-          inspect(image) { fresh, _ in
-            if let fresh, fresh.id != local?.id || loaded.contains(where: { $0.id == fresh.id }) { return finish(nil) }
-            let text = "the image archive local/\(archive) does not contain the image \(config.image)"
-            completion(.failure(TaskFailure(.driver, text, isFinal: false)))
-          }
-        }
-      }
+      if fresh.id != local?.id { garbageCollector.images.adopt(image: fresh.id, named: image.name) }
+      return fresh
     }
   }
 
-  func close() {
-    isClosed = true
-    garbageCollector.close()
-    blobs.close()
-    for pull in pulls.values { pull.cancel() }
-    pulls = [:]
-    repacking.take()?.cancel()
-    locks.close()
-  }
-
-  private func inspect(_ image: DockerImage, then next: @escaping (LocalImage?, HTTPRequestFailure?) -> Void) {
-    engine.sendRequest("GET", "/images/\(image.name)/json") { [self] result in
-      guard !isClosed else { return }
-      let id = result.json?["Id"]?.string
-      if let id { garbageCollector.recordUse(of: id) }
-      let config = result.json?["Config"]
-      let tags = result.json?["RepoTags"]?.array ?? []
-      let found = id.map {
-        LocalImage(
-          id: $0, user: config?["User"]?.string ?? "", entrypoint: config?["Entrypoint"]?.array ?? [],
-          command: config?["Cmd"]?.array ?? [], healthCheck: config?["Healthcheck"]?["Test"]?.array ?? [],
-          volumes: config?["Volumes"]?.object?.members.map(\.name) ?? [],
-          isPushed: !tags.isEmpty && tags.allSatisfy { $0.string?.hasPrefix(Self.pushedPrefix) == true },
-          engine: result.engine ?? .docker)
-      }
-      next(found, result.failure)
+  /// Nil if the engine does not have the image.
+  private func inspect(_ image: DockerImage) async throws -> LocalImage? {
+    let result = try await engine.response("GET", "/images/\(image.name)/json")
+    if let failure = result.failure, failure.status != 404 {
+      throw TaskFailure(.driver, failure.text, isFinal: !failure.isTransient)
     }
+    guard let id = result.json?["Id"]?.string else { return nil }
+    garbageCollector.images.recordUse(of: id)
+    let config = result.json?["Config"]
+    let tags = result.json?["RepoTags"]?.array ?? []
+    return LocalImage(
+      id: id, user: config?["User"]?.string ?? "", entrypoint: config?["Entrypoint"]?.array ?? [],
+      command: config?["Cmd"]?.array ?? [], healthCheck: config?["Healthcheck"]?["Test"]?.array ?? [],
+      volumes: config?["Volumes"]?.object?.members.map(\.name) ?? [],
+      isPushed: !tags.isEmpty && tags.allSatisfy { $0.string?.hasPrefix(Self.pushedPrefix) == true },
+      engine: result.engine ?? .docker)
   }
 
   private func pull(
-    _ image: DockerImage, _ config: DockerConfig, _ emitEvent: @escaping (String) -> Void,
-    _ fail: @escaping (String) -> Void, _ finish: @escaping (String?) -> Void
-  ) {
-    let jobCredentials = RegistryCredentials(user: config.user, password: config.password)
+    _ image: DockerImage, _ config: DockerConfig, replacing local: LocalImage?, _ emitEvent: @escaping (String) -> Void
+  ) async throws -> LocalImage {
     let settings = settings.applying(to: config.driver)
-    loop.submitWork(in: jobCredentials == RegistryCredentials() ? .credentials : .disk) {
-      () -> Result<RegistryCredentials, TaskFailure> in
-      guard jobCredentials == RegistryCredentials() else { return .success(jobCredentials) }
-      return Result { () throws(TaskFailure) in try RegistryCredentials.find(for: image, settings) }
-    } completion: { [self] result in
-      guard !isClosed else { return }
-      if case .failure(let failure) = result, !config.flags.contains("auth_soft_fail") {
-        return fail("Failed to find docker auth for repo \"\(image.repository)\": \(failure.text)")
-      }
-      // Through Docker's API, Podman 4.3.1 and 5.8.2 resolve no short names, and the login is that for Docker Hub.
-      if config.expectsShortNames, !image.name.hasPrefix(image.repository) {
-        emitEvent(
-          "The image \(image.name.quoted) names no registry, so it is pulled as \(image.repository). "
-            + "The aliases and search registries of registries.conf do not apply; write the full name")
-      }
-      emitEvent("Downloading image")
-      let key = ImagePull.Key(config, (try? result.get()) ?? jobCredentials, settings)
-      let pull = pulls[key] ?? ImagePull(on: loop)
-      pull.waiters.append((emitEvent, finish))
-      guard pulls.updateValue(pull, forKey: key) == nil else { return }
-      pull.begin(key, engine, silence: settings.pullActivityTimeout) { [self] error in
-        for waiter in pulls.removeValue(forKey: key)?.waiters ?? [] { waiter.finish(error) }
-      }
+    let key = try await ImagePull.Key(config, findLogin(for: image, config, settings), settings)
+    // Through Docker's API, Podman 4.3.1 and 5.8.2 resolve no short names, and the login is that for Docker Hub.
+    if config.expectsShortNames, !image.name.hasPrefix(image.repository) {
+      emitEvent(
+        "The image \(image.name.quoted) names no registry, so it is pulled as \(image.repository). "
+          + "The aliases and search registries of registries.conf do not apply; write the full name")
+    }
+    emitEvent("Downloading image")
+    let error = try await pulls.run(key, silence: settings.pullActivityTimeout, emitEvent: emitEvent)
+    guard let fresh = try? await inspect(image), error == nil || !config.flags.contains("force_pull") else {
+      let text = "Failed to pull `\(config.image)`: \(error ?? "image not found after the download")"
+      throw TaskFailure(.driver, text, isFinal: false)
+    }
+    // An unreachable registry must not prevent using a local image, unless the job has asked for a fresh one.
+    if let error { emitEvent("Image could not be updated; using the local one: \(error)") }
+    if fresh.id != local?.id { garbageCollector.images.adopt(image: fresh.id, named: image.name) }
+    return fresh
+  }
+
+  private func findLogin(for image: DockerImage, _ config: DockerConfig, _ settings: DockerSettings) async throws
+    -> RegistryCredentials
+  {
+    let own = RegistryCredentials(user: config.user, password: config.password)
+    guard own == RegistryCredentials() else { return own }
+    do {
+      return try await tasks.loop.work(in: .credentials) { try RegistryCredentials.find(for: image, settings) }
+    } catch let failure as TaskFailure {
+      if config.flags.contains("auth_soft_fail") { return own }
+      throw TaskFailure(.driver, "Failed to find docker auth for repo \"\(image.repository)\": \(failure.text)")
     }
   }
 
   /// Loads the archive and returns its images, at least one. Images that are new to the engine are garbage collected
   /// later.
-  private func load(
-    _ path: String, _ directory: TaskDirectory, completion: @escaping (Result<[LocalImage], TaskFailure>) -> Void
-  ) {
-    repack(path, directory) { [self] result in
-      switch result {
-      case .success(let copy): upload([UploadPart(file: copy)], of: path, completion: completion)
-      case .failure(let failure): completion(.failure(failure))
-      }
-    }
+  private func load(_ path: String, _ directory: TaskDirectory) async throws -> [LocalImage] {
+    try await upload([UploadPart(file: repack(path, directory))], of: path)
   }
 
-  private func upload(
-    _ archive: [UploadPart], of path: String, completion: @escaping (Result<[LocalImage], TaskFailure>) -> Void
-  ) {
-    let fail = { (reason: String) in completion(.failure(Self.failure(loading: path, reason))) }
-    engine.sendRequest("GET", "/images/json") { [self] list in
-      guard !isClosed else { return }
-      let known = list.json?.array?.compactMap { $0["Id"]?.string }
-      engine.upload(archive, to: "/images/load?quiet=1") { [self] result in
-        let body: [UInt8] = (try? result.get())?.body ?? []
-        let lines = body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
-        // Docker 20.10.24 answers 200 before it reads the archive, and puts an error into the body.
-        let errors = lines.compactMap { $0["error"]?.string }
-        if let error = result.failure?.text ?? errors.first { return fail(error) }
-        adopt(Self.loadedImages(in: lines)[...], besides: known) { found, failure in
-          guard !found.isEmpty else { return fail(failure?.text ?? "the engine found no image in it") }
-          completion(.success(found))
-        }
-      }
+  private func upload(_ archive: [UploadPart], of path: String) async throws -> [LocalImage] {
+    let known = try await engine.response("GET", "/images/json").json?.array?.compactMap { $0["Id"]?.string }
+    let result = try await callback { engine.upload(archive, to: "/images/load?quiet=1", completion: $0).cancel }
+    let body: [UInt8] = (try? result.get())?.body ?? []
+    let lines = body.split(separator: 0x0A).compactMap { EndpointRequest.json(Array($0)) }
+    // Docker 20.10.24 answers 200 before it reads the archive, and puts an error into the body.
+    let errors = lines.compactMap { $0["error"]?.string }
+    if let error = result.failure?.text ?? errors.first { throw Self.failure(loading: path, error) }
+    var found: [LocalImage] = []
+    var reason: String?
+    for image in Self.loadedImages(in: lines) {
+      do {
+        guard let fresh = try await inspect(image) else { continue }
+        if known?.contains(fresh.id) == false { garbageCollector.images.adopt(image: fresh.id, named: image.name) }
+        found.append(fresh)
+      } catch let failure as TaskFailure { reason = reason ?? failure.text }
     }
+    guard !found.isEmpty else { throw Self.failure(loading: path, reason ?? "the engine found no image in it") }
+    return found
   }
 
   /// The last word of a "Loaded image" line is a name, an ID, or on Podman several names with commas between them.
@@ -309,51 +228,32 @@ final class ImageStore {
     return words.flatMap { String($0).fields(separatedBy: ",") }.map { DockerImage($0) }.filter(\.isValid)
   }
 
-  /// Inspects the loaded images in turn, and hands those whose IDs are not in `known` to the garbage collector.
-  /// `next` also gets the first failure of a lookup.
-  private func adopt(
-    _ images: ArraySlice<DockerImage>, besides known: [String]?, found: [LocalImage] = [],
-    failure: HTTPRequestFailure? = nil, then next: @escaping ([LocalImage], HTTPRequestFailure?) -> Void
-  ) {
-    guard let image = images.first else { return next(found, failure) }
-    inspect(image) { [self] fresh, newFailure in
-      if let fresh, known?.contains(fresh.id) == false { garbageCollector.adopt(image: fresh.id, named: image.name) }
-      let found = fresh.map { found + [$0] } ?? found
-      adopt(images.dropFirst(), besides: known, found: found, failure: failure ?? newFailure, then: next)
-    }
-  }
-
   /// Has a child process write an `ImageArchive` into an unnamed file. `path` is relative to the task's directory, or a
   /// file of the host.
-  private func repack(
-    _ path: String, _ directory: TaskDirectory, completion: @escaping (Result<OpenedFile, TaskFailure>) -> Void
-  ) {
-    let fail = { (reason: String) in completion(.failure(Self.failure(loading: path, reason))) }
+  private func repack(_ path: String, _ directory: TaskDirectory) async throws -> OpenedFile {
     var request = FetchRequest(directory.id, Artifact(source: path, destination: ""), runnerSettings)
     request.isImageArchive = true
     let limit = runnerSettings.fetching.httpTimeout
     repackCount += 1
     // The suffix `.hook` makes the next agent's `HookRunner` kill the process if it is left over.
     let record = "\(runnerSettings.records)/\(directory.id.allocation).image.\(repackCount).hook"
-    do throws(TaskFailure) {
-      guard let copy = OpenedFile(temporaryAt: "\(directory.allocation).image.tar") else {
-        throw TaskDirectory.failure("create a temporary file")
-      }
-      repacking = try ProgramRun(
-        request.command(runnerSettings), output: fcntl(copy.descriptor, F_DUPFD_CLOEXEC, 0), within: limit,
-        record: record, runnerSettings.supervisor, on: loop
-      ) { [self] result, errors in
-        repacking = nil
-        switch result {
-        case .success(0): completion(.success(copy))
-        case .success(Int(ImageArchive.unreadableExitCode)): completion(.failure(TaskFailure(.driver, errors)))
-        case .success(-1): fail("not finished within \(GoDuration.text(limit))")
-        case .success(let code): fail(errors.isEmpty ? "exit status \(code)" : errors)
-        case .failure(let error): fail(error.text)
-        }
-      }
-    } catch {
-      fail(error.text)
+    guard let copy = OpenedFile(temporaryAt: "\(directory.allocation).image.tar") else {
+      throw Self.failure(loading: path, TaskDirectory.failure("create a temporary file").text)
+    }
+    let (result, errors) = try await callback { (finish: @escaping ((Result<Int, TaskFailure>, String)) -> Void) in
+      do throws(TaskFailure) {
+        return try ProgramRun(
+          request.command(runnerSettings), output: fcntl(copy.descriptor, F_DUPFD_CLOEXEC, 0), within: limit,
+          record: record, runnerSettings.supervisor, on: tasks.loop
+        ) { finish(($0, $1)) }.cancel
+      } catch { throw Self.failure(loading: path, error.text) }
+    }
+    switch result {
+    case .success(0): return copy
+    case .success(Int(ImageArchive.unreadableExitCode)): throw TaskFailure(.driver, errors)
+    case .success(-1): throw Self.failure(loading: path, "not finished within \(GoDuration.text(limit))")
+    case .success(let code): throw Self.failure(loading: path, errors.isEmpty ? "exit status \(code)" : errors)
+    case .failure(let error): throw Self.failure(loading: path, error.text)
     }
   }
 

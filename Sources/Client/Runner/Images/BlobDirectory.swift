@@ -40,6 +40,30 @@ struct BlobDirectory: Sendable {
       failure: "its configuration does not match its layers; build and push it again", isDamaged: true)
   }
 
+  /// Rebuilds an image's record from its configuration and the names of the files; nil unless all of it is here.
+  func find(_ reference: ImageReference) -> PushedImage? {
+    let files = listDirectory(path)
+    var image = PushedImage()
+    image.namespace = reference.namespace
+    image.name = reference.name
+    func addBlob(_ digest: String) -> Bool {
+      let prefix = "\(reference.namespace).\(digest)."
+      let sizes = files.filter { $0.hasPrefix(prefix) }.compactMap { Int($0.dropFirst(prefix.count)) }
+      guard let size = sizes.first(where: { open("\(prefix)\($0)")?.size == Int64($0) }) else { return false }
+      var blob = ImageBlob()
+      blob.digest = digest
+      blob.size = size
+      image.blobs.append(blob)
+      return true
+    }
+    guard addBlob(reference.digest),
+      let contents = PushedImage.contents(ofConfiguration: read(ImageChunk(), of: image).data),
+      contents.layers.allSatisfy(addBlob)
+    else { return nil }
+    image.architecture = contents.architecture
+    return image.isWellFormed ? image : nil
+  }
+
   func read(_ chunk: ImageChunk, of image: PushedImage) -> ImageProgress {
     var progress = ImageProgress()
     let count = min(ImageChunk.bytesMax, image.blobs[chunk.blob].size)

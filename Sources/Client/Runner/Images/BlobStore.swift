@@ -1,4 +1,5 @@
 import Base
+import Client
 import Reactor
 import Workload
 
@@ -14,159 +15,124 @@ public final class BlobStore {
   }
 
   let directory: BlobDirectory
-  private let loop: Loop
-  private let writes = ImageLocks()
+  private let tasks: LoopTasks
+  private let writes: SerialTasks
+  private let fetches: SharedTasks<ImageReference, ImageProgress>
   private var uploadCount = 0
-  /// Those who wait for each image that is being fetched.
-  private var fetches: [ImageReference: [Completion]] = [:]
-  private var isClosed = false
 
   /// Each chunk that waits for the disk is in memory.
   private static let uploadsMax = 16
 
-  init(path: String, on loop: Loop) {
+  init(path: String, _ tasks: LoopTasks) {
     directory = BlobDirectory(path: path)
-    self.loop = loop
+    self.tasks = tasks
+    writes = SerialTasks(tasks)
+    fetches = SharedTasks(tasks)
   }
 
   /// Carries out a request of `Image.Work`.
   public func perform(_ order: ImageOrder, completion: @escaping Completion) {
     guard order.verb == .survey || (order.image.isWellFormed && order.image.blobs.indices.contains(order.chunk.blob))
     else { return completion(ImageProgress(failure: "the image has no such layer", isDamaged: true)) }
+    tasks.start { completion(try await self.perform(order)) }
+  }
+
+  private func perform(_ order: ImageOrder) async throws -> ImageProgress {
     switch order.verb {
-    case .survey: inTurn({ $0.survey(removing: Set(order.unwanted)) }, then: completion)
+    case .survey: return try await inTurn { $0.survey(removing: Set(order.unwanted)) }
     case .read:
-      loop.submitWork(
-        in: .disk, { [directory] in directory.read(order.chunk, of: order.image) }, completion: completion)
-    case .write:
-      guard uploadCount < Self.uploadsMax else {
-        return completion(ImageProgress(failure: "too many images are being pushed; try again"))
-      }
-      uploadCount += 1
-      inTurn {
-        $0.write(order.chunk, of: order.image, isCompressed: true)
-      } then: { [self] in
-        uploadCount -= 1
-        completion($0)
-      }
-    case .hold:
-      var unanswered: Completion? = completion
-      let timer = DelayedCall(on: loop, after: .seconds(10)) {
-        var progress = ImageProgress()
-        progress.isBusy = true
-        unanswered.take()?(progress)
-      }
-      fetch(order.image.reference) { progress in
-        timer.cancel()
-        // An unfinished push can be replaced by one with other layers.
-        let isOther = progress.image.map {
-          $0.blobs != order.image.blobs || $0.architecture != order.image.architecture
-        }
-        unanswered.take()?(isOther == true ? ImageProgress(failure: "another push is in the way; try again") : progress)
-      }
+      return try await tasks.loop.work(in: .disk) { [directory] in directory.read(order.chunk, of: order.image) }
+    case .write: return try await accept(order.chunk, of: order.image)
+    case .hold: return try await hold(order.image)
     }
   }
 
-  /// Fetches what other nodes have of an image. It is complete if the result has neither `missing` nor a `failure`.
-  func fetch(_ reference: ImageReference, completion: @escaping Completion) {
-    fetches[reference, default: []].append(completion)
-    guard fetches[reference]?.count == 1 else { return }
-    read(ImageChunk(), of: reference, from: "") { [self] found in
-      guard let image = found.image, image.isWellFormed, image.reference == reference else {
-        return finish(reference, ImageProgress(failure: found.failure.isEmpty ? "invalid record" : found.failure))
-      }
-      inTurn {
-        $0.status(of: image)
-      } then: { [self] in
-        proceed(Fetch(image: image, status: $0, sources: found.holders))
-      }
-    }
+  /// Returns the image once all its blobs are on the disk, or throws a `TaskFailure`. Only missing blobs need a leader.
+  func provide(_ reference: ImageReference) async throws -> PushedImage {
+    if let image = try await tasks.loop.work(in: .disk, { [directory] in directory.find(reference) }) { return image }
+    let progress = try await fetch(reference)
+    if let image = progress.image, progress.missing.isEmpty, progress.failure.isEmpty { return image }
+    let cause = progress.failure.isEmpty ? "" : " (\(progress.failure))"
+    let lost = "no running node has all its layers; run '\(reference.pushCommand)', and the job again\(cause)"
+    let text = "Failed to pull `\(reference.name)`: \(progress.missing.isEmpty ? progress.failure : lost)"
+    throw TaskFailure(.driver, text, isFinal: false)
   }
 
   /// Runs work that may change files.
-  func inTurn(_ work: @escaping @Sendable (BlobDirectory) -> ImageProgress, then next: @escaping Completion) {
-    writes.serialize { [self] endTurn in
-      loop.submitWork(in: .bulk) { [directory] in
-        work(directory)
-      } completion: { [self] in
-        endTurn()
-        if !isClosed { next($0) }
+  func inTurn<Value: Sendable>(_ work: @escaping @Sendable (BlobDirectory) -> Value) async throws -> Value {
+    try await writes.run { [tasks, directory] in try await tasks.loop.work(in: .bulk) { work(directory) } }
+  }
+
+  private func accept(_ upload: ImageChunk, of image: PushedImage) async throws -> ImageProgress {
+    if uploadCount >= Self.uploadsMax { return ImageProgress(failure: "too many images are being pushed; try again") }
+    uploadCount += 1
+    defer { uploadCount -= 1 }
+    return try await inTurn { $0.write(upload, of: image, isCompressed: true) }
+  }
+
+  /// A long fetch is reported as busy and goes on, so that the leader's call does not time out. It then asks again.
+  private func hold(_ image: PushedImage) async throws -> ImageProgress {
+    var busy = ImageProgress()
+    busy.isBusy = true
+    let progress = try await tasks.wait(atMost: .seconds(10)) { try await self.fetch(image.reference) } ?? busy
+    // An unfinished push can be replaced by one with other layers.
+    let isOther = progress.image.map { $0.blobs != image.blobs || $0.architecture != image.architecture }
+    return isOther == true ? ImageProgress(failure: "another push is in the way; try again") : progress
+  }
+
+  /// Fetches what other nodes have of an image. It is complete if the result has neither `missing` nor a `failure`.
+  private func fetch(_ reference: ImageReference) async throws -> ImageProgress {
+    try await fetches.run(reference) { [self] in
+      // Without a holder, the leader answers with the image's record.
+      let record = try await read(ImageChunk(), of: reference, from: "")
+      guard let image = record.image, image.isWellFormed, image.reference == reference else {
+        return ImageProgress(failure: record.failure.isEmpty ? "invalid record" : record.failure)
       }
+      return try await copy(image, from: record.holders)
     }
   }
 
-  func close() {
-    isClosed = true
-    writes.close()
-  }
-
-  private struct Fetch {
-    let image: PushedImage
-    var status: ImageProgress
-    /// Node IDs. One that has failed is not asked again.
-    var sources: [String]
-    /// For each blob, the sources that lack it.
-    var lacking: [Int: [String]] = [:]
-    var failure = ""
-
-    var next: (chunk: ImageChunk, source: String)? {
-      for chunk in status.missing {
-        if let source = sources.first(where: { lacking[chunk.blob]?.contains($0) != true }) { return (chunk, source) }
-      }
-      return nil
-    }
-  }
-
-  private func proceed(_ fetch: Fetch) {
-    var fetch = fetch
-    let image = fetch.image
-    guard let (position, source) = fetch.next else {
-      fetch.status.image = image
-      if !fetch.status.missing.isEmpty { fetch.status.failure = fetch.failure }
-      return finish(image.reference, fetch.status)
-    }
-    read(position, of: image.reference, from: source) { [self] reply in
-      guard !reply.data.isEmpty else {
-        fetch.lacking[position.blob, default: []].append(source)
-        if !reply.failure.isEmpty {
-          fetch.sources.removeAll { $0 == source }
-          fetch.failure = reply.failure
+  /// Asks each holder in turn for all that is still missing.
+  private func copy(_ image: PushedImage, from holders: [String]) async throws -> ImageProgress {
+    var status = try await inTurn { $0.status(of: image) }
+    var lastFailure = ""
+    for holder in holders {
+      var unavailableBlobs: Set<Int> = []
+      while var chunk = status.missing.first(where: { !unavailableBlobs.contains($0.blob) }) {
+        let reply = try await read(chunk, of: image.reference, from: holder)
+        guard reply.failure.isEmpty else {
+          lastFailure = reply.failure
+          break
         }
-        return proceed(fetch)
-      }
-      inTurn { directory in
-        var chunk = position
+        guard !reply.data.isEmpty else {
+          unavailableBlobs.insert(chunk.blob)
+          continue
+        }
         chunk.data = reply.data
-        return directory.write(chunk, of: image, isCompressed: false)
-      } then: { [self] written in
-        if written.failure.isEmpty {
-          fetch.status = written
-          return proceed(fetch)
+        status = try await inTurn { [chunk] in $0.write(chunk, of: image, isCompressed: false) }
+        if status.isDamaged {
+          unavailableBlobs.insert(chunk.blob)
+          lastFailure = status.failure
+          status = try await inTurn { $0.status(of: image) }
         }
-        guard written.isDamaged else { return finish(image.reference, written) }
-        fetch.lacking[position.blob, default: []].append(source)
-        fetch.failure = written.failure
-        inTurn {
-          $0.status(of: image)
-        } then: { [self] in
-          fetch.status = $0
-          proceed(fetch)
-        }
+        // No other holder can mend a failure of this disk, or of the image itself.
+        guard status.failure.isEmpty else { return status }
       }
     }
+    status.image = image
+    if !status.missing.isEmpty { status.failure = lastFailure }
+    return status
   }
 
-  private func read(_ chunk: ImageChunk, of image: ImageReference, from holder: String, then next: @escaping Completion)
-  {
+  private func read(_ chunk: ImageChunk, of image: ImageReference, from holder: String) async throws -> ImageProgress {
     var request = ImageRequest()
     request.name = image.name
     request.digest = image.digest
     request.holder = holder
     request.chunk = chunk
-    callLeader(request, image.namespace) { [self] in if !isClosed { next($0) } }
-  }
-
-  private func finish(_ reference: ImageReference, _ progress: ImageProgress) {
-    for completion in fetches.removeValue(forKey: reference) ?? [] { completion(progress) }
+    return try await callback { finish in
+      callLeader(request, image.namespace, finish)
+      return {}
+    }
   }
 }
