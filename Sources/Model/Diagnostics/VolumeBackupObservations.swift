@@ -30,12 +30,26 @@ extension Overview {
 public struct VolumeBackupObservations: Sendable {
   public private(set) var diagnostics: [Diagnostic] = []
   private(set) var summary = Overview.VolumeBackups()
+  private let isReadOnly: Bool
 
-  public init() {}
+  /// How long a lost snapshot or another cluster's write is reported.
+  private static let incidentLifetime = Interval.hours(24)
+
+  /// A cluster that only reads its repository takes no backups, so none of them fails or is late.
+  public init(isReadOnly: Bool = false) {
+    self.isReadOnly = isReadOnly
+    guard isReadOnly else { return }
+    var diagnostic = Diagnostic(.repositoryReadOnly, .warning, "Cluster", "It only reads its repository of backups.")
+    diagnostic.cause = "It was rebuilt or recovered, or another cluster has taken over. It restores, but saves nothing."
+    diagnostic.remedy =
+      "In a rehearsal, leave it so. If the other cluster is gone, run '\(RepositoryFindings.takeOverCommand)'."
+    diagnostics = [diagnostic]
+  }
 
   /// `node` is the volume's node; nil if that has been removed.
   public mutating func add(_ history: VolumeHistory, on node: Node?, in repository: BackupRepository?, at now: WallTime)
   {
+    if !isReadOnly { addIncidents(of: history, at: now) }
     guard history.kind != .deleted else { return }
     let last = history.snapshots.first
     if history.kind != .state, !history.isExcluded {
@@ -49,7 +63,7 @@ public struct VolumeBackupObservations: Sendable {
     if history.kind == .dynamic, (node?.status ?? Node.down) == Node.down, let last {
       return diagnostics.append(Self.lost(history, on: node, last: last))
     }
-    guard let repository, let due = history.due(in: repository) else { return }
+    guard !isReadOnly, let repository, let due = history.due(in: repository) else { return }
     var diagnostic: Diagnostic
     if !history.failure.isEmpty {
       diagnostic = Self.diagnostic(.volumeBackupFailing, .warning, history, "Its backup to the repository fails.")
@@ -57,6 +71,9 @@ public struct VolumeBackupObservations: Sendable {
     } else if now > due + max(repository.interval / 2, .minutes(10)) {
       diagnostic = Self.diagnostic(.volumeBackupOld, .warning, history, "Its backup to the repository is overdue.")
       diagnostic.since = due.unixMilliseconds
+    } else if !history.findings.failure.isEmpty {
+      diagnostic = Self.diagnostic(.volumeBackupFailing, .warning, history, "Its repository cannot be checked.")
+      diagnostic.cause = history.findings.failure.asSentence
     } else if !history.pruneFailure.isEmpty {
       diagnostic = Self.diagnostic(.volumeBackupFailing, .warning, history, "Old snapshots cannot be removed.")
       diagnostic.cause = history.pruneFailure.asSentence
@@ -66,6 +83,27 @@ public struct VolumeBackupObservations: Sendable {
     }
     diagnostic.remedy = "'\(diagnostic.command("volume backup now", history.id.shortID))' tries now."
     diagnostics.append(diagnostic)
+  }
+
+  private mutating func addIncidents(of history: VolumeHistory, at now: WallTime) {
+    if let time = history.missedAt, now < time + Self.incidentLifetime, !history.missing.isEmpty {
+      var diagnostic = Self.diagnostic(
+        .snapshotsMissing, .warning, history, "Snapshots are missing from the repository.")
+      diagnostic.cause = "This cluster did not remove \(listed(history.missing.map(\.id.shortID)))."
+      diagnostic.remedy =
+        "Find out what else deletes there. '\(diagnostic.command("volume backup now", history.id.shortID))' takes a "
+        + "new one."
+      diagnostic.since = time.unixMilliseconds
+      diagnostics.append(diagnostic)
+    }
+    if let time = history.findings.foreignWrite, now < time + Self.incidentLifetime {
+      var diagnostic = Self.diagnostic(
+        .repositoryShared, .warning, history, "Another cluster writes to its repository.")
+      diagnostic.cause = "That one may remove snapshots, and a recovery could fetch its state."
+      diagnostic.remedy = "Run 'nomad volume backup disable' there, and then 'nomad volume backup now' here."
+      diagnostic.since = time.unixMilliseconds
+      diagnostics.append(diagnostic)
+    }
   }
 
   private static func lost(_ history: VolumeHistory, on node: Node?, last: VolumeSnapshot) -> Diagnostic {

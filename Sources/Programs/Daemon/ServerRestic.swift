@@ -1,8 +1,10 @@
+import Archive
 import Base
 import Crypto
 import Reactor
 import Runner
 import Server
+import State
 import Synchronization
 import Workload
 
@@ -19,7 +21,7 @@ final class ServerRestic: RepositoryTool {
   func open(_ repository: BackupRepository, for origin: StateOrigin) throws -> BackupRepository {
     var opened = repository
     opened.stateID = String(try restic(repository.forState).open(creating: true).prefix(8))
-    if let tags = try restic(repository.forState).latestTags(host: origin.host), !tags.contains(origin.tag) {
+    if let latest = try states(of: origin, in: repository).last, !latest.tags.contains(origin.tag) {
       throw SpoolError(
         "the repository holds the backups of another cluster; to bring that one back, fetch its state with "
           + "'restic -r \(repository.redacting(repository.forState.location)) dump --host \(origin.host) latest "
@@ -36,8 +38,23 @@ final class ServerRestic: RepositoryTool {
     return opened
   }
 
-  func upload(_ path: String, from origin: StateOrigin, to repository: BackupRepository) throws -> VolumeSnapshot {
-    try restic(repository).upload(path, host: origin.host, tag: origin.tag)
+  func states(of origin: StateOrigin, in repository: BackupRepository) throws -> [ListedSnapshot] {
+    try restic(repository.forState).snapshots(host: origin.host, within: .seconds(60))
+  }
+
+  func volumeSnapshots(in repository: BackupRepository) throws -> [ListedSnapshot] {
+    try restic(repository.forVolumes).snapshots(host: nil, within: .minutes(10))
+  }
+
+  func state(_ id: String, in repository: BackupRepository) throws -> StateStore {
+    let backup = try ClusterBackup(reading: Spool(restic(repository.forState).download(id)))
+    var decoder = SnapshotDecoder(index: 1)
+    _ = try SnapshotArchive.read(backup.snapshot) { try decoder.feed($0) }
+    return try decoder.finish()
+  }
+
+  func upload(_ path: String, host: String, tags: [String], to repository: BackupRepository) throws -> VolumeSnapshot {
+    try restic(repository.forState).upload(path, host: host, tags: tags)
   }
 
   func forget(_ snapshots: [String], in repository: BackupRepository) throws {

@@ -3,7 +3,8 @@ import Glibc
 
 /// Bytes that a child can read by a path while this value lives, and that are on no disk.
 public final class MemoryFile {
-  private let descriptor: Int32
+  /// Open while this value lives. A child may get it as its output.
+  public let descriptor: Int32
 
   /// Throws if the process has no descriptor or no memory left.
   public init(_ bytes: [UInt8]) throws(LoopError) {

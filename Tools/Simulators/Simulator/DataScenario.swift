@@ -186,8 +186,14 @@ private struct VirtualRepository: RepositoryTool {
     return opened
   }
 
-  func upload(_ path: String, from origin: StateOrigin, to repository: BackupRepository) throws -> VolumeSnapshot {
-    throw NodeFailure.refused("the servers of this scenario keep no backups")
+  private static let refusal = NodeFailure.refused("the servers of this scenario keep no backups")
+
+  func states(of origin: StateOrigin, in repository: BackupRepository) -> [ListedSnapshot] { [] }
+  func volumeSnapshots(in repository: BackupRepository) throws -> [ListedSnapshot] { throw Self.refusal }
+  func state(_ id: String, in repository: BackupRepository) throws -> StateStore { throw Self.refusal }
+
+  func upload(_ path: String, host: String, tags: [String], to repository: BackupRepository) throws -> VolumeSnapshot {
+    throw Self.refusal
   }
 
   func forget(_ snapshots: [String], in repository: BackupRepository) {}

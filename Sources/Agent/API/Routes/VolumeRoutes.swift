@@ -73,7 +73,9 @@ extension APIRequest {
   private func backups() throws(APIFailure) -> RouteAction { try read(.whole(VolumeBackupList.shape, .all)) }
 
   private func setBackups() throws(APIFailure) -> RouteAction {
-    try write(.nothing(.index), postedStrictly(BackupRepository.self))
+    // Only the posted fields are passed on, because the others keep their stored values.
+    try write(
+      .nothing(.index), postedStrictly(EncodedFields.self, as: "BackupRepository", shape: BackupRepository.shape))
   }
 
   private func changeVolume() throws(APIFailure) -> RouteAction {

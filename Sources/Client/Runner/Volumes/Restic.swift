@@ -3,6 +3,7 @@ import Descriptors
 import Glibc
 import JSON
 import Reactor
+import Wire
 import Workload
 
 /// Why work on a volume or a repository has failed, with the remedy.
@@ -77,27 +78,48 @@ public struct Restic {
       attempt(["key", "add", "--user", "clients", "--new-password-file", "/dev/stdin"], input: reader))
   }
 
-  /// The tags of the newest snapshot of `host`; nil if it has no snapshot.
-  public func latestTags(host: String) throws -> [String]? {
-    let words = ["snapshots", "--json", "--no-lock", "--latest", "1", "--host", host]
-    let found = try attempt(words, until: Loop.monotonicNow() + .seconds(60))
-    try requireSuccess(found)
-    // Other lines are warnings, such as those of ssh.
-    guard let line = found.errors.split(whereSeparator: \.isNewline).last(where: { $0.hasPrefix("[") }),
-      let snapshots = try JSONValue(parsing: Array(line.utf8)).array
-    else { throw VolumeFailure("restic has printed no list of snapshots; install version 0.14 or later") }
-    guard let latest = snapshots.last else { return nil }
-    return (latest["tags"]?.array ?? []).compactMap(\.string)
+  /// The snapshots of `host`, or all of them, with the oldest first. It writes nothing, not even a lock.
+  public func snapshots(host: String?, within patience: Interval) throws -> [ListedSnapshot] {
+    let words = ["snapshots", "--json", "--no-lock"] + (host.map { ["--host", $0] } ?? [])
+    let printed = try JSONValue(parsing: output(of: words, within: patience))
+    let unreadable = VolumeFailure("restic has printed no list of snapshots; install version 0.14 or later")
+    guard let entries = printed.isNull ? [] : printed.array else { throw unreadable }
+    return try entries.map { entry in
+      guard let id = entry["id"]?.string, let time = GoTime(text: entry["time"]?.string ?? "") else { throw unreadable }
+      return ListedSnapshot(id: id, time: time.wall, tags: (entry["tags"]?.array ?? []).compactMap(\.string))
+    }.sorted { $0.time < $1.time }
+  }
+
+  /// The file that `upload` has saved, of at most 1 GiB.
+  public func download(_ id: String) throws -> [UInt8] {
+    try output(of: ["dump", "--no-lock", id, "cluster.tar"], within: .minutes(10))
+  }
+
+  /// The output goes through a file in memory, because it may hold the CA's key.
+  private func output(of arguments: [String], within patience: Interval) throws -> [UInt8] {
+    let memory = try MemoryFile([])
+    defer { withExtendedLifetime(memory) {} }
+    let file = memory.descriptor
+    let bounded = try Restic(repository) {
+      try check()
+      if lseek(file, 0, SEEK_CUR) > 1 << 30 { throw VolumeFailure("restic has printed more than 1 GiB") }
+    }
+    try requireSuccess(bounded.attempt(arguments, output: file, until: Loop.monotonicNow() + patience))
+    let count = max(0, Int(lseek(file, 0, SEEK_END)))
+    var bytes = [UInt8](repeating: 0, count: count)
+    guard unsafe pread(file, &bytes, count, 0) == count else { throw VolumeFailure(cannot: "read restic's output") }
+    return bytes
   }
 
   /// Saves a file as `cluster.tar`, and reads it back.
-  public func upload(_ path: String, host: String, tag: String) throws -> VolumeSnapshot {
+  public func upload(_ path: String, host: String, tags: [String]) throws -> VolumeSnapshot {
     try requireSameRepository()
     let file = unsafe Glibc.open(path, O_RDONLY | O_CLOEXEC)
     guard file >= 0 else { throw VolumeFailure(cannot: "open \(path)") }
     defer { close(file) }
     var snapshot = try save(
-      ["--stdin", "--stdin-filename", "cluster.tar", "--host", host, "--tag", tag], input: file, verifies: true)
+      ["--stdin", "--stdin-filename", "cluster.tar", "--host", host, "--tag", tags.joined(separator: ",")], input: file,
+      verifies: true)
     snapshot.bytes = Int64(lseek(file, 0, SEEK_END))
     return snapshot
   }
@@ -169,6 +191,7 @@ public struct Restic {
         "the password does not open the repository; give the right one to 'nomad volume backup enable'"
       ),
       ("already locked", "another restic has locked the repository; wait, or run 'restic unlock --remove-all'"),
+      ("no matching ID", "the snapshot has left the repository; 'nomad volume backup status' lists the others"),
       ("no space left", "restic has run out of disk space; free some, or keep fewer snapshots"),
     ]
     if let cause = known.first(where: { run.errors.contains($0.0) }) { throw VolumeFailure(cause.1) }
@@ -180,8 +203,8 @@ public struct Restic {
       } else {
         "check the repository's address and credentials"
       }
-    // The servers recognize these first words, and show the rest only to a management token.
-    throw VolumeFailure("restic has failed (\(repository.redacting(run.reason).prefix(300))); \(remedy)")
+    let words = repository.redacting(run.reason).prefix(300)
+    throw VolumeFailure("\(RPCErrorCode.resticFailed.rawValue) (\(words)); \(remedy)")
   }
 
   /// restic often ends before it has passed on what ssh said, and then the cause may be either.

@@ -33,6 +33,9 @@ public enum RPCErrorCode: String, CaseIterable, Hashable, Sendable {
   /// The caller is to repeat its request as a streaming RPC.
   case listNeedsStream = "the list is long: ask for it as a stream"
 
+  /// From one of nomadd's clients. restic's own words follow, which may name the repository.
+  case resticFailed = "restic has failed"
+
   /// Reads the code from the text of an error; nil if it has none.
   ///
   /// Each hop may put words before the phrase, and the text may repeat a name that a user has chosen. So the first

@@ -46,6 +46,15 @@ public struct VolumeHistory: Record, Hashable, Sendable {
   public var expired: [String] = []
   /// Why the last backup has failed, and why expired snapshots could not be removed; empty if they have not.
   public var failure = "", pruneFailure = ""
+  /// `failure` is known not to name the repository, so it needs no management token.
+  public var isFailurePublic = false
+  /// Snapshots that have left the repository although they were to be kept, and when that was last noticed.
+  public var missing: [VolumeSnapshot] = []
+  public var missedAt: WallTime?
+  /// The node on which the volume was created; empty unless it was to leave that.
+  public var firstNodeID = ""
+  /// Only in the history of the servers' state.
+  public var findings = RepositoryFindings()
 
   /// Stands for the servers' state where a volume's ID is expected.
   public static let stateID = "state"
@@ -67,6 +76,11 @@ public struct VolumeHistory: Record, Hashable, Sendable {
     field("Expired", &expired, .hidden)
     field("Failure", &failure)
     field("PruneFailure", &pruneFailure)
+    field("IsFailurePublic", &isFailurePublic, [.sparse, .hidden])
+    field("Missing", &missing, .omitEmpty)
+    field("MissedAt", &missedAt, .omitEmpty)
+    field("FirstNodeID", &firstNodeID, [.sparse, .hidden])
+    field("Findings", &findings, .hidden)
   }
 
   /// The volume's ID.
@@ -98,9 +112,13 @@ public struct VolumeHistory: Record, Hashable, Sendable {
 
 /// The request of `Nomadd.ChangeVolume`. The reply has the `ID` of its `VolumeActivity`.
 public struct VolumeChange: Record, Hashable, Sendable {
-  /// `include` and `exclude` concern the schedule. `retire` and `prune` are the leader's own.
+  /// `include` and `exclude` concern the schedule. `retire`, `prune` and `survey` are the leader's own.
   public enum Action: String, WireEnum, Sendable {
     case backup, move, restore, include, exclude, retire, prune
+    /// Compares the records with the repository.
+    case survey
+    /// Makes this cluster the repository's writer.
+    case takeOver = "take-over"
   }
 
   public var action = Action.backup
@@ -143,6 +161,8 @@ public struct VolumeActivity: Record, Hashable, Sendable {
   public var hasEnded = false
   /// Empty unless the change has failed.
   public var failure = ""
+  /// `failure` is known not to name the repository. This is not sent.
+  public var isFailurePublic = true
 
   public init() {}
 
@@ -160,6 +180,8 @@ public struct VolumeActivity: Record, Hashable, Sendable {
 public struct VolumeBackupList: Record, Sendable {
   /// Nil if there is none. Only a management token sees its location.
   public var repository: BackupRepository?
+  /// Another cluster is the repository's writer.
+  public var isReadOnly = false
   public var volumes: [VolumeHistory] = []
   /// The oldest first.
   public var activities: [VolumeActivity] = []
@@ -168,6 +190,7 @@ public struct VolumeBackupList: Record, Sendable {
 
   public mutating func declare(_ field: inout Fields) {
     field("Repository", &repository)
+    field("IsReadOnly", &isReadOnly)
     field("Volumes", &volumes, .neverNil)
     field("Activities", &activities, .neverNil)
   }

@@ -59,6 +59,7 @@ package final class VolumeReplyView: ObjectView {
   package var volume: VolumeView { json.view("Volume") }
   package var volumes: [VolumeView] { json.views("Volumes") }
   package var warnings: String { json.text("Warnings") }
+  package var existed: Bool { json.flag("Existed") }
 }
 
 package final class VolumeClaimView: ObjectView {
@@ -72,6 +73,7 @@ package final class VolumeClaimView: ObjectView {
 /// `/v1/volumes/backups`.
 package final class VolumeBackupsView: ObjectView {
   package var repository: RepositoryView { json.view("Repository") }
+  package var isReadOnly: Bool { json.flag("IsReadOnly") }
   package var volumes: [VolumeHistoryView] { json.views("Volumes") }
   package var activities: [VolumeActivityView] { json.views("Activities") }
 }
@@ -104,6 +106,7 @@ package final class VolumeSnapshotView: ObjectView {
 package final class VolumeActivityView: ObjectView {
   package var id: String { json.text("ID") }
   package var text: String { json.text("Text") }
+  package var action: String { json.text("Action") }
   package var sentBytes: UInt64 { UInt64(clamping: json.integer("SentBytes")) }
   package var hasEnded: Bool { json.flag("HasEnded") }
   package var failure: String { json.text("Failure") }

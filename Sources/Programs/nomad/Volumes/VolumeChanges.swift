@@ -16,6 +16,18 @@ struct VolumeChanges {
     try client(in: namespace).get(Self.path, as: VolumeBackupsView.self)
   }
 
+  /// The list once the leader has compared it with the repository, if it is about to.
+  func surveyedList() throws(ClientError) -> VolumeBackupsView {
+    var current = try list()
+    guard let survey = current.activities.last(where: { $0.action == "survey" && !$0.hasEnded }) else { return current }
+    call.console.print("==> Reading the repository")
+    while current.activities.contains(where: { $0.id == survey.id && !$0.hasEnded }) {
+      call.system.pause(Self.pollMilliseconds)
+      current = try list()
+    }
+    return current
+  }
+
   private func client(in namespace: String?) -> APIClient {
     var client = client
     client.namespace = namespace ?? client.namespace

@@ -23,9 +23,10 @@ enum VolumeDataCommands {
           Option(.yes, help: "Do not ask for confirmation."),
         ], run: restore),
       command(
-        "backup enable", "Back up all volumes and the cluster's state on a schedule", "<repository>", 1...1,
+        "backup enable", "Back up all volumes and the cluster's state on a schedule", "[<repository>]", 0...1,
         "Error enabling backups",
         help: "Opens or creates a restic repository (s3:, sftp:, rest: or a folder), and takes the first backups.\n"
+          + "Repeat it to change a setting; those that are not given stay as they are.\n"
           + "Reads RESTIC_PASSWORD, \(BackupRepository.credentialNames.joined(separator: ", ")).",
         options: settings, run: enable),
       command(
@@ -36,6 +37,12 @@ enum VolumeDataCommands {
         changes.call.console.print("No more backups are scheduled.")
         return 0
       },
+      command(
+        "backup take-over", "Make this cluster the one that writes backups", "", 0...0, "Error taking over",
+        help:
+          "A rebuilt or recovered cluster only reads its repository. After this command it saves and prunes there,\n"
+          + "and the former cluster only reads. Do not run it in a rehearsal.",
+        options: [Option(.yes, help: "Do not ask for confirmation.")], run: takeOver),
       command(
         "backup now", "Back up volumes now", "[<volume>...]", 0...Int.max, "Error backing up",
         help: "Backs up the named volumes, or else all volumes and the cluster's state."
@@ -101,6 +108,7 @@ enum VolumeDataCommands {
 
   private static func restore(_ changes: VolumeChanges) throws -> Int32 {
     let call = changes.call
+    _ = try changes.surveyedList()
     let history = try changes.find(call.arguments[0])
     guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
     var wanted = call.flags.string(.snapshot)
@@ -132,20 +140,50 @@ enum VolumeDataCommands {
         return call.fail("Error reading the password: \(error.text)")
       }
     }
-    if password.isEmpty { return call.failWithUsage("Give a password with -password-file or RESTIC_PASSWORD") }
-    var credentials = JSONObject()
-    for name in BackupRepository.credentialNames where call.arguments[0].hasPrefix("s3:") {
-      if let value = call.environment(name) { credentials[name] = .string(value) }
+    var body: RequestBody<RepositoryField> = [.isScheduled: true]
+    if let location = call.arguments.first {
+      var credentials = JSONObject()
+      for name in BackupRepository.credentialNames where location.hasPrefix("s3:") {
+        if let value = call.environment(name) { credentials[name] = .string(value) }
+      }
+      body[.location] = .string(location)
+      body[.credentials] = .object(credentials)
     }
-    let body: RequestBody<RepositoryField> = [
-      .location: .string(call.arguments[0]), .password: .string(password), .credentials: .object(credentials),
-      .isScheduled: true, .interval: .integer(flags.duration(.interval).nanoseconds),
-      .maxPause: .integer(flags.duration(.maxPause).nanoseconds), .keepLast: .integer(Int64(flags.integer(.keepLast))),
-      .keepDaily: .integer(Int64(flags.integer(.keepDaily))), .keepWeekly: .integer(Int64(flags.integer(.keepWeekly))),
+    if !password.isEmpty { body[.password] = .string(password) }
+    if password.isEmpty || call.arguments.isEmpty, try changes.list().repository.isNull {
+      return call.failWithUsage("Give a repository, and a password with -password-file or RESTIC_PASSWORD")
+    }
+    let durations: [(FlagName, RepositoryField)] = [(.interval, .interval), (.maxPause, .maxPause)]
+    let counts: [(FlagName, RepositoryField)] = [
+      (.keepLast, .keepLast), (.keepDaily, .keepDaily), (.keepWeekly, .keepWeekly),
     ]
+    for (flag, field) in durations where flags.isGiven(flag) {
+      body[field] = .integer(flags.duration(flag).nanoseconds)
+    }
+    for (flag, field) in counts where flags.isGiven(flag) { body[field] = .integer(Int64(flags.integer(flag))) }
     _ = try changes.client.put(VolumeChanges.path, [], body)
+    if try changes.list().isReadOnly, try changes.surveyedList().isReadOnly {
+      return call.fail("The settings are stored, but backups are \(readOnly)")
+    }
     call.console.print("==> Backups are on. Keep the password outside the cluster: no backup can be read without it.")
     return flags.bool(.detach) ? 0 : try backUp([], changes)
+  }
+
+  private static let readOnly =
+    "off, because this cluster only reads the repository; see '\(RepositoryFindings.takeOverCommand) -help'"
+
+  private static func takeOver(_ changes: VolumeChanges) throws -> Int32 {
+    let list = try changes.list(in: "default")
+    if list.repository.isNull { throw ClientError(text: noRepository) }
+    guard let state = list.volumes.first(where: { $0.kind == "state" }) else {
+      throw ClientError(text: "this needs a management token")
+    }
+    let warning = "If the former cluster still runs, its backups end, and this one's will replace them."
+    let warnings = ImpactWarnings(changes.client, changes.call)
+    guard warnings.confirm({ _ throws(ClientError) in list.isReadOnly ? [warning] : [] }) else { return 1 }
+    try changes.perform([.action: "take-over"], on: state)
+    changes.call.console.print("==> This cluster now writes to the repository.")
+    return 0
   }
 
   private static func backUp(_ named: [VolumeHistoryView], _ changes: VolumeChanges) throws -> Int32 {
@@ -189,13 +227,14 @@ enum VolumeDataCommands {
     if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(list) }
     let repository = list.repository
     if repository.isNull { throw ClientError(text: noRepository) }
-    let schedule = repository.isScheduled ? "every " + GoDuration.text(.nanoseconds(repository.intervalNanos)) : "off"
+    let interval = GoDuration.text(.nanoseconds(repository.intervalNanos))
+    let schedule = list.isReadOnly ? readOnly : repository.isScheduled ? "every " + interval : "off"
     let kept = "the last \(repository.keepLast), \(repository.keepDaily) daily, \(repository.keepWeekly) weekly"
     let location = repository.location.isEmpty ? "set up; a management token shows where" : repository.location
     call.console.print(keyValues([("Repository", location), ("Schedule", schedule), ("Keeps", kept)]))
     let rows = list.volumes.map { history -> [String] in
       let last = history.snapshots.first
-      let isAwaited = repository.isScheduled && !history.isExcluded && history.failure.isEmpty
+      let isAwaited = repository.isScheduled && !list.isReadOnly && !history.isExcluded && history.failure.isEmpty
       let never = isAwaited ? "not yet (scheduled)" : "never"
       let age = last.map { Timestamp(nanoseconds: $0.timeNanos).age(at: call.system.now()) } ?? never
       let remark = history.isExcluded ? " (excluded)" : history.failure.isEmpty ? "" : " (failing)"

@@ -25,8 +25,8 @@ enum OverviewReads {
     // A diagnostic scan decodes parts of many records, so it moves off the event loop at a smaller size than a list
     // does.
     var reading = PreparedRead(lacksState ? nil : .everything, index: max(1, state.lastIndex), isLong: size > 200) {
-      [cluster] in
-      var overview = scan(query, cluster, expiring: servers)
+      [cluster, raftCluster = core.region.raft.cluster] in
+      var overview = scan(query, cluster, raftCluster: raftCluster, expiring: servers)
       if lacksState, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
       if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.activity.first?.at ?? 0 }
       overview.add(backups)
@@ -36,7 +36,9 @@ enum OverviewReads {
     return reading
   }
 
-  private static func scan(_ query: StateQuery, _ cluster: Overview.Cluster, expiring: [ServerEntry]) -> Overview {
+  private static func scan(
+    _ query: StateQuery, _ cluster: Overview.Cluster, raftCluster: String?, expiring: [ServerEntry]
+  ) -> Overview {
     let state = query.state
     var grants = Overview.Grants(of: query.caller, in: state.namespaces.map(\.name))
     if case .token(let accessor) = query.caller.identity, let token = state.access.tokens[accessor] {
@@ -57,7 +59,7 @@ enum OverviewReads {
       scan.addRecords(of: state, zones: query.configuration.timeZones, at: query.now)
     }
     var overview = scan.finish(grants.showsServers ? cluster : cluster.redacted, allocation: state.allocation)
-    overview.add(VolumeBackupObservations(in: state, rights: rights, at: query.now))
+    overview.add(VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: rights, at: query.now))
     overview.add(diagnostics: CSIReads.diagnostics(in: state, rights: rights, at: query.now))
     overview.index = state.lastIndex
     overview.grants = grants

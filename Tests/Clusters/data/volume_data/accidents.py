@@ -170,6 +170,7 @@ def empty_hosts(site):
     expect(listing(site.directory("db")), site.content)
     home = site.history("db")["Volume"]["NodeID"]
     eventually(lambda: expect([each["NodeID"] for each in site.running("web")], [home]))
+    site.nomad("volume backup take-over")
     site.nomad("volume backup disable")
     site.enable()
 

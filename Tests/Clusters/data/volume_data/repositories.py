@@ -101,7 +101,7 @@ def notifications(site):
     site.enable("-detach -max-pause 1ms")
     site.refuses("volume backup now db", "within a pause of 1ms")
     await_message("volume-backup-failing", "raise -max-pause")
-    site.enable()
+    site.enable("-detach -max-pause 30s")
     await_message("volume-backup-failing", "resolved")
     # The next backup hangs, and the server's clock is ten hours ahead.
     with holding(site.two, "restic", "config"):

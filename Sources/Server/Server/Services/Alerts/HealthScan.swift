@@ -14,6 +14,7 @@ struct HealthScan: Sendable {
   private let zones: TimeZones
   private let now: WallTime
   private let cluster: Overview.Cluster
+  private let raftCluster: String?
   private let servers: [ServerEntry]
   private let backups: [Overview.Backup]
 
@@ -24,6 +25,7 @@ struct HealthScan: Sendable {
     zones = core.configuration.timeZones
     now = core.now.wall
     cluster = core.region.cluster
+    raftCluster = core.region.raft.cluster
     servers = core.region.directory.local.filter { !$0.expiries.isEmpty && $0.status != .left }
     backups = core.backupReports.overview(alive: core.region.directory.localAlive, at: core.now)
   }
@@ -35,7 +37,7 @@ struct HealthScan: Sendable {
   }
 
   private var volumeDiagnostics: [Diagnostic] {
-    VolumeBackupObservations(in: state, rights: .management, at: now).diagnostics
+    VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: .management, at: now).diagnostics
       + CSIReads.diagnostics(in: state, rights: .management, at: now)
   }
 

@@ -5,31 +5,6 @@ import State
 import Wire
 import Workload
 
-/// Whose state a snapshot in the repository holds.
-public struct StateOrigin: Sendable {
-  /// restic's host name, one for each region. A rebuild fetches the latest snapshot of this host.
-  public let host: String
-  /// restic's tag. It has the cluster ID of the state, which unlike Raft's outlasts a rebuild from a backup.
-  public let tag: String
-
-  init(_ core: ServerCore) throws(RequestError) {
-    guard let cluster = core.replica.state.cluster?.clusterID else { throw .refused(core.noLeaderText) }
-    host = "state-" + core.configuration.region.name
-    tag = "cluster-" + cluster
-  }
-}
-
-/// The leader's own use of restic. Every method blocks, and its errors name the cause and the remedy.
-public protocol RepositoryTool: Sendable {
-  /// Creates both repositories unless they exist, checks the password, and fills in the IDs and the clients' password.
-  /// Refuses a repository in which the region's latest state is that of another cluster.
-  func open(_ repository: BackupRepository, for origin: StateOrigin) throws -> BackupRepository
-  /// Saves a server's backup, and reads it back.
-  func upload(_ path: String, from origin: StateOrigin, to repository: BackupRepository) throws -> VolumeSnapshot
-  /// Removes snapshots, and the data that only they have needed.
-  func forget(_ snapshots: [String], in repository: BackupRepository) throws
-}
-
 /// The repository's settings and each volume's snapshots. They are kept in variables, which are encrypted, and which
 /// Nomad's servers replicate too.
 struct BackupCatalog {
@@ -61,11 +36,13 @@ struct BackupCatalog {
   }
 
   static func write(
-    _ value: some Record, to key: ScopedName, for caller: CallerID? = nil, _ core: inout ServerCore,
+    _ value: some Record, to key: ScopedName, for caller: CallerID? = nil, answer: ProposalAnswer = .writeMeta,
+    _ core: inout ServerCore,
     _ effects: inout Effects
   ) throws {
     let bytes = value.packed
-    try VariableService.setOwn(key, to: [item: Base64.encode(bytes.bytes)], for: caller, &core, &effects)
+    try VariableService.setOwn(
+      key, to: [item: Base64.encode(bytes.bytes)], for: caller, answer: answer, &core, &effects)
   }
 
   /// Nil for an ID that is unknown.
@@ -98,41 +75,55 @@ struct BackupCatalog {
     } else if history.kind == .dynamic {
       history.kind = .deleted
     }
-    return history.kind == .deleted && history.snapshots.isEmpty ? nil : history
+    return history.kind == .deleted && history.snapshots.isEmpty && history.missing.isEmpty ? nil : history
+  }
+
+  /// Whether the repository had another writer at the last look. Before the first, that is the original cluster.
+  func isReadOnly(forRaftCluster own: String?) -> Bool {
+    guard repository != nil, let original = state.cluster?.clusterID else { return false }
+    let writer = (try? history(of: VolumeHistory.stateID))?.findings.writer ?? ""
+    return (writer.isEmpty ? original : writer) != (own ?? original)
   }
 
   /// `Nomadd.VolumeBackups`.
   static func list(_ request: borrowing AuthorizedRequest, _ core: ServerCore) -> PreparedRead {
     let query = StateQuery(request, core)
     let activities = core.volumeActivities
+    let cluster = core.region.raft.cluster
     return PreparedRead(nil, index: max(1, query.state.lastIndex), isLong: query.isLong(reading: .hostVolumes)) {
       let catalog = try BackupCatalog(query.state)
       var list = VolumeBackupList()
       list.repository = catalog.repository?.withoutSecrets
+      list.isReadOnly = catalog.isReadOnly(forRaftCluster: cluster)
       list.volumes = try catalog.histories().filter {
         $0.isVisible(with: query.caller.rights) && query.covers($0.volume.config.namespace)
       }
       let ids = Set(list.volumes.map(\.id))
-      list.activities = activities.filter { ids.contains($0.change.volumeID) || query.caller.rights.isManagement }
+      list.activities = activities.filter {
+        ids.contains($0.change.volumeID) || $0.change.action == .survey || query.caller.rights.isManagement
+      }
       if !query.caller.rights.isManagement {
         list.repository?.location = ""
-        for index in list.volumes.indices { hideRepository(in: &list.volumes[index].failure) }
-        for index in list.activities.indices { hideRepository(in: &list.activities[index].failure) }
+        for index in list.volumes.indices { list.volumes[index].hideRepository() }
+        for index in list.activities.indices where !list.activities[index].isFailurePublic {
+          list.activities[index].failure = hiddenFailure
+        }
       }
       return EncodedFields(of: list)
     }
   }
 
-  /// Removes restic's own words from a failure, because they name the repository's address in many forms.
-  static func hideRepository(in failure: inout String) {
-    guard let quotation = failure.firstRange(of: "restic has failed (") else { return }
-    failure = String(failure[..<quotation.lowerBound]) + "restic has failed; a management token shows why"
-  }
+  /// Stands for a failure that may quote restic, which names the repository's address in many forms.
+  fileprivate static let hiddenFailure = "the work has failed; a management token shows why"
 }
 
 extension VolumeHistory {
   /// Static volumes and the servers' state belong to no namespace.
   var needsManagement: Bool { kind == .static || kind == .state }
+
+  fileprivate mutating func hideRepository() {
+    if !failure.isEmpty, !isFailurePublic { failure = BackupCatalog.hiddenFailure }
+  }
 
   fileprivate func isVisible(with rights: Rights) -> Bool {
     needsManagement ? rights.isManagement : rights.allows(.hostVolumeRead, in: volume.config.namespace)
@@ -140,14 +131,15 @@ extension VolumeHistory {
 }
 
 extension VolumeBackupObservations {
-  init(in state: StateStore, rights: Rights, at now: WallTime) {
+  init(in state: StateStore, raftCluster: String?, rights: Rights, at now: WallTime) {
     self.init()
     guard rights.allows(.hostVolumeRead, in: "*") else { return }
     // If the records cannot be decrypted, the volumes count as having no backup. The leader logs why.
     let catalog = try? BackupCatalog(state)
+    self = Self(isReadOnly: catalog?.isReadOnly(forRaftCluster: raftCluster) ?? false)
     let histories = (try? catalog?.histories()) ?? state.hostVolumes.map { VolumeHistory($0) }
     for var history in histories where history.isVisible(with: rights) {
-      if !rights.isManagement { BackupCatalog.hideRepository(in: &history.failure) }
+      if !rights.isManagement { history.hideRepository() }
       add(history, on: history.volume.node.flatMap(state.node), in: catalog?.repository, at: now)
     }
   }

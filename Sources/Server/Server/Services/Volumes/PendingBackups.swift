@@ -26,6 +26,7 @@ struct PendingBackups {
     waiting.removeAll { $0.uploadID == upload.id }
     for index in finished.indices where !upload.failure.isEmpty {
       finished[index].text = ""
+      finished[index].isFailurePublic = upload.isFailurePublic
       finished[index].failure =
         "the snapshot was taken, but a rebuilt cluster would not find it, because the cluster's state was not saved: "
         + upload.failure

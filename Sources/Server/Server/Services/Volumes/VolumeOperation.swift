@@ -19,11 +19,18 @@ struct VolumeOperation {
     case users(until: Instant)
     /// The entry has no index while a transfer of leadership postpones it.
     case entry(LogIndex?)
-    case tool(Result<VolumeSnapshot, RequestError>?)
+    case tool(Result<ToolOutcome, any Error>?)
+  }
+
+  private enum ToolOutcome {
+    case done
+    case saved(VolumeSnapshot)
+    case surveyed(RepositorySurvey)
   }
 
   private(set) var activity: VolumeActivity
   private var plan: VolumePlan
+  private let origin: StateOrigin
   private let began: WallTime
   private var position = 0
   private var wait = Wait.nothing
@@ -34,9 +41,10 @@ struct VolumeOperation {
 
   private static let stopTimeout = Interval.minutes(15)
 
-  init(_ activity: VolumeActivity, _ plan: VolumePlan, at now: WallTime) {
+  init(_ activity: VolumeActivity, _ plan: VolumePlan, by origin: StateOrigin, at now: WallTime) {
     self.activity = activity
     self.plan = plan
+    self.origin = origin
     began = now
   }
 
@@ -118,24 +126,43 @@ struct VolumeOperation {
     case .record:
       try BackupCatalog.write(plan.history, to: BackupCatalog.variable(ofVolume: plan.history.id), &core, &effects)
       return .entry(nil)
-    case .upload:
+    case .checkWriter:
       activity.text = "Backing up"
-      let (series, write) = try BackupService.prepareUpload(core, &effects)
-      let origin = try StateOrigin(core)
-      return try runTool(&core) { [repository = plan.repository] tool in
-        let path = series.store.path(of: try write().name)
-        let result = Result { try tool.upload(path, from: origin, to: repository.forState) }
-        try series.prune(keeping: 0)
-        return try result.get()
+      return try runTool(&core) { tool, repository, origin in
+        try origin.claim(after: tool.states(of: origin, in: repository))
+        return .done
       }
-    case .prune:
-      activity.text = "Removing old snapshots"
-      let histories = try BackupCatalog(core.replica.state).histories()
-      return try runTool(&core) { [repository = plan.repository] tool in
-        try tool.forget(histories.filter { $0.kind != .state }.flatMap(\.expired), in: repository.forVolumes)
-        try tool.forget(histories.filter { $0.kind == .state }.flatMap(\.expired), in: repository.forState)
-        return VolumeSnapshot()
+    case .survey:
+      activity.text = "Reading the repository"
+      return try runTool(&core) { [own = plan.history, began] tool, repository, origin in
+        .surveyed(try RepositorySurvey(of: repository, knowing: own, by: origin, with: tool, at: began))
       }
+    case .upload: return try upload(&core, &effects)
+    case .prune: return try prune(&core)
+    }
+  }
+
+  private mutating func upload(_ core: inout ServerCore, _ effects: inout Effects) throws -> Wait {
+    activity.text = "Backing up"
+    let (series, write) = try BackupService.prepareUpload(core, &effects)
+    return try runTool(&core) { [action = activity.change.action] tool, repository, origin in
+      let claim = try origin.claim(after: tool.states(of: origin, in: repository), takingOver: action == .takeOver)
+      let tags = [origin.tag, claim.tag, origin.leaderTag]
+      let path = series.store.path(of: try write().name)
+      let result = Result { try tool.upload(path, host: origin.host, tags: tags, to: repository) }
+      try series.prune(keeping: 0)
+      return .saved(try result.get())
+    }
+  }
+
+  private mutating func prune(_ core: inout ServerCore) throws -> Wait {
+    activity.text = "Removing old snapshots"
+    let histories = try BackupCatalog(core.replica.state).histories()
+    return try runTool(&core) { tool, repository, origin in
+      try origin.claim(after: tool.states(of: origin, in: repository))
+      try tool.forget(histories.filter { $0.kind != .state }.flatMap(\.expired), in: repository.forVolumes)
+      try tool.forget(histories.filter { $0.kind == .state }.flatMap(\.expired), in: repository.forState)
+      return .done
     }
   }
 
@@ -175,11 +202,12 @@ struct VolumeOperation {
   }
 
   private func runTool(
-    _ core: inout ServerCore, _ body: @escaping @Sendable (any RepositoryTool) throws -> VolumeSnapshot
+    _ core: inout ServerCore,
+    _ body: @escaping @Sendable (any RepositoryTool, BackupRepository, StateOrigin) throws -> ToolOutcome
   ) throws -> Wait {
     guard let tool = core.configuration.repositoryTool else { throw RequestError.unsupported("restic here") }
-    core.offLoop("repository", in: .backups) {
-      Result { try body(tool) }.mapError { RequestError($0) }
+    core.offLoop("repository", in: .backups) { [repository = plan.repository, origin] in
+      Result { try body(tool, repository, origin) }
     } then: { [id = activity.id] server, result, _ in
       server.volumeData.update(id) { $0.wait = .tool(result) }
     }
@@ -198,7 +226,11 @@ struct VolumeOperation {
       if !core.hasPostponed { wait = .entry(core.region.raft.lastLogIndex) }
       return false
     case .entry(let index?): return index <= core.replica.appliedIndex
-    case .tool(let result): return try result?.get() != nil
+    case .tool(.failure(let error)):
+      // Errors of other types come from restic.
+      activity.isFailurePublic = error is RequestError
+      throw error
+    case .tool(let result): return result != nil
     case .users(let until):
       if core.isDue(until) { throw RequestError.refused("its tasks have not stopped; stop their job, and try again") }
       // The tasks of a lost node cannot report their end.
@@ -229,6 +261,7 @@ struct VolumeOperation {
     case .failure(.notConnected): callFailure = "\(node) cannot be reached; start its agent, and try again"
     case .failure(.silent(let text)): callFailure = "\(node) does not answer (\(text)); try again when it does"
     case .failure(.refused(let text)):
+      activity.isFailurePublic = RPCErrorCode(parsing: text) != .resticFailed
       callFailure =
         "on \(node), " + String(decoding: text.trimmingPrefix("rpc error: ").utf8.prefix(1000), as: UTF8.self)
     case .success(let reply):
@@ -251,7 +284,18 @@ struct VolumeOperation {
     case .measure: plan.snapshot = reply.result ?? plan.snapshot
     case .adopt: plan.target.config.path = reply.path
     case .backup: try add(reply.result ?? VolumeSnapshot())
-    case .upload: if case .tool(let result?) = wait { try add(result.get()) }
+    case .upload:
+      if case .tool(.success(.saved(let snapshot))) = wait { try add(snapshot) }
+      plan.history.findings.writer = origin.writer
+    case .survey:
+      let catalog = try BackupCatalog(core.replica.state)
+      guard case .tool(.success(.surveyed(let survey))) = wait, catalog.repository?.id == plan.repository.id else {
+        throw RequestError.refused("the repository was changed meanwhile; try again")
+      }
+      for history in survey.corrections(to: try catalog.histories(), at: core.now.wall) {
+        try BackupCatalog.write(history, to: BackupCatalog.variable(ofVolume: history.id), &core, &effects)
+        if history.id == plan.history.id { plan.history = history }
+      }
     case .commit:
       guard core.replica.state.hostVolume(plan.target.key)?.modifyTime == plan.target.modifyTime else {
         throw RequestError.refused("the volume's new node or its namespace was removed meanwhile")
@@ -264,7 +308,7 @@ struct VolumeOperation {
         history.pruneFailure = ""
         try BackupCatalog.write(history, to: BackupCatalog.variable(ofVolume: history.id), &core, &effects)
       }
-    case .restore, .confirm, .retire, .copy, .withhold, .stop, .record: break
+    case .restore, .confirm, .retire, .copy, .withhold, .stop, .record, .checkWriter: break
     }
   }
 

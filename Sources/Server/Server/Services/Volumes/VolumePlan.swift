@@ -21,7 +21,9 @@ struct VolumePlan {
     /// The one write that decides which node's copy is in use.
     case commit
     /// The leader runs restic.
-    case upload, prune
+    case upload, prune, survey
+    /// Fails unless this cluster is the repository's writer. `upload` and `prune` check that themselves.
+    case checkWriter
     /// Stores `history`.
     case record
   }
@@ -47,11 +49,16 @@ struct VolumePlan {
     repository = catalog.repository ?? BackupRepository()
     source = history.volume.node
     target = history.volume
-    if catalog.repository == nil, change.action == .backup || change.action == .restore {
+    if catalog.repository == nil, [.backup, .restore, .survey, .takeOver].contains(change.action) {
       throw RequestError.invalid("there is no repository; 'nomad volume backup enable' sets one up")
     }
     switch (change.action, history.kind) {
     case (.prune, _): steps = [.prune]
+    case (.survey, _): steps = [.survey]
+    case (.takeOver, .state):
+      // The first record waits for what the survey has found, so that the saved state has it.
+      steps = [.survey, .record, .upload, .record]
+    case (.takeOver, _): throw RequestError.invalid("a repository is taken over as a whole; name the volume \"state\"")
     case (.backup, .state): steps = [.upload, .record]
     case (_, .state):
       throw RequestError.invalid("the servers' state is no volume; 'nomadd init --from-backup' restores it")
@@ -63,7 +70,7 @@ struct VolumePlan {
     case (.backup, _):
       _ = try Self.workingNode(history.volume.config.nodeID, state)
       snapshot.isVerified = !history.snapshots.contains { $0.isVerified && now - $0.time < Self.verificationInterval }
-      steps = [.backup, .record]
+      steps = [.checkWriter, .backup, .record]
     case (.move, _): try planMove(change, state)
     case (.retire, _):
       source = try Self.workingNode(change.nodeID, state).id
@@ -151,6 +158,7 @@ struct VolumePlan {
       steps = [.restore, .adopt, .commit]
     }
     let node = try setTarget(change.nodeID.isEmpty ? target.config.nodeID : change.nodeID, state)
+    if let source, source != node.id { steps.insert(.record, at: 0) }
     if let source, source != node.id, state.node(source)?.status == Node.ready { steps.append(.retire) }
   }
 
@@ -174,6 +182,7 @@ struct VolumePlan {
     guard node.eligibility == Node.eligible else {
       throw .invalid("\(node.name) takes no work, so no job could start there; make it eligible, or choose another")
     }
+    if history.firstNodeID.isEmpty { history.firstNodeID = history.volume.config.nodeID }
     target.config.nodeID = "\(node.id)"
     return node
   }

@@ -1,0 +1,83 @@
+import Base
+import State
+import Wire
+import Workload
+
+/// The leader's own use of restic. Every method blocks, and its errors name the cause and the remedy.
+public protocol RepositoryTool: Sendable {
+  /// Creates both repositories unless they exist, checks the password, and fills in the IDs and the clients' password.
+  /// Refuses a repository in which the region's latest state is that of another cluster.
+  func open(_ repository: BackupRepository, for origin: StateOrigin) throws -> BackupRepository
+  /// The region's saved states, with the oldest first.
+  func states(of origin: StateOrigin, in repository: BackupRepository) throws -> [ListedSnapshot]
+  /// The snapshots of all volumes.
+  func volumeSnapshots(in repository: BackupRepository) throws -> [ListedSnapshot]
+  /// Fetches and decodes a saved state.
+  func state(_ id: String, in repository: BackupRepository) throws -> StateStore
+  /// Saves a server's backup, and reads it back.
+  func upload(_ path: String, host: String, tags: [String], to repository: BackupRepository) throws -> VolumeSnapshot
+  /// Removes snapshots, and the data that only they have needed, from `forVolumes` or `forState`.
+  func forget(_ snapshots: [String], in repository: BackupRepository) throws
+}
+
+/// Who saves a state to the repository.
+public struct StateOrigin: Sendable {
+  /// restic's host name, one for each region. A rebuild fetches the latest snapshot of this host.
+  public let host: String
+  /// restic's tag. It has the cluster ID of the state, which unlike Raft's outlasts a rebuild from a backup.
+  public let tag: String
+  /// Raft's cluster ID, which tells a rebuilt cluster from its original.
+  let writer: String
+  /// When this server began to lead. It tells a cluster from a copy of its disks, which has the same IDs.
+  let since: WallTime
+
+  fileprivate static let tagPrefix = "cluster-"
+
+  init(_ core: ServerCore, leadingSince since: WallTime) throws(RequestError) {
+    guard let cluster = core.replica.state.cluster?.clusterID else { throw .refused(core.noLeaderText) }
+    host = "state-" + core.configuration.region.name
+    tag = Self.tagPrefix + cluster
+    writer = core.region.raft.cluster ?? cluster
+    self.since = since
+  }
+
+  var leaderTag: String { "leader-\(since.unixNanoseconds)" }
+
+  /// The claim under which this cluster writes next. Throws if the repository has another writer.
+  @discardableResult
+  func claim(after states: [ListedSnapshot], takingOver: Bool = false) throws(RequestError) -> WriterClaim {
+    let current = WriterClaim.current(among: states) ?? WriterClaim(number: 0, writer: writer)
+    if current.writer == writer { return WriterClaim(number: max(1, current.number), writer: writer) }
+    guard takingOver else {
+      throw .invalid(
+        "this cluster only reads the repository, because another one writes to it; if that one is gone, run "
+          + "'\(RepositoryFindings.takeOverCommand)'")
+    }
+    return WriterClaim(number: current.number + 1, writer: writer)
+  }
+}
+
+/// A cluster's claim to be the repository's one writer. Each saved state has one as a tag, and the highest counts. So
+/// neither a wrong clock nor a late upload of the former writer undoes a take-over.
+struct WriterClaim: Hashable {
+  let number: Int64
+  let writer: String
+
+  var tag: String { "writer:\(number):\(writer)" }
+
+  /// Nil for a repository without a state.
+  static func current(among states: [ListedSnapshot]) -> WriterClaim? {
+    states.compactMap(\.claim).max { ($0.number, $0.writer) < ($1.number, $1.writer) }
+  }
+}
+
+extension ListedSnapshot {
+  /// Version 0.1.0 made no claims. Its states count for the original cluster, whose two IDs are equal.
+  var claim: WriterClaim? {
+    for parts in tags.map({ $0.split(separator: ":") }) where parts.count == 3 && parts[0] == "writer" {
+      if let number = Int32(parts[1]) { return WriterClaim(number: Int64(number), writer: String(parts[2])) }
+    }
+    guard let tag = tags.first(where: { $0.hasPrefix(StateOrigin.tagPrefix) }) else { return nil }
+    return WriterClaim(number: 0, writer: String(tag.trimmingPrefix(StateOrigin.tagPrefix)))
+  }
+}

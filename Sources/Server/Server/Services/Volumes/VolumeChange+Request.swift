@@ -1,0 +1,64 @@
+import ACL
+import Base
+import State
+import Wire
+import Workload
+
+extension VolumeChange {
+  /// Reads a request, and checks the caller's rights to its volume. A static volume gets its ID here.
+  init(requested query: StateQuery, _ catalog: BackupCatalog, using random: inout RandomSource) throws {
+    self = try query.decoded(as: VolumeChange.self)
+    try RequestError.checkSize(packed.count, of: "the request", limit: 16 << 10)
+    if action == .include, volumeID.isEmpty {
+      try query.caller.require(.management)
+      let statics = try catalog.histories().filter { $0.kind == .static }.map(\.volume.config)
+      volumeID = statics.first { $0.name == name && $0.nodeID == nodeID }?.id ?? random.uuid()
+    } else {
+      try authorize(on: catalog.history(of: volumeID), query)
+    }
+  }
+
+  private func authorize(on history: VolumeHistory?, _ query: StateQuery) throws {
+    guard let history, history.volume.config.namespace == query.namespace else {
+      throw RequestError.coded(404, "volume not found")
+    }
+    if history.needsManagement { try query.caller.require(.management) }
+    switch action {
+    case .retire, .prune, .survey: throw RequestError.invalid("only the leader may \(action.rawValue)")
+    case .backup, .include: break
+    case .takeOver: try query.caller.require(.management)
+    case .restore where !name.isEmpty:
+      // Policies guard a volume's data by its name.
+      let original = String(history.volume.config.name.prefix { $0 != "[" })
+      guard query.caller.rights.allowsMounting(hostVolume: original, readOnly: true) else {
+        let right = "\(HostVolumeCapability.mountReadonly.name) on the host_volume \(Denial.quote(original))"
+        throw RequestError.forbidden(query.caller.denial(lacking: right))
+      }
+      var copy = history.volume
+      copy.config.name = name
+      try VolumeAdmitter(query: query, method: .hostVolumeCreate).requireName(of: copy)
+    case .move, .restore, .exclude:
+      try query.caller.require(.namespace([.hostVolumeDelete]), on: .init(namespace: query.namespace))
+    }
+  }
+
+}
+
+extension BackupRepository {
+  /// These settings with the fields of a request in their place. What it does not name stays, except that no secret
+  /// follows to another location.
+  func changed(by request: RawSpan) throws -> BackupRepository {
+    let posted = try BackupRepository(decoding: request)
+    let stays = posted.location.isEmpty || posted.location == location
+    var changed = stays ? self : withoutSecrets
+    var reader = MessagePackReader(request)
+    try Fields.read(&reader) { changed.declare(&$0) }
+    guard stays else { return changed }
+    changed.location = location
+    // restic tries only so many keys, so the same repository does not get a further one.
+    changed.clientPassword = clientPassword
+    changed.credentials = credentials
+    for (name, value) in posted.credentials { changed.credentials[name] = value.isEmpty ? nil : value }
+    return changed
+  }
+}

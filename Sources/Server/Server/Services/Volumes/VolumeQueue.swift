@@ -1,0 +1,126 @@
+import Base
+import Raft
+import Wire
+import Workload
+
+/// The changes of volumes that wait or run, in the order of their requests, and the outcomes of the last ones.
+struct VolumeQueue {
+  struct Entry {
+    enum Stage {
+      /// An earlier change may be in its way. Next is `running`, or `ending` if it is no longer possible.
+      case waiting
+      case running(VolumeOperation)
+      /// It keeps its place until its last write is applied, because the next change is planned from the state.
+      case ending(lastWrite: LogIndex)
+    }
+
+    var activity: VolumeActivity
+    /// The volume's node when the change was queued.
+    let node: NodeID?
+    var stage = Stage.waiting
+    var isCancelled = false
+    /// A user has asked for this backup of a volume, so it succeeds only with an upload of the state.
+    var needsUpload = false
+
+    var change: VolumeChange { activity.change }
+
+    /// Whoever sees the end of a change must find its writes in the state.
+    fileprivate var shown: VolumeActivity {
+      guard activity.hasEnded else { return activity }
+      var shown = activity
+      shown.hasEnded = false
+      shown.failure = ""
+      shown.isFailurePublic = true
+      shown.text = "Finishing"
+      return shown
+    }
+
+    fileprivate func excludes(_ other: Entry) -> Bool {
+      if change.volumeID == other.change.volumeID { return true }
+      let actions = [change.action, other.change.action]
+      // Two backups on one node could thaw each other's tasks.
+      if actions == [.backup, .backup] { return node == other.node }
+      return actions.contains(where: \.concernsAllHistories) && !actions.contains(.move) && !actions.contains(.retire)
+    }
+
+    /// A repeated command follows the first. But a backup or a survey must begin after its request.
+    fileprivate func serves(_ wanted: VolumeChange) -> Bool {
+      switch stage {
+      case .waiting: change == wanted
+      case .running: change == wanted && wanted.action != .backup && wanted.action != .survey
+      case .ending: false
+      }
+    }
+
+    fileprivate func isOver(applied: LogIndex) -> Bool {
+      if case .ending(let lastWrite) = stage { lastWrite <= applied } else { false }
+    }
+  }
+
+  var entries: [Entry] = []
+  private var pending = PendingBackups()
+  private var ended: [VolumeActivity] = []
+
+  private static let entriesMax = 64
+  /// The schedule adds nothing to a queue of this length.
+  private static let scheduledMax = 4
+
+  var activities: [VolumeActivity] { ended + pending.activities + entries.map(\.shown) }
+  var isFull: Bool { entries.count + pending.count >= Self.entriesMax }
+  var hasBackup: Bool { entries.contains { $0.change.action == .backup } }
+
+  func isBlocked(at index: Int) -> Bool { entries[..<index].contains(where: entries[index].excludes) }
+
+  func hasRoom(for duty: BackupSchedule.Duty) -> Bool {
+    // Such a change would make all later ones wait for the earlier ones.
+    if duty.change.action.concernsAllHistories { return entries.isEmpty }
+    // A survey may find that nothing is due, or that this cluster must not write.
+    return entries.count < Self.scheduledMax
+      && !entries.contains {
+        $0.change.volumeID == duty.change.volumeID || $0.node == duty.node || $0.change.action == .survey
+      }
+  }
+
+  /// Returns the ID of the change's activity.
+  @discardableResult
+  mutating func add(
+    _ change: VolumeChange, on node: NodeID? = nil, needsUpload: Bool = false, using random: inout RandomSource
+  ) -> String {
+    let earlier = entries.indices.filter { entries[$0].change.volumeID == change.volumeID }
+    // The latest destination counts, so a move to the volume's own node cancels one that is under way.
+    for index in earlier where change.action == .move && entries[index].change.action == .move {
+      if entries[index].change.nodeID != change.nodeID { entries[index].isCancelled = true }
+    }
+    if let last = earlier.last, entries[last].serves(change) {
+      if needsUpload { entries[last].needsUpload = true }
+      return entries[last].activity.id
+    }
+    var activity = VolumeActivity()
+    activity.id = random.uuid()
+    activity.change = change
+    activity.text = "Waiting for earlier work"
+    entries.append(Entry(activity: activity, node: node, needsUpload: needsUpload))
+    return activity.id
+  }
+
+  /// Removes the changes whose last write is applied. Returns false if there are none.
+  mutating func removeEnded(applied: LogIndex, using random: inout RandomSource) -> Bool {
+    let over = entries.filter { $0.isOver(applied: applied) }
+    entries.removeAll { $0.isOver(applied: applied) }
+    for entry in over {
+      if entry.needsUpload, entry.activity.failure.isEmpty {
+        let upload = add(BackupSchedule.upload, using: &random)
+        pending.add(entry.activity, awaiting: upload)
+      } else {
+        let finished = pending.finish(after: entry.activity) + [entry.activity]
+        ended = ended.suffix(Self.entriesMax) + finished
+      }
+    }
+    return !over.isEmpty
+  }
+}
+
+extension VolumeChange.Action {
+  /// Such a change needs the repository and the records to itself.
+  fileprivate var concernsAllHistories: Bool { self == .prune || self == .survey || self == .takeOver }
+}
