@@ -97,9 +97,11 @@ import Testing
   @Test func `a second volume of one name is made only after a warning`() {
     #expect(agent.run("volume create -detach -", input: Self.file, typed: "n") == 0 && agent.errors.isEmpty)
     agent.answers[Self.twins] = [pgdata]
-    #expect(agent.run("volume create -detach -", input: Self.file, typed: "n") == 1 && agent.writes.isEmpty)
+    #expect(agent.run("volume create -detach -", input: Self.file, typed: "n") == 0 && agent.errors.isEmpty)
+    let elsewhere = Self.file + #"node_id = "33333333-0000-4000-8000-000000000000""#
+    #expect(agent.run("volume create -detach -", input: elsewhere, typed: "n") == 1 && agent.writes.isEmpty)
     #expect(agent.errors.contains("pgdata exists already, on cedar") && agent.errors.contains("-id 22222222"))
-    #expect(agent.run("volume create -detach -yes -", input: Self.file, typed: "n") == 0 && agent.writes.count == 1)
+    #expect(agent.run("volume create -detach -yes -", input: elsewhere, typed: "n") == 0 && agent.writes.count == 1)
     agent.answers["/v1/volumes?prefix=pgdata&type=host"] = [pgdata, ["ID": "33", "Name": "pgdata2"]]
     #expect(agent.run("volume create -detach -id pgdata -", input: Self.file) == 0 && agent.errors.isEmpty)
   }

@@ -40,9 +40,15 @@ import Workload
     #expect(server.allocation != nil && server.state.hostVolumes.count == 1)
   }
 
+  @Test(arguments: ["", LoneServer.nodeID]) func `a repeated creation makes nothing`(node: JSONValue) throws {
+    let reply = try server.call(.hostVolumeCreate, ["Volume": ["Name": "data", "NodeID": node]])
+    #expect(reply["Volume"]?["ID"]?.string == Self.id && server.state.hostVolumes.count == 1)
+    let changed: JSONValue = ["Name": "data", "NodeID": node, "Parameters": ["uid": "1"]]
+    #expect(try server.refusal(.hostVolumeCreate, ["Volume": changed]).contains("with other parameters"))
+  }
+
   @Test func `no node is chosen while one has a volume of that name that the servers do not know`() throws {
     let request: JSONObject = ["Volume": ["Name": "data", "PluginID": "mkdir"]]
-    #expect(try server.refusal(.hostVolumeCreate, request).contains("no node meets constraints"))
     _ = try server.call(.hostVolumeDelete, deletion)
     #expect(try server.refusal(.hostVolumeCreate, request).contains("no node meets constraints"))
     try server.addNode(volumes: ["data": ["Name": "data", "Path": "/d", "ID": "88888888-2222-4333-8444-555555555555"]])

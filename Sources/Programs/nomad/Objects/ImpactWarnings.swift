@@ -197,13 +197,16 @@ struct ImpactWarnings {
     var client = client
     if !wanted.namespace.isEmpty { client.namespace = wanted.namespace }
     let sameNamed = try VolumeKind.host.list(client, [Identifier(name).nameFilter])
-    // No warning is needed for a duplicate name on the same node, which the servers reject.
-    guard let first = sameNamed.first, !sameNamed.contains(where: { $0.nodeID == wanted.nodeID }) else {
+    // The servers make no second volume on the same node, nor when the choice of the node is theirs.
+    guard let first = sameNamed.first, !wanted.nodeID.isEmpty,
+      !sameNamed.contains(where: { $0.nodeID == wanted.nodeID })
+    else {
       return []
     }
     return [
       "A volume named \(name) exists already, on \(Self.joinNames(sameNamed.map(nodeName), "and")). "
-        + "This makes another, which has none of its data. A job that names \(name) may get either, unless its "
+        + "Unless it has moved from this node, this makes another, which has none of its data. "
+        + "A job that names \(name) may get either, unless its "
         + "volume block has sticky = true. To change the one that exists, add -id \(first.id.prefix(8))."
     ]
   }

@@ -14,7 +14,7 @@ enum VolumeCommands {
       VolumeStatusCommand.make(),
       Subcommand(
         words: ["volume", "create"], synopsis: "Create a volume", usage: "[options] <input>",
-        help: "Creates the volume described in a file, using its plugin. Use - to read from standard input.",
+        help: "Creates the volume described in a file, unless it exists already. Use - to read from standard input.",
         options: [
           Option(.detach, help: "Do not wait for the volume to be ready."), JobCommands.verbose,
           Option(.beside, .string, "<volume>", "Use the node of this volume, so that one group can mount both."),
@@ -89,10 +89,10 @@ enum VolumeCommands {
       }
       guard response.status == 200 else { throw ClientError(response) }
       let answer = try client.json(response).as(VolumeReplyView.self)
-      if !answer.warnings.isEmpty { call.console.print("Volume Warnings:\n\(answer.warnings)\n") }
+      if !answer.warnings.isEmpty, !answer.existed { call.console.print("Volume Warnings:\n\(answer.warnings)\n") }
       let volume = answer.volume
       let waits = isNew && !call.flags.bool(.detach)
-      let verb = waits ? "==> Created" : isNew ? "Created" : "Registered"
+      let verb = (waits ? "==> " : "") + (answer.existed ? "Kept the existing" : isNew ? "Created" : "Registered")
       call.console.print("\(verb) host volume \(volume.name) with ID \(volume.id)")
       if waits { try waitUntilReady(volume, from: client.index(response), client, call) }
       return 0

@@ -43,7 +43,8 @@ def a_deletion_and_a_placement_never_both_win(region):
 def requests_at_one_moment_take_turns(region):
     client, names = region.clients[0], [f"rival{number}" for number in range(6)]
     modes = capabilities("single-writer")
-    expect(sum(at_once(*[lambda: region.create("one", client, RequestedCapabilities=modes)] * 6)), 1)
+    expect(sum(at_once(*[lambda: region.create("one", RequestedCapabilities=modes)] * 6)), 6)
+    expect(len(region.ask("volumes?type=host&prefix=one")), 1)
     for name in names:
         region.ask("jobs", job(name, "later", AccessMode=modes[0]["AccessMode"]))
     wait("all to be blocked", lambda: all(map(region.is_blocked, names)))

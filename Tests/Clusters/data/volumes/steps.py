@@ -95,8 +95,13 @@ def a_registered_folder_stays(region):
 def a_node_is_chosen(region):
     first, second = region.clients
     expect(region.ready(region.create("twin", NodePool="edge"))["NodeID"], second.id)
-    refused(lambda: region.create("twin", second), "volume name already exists on this node")
-    expect(region.create("twin")["NodeID"], first.id)
+    # Only nomadd recognizes a repetition.
+    if region.is_led_by_us:
+        expect(region.create("twin")["ID"], region.create("twin", second)["ID"])
+    else:
+        refused(lambda: region.create("twin", second), "volume name already exists on this node")
+    rack = [{"LTarget": "${meta.rack}", "Operand": "=", "RTarget": "r1"}]
+    expect(region.create("twin", Constraints=rack)["NodeID"], first.id)
     refused(lambda: region.create("y", PluginID="absent"), 'could not place volume "y"', "2 nodes were infeasible")
     refused(lambda: region.create("x", first, NodePool="edge"), 'is not in pool "edge"')
     refused(lambda: region.create("x", Namespace="absent"), 'no such namespace "absent"')

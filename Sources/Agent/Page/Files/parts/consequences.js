@@ -129,7 +129,9 @@ export const ofForgetting = node => foresee([load(path`node/${node.ID}`)], ({Hos
 });
 
 export const ofCreating = volume => foresee([allVolumes()], all => {
-  const twins = twinsOf(volume, all), {Name} = volume;
+  const twins = twinsOf(volume, all), {Name, NodeID} = volume;
+  const same = twins.find(each => !NodeID || each.NodeID === NodeID);
+  if (same) return [`A volume named ${Name} exists already, on ${nodeName(same)}. No second one is made.`];
   return !twins.length ? [] : [`A volume named ${Name} exists already, on ${listed(twins.map(nodeName))}. This makes ` +
     `another, which has none of its data. A job that names ${Name} may get either, unless its volume block has ` +
     'sticky = true.'];

@@ -32,6 +32,8 @@ struct VolumeService: Service {
     /// Whether the caller may read the volume, and so learn which allocations use it.
     var showsUsers = true
     var stage = Stage.calling
+    /// Those who have asked for the same new volume meanwhile, and share the outcome.
+    var repeaters: [CallerID] = []
   }
 
   private var operations: [UInt64: Operation] = [:]
@@ -39,6 +41,7 @@ struct VolumeService: Service {
   /// The last `operationsMax` volumes that were deleted. Their nodes list them until they register again.
   private var deletedIDs: [String] = []
   private static let operationsMax = 1024
+  private static let repeatersMax = 64
 
   func isChanging(_ id: String) -> Bool { operations.values.contains { $0.volume.config.id == id } }
 
@@ -52,6 +55,12 @@ struct VolumeService: Service {
     let query = StateQuery(request, core)
     var volume = try VolumeAdmitter(query: query, method: request.method).draft(using: &effects.random)
     let isNew = query.state.hostVolume(volume.key) == nil
+    if isNew, request.method == .hostVolumeCreate {
+      let underWay = operations.sorted { $0.key < $1.key }.map(\.value).filter(\.isNew).map(\.volume)
+      let original = try RepeatedCreation(wanted: volume, state: query.state)
+        .original(among: query.state.hostVolumes + underWay, in: planning.currentFleet(query.state))
+      if let original { return try answerRepetition(of: original, to: request.caller, &core, &effects) }
+    }
     let readsNodes = query.caller.rights.allows(.read, on: .node)
     if volume.config.nodeID.isEmpty {
       try requireNoOrphan(named: volume.config.name, showsIDs: readsNodes, query.state)
@@ -66,6 +75,20 @@ struct VolumeService: Service {
     }
     let operation = Operation(caller: request.caller, method: request.method, volume: volume, isNew: isNew)
     try begin(operation, &planning, &core, &effects)
+  }
+
+  private mutating func answerRepetition(
+    of volume: HostVolume, to caller: CallerID, _ core: inout ServerCore, _ effects: inout Effects
+  ) throws(RequestError) {
+    guard let (number, operation) = operations.first(where: { $0.value.volume.key == volume.key }) else {
+      return core.respond(caller, &effects, with: RepeatedCreation.reply(with: volume))
+    }
+    guard operation.isNew, operation.repeaters.count < Self.repeatersMax else { throw Self.busy(volume.config.id) }
+    operations[number]?.repeaters.append(caller)
+  }
+
+  private static func busy(_ id: String) -> RequestError {
+    .refused("volume \(id) is being changed by another request; try again when that has ended")
   }
 
   /// `HostVolume.Delete`.
@@ -176,9 +199,7 @@ struct VolumeService: Service {
     if core.volumeActivities.contains(where: { $0.change.volumeID == id && !$0.hasEnded }) {
       throw .refused("volume \(id) is being backed up, moved or restored; try again when that has ended")
     }
-    if isChanging(id) {
-      throw .refused("volume \(id) is being changed by another request; try again when that has ended")
-    }
+    if isChanging(id) { throw Self.busy(id) }
     // Reject a volume that is already in use right away, so that it is never withheld from the planner.
     if let text = Self.refusal(of: operation, core.replica.state) { throw .refused(text) }
     operation.stage = .waiting(batch: operation.isNew ? nil : planning.openBatch)
@@ -216,10 +237,21 @@ struct VolumeService: Service {
         callNode(number, operation, &core, &effects)
       } else {
         operations[number] = nil
+        Self.answerRepeaters(of: operation, &core, &effects)
         if !operation.isNew { planning.withhold(operation.volume, false, &core, &effects) }
       }
     }
     return !due.isEmpty
+  }
+
+  private static func answerRepeaters(of operation: Operation, _ core: inout ServerCore, _ effects: inout Effects) {
+    for caller in operation.repeaters {
+      if let volume = core.replica.state.hostVolume(operation.volume.key) {
+        core.respond(caller, &effects, with: RepeatedCreation.reply(with: volume))
+      } else {
+        core.fail(caller, "another request was creating this volume, and has not succeeded; try again", &effects)
+      }
+    }
   }
 
   private mutating func callNode(
@@ -304,6 +336,7 @@ struct VolumeService: Service {
 
   mutating func leadershipLost(_ core: inout ServerCore, _ effects: inout Effects) {
     for (_, operation) in operations.sorted(by: { $0.key < $1.key }) {
+      Self.answerRepeaters(of: operation, &core, &effects)
       if case .writing = operation.stage { continue }
       core.fail(operation.caller, "leadership lost while the volume was being changed; try again", &effects)
     }
