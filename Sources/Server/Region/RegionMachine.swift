@@ -18,8 +18,8 @@ public struct RegionMachine {
   /// Raise it when the bytes of a snapshot change: only servers of one version compare their states. From 3 on,
   /// a server signs the default identities of tasks when their client fetches them, and from 4 on it records who has
   /// stopped a job. From 5 on, a change of an instance's health advances the index of the services. From 6 on, a
-  /// server with a receiver has the tag `alerts`.
-  public static let protocolVersion = 6
+  /// server with a receiver has the tag `alerts`. From 7 on, it opens sealed records.
+  public static let protocolVersion = 7
 
   public let configuration: RegionConfiguration
   /// The current time. The owner sets it before passing anything to the machine.

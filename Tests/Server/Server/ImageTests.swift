@@ -50,7 +50,21 @@ import Workload
   private func builds(after time: Interval) throws -> [Int] {
     server.stepClock(by: time)
     server.pass(.seconds(11))
-    return try ImageCatalog(server.state).images.compactMap { Int($0.reference.digest) }.sorted()
+    return ImageCatalog(server.state).images.compactMap { Int($0.reference.digest) }.sorted()
+  }
+
+  @Test func `a record that cannot be read stops only its own jobs, keeps its files, and can be purged`() throws {
+    try push(1)
+    let image = try #require(ImageCatalog(server.state).images.first)
+    let path = "images/" + ImageCatalog.id(of: image)
+    let purge: JSONObject = ["Op": "delete", "Var": ["Path": .string("nomadd/" + path)]]
+    #expect(try server.refusal(.variablesApply, purge).contains("only the leader"))
+    server.plant(["record": "damaged"], at: path)
+    try run("other")
+    #expect(throws: RPCErrorMessage.self) { try run() }
+    #expect([image.files[0], "prod.a.1"].map(ImageCatalog(server.state).mayNeed) == [true, false])
+    _ = try server.call(.variablesApply, purge)
+    try run()
   }
 
   @Test func `only running the file takes a newer push`() throws {

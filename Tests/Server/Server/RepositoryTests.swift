@@ -42,7 +42,7 @@ import Workload
 
   private func store(_ history: VolumeHistory) {
     server.drive { machine, _, effects in
-      try? BackupCatalog.write(history, to: BackupCatalog.variable(ofVolume: history.id), &machine.core, &effects)
+      try? OwnTables.histories.write(history, id: history.id, &machine.core, &effects)
     }
   }
 
@@ -59,7 +59,7 @@ import Workload
   }
 
   @Test func `a rebuilt cluster only reads, also where the states have no claims`() throws {
-    #expect(try BackupCatalog(server.state).isReadOnly(forRaftCluster: "rebuilt.1"))
+    #expect(BackupCatalog(server.state).isReadOnly(forRaftCluster: "rebuilt.1"))
     let origin = try StateOrigin(server.machine.core, leadingSince: server.now.wall)
     func states(_ tag: String) -> [ListedSnapshot] { [ListedSnapshot(id: "a", time: origin.since, tags: [tag])] }
     #expect(try origin.claim(after: states(origin.tag)).number == 1)
@@ -96,6 +96,46 @@ import Workload
     server.drive { machine, _, effects in machine.volumeData.didBecomeLeader(&machine.core, &effects) }
     server.pass(.seconds(10))
     #expect(try history("db")?.snapshots.map(\.id) == ["complete"] && history("db")?.missing == [] && problems.isEmpty)
+  }
+
+  /// What a reader of the variable gets from one of Nomad's servers.
+  private func revealsPassword() throws -> Bool {
+    try #require(server.state.decrypted(OwnTables.repository.key())?.items).values.contains {
+      ($0 + String(decoding: (try? Base64.decode($0)) ?? [], as: UTF8.self)).contains("horse")
+    }
+  }
+
+  @Test func `the password is sealed, also one from 0.1.0, and outlasts its root key`() throws {
+    let settings = try #require(BackupCatalog(server.state).repository)
+    #expect(try !revealsPassword())
+    server.plant(settings.items(replacing: [:]), at: "backups/repository")
+    #expect(try revealsPassword() && BackupCatalog(server.state).repository == settings)
+    server.pass(.seconds(5))
+    #expect(try !revealsPassword())
+    let former = try #require(server.state.activeRootKey).key
+    _ = try server.call(.keyringRotate, ["Full": true])
+    server.pass(.minutes(1))
+    _ = try server.call(.keyringDelete, ["KeyID": .string(former)])
+    #expect(try !revealsPassword() && BackupCatalog(server.state).repository == settings)
+  }
+
+  @Test func `a seal whose key is gone is reported, and costs only the secrets`() throws {
+    var items = try #require(server.state.decrypted(OwnTables.repository.key())?.items)
+    items["sealed_with"] = "gone"
+    server.plant(items, at: "backups/repository")
+    #expect(OwnTables.diagnostics(in: server.state, rights: .management).first?.remedy.contains("enable") == true)
+    _ = try server.call(.nomaddConfigureBackups, ["Location": "/r", "Password": "horse"])
+    #expect(BackupCatalog(server.state).repository?.keepLast == 2)
+  }
+
+  @Test func `a record that cannot be read is reported and kept, while the schedule goes on`() throws {
+    #expect(OwnTables.diagnostics(in: server.state, rights: .management).isEmpty)
+    let later = EncodedFields("Kind", "later").packed
+    server.plant(["record": Base64.encode(later.bytes)], at: "backups/volumes/bad")
+    server.stepClock(by: .hours(7))
+    server.pass(.seconds(10))
+    #expect(repository.ids.count == 2)
+    #expect(OwnTables.diagnostics(in: server.state, rights: .management).first?.cause.contains("volumes/bad") == true)
   }
 
   @Test func `changing one setting keeps the others, but no secret follows to another location`() throws {

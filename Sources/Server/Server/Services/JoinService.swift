@@ -21,7 +21,9 @@ public enum JoinService {
   public static func isRecorded(_ reply: [UInt8]) -> Bool { reply.bytes.text(at: "Result") == "ok" }
 
   /// The variable of the default namespace that revokes the group's token with this `Terms.name`.
-  public static func revocationPath(ofToken name: String) -> String { variable("join/\(name)/revoked").name }
+  public static func revocationPath(ofToken name: String) -> String {
+    OwnTables.joinTokenUses.key("\(name)/revoked").name
+  }
 
   /// Handles `Nomadd.UseJoinToken`. A token with N uses has N numbered variable paths. A host claims a free one by
   /// creating it with check-and-set; a host whose key already has one succeeds again.
@@ -44,12 +46,14 @@ public enum JoinService {
     let first = Int(use.key.prefix(4), radix: 16)?.magnitude ?? 0
     var free: ScopedName?
     for offset in 0..<use.uses {
-      let name = variable("join/\(use.token)/\((Int(first) + offset) % use.uses + 1)")
-      guard let taken = try core.replica.state.decrypted(name) else {
+      let id = "\(use.token)/\((Int(first) + offset) % use.uses + 1)"
+      let name = OwnTables.joinTokenUses.key(id)
+      guard core.replica.state.variable(name) != nil else {
         free = free ?? name
         continue
       }
-      guard taken.items?["key"] == use.key else { continue }
+      // A use that cannot be read counts as another host's.
+      guard (try? OwnTables.joinTokenUses.row(id, in: core.replica.state))?["key"] == use.key else { continue }
       if let region = use.newRegion { try makeReplicationToken(for: region, &core, &effects) }
       return core.respond(request.caller, &effects) { Fields.write(into: &$0) { $0.derived("Result", "ok") } }
     }
@@ -109,19 +113,11 @@ public enum JoinService {
   }
 
   /// The variable that bans the key with this `PublicKey.name`.
-  static func ban(of key: String) -> ScopedName { variable("banned/" + key) }
-
-  /// Whether the variable is under `nomadd/`, like join token uses and bans. Deleting one of those revives a join token
-  /// or a stolen key, so access needs a management token.
-  static func owns(_ key: ScopedName) -> Bool {
-    let root = variable("")
-    return key.namespace == root.namespace && key.name.hasPrefix(root.name)
-  }
+  static func ban(of key: String) -> ScopedName { OwnTables.bans.key(key) }
 
   /// Refuses a variable that looks like a ban and would ban nothing.
   static func checkBan(_ key: ScopedName) throws(RequestError) {
     let root = ban(of: "")
-    guard key.name.hasPrefix(root.name) else { return }
     guard key.namespace == root.namespace else {
       throw .invalid(
         "a ban takes effect only in the namespace \(root.namespace.quoted); add -namespace \(root.namespace)")
@@ -131,8 +127,6 @@ public enum JoinService {
       throw .invalid("\(key.name.quoted) bans nothing; the name of a key is 16 hexadecimal digits in lower case")
     }
   }
-
-  private static func variable(_ path: String) -> ScopedName { ScopedName("nomadd/" + path, in: "default") }
 }
 
 extension ServerMachine {

@@ -61,6 +61,7 @@ enum OverviewReads {
     var overview = scan.finish(grants.showsServers ? cluster : cluster.redacted, allocation: state.allocation)
     overview.add(VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: rights, at: query.now))
     overview.add(diagnostics: CSIReads.diagnostics(in: state, rights: rights, at: query.now))
+    overview.add(diagnostics: OwnTables.diagnostics(in: state, rights: rights))
     overview.index = state.lastIndex
     overview.grants = grants
     overview.needsNomadLists = needsNomadLists

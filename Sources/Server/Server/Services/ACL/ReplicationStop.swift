@@ -19,7 +19,7 @@ enum ReplicationStop: String, CaseIterable {
   case restored
 
   /// The variable that records the stop. Its creation time is the time of the stop.
-  var variable: ScopedName { ScopedName("nomadd/replication/" + rawValue, in: "default") }
+  var variable: ScopedName { OwnTables.replicationStops.key(rawValue) }
 
   /// The denial returned to the holder of a global token.
   var denial: Denial {
@@ -41,15 +41,13 @@ enum ReplicationStop: String, CaseIterable {
   func record(_ core: inout ServerCore, _ effects: inout Effects) throws {
     guard core.replica.state.variable(variable) == nil else { return }
     guard !core.replica.state.lacksRootKey else { return core.keyringRequests.ensureRootKey(in: core.replica.state) }
-    try VariableService.setOwn(variable, to: ["replication": rawValue], &core, &effects)
+    try OwnTables.replicationStops.write(["replication": rawValue], id: rawValue, &core, &effects)
   }
 
   /// Removes the record of every stop.
   static func clear(_ core: inout ServerCore, _ effects: inout Effects) throws {
-    for stop in allCases {
-      // The metadata includes any lock that a restored snapshot has brought, which would reject the deletion.
-      guard let record = core.replica.state.variable(stop.variable)?.metadata else { continue }
-      core.proposeInternal(try VariableService.entry(.delete, of: record, core), &effects)
+    for stop in allCases where core.replica.state.variable(stop.variable) != nil {
+      try OwnTables.replicationStops.delete(stop.rawValue, &core, &effects)
     }
   }
 }

@@ -28,23 +28,17 @@ struct AlertService: Service {
   /// The latest announcement has not been written to the variable yet.
   private var needsRecording = false
 
-  /// The variable names jobs of all namespaces, so only a management token may read it.
-  static let variable = ScopedName("nomadd/alerts", in: "default")
-  private static let item = "announced"
-
   func deadline(_ core: ServerCore) -> Instant? { core.configuration.alertReceiver == nil ? nil : checkDue }
 
   mutating func didBecomeLeader(_ core: inout ServerCore, _ effects: inout Effects) {
     guard core.configuration.alertReceiver != nil else { return }
     var announced: [Alert] = []
     do {
-      if let text = try core.replica.state.decrypted(Self.variable)?.items?[Self.item] {
-        announced = try (JSONValue(parsing: Array(text.utf8)).array ?? []).compactMap { Alert(stored: $0) }
-      }
+      announced = try OwnTables.alerts.row(in: core.replica.state)?.alerts ?? []
     } catch {
       effects.log.log(
         .warn, "nomad.alerts", "cannot read the notification history, so current problems are announced again",
-        ["variable": Self.variable.name, "error": RequestError(error).text])
+        ["error": RequestError(error).text])
     }
     if let current = region?.announced {
       // This server was leading already, so a snapshot was restored. That takes back nothing that the receiver knows.
@@ -146,15 +140,8 @@ struct AlertService: Service {
     guard needsRecording, let announced = region?.announced, !core.replica.state.lacksRootKey else { return }
     needsRecording = false
     do {
-      let items: JSONValue = [Self.item: .string(JSONValue.array(announced.map(\.stored)).text())]
-      let root = try RootKey(core.replica.state.activeRootKey)
-      var variable = VariableRecord(Self.variable)
-      variable.keyID = root.id
-      variable.data = try root.encrypt(Array(items.text().utf8))
-      variable.createTime = core.now.wall
-      variable.modifyTime = core.now.wall
-      core.proposeInternal(try VariableService.entry(announced.isEmpty ? .delete : .set, of: variable, core), &effects)
-      core.recordChange(to: [.rootKeyUse(root.id)])
+      if announced.isEmpty { return try OwnTables.alerts.delete("", &core, &effects) }
+      try OwnTables.alerts.write(AnnouncedAlerts(alerts: announced), &core, &effects)
     } catch {
       effects.log.log(
         .error, "nomad.alerts", "cannot save the notification history, so the next leader will repeat notifications",

@@ -33,11 +33,12 @@ struct HealthScan: Sendable {
   func report() -> HealthReport {
     var scan = scanOfServers(with: IngressObservations(in: state, at: now))
     scan.addRecords(of: state, zones: zones, at: now)
-    return scan.healthReport(cluster, backups: backups, volumes: volumeDiagnostics)
+    return scan.healthReport(cluster, backups: backups, volumes: storageDiagnostics)
   }
 
-  private var volumeDiagnostics: [Diagnostic] {
+  private var storageDiagnostics: [Diagnostic] {
     VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: .management, at: now).diagnostics
+      + OwnTables.diagnostics(in: state, rights: .management)
       + CSIReads.diagnostics(in: state, rights: .management, at: now)
   }
 
@@ -53,7 +54,7 @@ struct HealthScan: Sendable {
     }
     cache.addNodes(of: state, to: &scan)
     let problems =
-      scan.healthReport(cluster, backups: backups, volumes: volumeDiagnostics).diagnostics.map(\.labels)
+      scan.healthReport(cluster, backups: backups, volumes: storageDiagnostics).diagnostics.map(\.labels)
       + cache.jobs.flatMap(\.problems)
     for severity in [Diagnostic.Severity.error, .warning, .notice] {
       let label = (key: "severity", value: severity.rawValue)

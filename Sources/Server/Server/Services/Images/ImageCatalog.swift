@@ -5,37 +5,31 @@ import State
 import Wire
 import Workload
 
-/// The records of pushed images. Each is a variable, which is encrypted, and which Nomad's servers replicate too.
+/// The records of pushed images.
 struct ImageCatalog {
   let images: [PushedImage]
+  /// The IDs of the records that cannot be read.
+  private let unreadable: [String]
 
-  private static let root = "nomadd/images"
-  private static let item = "record"
   /// How long an image waits for its first job, and an interrupted push for its continuation.
   static let gracePeriod = Interval.hours(24)
 
   /// Reads the images whose namespace, name and digest begin with `scope`.
-  init(_ state: StateStore, _ scope: String...) throws {
-    images = try state.variablePaths(beginningWith: Self.variable(scope), limit: .max).compactMap { path in
-      guard let text = try state.decrypted(ScopedName(path, in: "default"))?.items?[Self.item] else { return nil }
-      let bytes = try Base64.decode(text)
-      return try PushedImage(decoding: bytes.bytes)
-    }
+  init(_ state: StateStore, _ scope: String...) {
+    (images, unreadable) = OwnTables.images.rows(beginningWith: Self.id(scope), in: state)
   }
 
   /// The parts are hashed, because a path is short, and can be listed by those who may not see the image.
-  private static func variable(_ scope: [String]) -> ScopedName {
-    let parts = scope.map { String((Digest.sha256.of(Array($0.utf8)) ?? []).hexadecimal.prefix(32)) }
-    return ScopedName(root + "/" + parts.joined(separator: "/"), in: "default")
+  private static func id(_ scope: [String]) -> String {
+    scope.map { String((Digest.sha256.of(Array($0.utf8)) ?? []).hexadecimal.prefix(32)) }.joined(separator: "/")
   }
 
-  static func variable(of image: PushedImage) -> ScopedName {
-    variable([image.namespace, image.name, image.reference.digest])
-  }
+  static func id(of image: PushedImage) -> String { id([image.namespace, image.name, image.reference.digest]) }
+  static func isUsed(in state: StateStore) -> Bool { OwnTables.images.hasRows(in: state) }
 
-  static func owns(_ key: ScopedName) -> Bool { key.namespace == "default" && key.name.hasPrefix(root + "/") }
-  static func isUsed(in state: StateStore) -> Bool {
-    !state.variablePaths(beginningWith: variable([]), limit: 1).isEmpty
+  /// Whether a record that cannot be read may need this file of a node, because it is of the same namespace.
+  func mayNeed(unlistedFile file: String) -> Bool {
+    unreadable.contains { $0.hasPrefix(Self.id([String(file.prefix { $0 != "." })])) }
   }
 
   /// Jobs of the namespace, and its other images, wait until the write is applied.
@@ -43,9 +37,7 @@ struct ImageCatalog {
     _ image: PushedImage, for caller: CallerID?, _ answer: ProposalAnswer = .writeMeta, _ core: inout ServerCore,
     _ effects: inout Effects
   ) throws {
-    let bytes = image.packed
-    try VariableService.setOwn(
-      variable(of: image), to: [item: Base64.encode(bytes.bytes)], for: caller, answer: answer, &core, &effects)
+    try OwnTables.images.write(image, id: id(of: image), for: caller, answer: answer, &core, &effects)
     core.recordChange(to: [.namespace(image.namespace)])
   }
 
@@ -107,7 +99,14 @@ struct ImageCatalog {
     guard isUsed || job.groups.contains(where: { $0.tasks.contains { $0.meta[ImageReference.metaKey] != nil } }) else {
       return []
     }
-    let catalog = try ImageCatalog(state, namespace)
+    let catalog = ImageCatalog(state, namespace)
+    // The task would otherwise get an older build, or a registry's image of the same name.
+    for task in job.groups.flatMap({ $0.tasks }) where !catalog.unreadable.isEmpty {
+      guard let name = task.config["image"]?.string.flatMap(ImageReference.canonical),
+        let bad = catalog.unreadable.first(where: { $0.hasPrefix(id([namespace, name])) })
+      else { continue }
+      throw OwnTables.images.unreadable(bad)
+    }
     var warnings: [String] = []
     job.changeEach(\.groups) { group in
       group.changeEach(\.tasks) { task in task.pin(catalog.image(for: task, in: namespace, warnings: &warnings)) }

@@ -74,7 +74,7 @@ struct ImageService: Service {
       throw RequestError.invalid(
         "it is built for \(image.architecture), which no node has; build it with --platform linux/\(usual)")
     }
-    let catalog = try ImageCatalog(state, image.namespace)
+    let catalog = ImageCatalog(state, image.namespace)
     let stored = catalog.images.first { $0.reference == image.reference }
     if stored?.blobs == image.blobs, stored?.architecture == image.architecture { return stored }
     guard stored?.pushTime == nil else {
@@ -126,7 +126,7 @@ struct ImageService: Service {
     _ effects: inout Effects
   ) throws {
     guard !outcome.holders.isEmpty else { throw RequestError.coded(503, outcome.failure) }
-    let builds = try ImageCatalog(core.replica.state, image.namespace, image.name).images
+    let builds = ImageCatalog(core.replica.state, image.namespace, image.name).images
     guard builds.contains(where: { $0.blobs == image.blobs }) else { throw Self.deleted }
     var image = image
     // The index orders the pushes that are not applied yet. It may have begun anew in a restored cluster.
@@ -150,7 +150,7 @@ struct ImageService: Service {
     {
       throw RequestError.denied
     }
-    guard let image = try ImageCatalog(state, namespace, asked.name, asked.digest).images.first else {
+    guard let image = ImageCatalog(state, namespace, asked.name, asked.digest).images.first else {
       throw Self.deleted
     }
     var order = ImageOrder()
@@ -184,21 +184,17 @@ struct ImageService: Service {
   func list(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore) {
     let query = StateQuery(request, core)
     core.offLoop("list", in: .replies) { [holders] in
-      Result {
-        let catalog =
-          try query.namespace == "*" ? ImageCatalog(query.state) : ImageCatalog(query.state, query.namespace)
-        var all = catalog.listings(query.state)
-        for (index, count) in holders.copies(of: catalog.images).enumerated() where count > 0 || holders.isSurveyed {
-          all[index].copies = count
-        }
-        return all.filter {
-          query.caller.may(RPCMethod.nomaddListImages.permission, on: .init(namespace: $0.image.namespace))
-        }
+      let catalog =
+        query.namespace == "*" ? ImageCatalog(query.state) : ImageCatalog(query.state, query.namespace)
+      var all = catalog.listings(query.state)
+      for (index, count) in holders.copies(of: catalog.images).enumerated() where count > 0 || holders.isSurveyed {
+        all[index].copies = count
       }
-    } then: { [caller = request.caller] server, result, effects in
-      do { server.core.respond(caller, &effects, with: EncodedFields("Images", try result.get())) } catch {
-        server.core.fail(caller, RequestError(error).text, &effects)
+      return all.filter {
+        query.caller.may(RPCMethod.nomaddListImages.permission, on: .init(namespace: $0.image.namespace))
       }
+    } then: { [caller = request.caller] server, images, effects in
+      server.core.respond(caller, &effects, with: EncodedFields("Images", images))
     }
   }
 
@@ -209,7 +205,7 @@ struct ImageService: Service {
     let query = StateQuery(request, core)
     if core.deferIfWritePending(request, until: [.namespace(query.namespace)], &effects) { return }
     let name = ImageReference.canonical(try query.decoded(as: ImageRequest.self).name) ?? ""
-    let builds = try ImageCatalog(query.state, query.namespace, name).images.sorted { $0.serial < $1.serial }
+    let builds = ImageCatalog(query.state, query.namespace, name).images.sorted { $0.serial < $1.serial }
     guard !builds.isEmpty else { throw RequestError.coded(404, "no image has this name; see 'nomad image list'") }
     let finish = ProposalAnswer.then { server, entry, effects in
       server.images.roundDue = server.core.now.instant
@@ -228,7 +224,7 @@ struct ImageService: Service {
     let now = core.now
     let state = core.replica.state
     roundDue = now.instant + Self.roundInterval
-    guard let catalog = readCatalog(core, &effects) else { return }
+    let catalog = readCatalog(core)
     holders.refresh(from: state)
     let scarce = zip(catalog.images, holders.copies(of: catalog.images)).filter { image, copies in
       image.pushTime != nil && (1..<ImageHolders.copiesWanted).contains(copies)
@@ -262,9 +258,8 @@ struct ImageService: Service {
     guard core.route == .here, core.pending.first(of: [.namespace(namespace), .namespaceUse(namespace)]) == nil else {
       return
     }
-    for image in try ImageCatalog(core.replica.state, namespace).garbage(core.replica.state, at: core.now.wall) {
-      let record = VariableRecord(ImageCatalog.variable(of: image))
-      core.proposeInternal(try VariableService.entry(.delete, of: record, core), &effects)
+    for image in ImageCatalog(core.replica.state, namespace).garbage(core.replica.state, at: core.now.wall) {
+      try OwnTables.images.delete(ImageCatalog.id(of: image), &core, &effects)
       core.recordChange(to: [.namespace(namespace)])
     }
   }
@@ -273,24 +268,18 @@ struct ImageService: Service {
     among files: [String], from node: NodeID, _ core: inout ServerCore, _ effects: inout Effects
   ) {
     // A push may have begun since the round, under this leader or the next.
-    guard !wanted.isSuperset(of: files), core.route == .here, core.isConfirmedLeader(since: nil),
-      readCatalog(core, &effects) != nil
-    else { return }
+    guard !wanted.isSuperset(of: files), core.route == .here, core.isConfirmedLeader(since: nil) else { return }
+    let catalog = readCatalog(core)
     var order = ImageOrder()
-    order.unwanted = files.filter { !wanted.contains($0) }
+    order.unwanted = files.filter { !wanted.contains($0) && !catalog.mayNeed(unlistedFile: $0) }
     send(order, to: node, &core, &effects) { _, _, _ in }
   }
 
   /// Also brings `wanted` up to date.
-  private mutating func readCatalog(_ core: ServerCore, _ effects: inout Effects) -> ImageCatalog? {
-    do {
-      let catalog = try ImageCatalog(core.replica.state)
-      wanted = Set(catalog.images.flatMap(\.files).flatMap { [$0, $0 + ImageOrder.partialSuffix] })
-      return catalog
-    } catch {
-      Self.warn("cannot read the records of images", RequestError(error).text, core, &effects)
-      return nil
-    }
+  private mutating func readCatalog(_ core: ServerCore) -> ImageCatalog {
+    let catalog = ImageCatalog(core.replica.state)
+    wanted = Set(catalog.images.flatMap(\.files).flatMap { [$0, $0 + ImageOrder.partialSuffix] })
+    return catalog
   }
 
   private static func warn(_ message: StaticString, _ error: String, _ core: ServerCore, _ effects: inout Effects) {

@@ -82,7 +82,8 @@ extension KeyringDuties {
         throw RequestError.refused("variable \(variable.key.name.quoted) cannot be decrypted")
       }
       variable.keyID = active.id
-      variable.data = try active.encrypt(plain)
+      variable.data = try active.encrypt(
+        OwnSeal.renewing(plain, of: variable.key, with: active, in: core.replica.state))
       core.proposeInternal(try VariableService.entry(.checkedSet, of: variable, core), &effects)
     }
     core.recordChange(to: [.rootKeyUse(active.id)])

@@ -113,6 +113,11 @@ struct RootKey {
 
   func encrypt(_ plain: [UInt8]) throws(RequestError) -> [UInt8] { try cipher.encrypt(plain, label: Array(id.utf8)) }
   func decrypt(_ sealed: [UInt8]) -> [UInt8]? { cipher.decrypt(sealed, label: Array(id.utf8)) }
+
+  /// For `OwnSeal`. The label differs, so that the result does not pass for a variable's data.
+  func seal(_ plain: [UInt8]) throws(RequestError) -> [UInt8] { try cipher.encrypt(plain, label: sealLabel) }
+  func unseal(_ sealed: [UInt8]) -> [UInt8]? { cipher.decrypt(sealed, label: sealLabel) }
+  private var sealLabel: [UInt8] { Array("nomadd seal \(id)".utf8) }
 }
 
 extension RequestError {

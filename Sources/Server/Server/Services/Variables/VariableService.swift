@@ -1,6 +1,5 @@
 import ACL
 import Base
-import JSON
 import Region
 import State
 import Wire
@@ -36,12 +35,7 @@ struct VariableService {
   static func read(_ query: StateQuery) throws -> PreparedRead {
     let key = ScopedName(try query.field(.path), in: query.namespace)
     try query.caller.require(.read, onVariable: key)
-    if key == BackupCatalog.settings {
-      throw RequestError.invalid("the repository's credentials cannot be read; see 'nomad volume backup status'")
-    }
-    if key == AlertService.variable || BackupCatalog.owns(key) || ImageCatalog.owns(key) {
-      try query.caller.require(.management)
-    }
+    try OwnTables.rule(for: key)?.requireReading(by: query.caller)
     return query.reading(query.state.variable(key)?.indexes, in: .variables) {
       EncodedFields(reply: .data, try query.state.decrypted(key).map(Self(query: query).withoutLock))
     }
@@ -70,15 +64,8 @@ struct VariableService {
     if "/\(key.name)".contains("//"), query.state.variable(key) == nil {
       throw RequestError.invalid("invalid path \(key.name.quoted): it cannot begin with a slash, or have two in a row")
     }
-    // Variables that control the enrollment of agents, such as key bans, need a management token.
-    if JoinService.owns(key) { try query.caller.require(.management) }
-    if !operation.deletes { try JoinService.checkBan(key) }
-    if BackupCatalog.owns(key), operation != .delete {
-      throw RequestError.invalid("only 'nomad volume backup' writes \(key.name.quoted); choose another path")
-    }
-    if operation != .releaseLock {
-      try Self.checkReserved(key, isLocking: operation == .acquireLock || posted.lock != nil)
-    }
+    try OwnTables.rule(for: key)?.require(operation, on: key, withLock: posted.lock != nil, query)
+    if !operation.deletes { try OwnTables.checkName(key) }
     var variable = VariableRecord(key)
     var keepsItems = false
     let expected = posted.indexes.modify
@@ -116,43 +103,10 @@ struct VariableService {
     core.recordChange(to: [.namespaceUse(key.namespace), .rootKeyUse(variable.keyID)])
   }
 
-  /// Writes a variable as the leader's own write, and then answers `caller`. Throws without an active root key.
-  static func setOwn(
-    _ key: ScopedName, to items: NameMap<String>, for caller: CallerID? = nil, answer: ProposalAnswer = .writeMeta,
-    _ core: inout ServerCore, _ effects: inout Effects
-  )
-    throws
-  {
-    let root = try RootKey(core.replica.state.activeRootKey)
-    var variable = VariableRecord(key)
-    variable.keyID = root.id
-    variable.data = try root.encrypt(encode(items))
-    variable.createTime = core.now.wall
-    variable.modifyTime = core.now.wall
-    let data = try entry(.set, of: variable, core)
-    if let caller { core.propose(data, answer, caller, &effects) } else { core.proposeInternal(data, &effects) }
-    core.recordChange(to: [.rootKeyUse(root.id)])
-  }
-
-  private static func encode(_ items: NameMap<String>) throws(RequestError) -> [UInt8] {
-    var size = 0
-    var object = JSONObject()
-    for (name, value) in items {
-      size += name.utf8.count + value.utf8.count
-      object.members.append(.init(name: name, value: .string(value)))
-    }
+  private static func encode(_ items: PlainItems) throws(RequestError) -> [UInt8] {
+    let size = items.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
     guard size <= byteCountMax else { throw .invalid("variables are limited to 64KiB in total size") }
-    return Array(JSONValue.object(object).text().utf8)
-  }
-
-  /// Refuses the writes that would take one of the servers' own records out of the leader's hands.
-  private static func checkReserved(_ key: ScopedName, isLocking: Bool) throws(RequestError) {
-    if ReplicationStop.allCases.contains(where: { $0.variable == key }) || ImageCatalog.owns(key) {
-      throw .invalid("only the leader writes \(key.name.quoted); choose another path")
-    }
-    if isLocking, JoinService.owns(key) {
-      throw .invalid("\(key.name.quoted) is reserved for the servers, and cannot be locked; choose another path")
-    }
+    return items.plaintext
   }
 
   private static func check(_ key: ScopedName) throws(RequestError) {
@@ -213,14 +167,11 @@ extension StateStore {
   func decrypted(_ key: ScopedName) throws -> VariableRecord? {
     guard let stored = variable(key) else { return nil }
     if stored.keyID.isEmpty, stored.data.isEmpty { return stored.metadata }
-    var damaged: RequestError { .refused("variable \(key.name.quoted) cannot be decrypted") }
-    guard let plain = try RootKey(rootKey(stored.keyID)).decrypt(stored.data) else { throw damaged }
+    guard let plain = try RootKey(rootKey(stored.keyID)).decrypt(stored.data),
+      let items = try PlainItems(plaintext: plain)
+    else { throw RequestError.refused("variable \(key.name.quoted) cannot be decrypted") }
     var variable = stored.metadata
-    variable.items = NameMap(
-      try (JSONValue(parsing: plain).object?.members ?? []).map { member in
-        guard let text = member.value.string else { throw damaged }
-        return (member.name, text)
-      })
+    variable.items = items
     return variable
   }
 }

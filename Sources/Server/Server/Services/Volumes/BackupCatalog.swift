@@ -5,70 +5,50 @@ import State
 import Wire
 import Workload
 
-/// The repository's settings and each volume's snapshots. They are kept in variables, which are encrypted, and which
-/// Nomad's servers replicate too.
+/// The repository's settings and each volume's snapshots.
 struct BackupCatalog {
   let state: StateStore
+  /// Nil also if its record cannot be read, which the overview reports. Volumes can still be moved then.
   let repository: BackupRepository?
 
-  /// The API neither reads nor writes this variable, so no task gets the credentials, even without ACLs.
-  static let settings = variable("repository")
-  private static let item = "record"
-
-  init(_ state: StateStore) throws {
+  init(_ state: StateStore) {
     self.state = state
-    repository = try Self.read(Self.settings, state)
+    repository = try? OwnTables.repository.row(in: state)
   }
-
-  private static func variable(_ name: String) -> ScopedName { ScopedName("nomadd/backups/" + name, in: "default") }
-  static func variable(ofVolume id: String) -> ScopedName { variable("volumes/" + id) }
-  static func owns(_ key: ScopedName) -> Bool { key.namespace == "default" && key.name.hasPrefix(variable("").name) }
 
   /// Whether the region has a repository, or has moved a volume.
   static func isUsed(in state: StateStore) -> Bool {
-    !state.variablePaths(beginningWith: variable(""), limit: 1).isEmpty
+    OwnTables.repository.hasRows(in: state) || OwnTables.histories.hasRows(in: state)
   }
 
-  private static func read<Value: Record>(_ key: ScopedName, _ state: StateStore) throws -> Value? {
-    guard let text = try state.decrypted(key)?.items?[item] else { return nil }
-    let bytes = try Base64.decode(text)
-    return try Value(decoding: bytes.bytes)
-  }
-
-  static func write(
-    _ value: some Record, to key: ScopedName, for caller: CallerID? = nil, answer: ProposalAnswer = .writeMeta,
-    _ core: inout ServerCore,
-    _ effects: inout Effects
-  ) throws {
-    let bytes = value.packed
-    try VariableService.setOwn(
-      key, to: [item: Base64.encode(bytes.bytes)], for: caller, answer: answer, &core, &effects)
-  }
-
-  /// Nil for an ID that is unknown.
+  /// Nil for an ID that is unknown. Throws if its record cannot be read.
   func history(of id: String) throws -> VolumeHistory? {
-    try history(of: id, current: state.hostVolumes.first { $0.config.id == id })
+    let stored = try OwnTables.histories.row(id, in: state)
+    return history(of: id, stored: stored, current: state.hostVolumes.first { $0.config.id == id })
   }
 
-  /// One for each dynamic volume, then those of static and deleted ones, and that of the state.
-  func histories() throws -> [VolumeHistory] {
-    let volumes = state.hostVolumes
-    let prefix = Self.variable(ofVolume: "")
-    let stored = state.variablePaths(beginningWith: prefix, limit: .max).map { String($0.dropFirst(prefix.name.count)) }
-    let others = Set(stored + [VolumeHistory.stateID]).subtracting(volumes.map(\.config.id)).sorted()
-    return try volumes.compactMap { try history(of: $0.config.id, current: $0) }
-      + others.compactMap { try history(of: $0, current: nil) }
+  /// One for each dynamic volume, then those of static and deleted ones, and that of the state. Those that cannot be
+  /// read are left out, so that nothing overwrites them.
+  func histories() -> [VolumeHistory] {
+    let (rows, unreadable) = OwnTables.histories.rows(in: state)
+    let stored = Dictionary(rows.map { ($0.id, $0) }) { first, _ in first }
+    let volumes = state.hostVolumes.filter { !unreadable.contains($0.config.id) }
+    let others = Set(rows.map(\.id) + [VolumeHistory.stateID]).subtracting(volumes.map(\.config.id) + unreadable)
+    return volumes.compactMap { history(of: $0.config.id, stored: stored[$0.config.id], current: $0) }
+      + others.sorted().compactMap { history(of: $0, stored: stored[$0], current: nil) }
   }
 
-  private func history(of id: String, current: HostVolume?) throws -> VolumeHistory? {
-    guard var history: VolumeHistory = try Self.read(Self.variable(ofVolume: id), state) else {
+  private func history(of id: String, stored: VolumeHistory?, current: HostVolume?) -> VolumeHistory? {
+    guard var history = stored else {
       guard id == VolumeHistory.stateID, repository != nil else { return current.map { VolumeHistory($0) } }
       var history = VolumeHistory(HostVolume(), kind: .state)
       history.volume.config.id = id
       history.volume.config.namespace = "default"
       return history
     }
-    history.snapshots.removeAll { $0.repository != repository?.id && $0.repository != repository?.stateID }
+    if let repository {
+      history.snapshots.removeAll { $0.repository != repository.id && $0.repository != repository.stateID }
+    }
     if let current {
       history.kind = .dynamic
       history.volume = current
@@ -91,11 +71,11 @@ struct BackupCatalog {
     let activities = core.volumeActivities
     let cluster = core.region.raft.cluster
     return PreparedRead(nil, index: max(1, query.state.lastIndex), isLong: query.isLong(reading: .hostVolumes)) {
-      let catalog = try BackupCatalog(query.state)
+      let catalog = BackupCatalog(query.state)
       var list = VolumeBackupList()
       list.repository = catalog.repository?.withoutSecrets
       list.isReadOnly = catalog.isReadOnly(forRaftCluster: cluster)
-      list.volumes = try catalog.histories().filter {
+      list.volumes = catalog.histories().filter {
         $0.isVisible(with: query.caller.rights) && query.covers($0.volume.config.namespace)
       }
       let ids = Set(list.volumes.map(\.id))
@@ -134,13 +114,18 @@ extension VolumeBackupObservations {
   init(in state: StateStore, raftCluster: String?, rights: Rights, at now: WallTime) {
     self.init()
     guard rights.allows(.hostVolumeRead, in: "*") else { return }
-    // If the records cannot be decrypted, the volumes count as having no backup. The leader logs why.
-    let catalog = try? BackupCatalog(state)
-    self = Self(isReadOnly: catalog?.isReadOnly(forRaftCluster: raftCluster) ?? false)
-    let histories = (try? catalog?.histories()) ?? state.hostVolumes.map { VolumeHistory($0) }
+    let catalog = BackupCatalog(state)
+    self = Self(isReadOnly: catalog.isReadOnly(forRaftCluster: raftCluster))
+    let histories = catalog.histories()
+    // A volume whose record cannot be read counts as having no backup.
+    let readable = Set(histories.map(\.id))
+    for volume in state.hostVolumes where !readable.contains(volume.config.id) {
+      let history = VolumeHistory(volume)
+      if history.isVisible(with: rights) { add(history, on: nil, in: nil, at: now) }
+    }
     for var history in histories where history.isVisible(with: rights) {
       if !rights.isManagement { history.hideRepository() }
-      add(history, on: history.volume.node.flatMap(state.node), in: catalog?.repository, at: now)
+      add(history, on: history.volume.node.flatMap(state.node), in: catalog.repository, at: now)
     }
   }
 }

@@ -29,10 +29,10 @@ struct BackupSchedule {
   private static let surveyRetryDelay = Interval.minutes(1)
 
   /// The most urgent first. `isBackingUp` defers the upload of the state, so that one serves a whole round of backups.
-  mutating func duties(_ catalog: BackupCatalog, isReadOnly: Bool, isBackingUp: Bool, at now: Moment) throws -> [Duty] {
+  mutating func duties(_ catalog: BackupCatalog, isReadOnly: Bool, isBackingUp: Bool, at now: Moment) -> [Duty] {
     var duties = Self.retirements(in: catalog.state)
     if let repository = catalog.repository {
-      let histories = isReadOnly ? [] : try catalog.histories()
+      let histories = isReadOnly ? [] : catalog.histories()
       for history in histories {
         let isOutdated = history.kind == .state && isUploadDue && !isBackingUp
         guard Self.needsBackup(history, isOutdated: isOutdated, in: repository, catalog.state, at: now.wall) else {

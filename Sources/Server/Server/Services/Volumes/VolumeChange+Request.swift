@@ -11,7 +11,7 @@ extension VolumeChange {
     try RequestError.checkSize(packed.count, of: "the request", limit: 16 << 10)
     if action == .include, volumeID.isEmpty {
       try query.caller.require(.management)
-      let statics = try catalog.histories().filter { $0.kind == .static }.map(\.volume.config)
+      let statics = catalog.histories().filter { $0.kind == .static }.map(\.volume.config)
       volumeID = statics.first { $0.name == name && $0.nodeID == nodeID }?.id ?? random.uuid()
     } else {
       try authorize(on: catalog.history(of: volumeID), query)

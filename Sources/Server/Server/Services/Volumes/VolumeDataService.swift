@@ -29,7 +29,7 @@ struct VolumeDataService: Service {
     leadingSince = core.now.wall
     guard BackupCatalog.isUsed(in: core.replica.state) else { return }
     // The state may have been restored, and so be older than the repository.
-    if core.replica.state.variable(BackupCatalog.settings) != nil {
+    if BackupCatalog(core.replica.state).repository != nil {
       queue.add(BackupSchedule.survey, using: &effects.random)
     }
     queueChanged(&core)
@@ -55,13 +55,15 @@ struct VolumeDataService: Service {
     throws
   {
     let posted = try request.decoded(as: BackupRepository.self)
-    let former = try BackupCatalog(core.replica.state).repository
+    let former = BackupCatalog(core.replica.state).repository
     if posted.location.isEmpty, !posted.isScheduled {
       guard var stored = former else { return core.respond(request.caller, &effects, with: WriteMeta(index: 0)) }
       stored.isScheduled = false
-      return try BackupCatalog.write(stored, to: BackupCatalog.settings, for: request.caller, &core, &effects)
+      return try OwnTables.repository.write(stored, for: request.caller, &core, &effects)
     }
-    let wanted = try (former ?? BackupRepository()).changed(by: request.body)
+    // If only the secrets are lost, the retention must not fall back to its defaults.
+    let wanted = try (former ?? OwnTables.repository.redactedRow(in: core.replica.state) ?? BackupRepository()).changed(
+      by: request.body)
     if let text = wanted.error { throw RequestError.invalid(text) }
     try Self.requireOwnServers(core)
     try openAndStore(wanted, for: request.caller, &core)
@@ -84,7 +86,7 @@ struct VolumeDataService: Service {
           server.volumeData.settingsChanged(&server.core, &effects)
           server.core.respond(caller, &effects, with: WriteMeta(index: entry.index))
         }
-        try BackupCatalog.write(opened, to: BackupCatalog.settings, for: caller, answer: answer, &server.core, &effects)
+        try OwnTables.repository.write(opened, for: caller, answer: answer, &server.core, &effects)
       } catch {
         server.core.fail(caller, RPCErrorText.coded(400, "on \(name), \(RequestError(error).sentence)"), &effects)
       }
@@ -111,7 +113,7 @@ struct VolumeDataService: Service {
     throws
   {
     let query = StateQuery(request, core)
-    let catalog = try BackupCatalog(query.state)
+    let catalog = BackupCatalog(query.state)
     let change = try VolumeChange(requested: query, catalog, using: &effects.random)
     try Self.requireOwnServers(core)
     // This plan only refuses an impossible change early. The one that runs is made when the change's turn comes.
@@ -124,17 +126,16 @@ struct VolumeDataService: Service {
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
     checkDue = core.now.instant + Self.checkInterval
-    do {
-      let catalog = try BackupCatalog(core.replica.state)
-      let isReadOnly = catalog.isReadOnly(forRaftCluster: core.region.raft.cluster)
-      let duties = try schedule.duties(catalog, isReadOnly: isReadOnly, isBackingUp: queue.hasBackup, at: core.now)
-      for duty in duties where queue.hasRoom(for: duty) {
-        queue.add(duty.change, on: duty.node, using: &effects.random)
-        schedule.handleQueued(duty, at: core.now.instant)
-      }
-    } catch {
+    let catalog = BackupCatalog(core.replica.state)
+    let isReadOnly = catalog.isReadOnly(forRaftCluster: core.region.raft.cluster)
+    let duties = schedule.duties(catalog, isReadOnly: isReadOnly, isBackingUp: queue.hasBackup, at: core.now)
+    for duty in duties where queue.hasRoom(for: duty) {
+      queue.add(duty.change, on: duty.node, using: &effects.random)
+      schedule.handleQueued(duty, at: core.now.instant)
+    }
+    do { try OwnTables.repository.sealIfDue(&core, &effects) } catch {
       effects.log.logRateLimited(
-        .error, "nomad.volumes", "cannot read the records of backups", ["error": RequestError(error).text],
+        .error, "nomad.volumes", "cannot seal the repository's password", ["error": RequestError(error).text],
         at: core.now.instant)
     }
     queueChanged(&core)
@@ -183,7 +184,7 @@ struct VolumeDataService: Service {
 
   private mutating func start(_ entry: inout VolumeQueue.Entry, _ core: inout ServerCore, _ effects: inout Effects) {
     do {
-      let catalog = try BackupCatalog(core.replica.state)
+      let catalog = BackupCatalog(core.replica.state)
       let plan = try VolumePlan(entry.change, catalog, newID: entry.activity.id, at: core.now.wall)
       let origin = try StateOrigin(core, leadingSince: leadingSince)
       entry.stage = .running(VolumeOperation(entry.activity, plan, by: origin, at: core.now.wall))
@@ -222,6 +223,6 @@ struct VolumeDataService: Service {
     case .survey: history.findings.failure = activity.failure
     case .move, .restore, .include, .exclude, .retire, .takeOver: return
     }
-    try BackupCatalog.write(history, to: BackupCatalog.variable(ofVolume: history.id), &core, &effects)
+    try OwnTables.histories.write(history, id: history.id, &core, &effects)
   }
 }

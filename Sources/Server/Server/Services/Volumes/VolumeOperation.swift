@@ -124,7 +124,7 @@ struct VolumeOperation {
       core.recordChange(to: [.namespaceUse(plan.target.config.namespace)])
       return .entry(nil)
     case .record:
-      try BackupCatalog.write(plan.history, to: BackupCatalog.variable(ofVolume: plan.history.id), &core, &effects)
+      try OwnTables.histories.write(plan.history, id: plan.history.id, &core, &effects)
       return .entry(nil)
     case .checkWriter:
       activity.text = "Backing up"
@@ -157,7 +157,7 @@ struct VolumeOperation {
 
   private mutating func prune(_ core: inout ServerCore) throws -> Wait {
     activity.text = "Removing old snapshots"
-    let histories = try BackupCatalog(core.replica.state).histories()
+    let histories = BackupCatalog(core.replica.state).histories()
     return try runTool(&core) { tool, repository, origin in
       try origin.claim(after: tool.states(of: origin, in: repository))
       try tool.forget(histories.filter { $0.kind != .state }.flatMap(\.expired), in: repository.forVolumes)
@@ -288,12 +288,14 @@ struct VolumeOperation {
       if case .tool(.success(.saved(let snapshot))) = wait { try add(snapshot) }
       plan.history.findings.writer = origin.writer
     case .survey:
-      let catalog = try BackupCatalog(core.replica.state)
+      let catalog = BackupCatalog(core.replica.state)
       guard case .tool(.success(.surveyed(let survey))) = wait, catalog.repository?.id == plan.repository.id else {
         throw RequestError.refused("the repository was changed meanwhile; try again")
       }
-      for history in survey.corrections(to: try catalog.histories(), at: core.now.wall) {
-        try BackupCatalog.write(history, to: BackupCatalog.variable(ofVolume: history.id), &core, &effects)
+      let unreadable = OwnTables.histories.rows(in: catalog.state).unreadable
+      for history in survey.corrections(to: catalog.histories(), at: core.now.wall)
+      where !unreadable.contains(history.id) {
+        try OwnTables.histories.write(history, id: history.id, &core, &effects)
         if history.id == plan.history.id { plan.history = history }
       }
     case .commit:
@@ -302,11 +304,11 @@ struct VolumeOperation {
       }
       remarks.insert("The volume \(plan.target.config.name) is on \(Self.name(of: plan.target.node, core)).", at: 0)
     case .prune:
-      for var history in try BackupCatalog(core.replica.state).histories() {
+      for var history in BackupCatalog(core.replica.state).histories() {
         guard !history.expired.isEmpty || !history.pruneFailure.isEmpty else { continue }
         history.expired = []
         history.pruneFailure = ""
-        try BackupCatalog.write(history, to: BackupCatalog.variable(ofVolume: history.id), &core, &effects)
+        try OwnTables.histories.write(history, id: history.id, &core, &effects)
       }
     case .restore, .confirm, .retire, .copy, .withhold, .stop, .record, .checkWriter: break
     }
