@@ -167,7 +167,8 @@ let package = Package(
     module("Simulators/RaftSimulator", ["Raft"], in: "Tools"),
     module("Simulators/Simulator", ["Agent", "Discovery"], in: "Tools"),
     executable(
-      "Bench/nomad-bench", ["APIClient", "CAllocations", "CBench", "Harness", "Reactor", "Server"], in: "Tools"),
+      "Bench/nomad-bench", ["APIClient", "CAllocations", "CBench", "Discovery", "Harness", "Reactor", "Server"],
+      in: "Tools"),
     module("Build/Distribution", ["Product", "nomad-bench"], in: "Tools"),
     executable("Testing/nomad-fuzz", ["Flags", "Harness", "Region"], in: "Tools"),
     executable("Simulators/nomad-simulate", ["Flags", "RaftSimulator", "Simulator"], in: "Tools"),

@@ -40,8 +40,9 @@ public struct CatalogCursor: Sendable {
 
   /// How long to wait after a reply. Changes in that time come together, so however fast the catalog changes, the
   /// servers of a region send at most 5,000 replies a second. Decoding blocks the client's loop, hence 32 ms for a MiB.
-  public static func pause(hostCount: Int, replyBytes: Int) -> Interval {
-    .milliseconds(Int64(min(max(hostCount / 5, replyBytes >> 15, 20), 10_000)))
+  /// `rowsRead` is the size of the catalog if a query costs the server a pass over it, as in 0.1.0, and otherwise 0.
+  public static func pause(hostCount: Int, rowsRead: Int, replyBytes: Int) -> Interval {
+    .milliseconds(Int64(min(max(hostCount * (1 + rowsRead / 50) / 5, replyBytes >> 15, 20), 10_000)))
   }
 
   /// Takes the reply to `nextCall`, and returns the changes to apply; nil if `nextCall` must be sent at once instead.

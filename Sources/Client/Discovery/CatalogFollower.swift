@@ -188,10 +188,9 @@ struct CatalogFollower: Sendable {
     // Queries wait only for the first copy. Large services that keep changing must not delay those for other names.
     if changes.hasMore, !hasCatalog || scanned != nil || changes.shards.isEmpty { return }
     scanned = nil
-    // A query costs a server of 0.1.0 one pass over the catalog.
-    let passes = changes.supportsEdits ? 0 : replica.rowCount / 50
+    let rowsRead = changes.supportsEdits ? 0 : replica.rowCount
     complete(
-      pausing: CatalogCursor.pause(hostCount: replica.hostCount * (1 + passes), replyBytes: reply.count), at: now)
+      pausing: CatalogCursor.pause(hostCount: replica.hostCount, rowsRead: rowsRead, replyBytes: reply.count), at: now)
   }
 
   private mutating func finishScan(_ replica: inout CatalogReplica, at now: Instant) {

@@ -43,6 +43,19 @@ import Testing
     #expect(try judged().problems == ["1 request failed (deploy: no answer)"])
   }
 
+  @Test func `a change counts until the last client has it, and has a limit of its own`() throws {
+    log.begin(.read, due: at(0))?.succeed(at: at(10))
+    var progress = CatalogProgress(clients: 2, at: 5)
+    progress.expect(8, for: try #require(log.begin(.spread, due: at(1000))), at: at(1010))
+    progress.moveClient(from: 5, to: 9, at: at(1020))
+    progress.moveClient(from: 5, to: 7, at: at(1030))
+    #expect(try judged().problems == ["1 request failed (change to all clients: no answer)"])
+    progress.moveClient(from: 7, to: 9, at: at(3000))
+    progress.expect(9, for: try #require(log.begin(.spread, due: at(2990))), at: at(3010))
+    #expect(try judged().hasPassed)
+    #expect(try judged("-change-limit 1s").problems[0].hasPrefix("changes took 2 s to reach all clients"))
+  }
+
   @Test func `the tool takes the blame when it was late itself`() throws {
     log.begin(.read, due: at(0))?.succeed(at: at(2000))
     #expect(try judged().problems.count == 1)

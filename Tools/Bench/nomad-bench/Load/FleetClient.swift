@@ -1,5 +1,6 @@
 import Base
 import Crypto
+import Discovery
 import Reactor
 import Wire
 import Workload
@@ -11,6 +12,7 @@ final class FleetClient {
     var id = AllocationID.zero
     var desiredStatus = ""
     var clientStatus = ClientStatus.pending
+    var jobID = ""
     var jobType = ""
     var jobMeta = NameMap<String>()
 
@@ -22,7 +24,15 @@ final class FleetClient {
         $0("Meta", &jobMeta)
         $0("Type", &jobType)
       }
+      field("JobID", &jobID)
     }
+  }
+
+  /// Its calls go one at a time, so that a deregistration cannot overtake the registration.
+  private struct Service {
+    let id: String
+    var isRegistering = true
+    var isWanted = true
   }
 
   /// After this time a service is healthy, and a batch task has finished.
@@ -37,6 +47,7 @@ final class FleetClient {
   /// The index at which each allocation was fetched.
   private var fetched: [String: UInt64] = [:]
   private var running: [AllocationID: AllocationReport] = [:]
+  private var services: [AllocationID: Service] = [:]
   private var unreported: [AllocationID: AllocationReport] = [:]
   private var unreportedSince: Instant?
   private var isReporting = false
@@ -125,10 +136,7 @@ final class FleetClient {
     call(.nodeGetClientAllocations, body, within: nil) { [self] result in
       guard let listed = decode(result, { try $0.bytes.field("Allocs", or: NameMap<UInt64>()) }),
         let next = decode(result, { try QueryMeta(decoding: $0.bytes).index })
-      else {
-        let pause = loop.random.interval(.milliseconds(100), SimulatedFleet.retryTime)
-        return loop.after(pause) { [self] in fleet.whenMayDial { self.watch(after: index) } }
-      }
+      else { return fleet.repeatQuery { self.watch(after: index) } }
       if next > index { fetched = fetched.filter { listed[$0.key] != nil } }
       fetch(NameMap(listed.filter { $0.value > fetched[$0.name, default: 0] })) { [self] isComplete in
         loop.after(.milliseconds(20)) { [self] in watch(after: isComplete ? max(1, index, next) : index) }
@@ -155,7 +163,13 @@ final class FleetClient {
   private func follow(_ assignment: Assignment, isNew: Bool) {
     guard !assignment.clientStatus.hasEnded else { return }
     if isNew { start(assignment) }
-    if assignment.desiredStatus != DesiredStatus.run.rawValue { finish(assignment.id, TaskEventType.killed) }
+    if assignment.desiredStatus != DesiredStatus.run.rawValue { stop(assignment.id) }
+  }
+
+  private func stop(_ allocation: AllocationID) {
+    guard let service = services[allocation] else { return finish(allocation, TaskEventType.killed) }
+    services[allocation]?.isWanted = false
+    if service.isWanted, !service.isRegistering { deregister(service, of: allocation) }
   }
 
   private func start(_ assignment: Assignment) {
@@ -168,6 +182,7 @@ final class FleetClient {
     report.status = .running
     report.tasks[RunScope.task] = task
     update(report)
+    if assignment.jobType == "service" { register(assignment) }
     if let ticket = assignment.jobMeta[RunScope.ticketKey].flatMap({ Int($0) }) { fleet.onStart(ticket) }
     loop.after(Self.settlingTime) { [self] in
       if assignment.jobType == "batch" { finish(assignment.id, TaskEventType.terminated) }
@@ -210,6 +225,50 @@ final class FleetClient {
     }
   }
 
+  // MARK: Services
+
+  private func register(_ assignment: Assignment) {
+    fleet.instanceCount += 1
+    let instance = fleet.scope.instance(fleet.instanceCount, job: assignment.jobID, allocation: assignment.id, node: id)
+    services[assignment.id] = Service(id: instance.key.name)
+    let due = loop.now
+    var attempts = 0
+    fleet.perform(.register, due: due) { [self] in
+      attempts += 1
+      call(.serviceRegistrationUpsert, packed(EncodedFields("Services", [instance]), serviceOptions), then: $0)
+    } then: { [self] result in
+      services[assignment.id]?.isRegistering = false
+      if let service = services[assignment.id], !service.isWanted { return deregister(service, of: assignment.id) }
+      // A repeated registration may have changed nothing, and then nobody is told of its index.
+      guard attempts == 1, let index = decode(result, { try QueryMeta(decoding: $0.bytes).index }) else { return }
+      if index == 0 { fleet.defect = BenchFailure("the reply to a service's registration has no index") }
+      fleet.catalog?.timeChange(index, due: due)
+    }
+  }
+
+  /// As on a real client, the task ends once its service has left the catalog.
+  private func deregister(_ service: Service, of allocation: AllocationID) {
+    fleet.perform(.deregister, due: loop.now) { [self] answered in
+      call(.serviceRegistrationDeleteByID, packed(EncodedFields("ID", service.id), serviceOptions)) { result in
+        answered(result.flatMapError { RPCErrorCode(parsing: "\($0)") == .serviceNotFound ? .success([]) : result })
+      }
+    } then: { [self] _ in
+      services[allocation] = nil
+      finish(allocation, TaskEventType.killed)
+      sendReports()
+    }
+  }
+
+  func send(_ query: CatalogCall, within limit: Interval?, then done: @escaping ReplyHandler) {
+    call(query.method, query.body(region: fleet.cluster.region, token: token), within: limit, then: done)
+  }
+
+  func askForMembers(after index: UInt64, then done: @escaping ReplyHandler) {
+    var options = queryOptions(after: index, wait: .seconds(30))
+    options.allowStale = false
+    call(.nomaddNetworkMembers, packed(EncodedFields(), options), within: nil, then: done)
+  }
+
   // MARK: Calls
 
   private func call(
@@ -222,7 +281,7 @@ final class FleetClient {
   }
 
   /// Nil if the call has failed. A reply that cannot be decoded ends the run.
-  private func decode<Value>(_ result: Result<[UInt8], BenchFailure>, _ read: ([UInt8]) throws -> Value) -> Value? {
+  func decode<Value>(_ result: Result<[UInt8], BenchFailure>, _ read: ([UInt8]) throws -> Value) -> Value? {
     guard case .success(let bytes) = result else { return nil }
     do { return try read(bytes) } catch {
       fleet.defect = BenchFailure("a server's reply cannot be decoded: \(error)")
@@ -233,6 +292,12 @@ final class FleetClient {
   private var writeOptions: WriteRequest {
     var options = WriteRequest(region: fleet.cluster.region)
     options.authToken = token
+    return options
+  }
+
+  private var serviceOptions: WriteRequest {
+    var options = writeOptions
+    options.namespace = fleet.scope.name
     return options
   }
 

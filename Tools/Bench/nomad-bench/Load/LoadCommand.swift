@@ -17,10 +17,13 @@ struct LoadCommand {
         nomad-bench load -c 2000 -d 5m -R 200  kill the leader meanwhile to see the gap
         nomad-bench load -c 500 -ramp          the largest fleet that keeps -limit
 
-      A client is a simulated machine: it connects, sends heartbeats, waits for allocations
-      and reports their status, but runs nothing. Users read, dispatch batch jobs and deploy
-      services of 10 allocations over HTTP. As in wrk2, their rate is fixed, and latency counts
-      from when a request was due. A failed request is repeated for up to 30 seconds.
+      A client is a simulated machine: it connects, sends heartbeats, waits for allocations,
+      reports their status and registers their services, but runs nothing. Under nomadd's
+      servers it also follows the catalog, with the members of the private network.
+
+      Users read, dispatch batch jobs and deploy services of 10 allocations over HTTP. As in
+      wrk2, their rate is fixed, and latency counts from when a request was due. A failed
+      request is repeated for up to 30 seconds.
 
       It keeps to its own namespace and node pool, and removes them at the end, also after
       Ctrl-C. The load is real, though: a ramp slows the servers down for everybody.
@@ -38,8 +41,10 @@ struct LoadCommand {
           + "at least 10", aliases: ["R"]),
       Option("mix", .string, "<n:n:n>", default: "88:10:2", "Shares of reads, dispatches and deployments."),
       Option("allocations", .integer(1...200), "<n>", default: "2", "Running allocations per client."),
+      Option("followers", .integer(0...100_000), "<n>", "How many clients follow the catalog. Default: all"),
       Option("heartbeat", .duration, "<time>", "Send heartbeats at least this often. Default: as the servers ask"),
       Option("limit", .duration, "<time>", default: "1s", "Limit on the 99th percentile of each operation."),
+      Option("change-limit", .duration, "<time>", default: "5s", "The same for a change to reach all clients."),
       Option(
         "outages", .integer(0...1000), "<n>",
         "How often a server may be lost or the leader may change. Requests during an outage count towards -gap-limit "

@@ -10,6 +10,9 @@ struct LoadPlan {
   let duration: Interval
   /// The limit on the 99th percentile of each operation.
   let limit: Interval
+  /// The same for the time until all clients have a change, which includes their pause between queries.
+  let changeLimit: Interval
+  let followersMax: Int
   let gapLimit: Interval
   let outagesMax: Int
   let heartbeatMax: Interval
@@ -30,6 +33,8 @@ struct LoadPlan {
     duration = flags.duration("duration")
     guard duration >= .seconds(1), duration <= .hours(24) else { throw .misuse("-duration must be from 1s to 24h") }
     limit = flags.duration("limit")
+    changeLimit = flags.duration("change-limit")
+    followersMax = flags.ifGiven("followers", flags.integer) ?? .max
     gapLimit = flags.duration("gap-limit")
     outagesMax = flags.ifGiven("outages", flags.integer) ?? (isRamp ? 0 : 1)
     heartbeatMax = flags.ifGiven("heartbeat", flags.duration) ?? .hours(1)

@@ -63,6 +63,7 @@ final class LoadRun {
     let size = stage.clients
     let services = plan.services(at: size)
     let start = loop.now
+    fleet.catalog = nil
     let joining = size - fleet.clients.count
     progress.show { [fleet] in "registering clients: \(fleet.clients.count) of \(size)" }
     try fleet.grow(to: size)
@@ -76,6 +77,23 @@ final class LoadRun {
     // The reports that the last services are healthy belong to the preparation.
     loop.wait(atMost: .milliseconds(1500)) { false }
     loop.wait(atMost: .seconds(5)) { fleet.openCount == 0 }
+    try followCatalog()
+  }
+
+  private func followCatalog() throws {
+    guard fleet.cluster.servers.allSatisfy({ $0.program == "nomadd" }) else {
+      return note("Like Nomad's own, the clients registered services but did not follow the catalog, as nomadd's do.")
+    }
+    let followers = Array(fleet.clients.prefix(plan.followersMax))
+    if followers.count < fleet.clients.count {
+      note("The catalog was followed by \(quantity(followers.count, "client")). On a private network, all follow it.")
+    }
+    guard !followers.isEmpty else { return }
+    progress.show { "reading the catalog" }
+    fleet.catalog = try FleetCatalog(followedBy: followers, of: fleet)
+    if fleet.catalog?.getsEdits == false {
+      note("Servers of 0.1.0 send whole lists of members, which real clients would make longer than these do.")
+    }
   }
 
   private func measure(_ stage: inout StageReport) throws {

@@ -7,7 +7,8 @@ import Workload
 /// What one run creates in a cluster, and how it is told from everything else.
 ///
 /// The namespace, the node pool and the datacenter all have the run's name. Its nodes have only a driver that no real
-/// node has, so that not even a job for all pools can be placed on them.
+/// node has, so that not even a job for all pools can be placed on them. They claim no part in the private network, so
+/// they get no subnet and are nobody's peer. Its services have no tag that an ingress would route.
 struct RunScope: Equatable {
   /// The driver, the class of the nodes, and the key in the `Meta` of the namespace and the pool.
   static let marker = "nomad-bench"
@@ -58,6 +59,7 @@ struct RunScope: Equatable {
     node.attributes = [
       NodeAttribute("cpu.arch", "amd64"), NodeAttribute("kernel.name", "linux"), .nomaddMarker,
       NodeAttribute("nomad.version", version), NodeAttribute("unique.hostname", node.name),
+      NodeAttribute("nomad.service_discovery", "true"),
     ]
     node.attributes += (0..<30).map { NodeAttribute("simulated.attribute\($0)", "a value of usual size") }
     node.cores = 4
@@ -70,6 +72,20 @@ struct RunScope: Equatable {
     return node
   }
 
+  /// The service of an allocation, which has its job's name. Its address is in 198.18.0.0/15, which RFC 2544 sets aside
+  /// for benchmarks.
+  func instance(_ number: Int, job: String, allocation: AllocationID, node: String) -> ServiceRegistration {
+    var instance = ServiceRegistration()
+    instance.key = ScopedName("_nomad-task-\(allocation)-group-main-\(job)-", in: name)
+    instance.name = job
+    instance.jobID = job
+    instance.allocationID = allocation.description
+    instance.nodeID = node
+    instance.datacenter = name
+    instance.address = IPAddress.v4(0xC612_0000 + UInt32(number % (1 << 17))).description
+    return instance
+  }
+
   // MARK: What users ask
 
   /// Registers a service, or a version of it that replaces all its allocations at once.
@@ -78,7 +94,8 @@ struct RunScope: Equatable {
       "Meta": {"\(Self.ticketKey)": "\(ticket)"},
       "Update": {"MaxParallel": \(Self.serviceSize), "HealthCheck": "task_states", "MinHealthyTime": 1000000000}
       """
-    return job("\(service)", count: Self.serviceSize, version: ticket, fields)
+    let services = #"{"Name": "\#(name)-\#(service)", "Provider": "nomad"}"#
+    return job("\(service)", count: Self.serviceSize, version: ticket, services: services, fields)
   }
 
   /// Registers the job that `dispatch` starts.
@@ -99,11 +116,14 @@ struct RunScope: Equatable {
     return .init("/v1/\(paths[number % paths.count])?namespace=\(name)&per_page=20")
   }
 
-  private func job(_ suffix: String, count: Int, version: Int, _ fields: String) -> APIPool.Request {
+  private func job(_ suffix: String, count: Int, version: Int, services: String = "", _ fields: String)
+    -> APIPool.Request
+  {
     // The low priority lets the scheduler serve real jobs first.
     let body = """
       {"Job": {"ID": "\(name)-\(suffix)", "Name": "\(name)-\(suffix)", "Namespace": "\(name)", "NodePool": "\(name)",
       "Datacenters": ["\(name)"], "Priority": 1, \(fields), "TaskGroups": [{"Name": "main", "Count": \(count),
+      "Services": [\(services)],
       "Tasks": [{"Name": "\(Self.task)", "Driver": "\(Self.marker)", "Config": {"image": "app:\(version)"},
       "Resources": {"CPU": 500, "MemoryMB": 512}}]}]}}
       """

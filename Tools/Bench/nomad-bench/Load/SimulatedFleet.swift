@@ -19,6 +19,10 @@ final class SimulatedFleet {
   private(set) var clients: [FleetClient] = []
   /// Nil while nothing is measured.
   var log: StageLog?
+  /// Nil while no client follows the catalog.
+  var catalog: FleetCatalog?
+  /// How many instances of services have been registered so far.
+  var instanceCount = 0
   /// The IDs of the nodes that the servers have marked down.
   var downNodes: Set<String> = []
   /// Why no measurement can be trusted.
@@ -80,6 +84,7 @@ final class SimulatedFleet {
   func stop() {
     hasStopped = true
     log = nil
+    catalog = nil
     for endpoint in api.endpoints { endpoint.dropQueue(.stopped) }
     loop.wait(atMost: BenchLoop.attemptTimeout) { openCount == 0 && api.endpoints.allSatisfy(\.isIdle) }
   }
@@ -120,9 +125,11 @@ final class SimulatedFleet {
     return session
   }
 
-  /// Lets a client that has nothing urgent to send wait for its turn to reconnect.
-  func whenMayDial(_ action: @escaping () -> Void) {
-    if dialCount < Self.dialsMax { action() } else { waitingToDial.append(action) }
+  /// Repeats a blocking query that has failed. That is not urgent, so its client waits for its turn to reconnect.
+  func repeatQuery(_ action: @escaping () -> Void) {
+    loop.after(loop.random.interval(.milliseconds(100), Self.retryTime)) { [self] in
+      if dialCount < Self.dialsMax { action() } else { waitingToDial.append(action) }
+    }
   }
 
   func noteAnswer(ofLeader address: String) {

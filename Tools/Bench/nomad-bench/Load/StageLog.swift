@@ -5,9 +5,13 @@ enum LoadOperation: String, CaseIterable {
   case heartbeat
   case fetch = "fetch allocations"
   case report = "report status"
+  case register = "register service"
+  case deregister = "deregister service"
   case read, dispatch, deploy
   /// From a dispatch or a deployment until all its allocations have reached their clients.
   case start = "submit to start"
+  /// From the registration of a service until the last client that follows the catalog has it.
+  case spread = "change to all clients"
 }
 
 /// Everything that happened while one size of the fleet was measured. It reads no clock.
@@ -133,7 +137,9 @@ final class StageLog {
     var answers = [Double](repeating: 0, count: count)
     func slot(_ time: Instant) -> Int { min(count - 1, Int((time - start).seconds / width)) }
     for sample in samples {
-      guard let answeredAt = sample.answeredAt, sample.operation != .start else { continue }
+      guard let answeredAt = sample.answeredAt, sample.operation != .start, sample.operation != .spread else {
+        continue
+      }
       times[slot(sample.due)].add(answeredAt - sample.due)
       if answeredAt < end { answers[slot(answeredAt)] += 1 }
     }

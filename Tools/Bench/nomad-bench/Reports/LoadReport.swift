@@ -23,7 +23,7 @@ struct LoadReport: Equatable {
 
   mutating func conclude(wasInterrupted: Bool) {
     let size = quantity(main.clients, "client")
-    let kept = "every p99 within \(timeText(limitMillis)), with no failed request and no node marked down"
+    let kept = "the p99 of every request within \(timeText(limitMillis)), with no failure and no node marked down"
     hasPassed = main.hasPassed && !wasInterrupted
     if wasInterrupted {
       verdict = "INTERRUPTED: \(size) had been measured for \(timeText(main.seconds * 1000))."
@@ -106,7 +106,9 @@ struct StageReport: Equatable {
   var timeline: [Point] = []
 
   var hasPassed: Bool { problems.isEmpty && !rows.isEmpty }
-  var worstMillis: Double { rows.map(\.p99Millis).max() ?? 0 }
+  var worstMillis: Double { rows.filter { $0.name != LoadOperation.spread.rawValue }.map(\.p99Millis).max() ?? 0 }
+  /// The 99th percentile of the time until all clients had a change, which has a limit of its own.
+  var changeMillis: Double { rows.first { $0.name == LoadOperation.spread.rawValue }?.p99Millis ?? 0 }
   var failed: Int { rows.reduce(0) { $0 + $1.failed } }
   /// Of the server that needed most, because any of them may become the leader.
   var serverCores: Double { servers.map(\.cores).max() ?? 0 }
@@ -125,6 +127,10 @@ struct StageReport: Equatable {
       problems.append("no request was measured outside of an outage")
     }
     if worstMillis > limit { problems.append("\(slowest), above the limit of \(timeText(limit))") }
+    if changeMillis > plan.changeLimit.milliseconds {
+      let allowed = timeText(plan.changeLimit.milliseconds)
+      problems.append("changes took \(timeText(changeMillis)) to reach all clients, above the limit of \(allowed)")
+    }
     if let last = outages.last, outages.count > plan.outagesMax {
       problems.append("clients saw \(quantity(outages.count, "outage")) (\(last.events))")
     }

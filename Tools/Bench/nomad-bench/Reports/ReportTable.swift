@@ -65,11 +65,12 @@ extension LoadReport {
   var rampTable: ReportTable {
     let rows = stages.map {
       [
-        numberText($0.clients), timeText($0.worstMillis), numberText($0.failed), coresText($0.serverCores),
-        memoryText($0.serverBytes), $0.hasPassed ? "kept" : "missed",
+        numberText($0.clients), timeText($0.worstMillis), timeText($0.changeMillis), numberText($0.failed),
+        coresText($0.serverCores), memoryText($0.serverBytes), $0.hasPassed ? "kept" : "missed",
       ]
     }
-    return ReportTable(rows: [["clients", "worst p99", "failed", "busiest server", "memory", "limits"]] + rows)
+    let head = ["clients", "worst p99", "change to all", "failed", "busiest server", "memory", "limits"]
+    return ReportTable(rows: [head] + rows)
   }
 
   var text: String {

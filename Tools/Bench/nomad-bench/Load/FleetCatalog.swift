@@ -1,0 +1,100 @@
+import Base
+import Discovery
+import Wire
+import Workload
+
+/// Lets clients follow the catalog and the private network's members as agents do, for as long as it exists.
+///
+/// One client reads the whole catalog, and all go on from its position. A real fleet grows over months, and copies for
+/// all of it at once would take far longer than the measurement.
+final class FleetCatalog {
+  /// False for servers of 0.1.0, which send whole shards, and the members in a query of their own.
+  private(set) var getsEdits = true
+  private unowned let fleet: SimulatedFleet
+  private var progress = CatalogProgress(clients: 0, at: 0)
+  /// Of the first copy. A stage replaces instances, but does not add any.
+  private var hostCount = 0
+  private var rowCount = 0
+
+  private var loop: BenchLoop { fleet.loop }
+
+  /// Runs the loop until the first copy is there. Precondition: there is a client.
+  init(followedBy clients: [FleetClient], of fleet: SimulatedFleet) throws {
+    self.fleet = fleet
+    let cursor = try readCopy(as: clients[0])
+    progress = CatalogProgress(clients: clients.count, at: cursor.index)
+    let pause = pause(afterBytes: 0)
+    for client in clients {
+      loop.after(loop.random.interval(.zero, pause)) { [weak self] in
+        self?.follow(cursor, knowing: cursor.index, as: client)
+        if self?.getsEdits == false { self?.followMembers(after: 0, as: client) }
+      }
+    }
+    loop.wait(atMost: pause) { false }
+  }
+
+  /// Logs the time from `due` until all clients have the change of that Raft index.
+  func timeChange(_ index: UInt64, due: Instant) {
+    if let entry = fleet.log?.begin(.spread, due: due) { progress.expect(index, for: entry, at: loop.now) }
+  }
+
+  private func readCopy(as client: FleetClient) throws -> CatalogCursor {
+    var cursor = CatalogCursor()
+    var shards: [Int64: CatalogShard] = [:]
+    var isComplete = false
+    while !isComplete {
+      var reply: [UInt8] = []
+      try loop.perform(0..<1, width: 1) { _, done in
+        fleet.perform(nil, due: loop.now) { [call = cursor.nextCall] in
+          client.send(call, within: BenchLoop.patience, then: $0)
+        } then: { result in
+          if case .success(let bytes) = result { reply = bytes }
+          done(result.mapError { BenchFailure("a client could not read the catalog: \($0)") })
+        }
+      }
+      guard let changes = try cursor.advance(by: reply) else { continue }
+      for shard in try changes.shards.compactMap({ try $0.decoded() }) { shards[shard.number] = shard }
+      for edit in try changes.edits.compactMap({ try $0.decoded() }) {
+        try shards[edit.number, default: CatalogShard()].apply(edit)
+      }
+      getsEdits = changes.supportsEdits
+      isComplete = !changes.hasMore
+    }
+    hostCount = shards.values.reduce(0) { $0 + $1.hosts.count }
+    rowCount = shards.values.reduce(hostCount) { $0 + $1.instances.count }
+    return cursor
+  }
+
+  private func pause(afterBytes count: Int) -> Interval {
+    CatalogCursor.pause(hostCount: hostCount, rowsRead: getsEdits ? 0 : rowCount, replyBytes: count)
+  }
+
+  /// `known` is the index at which the client's copy was last complete.
+  private func follow(_ cursor: CatalogCursor, knowing known: UInt64, as client: FleetClient) {
+    client.send(cursor.nextCall, within: nil) { [weak self] result in
+      guard let self else { return }
+      var cursor = cursor
+      guard let (changes, byteCount) = client.decode(result, { (try cursor.advance(by: $0), $0.count) }) else {
+        cursor.interrupt()
+        return fleet.repeatQuery { [weak self] in self?.follow(cursor, knowing: known, as: client) }
+      }
+      guard let changes, !changes.hasMore || !changes.shards.isEmpty else {
+        return follow(cursor, knowing: known, as: client)
+      }
+      let index = changes.hasMore ? known : cursor.index
+      progress.moveClient(from: known, to: index, at: loop.now)
+      loop.after(pause(afterBytes: byteCount)) { [weak self] in self?.follow(cursor, knowing: index, as: client) }
+    }
+  }
+
+  private func followMembers(after index: UInt64, as client: FleetClient) {
+    client.askForMembers(after: index) { [weak self] result in
+      guard let self else { return }
+      let next = client.decode(result) { try max(1, QueryMeta(decoding: $0.bytes).index) }
+      // Servers without a private network refuse the first query, and their agents never send one.
+      guard next != nil || index > 0 else { return }
+      let again: () -> Void = { [weak self] in self?.followMembers(after: next ?? index, as: client) }
+      if next == nil { fleet.repeatQuery(again) } else { loop.after(.milliseconds(Int64(10 * hostCount)), again) }
+    }
+  }
+}
