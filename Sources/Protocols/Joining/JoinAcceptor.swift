@@ -56,6 +56,12 @@ public struct JoinAcceptor: Sendable {
     public var isServerHost: (IPAddress) -> Bool = { _ in false }
 
     public init() {}
+
+    /// The answer about an agent that is not present. Another host may have taken the last subnet since its admission.
+    func absence(of agent: AgentIdentity) -> String {
+      let refusal = agent.address.isEmpty ? details()?.newNodeRefusal ?? "" : ""
+      return JoinAcceptor.agentNotSeen + (refusal.isEmpty ? "" : "; " + refusal)
+    }
   }
 
   struct Connection {
@@ -231,7 +237,7 @@ public struct JoinAcceptor: Sendable {
       return refuseTemporarily(id, "this server has not received the cluster's state yet", in: cluster, &effects)
     }
     if let agent = request.awaited, !cluster.isPresent(agent) {
-      return refuseTemporarily(id, Self.agentNotSeen, in: cluster, &effects)
+      return refuseTemporarily(id, cluster.absence(of: agent), in: cluster, &effects)
     }
     if terms.isUncounted {
       do throws(CryptoError) {
@@ -302,7 +308,7 @@ public struct JoinAcceptor: Sendable {
     }
     if isBanned { throw JoinFailure("the key \(old.publicKey.name) is banned; \(remedy)") }
     if let agent = request.awaited, !cluster.isPresent(agent) {
-      return refuseTemporarily(id, Self.agentNotSeen, in: cluster, &effects)
+      return refuseTemporarily(id, cluster.absence(of: agent), in: cluster, &effects)
     }
     rotation.record(request, of: old, issuer: issuer)
     // An attacker with the former CA's key can forge certificates, so a certificate of that CA alone is not enough for

@@ -12,6 +12,8 @@ public struct RegionDetails: Record, Hashable, Sendable {
   public var raftCluster = ""
   /// The range of the private network; empty if there is none.
   public var privateNetwork = ""
+  /// Why the private network takes no further node, with the remedy; empty if it does.
+  public var newNodeRefusal = ""
   /// The ID of the server that answers. This field and those marked "for a server" are sent only to joining servers.
   public var serverID = ""
   /// For a server: the name of the server that answers, without the region.
@@ -44,6 +46,7 @@ public struct RegionDetails: Record, Hashable, Sendable {
     field("HasLeader", &hasLeader)
     field("ManagementTokens", &managementTokens, .omitEmpty)
     field("Members", &members, .omitEmpty)
+    field("NewNodeRefusal", &newNodeRefusal, .omitEmpty)
     field("PrivateNetwork", &privateNetwork, .omitEmpty)
     field("RaftCluster", &raftCluster, .omitEmpty)
     field("ReplicationToken", &replicationToken, .omitEmpty)
@@ -59,6 +62,7 @@ public struct RegionDetails: Record, Hashable, Sendable {
     details.stateCluster = stateCluster
     details.raftCluster = raftCluster
     details.privateNetwork = privateNetwork
+    details.newNodeRefusal = newNodeRefusal
     return details
   }
 }

@@ -28,7 +28,7 @@ public struct PrivateNetwork: Hashable, Sendable, CustomStringConvertible {
     public static func < (first: Self, second: Self) -> Bool { first.base < second.base }
   }
 
-  /// What `nomadd init` chooses. It has room for 512 nodes.
+  /// What `nomadd init` chooses. It has room for 480 nodes.
   public static let standardRange = "10.92.0.0/14"
   /// WireGuard's UDP port. It lies among the cluster's other ports, and leaves 51820 to a VPN of the operator.
   public static let tunnelPort: UInt16 = 4647
@@ -53,6 +53,25 @@ public struct PrivateNetwork: Hashable, Sendable, CustomStringConvertible {
   /// All subnets, in ascending order.
   public var subnets: [Subnet] {
     (0..<UInt32(1) << (23 - prefixLength)).map { Subnet(base: base + $0 * Subnet.size) }
+  }
+
+  /// How many nodes the range has room for.
+  public var nodesMax: Int {
+    let count = 1 << (23 - prefixLength)
+    return count - max(1, count / 16)
+  }
+
+  /// The subnets that are leased to nodes, in ascending order.
+  public var nodeSubnets: [Subnet] { Array(subnets.prefix(nodesMax)) }
+
+  /// The last sixteenth of the subnets, and at least one, which are kept for the addresses of services. A node that has
+  /// got one from 0.1.0 keeps it.
+  public var serviceSubnets: [Subnet] { Array(subnets.dropFirst(nodesMax)) }
+
+  /// Why a further node is refused, and the remedy. It has no capital and no full stop.
+  public var refusalWhenFull: String {
+    "the private network \(self) is full: it has room for \(nodesMax) nodes. Drain a node and stop its agent, or "
+      + "choose a wider range with `nomadd init --private-network RANGE` on each server and `nomadd join` on each client"
   }
 
   /// Reads a subnet's description; nil unless it is one of `subnets`.
@@ -89,7 +108,7 @@ extension PrivateNetwork {
     public static let unreachable = "unique.nomadd.network.unreachable"
     /// The list of subnets whose nodes answer small packets, but not full ones.
     public static let dropsFullPackets = "unique.nomadd.network.drops-full-packets"
-    /// What is wrong on the node itself, and after "; " the remedy. It has no capital and no full stop.
+    /// For people: the node's `NetworkFault`, or why it takes no part. It has no capital and no full stop.
     public static let fault = "unique.nomadd.network.fault"
   }
 

@@ -198,8 +198,9 @@ extension ServerMachine {
     let isSuspended = core.replicationSuspension.map { $0 != .restored } ?? false
     // Unauthenticated peers can make a server run this function, so the tokens are read lazily, only for an
     // authenticated joiner.
-    return { [details, state = core.replica.state] in
+    return { [details, state = core.replica.state, network = core.configuration.privateNetwork] in
       var details = details
+      if let network, isCurrent, network.room(in: state) == .full { details.newNodeRefusal = network.refusalWhenFull }
       let valid = JoinService.managementTokens(in: state).filter { !(isSuspended && $0.isGlobal) }
       details.managementTokens = Array(valid.prefix(RegionDetails.tokensMax))
       return details

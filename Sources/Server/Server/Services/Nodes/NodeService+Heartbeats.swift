@@ -162,6 +162,11 @@ extension NodeService {
     livenessTracker.misdatedSince = misdated
     guard !due.isEmpty else { return }
     effects.log.log(.info, "core.sched", "node GC found eligible nodes", ["nodes": "\(due.count)"])
+    deregister(due, &core, &effects)
+  }
+
+  /// Proposes to forget nodes that are down.
+  mutating func deregister(_ due: [NodeID], _ core: inout ServerCore, _ effects: inout Effects) {
     for id in due { livenessTracker.timers.disarm(id) }
     core.proposeInternal(
       StateMessage.nodeBatchDeregister(nodeIDs: due, write: core.leaderWriteOptions),

@@ -41,9 +41,7 @@ struct NodeService: Service {
     if let refusal = refusal(of: change, bytes: request.body.byteCount, core) { throw RequestError.refused(refusal) }
     if core.deferIfWritePending(request, until: [.nodePool(change.nodePool)], &effects) { return }
     if let id = change.nodeID, core.deferIfWritePending(request, until: [.nodeRemoval(id)], &effects) { return }
-    if Self.isNewLease(change, request.body, core), core.deferIfWritePending(request, until: [.subnets], &effects) {
-      return
-    }
+    if Self.isNewLease(change, request.body, core), try awaitsSubnet(request, &core, &effects) { return }
     if change.previousRegistrant != nil || change.nodeID.flatMap({ clones.registering[$0] }) != nil {
       return checkForClone(change, request, &core, &effects)
     }

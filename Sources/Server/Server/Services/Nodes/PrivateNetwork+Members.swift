@@ -20,10 +20,12 @@ extension PrivateNetwork {
       if other.attribute(Attribute.key) == key { key = nil }
     }
     // The client's own wish counts for a node that was collected, or is newer than a restored backup.
-    let former = [state.node(node.id), node].compactMap { subnet($0?.attribute(Attribute.subnet)) }
+    let leasable = nodeSubnets
+    let wish = subnet(node.attribute(Attribute.subnet)).flatMap { leasable.contains($0) ? $0 : nil }
+    let former = [subnet(state.node(node.id)?.attribute(Attribute.subnet)), wish].compactMap(\.self)
     // Gaps are filled last, because their nodes may return.
-    let unused = taken.max().map { highest in subnets.filter { $0 > highest } } ?? []
-    let lease = (former + unused + subnets).first { !taken.contains($0) }
+    let unused = leasable.last(where: taken.contains).map { highest in leasable.filter { $0 > highest } } ?? []
+    let lease = (former + unused + leasable).first { !taken.contains($0) }
     var attributes = NameMap<String>()
     for (name, value) in try node.attributes.decoded() ?? [:] { attributes[name] = value }
     attributes[Attribute.key] = key
