@@ -4,6 +4,8 @@ import Daemon
 import Diagnostics
 import Flags
 import Joining
+import Runner
+import Workload
 
 /// `nomadd join`: reads the host, asks the cluster (`JoinInquiry`), performs the steps of `JoinPlan`, starts the agent,
 /// and waits until the cluster sees it.
@@ -54,13 +56,24 @@ struct JoinCommand {
     // A region that an earlier run has saved does not count as chosen by the operator for this run.
     let namesRegion =
       try host.isRegionGiven || setUp.configuration(without: ["region"]).region != AgentConfiguration().region
-    let queries = JoinQueries(
-      servers: try token.servers(), given: try setUp.configuration(), region: namesRegion ? host.region : nil)
+    let servers = try token.servers()
+    let given = try setUp.configuration()
+    let queries = JoinQueries(servers: servers, given: given, region: namesRegion ? host.region : nil)
+    let notice = try notice("an answer from \(servers.prefix(5).map(\.description).joined(separator: " or "))", servers)
+    defer { notice.cancel() }
     switch try JoinInquiry(token: token, state: host, queries: queries).run(on: &setUp) {
-    case .unconfirmed(let failure): return try startUnconfirmed(host, failure)
+    case .unconfirmed(let failure):
+      notice.cancel()
+      return try startUnconfirmed(host, failure)
     case .answered(let answers):
+      // A node that has run before may have its subnet, and one outside the network needs none.
+      let refusal = answers.received.grant.details.newNodeRefusal
+      if !refusal.isEmpty, given.isClient, host.client?.identity == nil, PrivateHost.unavailableReason == nil {
+        throw StartFailure(sentence: refusal + ". Then repeat this command; the token stays valid for that")
+      }
       if let sentence = HostFlaw.sentence(onClockOffset: answers.clockOffset) { printNote("Note: " + sentence) }
       try setUp.adoptAddress(answers, queries)
+      notice.cancel()
       for step in try JoinPlan.steps(host, answers) { try setUp.perform(step) }
       hasNewKey = answers.received.key != host.credentials?.key
       return try start(answers, queries)
@@ -83,6 +96,8 @@ struct JoinCommand {
     if role == .server, !details.hasLeader, !details.members.isEmpty {
       text += "    The servers had no leader when it asked; if that lasts, `nomad operator quorum` says why.\n"
     }
+    let notice = try notice("the cluster to see this host's agent", [answers.received.server])
+    defer { notice.cancel() }
     return try setUp.start(announcing: text, hidingArguments: true) { setUp in
       guard !waitsForLeader else { return }
       try setUp.awaitMembership {
@@ -91,6 +106,23 @@ struct JoinCommand {
         return try queries.absence(of: host, from: answers.received, at: setUp.now)
       }
     }
+  }
+
+  /// A firewall that drops packets looks like a slow peer, so the notice names every port that the host needs.
+  private func notice(_ awaited: String, _ servers: [SocketAddress]) throws -> WaitNotice {
+    let given = try setUp.configuration()
+    let ports = Set(servers.map(\.port)).sorted().map { "\($0)/tcp" }.joined(separator: ", ")
+    var ways = ["from this host to the servers: \(ports)"]
+    if given.isServer {
+      let gossip = "\(given.advertise.serf.port)/tcp, \(given.advertise.serf.port)/udp"
+      ways[0] += ", " + gossip
+      ways.append("from the servers to \(given.advertise.serf.host): \(given.advertise.rpc.port)/tcp, \(gossip)")
+    }
+    if given.isClient {
+      ways.append("to and from the other clients, for a private network: \(PrivateNetwork.tunnelPort)/udp")
+    }
+    let opening = "Waiting for \(awaited). If this lasts, check that the hosts' and the provider's firewalls pass:"
+    return WaitNotice(([opening] + ways).joined(separator: "\n    "))
   }
 
   /// Starts the agent although no server has confirmed that the host is still a member, since the cluster may be
