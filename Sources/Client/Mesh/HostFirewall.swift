@@ -1,3 +1,5 @@
+import Workload
+
 /// What a ufw or firewalld that denies by default has rules for.
 ///
 /// The agent opens no public port there: that would undo a rule by which the operator admits only some sources.
@@ -15,6 +17,14 @@ public struct HostFirewall: Sendable {
     program = .ufw
     rules = Self.rules(in: chain)
     trustsSome = rules.contains { $0.last == "ACCEPT" && Self.portList(of: $0) == nil }
+  }
+
+  /// From the output of `iptables-save`; nil unless ufw is on. Its chains stay when it is disabled, so the policy tells.
+  public init?(saved text: String) {
+    let lines = text.split(separator: "\n")
+    guard [":INPUT DROP ", ":ufw-user-input "].allSatisfy({ start in lines.contains { $0.hasPrefix(start) } })
+    else { return nil }
+    self.init(ufw: lines.filter { $0.hasPrefix("-A ufw-user-input ") }.joined(separator: "\n"))
   }
 
   /// From the output of `nft list ruleset inet`; nil unless firewalld runs, and denies by default.
@@ -38,8 +48,8 @@ public struct HostFirewall: Sendable {
     return ports.filter { !decided.contains($0.number) }
   }
 
-  /// The cause and the remedy, with a semicolon between them; nil without ports.
-  public func advice(toOpen ports: Set<HostPort>) -> String? {
+  /// The fault with the command that opens the ports; nil without ports.
+  public func advice(toOpen ports: Set<HostPort>) -> NetworkFault? {
     // The overview shortens a long text, which would cut the command.
     let names = ports.map(\.description).sorted().prefix(3)
     guard !names.isEmpty else { return nil }
@@ -48,7 +58,7 @@ public struct HostFirewall: Sendable {
       case .ufw: names.map { "ufw allow \($0)" }.joined(separator: " && ")
       case .firewalld: "firewall-cmd --permanent \(names.map { "--add-port=\($0) " }.joined())&& firewall-cmd --reload"
       }
-    return "the firewall blocks a job's public port \(names.joined(separator: ", ")); run '\(command)' there"
+    return NetworkFault(.publicPortBlocked, names.joined(separator: ", "), command: command)
   }
 
   private func mentions(_ port: HostPort) -> Bool {

@@ -21,7 +21,7 @@ public enum PrivateDevice {
 ///
 /// A packet must pass every table. So what is forbidden is in a table of its own, which neither ufw nor firewalld
 /// touches, and the rules in their tables can be few and wide.
-public struct PrivateFirewall: Sendable {
+public struct PrivateFirewall: Equatable, Sendable {
   private let network: PrivateNetwork
   private let subnet: PrivateNetwork.Subnet
   /// The ports of the host that the network may reach.
@@ -107,7 +107,7 @@ public struct PrivateFirewall: Sendable {
   }
 
   /// The firewall in `nft list ruleset inet` that only the operator can open, and how; nil if there is none.
-  public static func obstacle(in ruleset: String) -> String? {
+  public static func obstacle(in ruleset: String) -> NetworkFault? {
     let own = "\"\(PrivateDevice.prefix)*\""
     let needs = [
       ("input", "iifname \(own)"), ("output", "oifname \(own)"), ("forward", "iifname \(own)"),
@@ -117,7 +117,7 @@ public struct PrivateFirewall: Sendable {
       let name = table.prefix { $0 != " " }
       if name == "firewalld" {
         guard table.contains("chain filter_INPUT"), !table.contains("chain filter_IN_nomadd") else { continue }
-        return "firewalld blocks the private network; run: firewall-cmd --reload"
+        return NetworkFault(.firewalldBlocks)
       }
       var commands: [String] = []
       for chain in table.split(separator: "\n\tchain ") where chain.contains("policy drop;") {
@@ -129,8 +129,7 @@ public struct PrivateFirewall: Sendable {
         }
       }
       guard !commands.isEmpty else { continue }
-      return "the nftables table \"\(name)\" blocks the private network; add these rules to its file, and run: "
-        + "nft '\(commands.joined(separator: "; "))'"
+      return NetworkFault(.tableBlocks, String(name), command: "nft '\(commands.joined(separator: "; "))'")
     }
     return nil
   }

@@ -41,9 +41,16 @@ public struct TunnelPeers: Sendable {
     /// the peer's packets, which is the only one that works behind NAT.
     var endpointToTry: Int?
     var endpointInUse = ""
-    var receivedBytes = ""
+    /// Nil if the peer has answered since the device was read.
+    var receivedBytes: String? = ""
     /// The rounds in a row without any packet, without any echo, and with only the small echo.
     var silentRounds = 0, missedRounds = 0, narrowRounds = 0
+
+    var endpoints: [String] { (member.endpoints + member.observed).filter { !$0.contains("%") } }
+
+    func isAmong(_ replies: Set<Echo>) -> Bool {
+      replies.contains(Echo(subnet.node, isFull: false)) || replies.contains(Echo(subnet.node, isFull: true))
+    }
   }
 
   /// WireGuard repeats a handshake after 5 s, and two that start together can take three attempts.
@@ -88,25 +95,46 @@ public struct TunnelPeers: Sendable {
       let isNew = device.peers[peer.member.key]?.subnet != peer.subnet.description
       guard let attempt = peers[index].endpointToTry.take() ?? (isNew ? 0 : nil) else { continue }
       words += ["peer", peer.member.key]
-      let endpoints = (peer.member.endpoints + peer.member.observed).filter { !$0.contains("%") }
+      let endpoints = peer.endpoints
       if !endpoints.isEmpty { words += ["endpoint", endpoints[attempt % endpoints.count]] }
       if isNew { words += ["allowed-ips", peer.subnet.description, "persistent-keepalive", "25"] }
     }
     return words
   }
 
-  /// Takes the replies since the last call, and returns the requests to send.
-  public mutating func probe(replies: Set<Echo>, _ device: Device) -> [Echo] {
+  /// Whether a peer that has answered so far is not among the replies to the last probe.
+  public func missesReply(among replies: Set<Echo>) -> Bool {
+    peers.contains { $0.missedRounds == 0 && !$0.isAmong(replies) }
+  }
+
+  /// Whether `probe` needs the device beside these replies. It does not for a peer that goes on answering, nor for one
+  /// that has been reported and has no other endpoint to try.
+  public func needsDevice(after replies: Set<Echo>) -> Bool {
+    peers.contains { peer in
+      if peer.isAmong(replies) { return peer.missedRounds > 0 || peer.endpointInUse.isEmpty }
+      return peer.missedRounds < Self.roundsToReport || peer.endpoints.count > 1
+    }
+  }
+
+  /// Takes the replies since the last call, and returns the requests to send. `device` is nil if it was not read.
+  public mutating func probe(replies: Set<Echo>, _ device: Device?) -> [Echo] {
     peers = peers.map { peer in
       var peer = peer
-      let found = device.peers[peer.member.key]
       let hasFull = replies.contains(Echo(peer.subnet.node, isFull: true))
-      let hasAny = hasFull || replies.contains(Echo(peer.subnet.node, isFull: false))
+      let hasAny = peer.isAmong(replies)
       peer.missedRounds = hasAny ? 0 : peer.missedRounds + 1
       peer.narrowRounds = hasAny && !hasFull ? peer.narrowRounds + 1 : 0
+      guard let device else {
+        if hasAny { peer.receivedBytes = nil }
+        // An attempt that came late would replace the endpoint from which the peer has returned.
+        peer.endpointToTry = nil
+        return peer
+      }
+      let found = device.peers[peer.member.key]
       if hasAny { peer.endpointInUse = found?.endpoint ?? "" }
       let received = found?.receivedBytes ?? "0"
-      peer.silentRounds = ["0", peer.receivedBytes].contains(received) ? peer.silentRounds + 1 : 0
+      let isSilent = peer.receivedBytes.map { ["0", $0].contains(received) } ?? !hasAny
+      peer.silentRounds = isSilent ? peer.silentRounds + 1 : 0
       peer.receivedBytes = received
       if peer.silentRounds > 0, peer.silentRounds % Self.roundsPerEndpoint == 0 {
         peer.endpointToTry = peer.silentRounds / Self.roundsPerEndpoint

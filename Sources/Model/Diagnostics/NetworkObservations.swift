@@ -76,10 +76,11 @@ struct NetworkObservations {
     let limited = peers(blamedOn: position, in: narrow)
     var diagnostic = Diagnostic(.networkBroken, .error, node.name, "Its network has a fault.")
     if !unreached.isEmpty { diagnostic.summary = "Tasks on \(node.name) cannot reach those on \(listed(unreached))." }
-    if let parts = node.attribute(Attribute.fault)?.asClause.split(separator: "; ").map(String.init) {
+    if let sentence = node.attribute(Attribute.fault) {
       if closed[position] == nil, node.status == Node.ready { diagnostic.severity = .warning }
-      diagnostic.cause = parts.prefix(max(1, parts.count - 1)).joined(separator: "; ").asSentence
-      diagnostic.remedy = parts.dropFirst().last?.asSentence ?? "Look at the agent's log on that host."
+      let wording = NetworkFault(of: node)?.wording
+      diagnostic.cause = (wording?.cause ?? sentence).asSentence
+      diagnostic.remedy = wording?.remedy.asSentence ?? "Look at the agent's log on that host."
     } else if !unreached.isEmpty {
       diagnostic.cause = "Nothing passes the tunnel between these hosts, which uses UDP port \(port)."
       diagnostic.remedy =

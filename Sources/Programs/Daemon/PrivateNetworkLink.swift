@@ -38,6 +38,7 @@ final class PrivateNetworkLink {
     self.shell = shell
     self.network = network
     network.report = { [unowned self] in publish($0, $1) }
+    network.seeksServers = { [unowned shell] in shell.agent.client?.needsServers == true }
     describeNode()
   }
 
@@ -133,9 +134,8 @@ final class PrivateNetworkLink {
     suggestServers(from: reported)
     var attributes = reported
     if subnet == nil, failures == Self.failuresToReport {
-      let text = "the servers give it no subnet (\(refusal)); compare private_network on all hosts, or purge old nodes"
-      attributes.removeAll { $0.name == PrivateNetwork.Attribute.fault }
-      attributes.append(NodeAttribute(PrivateNetwork.Attribute.fault, text))
+      attributes.removeAll { $0.name.hasPrefix(PrivateNetwork.Attribute.fault) }
+      attributes += NetworkFault(.noSubnet, refusal).attributes
     }
     let fault = attributes.first { $0.name == PrivateNetwork.Attribute.fault }?.value
     if let fault, fault != loggedFault { shell.agent.effects.log.log(.warn, "network", fault) }

@@ -62,6 +62,37 @@ import Workload
     #expect(peers.attributes == [NodeAttribute(PrivateNetwork.Attribute.observed, "\(other)=203.0.113.9:5000")])
   }
 
+  @Test func `the device is read only while the probes give a reason`() {
+    var peers = peers { $0.observed = [] }
+    let reply: Set = [TunnelPeers.Echo(other.node, isFull: true)]
+    func reads(_ rounds: [Set<TunnelPeers.Echo>]) -> [Bool] {
+      rounds.map { replies in
+        let isRead = peers.needsDevice(after: replies)
+        _ = peers.probe(replies: replies, isRead ? device(received: 1) : nil)
+        return isRead
+      }
+    }
+    #expect(reads([reply, reply]) == [true, false])
+    #expect(peers.missesReply(among: []) && !peers.missesReply(among: reply))
+    #expect(reads([[], []]) == [true, true])
+    #expect(peers.changes(to: device()).last == "192.168.1.5:4647")
+    #expect(reads([[], [], [], []]) == [true, true, true, false])
+    #expect(peers.hasBrokenPath && !peers.missesReply(among: []))
+    #expect(reads([reply, reply]) == [true, false])
+  }
+
+  @Test func `the last sixteenth of a range is kept for services`() {
+    #expect([12, 14, 16, 20, 21].map { PrivateNetwork("10.0.0.0/\($0)")?.nodesMax } == [1920, 480, 120, 7, 3])
+    #expect(network.serviceSubnets.first?.description == "10.95.192.0/23")
+  }
+
+  @Test func `ufw counts only while it denies by default`() {
+    let chain = ":ufw-user-input - [0:0]\n-A ufw-user-input -p tcp --dport 81 -j ACCEPT\n-A other -p tcp --dport 80\n"
+    #expect(HostFirewall(saved: ":INPUT ACCEPT [0:0]\n" + chain) == nil)
+    let ufw = HostFirewall(saved: ":INPUT DROP [0:0]\n" + chain)
+    #expect(ufw?.overlooked([HostPort(80, .tcp), HostPort(81, .tcp)], hasPublicAddress: true) == [HostPort(80, .tcp)])
+  }
+
   @Test func `a path that drops full packets is reported`() {
     var peers = peers()
     for round in 1...5 { _ = peers.probe(replies: [.init(other.node, isFull: false)], device(received: round)) }
@@ -126,7 +157,7 @@ import Workload
     let closed: Set = [HostPort(80, .tcp), HostPort(4646, .udp)]
     let ports = closed.union(HostPort.both(443) + [HostPort(81, .tcp), HostPort(4647, .tcp)])
     #expect(ufw.overlooked(ports, hasPublicAddress: true) == closed)
-    #expect(ufw.advice(toOpen: closed)?.contains("'ufw allow 4646/udp && ufw allow 80/tcp'") == true)
+    #expect(ufw.advice(toOpen: closed)?.description.contains("'ufw allow 4646/udp && ufw allow 80/tcp'") == true)
     #expect(ufw.advice(toOpen: ufw.overlooked(ports, hasPublicAddress: false)) == nil)
   }
 
@@ -142,10 +173,11 @@ import Workload
 
   @Test func `a firewall that only the operator can open is named`() {
     let table = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy drop;\n"
-    #expect(PrivateFirewall.obstacle(in: table)?.contains("\"filter\"") == true)
+    #expect(PrivateFirewall.obstacle(in: table)?.description.contains("\"filter\"") == true)
     #expect(PrivateFirewall.obstacle(in: table + "\t\tiifname \"nomad-*\" accept\n") == nil)
     let forward = "\tchain through {\n\t\ttype filter hook forward priority filter; policy drop;\n"
-    let advice = PrivateFirewall.obstacle(in: table + "\t\tiifname \"nomad-*\" accept\n\t}\n" + forward) ?? ""
+    let advice =
+      PrivateFirewall.obstacle(in: table + "\t\tiifname \"nomad-*\" accept\n\t}\n" + forward)?.description ?? ""
     #expect(advice.contains("insert rule inet filter through") && !advice.contains("filter input"))
   }
 }

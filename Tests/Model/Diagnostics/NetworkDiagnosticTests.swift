@@ -28,9 +28,13 @@ import Workload
   }
 
   @Test func `a fault and lost full packets have their own remedies`() throws {
-    let faulty = try network([[Attribute.fault: "there is no wg; install it"], [Attribute.unreachable: "s0"]])
-    #expect(faulty.said == ["error n0: Tasks on n0 cannot reach those on n1. There is no wg."])
-    #expect(faulty.diagnostic.remedy == "Install it.")
+    var report = NameMap<String>()
+    for each in NetworkFault(.tableBlocks, "mine", command: "nft 'a; b'").attributes { report[each.name] = each.value }
+    let faulty = try network([report])
+    #expect(faulty.diagnostic.cause == "The nftables table \"mine\" blocks the private network.")
+    #expect(faulty.diagnostic.remedy == "Add these rules to its file, and run: nft 'a; b'.")
+    let uncoded = try network([[Attribute.fault: "there is no wg; install it"], [Attribute.unreachable: "s0"]])
+    #expect(uncoded.said == ["error n0: Tasks on n0 cannot reach those on n1. There is no wg; install it."])
     #expect(try network([[:], [Attribute.dropsFullPackets: "s0"]]).diagnostic.remedy.contains("MTU"))
   }
 

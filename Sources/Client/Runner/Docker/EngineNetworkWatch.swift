@@ -45,7 +45,7 @@ final class EngineNetworkWatch {
   private var isLooking = false
   private var isClosed = false
 
-  /// A look starts one process for each tool.
+  /// A look starts one process for each tool, if the firewall has changed.
   private static let interval = Interval.seconds(10)
   /// A fault must last this long to be reported, because rules and devices also disappear while somebody reloads them,
   /// and when the container ends.

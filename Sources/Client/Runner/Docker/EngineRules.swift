@@ -8,11 +8,19 @@ struct EngineRules: Sendable {
   enum Tool: CaseIterable, Sendable {
     case iptables, nft
 
+    private static let lastSaved = RulesetCache<EngineRules>(), lastRuleset = RulesetCache<EngineRules>()
+
     /// Blocks the calling thread.
     func read() throws(TaskFailure) -> EngineRules {
       switch self {
-      case .iptables: EngineRules(saved: try HostNetwork.savedFirewall())
-      case .nft: EngineRules(ruleset: try HostNetwork.inetRuleset())
+      case .iptables:
+        try Self.lastSaved.value(at: .ofIPTables) { () throws(TaskFailure) in
+          EngineRules(saved: try HostNetwork.savedFirewall())
+        }
+      case .nft:
+        try Self.lastRuleset.value(at: .current) { () throws(TaskFailure) in
+          EngineRules(ruleset: try HostNetwork.inetRuleset())
+        }
       }
     }
   }

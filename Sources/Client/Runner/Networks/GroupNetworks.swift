@@ -20,7 +20,7 @@ final class GroupNetworks {
   private var failures: [String] = []
   private var timer: DelayedCall?
 
-  /// How often the host's network is compared with the recorded state and repaired. Each time, `iptables-save` runs.
+  /// How often the host's network is compared with the recorded state and repaired.
   private static let comparisonInterval = Interval.seconds(10)
 
   /// `report` gets the outcome of each `connect`, and a network whose address has changed in a repair.

@@ -28,19 +28,42 @@ enum HostNetwork {
     return try body()
   }
 
-  static func firewall() throws(TaskFailure) -> FirewallRules { FirewallRules(saved: try savedFirewall()) }
+  enum IPTables { case missing, legacy, nftables }
+
+  /// Which variant the host had when it was first needed.
+  static let iptables: IPTables = {
+    let run = ProgramCall(["iptables", "-V"])
+    guard run.isSuccess else { return .missing }
+    return String(decoding: run.output, as: UTF8.self).contains("nf_tables") ? .nftables : .legacy
+  }()
+
+  private static let lastRules = RulesetCache<FirewallRules>()
+  private static let lastSaved = RulesetCache<Result<String, TaskFailure>>()
+  private static let lastRuleset = RulesetCache<String>()
+
+  static func firewall() throws(TaskFailure) -> FirewallRules {
+    try lastRules.value(at: .ofIPTables) { () throws(TaskFailure) in FirewallRules(saved: try savedFirewall()) }
+  }
 
   /// What `iptables-save` prints.
   static func savedFirewall() throws(TaskFailure) -> String {
-    let run = ProgramCall(["iptables-save"], outputBytesMax: 64 << 20)
-    guard run.isSuccess else { throw TaskFailure(.setup, "iptables-save: \(run.errors)") }
-    return String(decoding: run.output, as: UTF8.self)
+    try lastSaved.value(at: .ofIPTables) { () throws(TaskFailure) in
+      let saved = Result { () throws(TaskFailure) in try listing(["iptables-save"]) }
+      // Only the lack of the program is a failure that lasts.
+      return iptables == .missing ? saved : .success(try saved.get())
+    }.get()
   }
 
   /// The tables of the family `inet`, which `iptables-save` does not show, without the elements of their sets.
   static func inetRuleset() throws(TaskFailure) -> String {
-    let run = ProgramCall(["nft", "--terse", "list", "ruleset", "inet"], outputBytesMax: 64 << 20)
-    guard run.isSuccess else { throw TaskFailure(.setup, "nft: \(run.errors)") }
+    try lastRuleset.value(at: .current) { () throws(TaskFailure) in
+      try listing(["nft", "--terse", "list", "ruleset", "inet"])
+    }
+  }
+
+  private static func listing(_ words: [String]) throws(TaskFailure) -> String {
+    let run = ProgramCall(words, outputBytesMax: 64 << 20)
+    guard run.isSuccess else { throw TaskFailure(.setup, "\(words[0]): \(run.errors)") }
     return String(decoding: run.output, as: UTF8.self)
   }
 

@@ -2,6 +2,7 @@ import Base
 import Client
 import Glibc
 import Mesh
+import Synchronization
 import Workload
 
 /// A program that listens on a port of the host.
@@ -57,7 +58,19 @@ public struct PortHolder: Hashable, Sendable {
   /// The host's listening sockets. Blocks.
   static func listeners() -> [Listener] { listeners(of: .tcp) + listeners(of: .udp) }
 
+  /// For `/proc/net/tcp` the kernel walks its whole table of connections, which takes milliseconds even if it is empty.
+  private static let lastTCP = Mutex<(fingerprint: [UInt8], listeners: [Listener])>(([], []))
+
   static func listeners(of transport: HostPort.Transport) -> [Listener] {
+    guard transport == .tcp, let fingerprint = Netlink.listenersFingerprint else { return readListeners(of: transport) }
+    let last = lastTCP.withLock { $0 }
+    if last.fingerprint == fingerprint { return last.listeners }
+    let found = readListeners(of: .tcp)
+    if !found.isEmpty, Netlink.listenersFingerprint == fingerprint { lastTCP.withLock { $0 = (fingerprint, found) } }
+    return found
+  }
+
+  private static func readListeners(of transport: HostPort.Transport) -> [Listener] {
     let state = transport == .tcp ? listening : unconnected
     return [transport.rawValue, transport.rawValue + "6"].flatMap { name in
       listeners(in: FileBytes.read("/proc/net/\(name)", maximum: 1 << 30) ?? "", state: state)

@@ -1,7 +1,9 @@
 """What `join` says when a firewall or a full range keeps its host out. The range has room for three nodes."""
-from harness import eventually, expect, expect_in, in_turn, marks
+from harness import Steps, eventually, expect, expect_in, in_turn, marks
 
 from .site import routed
+
+STEPS = Steps()
 
 
 def join_behind(host, closed, token, *said):
@@ -14,12 +16,14 @@ def join_behind(host, closed, token, *said):
     eventually(lambda: expect_in((host.root / "said").read_text(), "succeeded"))
 
 
+@STEPS.add
 def a_client_names_the_port_of_the_server(server):
     host, = routed("second")
     join_behind(host, server, server.token("client"), f"Waiting for an answer from {server.address}:4647",
                 "to the servers: 4647/tcp\n", "4647/udp")
 
 
+@STEPS.add
 def a_full_range_is_named_and_the_token_stays_valid(server):
     last, late = routed("last", "late")
     last.join(server.token("client"))
@@ -32,6 +36,7 @@ def a_full_range_is_named_and_the_token_stays_valid(server):
     eventually(lambda: expect_in(last.journal.read_text(), "is full"))
 
 
+@STEPS.add
 def a_server_names_its_own_ports_too(server):
     host, = routed("peer")
     join_behind(host, host, server.token("server"), "Waiting for the cluster",
@@ -43,5 +48,4 @@ def test_join_limits(package):
     server, = routed("first")
     (server.config / "quick.hcl").write_text('server {\n  min_heartbeat_ttl = "2s"\n}\n')
     server.run("nomadd init --client --private-network 10.92.0.0/21")
-    in_turn([a_client_names_the_port_of_the_server, a_full_range_is_named_and_the_token_stays_valid,
-             a_server_names_its_own_ports_too], server)
+    in_turn(STEPS, server)

@@ -42,31 +42,15 @@ public struct PrivateHost: Sendable {
 
   // MARK: The firewall
 
-  /// Nil unless ufw or firewalld denies by default. `ruleset` is from `HostNetwork.inetRuleset`.
-  static func ownFirewall(_ ruleset: String) -> HostFirewall? {
-    if let firewalld = HostFirewall(firewalld: ruleset) { return firewalld }
-    // ufw's chains stay when it is disabled, so the policy tells whether it is on.
-    let chain = ProgramCall(["iptables", "-w", "-S", "ufw-user-input"], outputBytesMax: 1 << 20)
-    guard chain.isSuccess, ProgramCall(["iptables", "-w", "-S", "INPUT"]).output.starts(with: "-P INPUT DROP".utf8)
-    else { return nil }
-    return HostFirewall(ufw: String(decoding: chain.output, as: UTF8.self))
-  }
-
-  /// Returns what is left for the operator to do about the host's own firewall.
-  func apply(_ firewall: PrivateFirewall, to ruleset: String) throws(TaskFailure) -> String? {
-    if let script = firewall.script(replacing: ruleset) { try Self.run(["nft", "-f", "-"], script) }
-    do throws(TaskFailure) {
-      try writeZone()
-      for rule in PrivateFirewall.passes(for: network).map({ $0.fields(separatedBy: " ") }) {
-        // Only a missing rule gives 1. A host without iptables has nothing there to pass.
-        guard ProgramCall(["iptables", "-w", "-C"] + rule).exitCode == 1 else { continue }
-        try Self.run(["iptables", "-w", "-I"] + rule)
-      }
-    } catch {
-      // Tasks are private without these, and most hosts have nothing to pass.
-      return error.text
+  /// Adds `PrivateFirewall.passes`. `saved` is what `iptables-save` prints.
+  func addPasses(missingFrom saved: String) throws(TaskFailure) {
+    let lines = saved.split(separator: "\n")
+    for pass in PrivateFirewall.passes(for: network) where !lines.contains("-A \(pass)") {
+      let rule = pass.fields(separatedBy: " ")
+      // Only a missing rule gives 1. A host without iptables has nothing there to pass.
+      guard ProgramCall(["iptables", "-w", "-C"] + rule).exitCode == 1 else { continue }
+      try Self.run(["iptables", "-w", "-I"] + rule)
     }
-    return PrivateFirewall.obstacle(in: ruleset)
   }
 
   /// Gives firewalld, if it is installed, a zone for its next start or reload. The operator's additions to it stay.
@@ -99,32 +83,37 @@ public struct PrivateHost: Sendable {
     }
   }
 
-  /// Makes the WireGuard device and gives it its peers. Returns it as it was found.
-  func makeTunnel(for subnet: PrivateNetwork.Subnet, key: TunnelKey, peers: inout TunnelPeers) throws(TaskFailure)
-    -> TunnelPeers.Device
-  {
+  /// Makes the WireGuard device, and returns its index; nil if the host has no WireGuard.
+  func makeTunnel() throws(TaskFailure) -> Int? {
     let name = PrivateDevice.tunnel
-    if try NetworkAttachment.device(name) == nil,
-      !ProgramCall(["ip", "link", "add", name, "type", "wireguard"]).isSuccess
-    {
+    if let device = try NetworkAttachment.device(name) { return Int(device.index) }
+    if !ProgramCall(["ip", "link", "add", name, "type", "wireguard"]).isSuccess {
       // It goes into the background, outlives the agent, and ends when its device is deleted.
-      let start = ProgramCall(["setsid", "--wait", "wireguard-go", name])
-      guard start.isSuccess else {
-        throw TaskFailure(.setup, "the kernel has no WireGuard; install wireguard-go, and let it open /dev/net/tun")
-      }
+      guard ProgramCall(["setsid", "--wait", "wireguard-go", name]).isSuccess else { return nil }
     }
+    return try NetworkAttachment.device(name).map { Int($0.index) }
+  }
+
+  /// Gives the WireGuard device its key and its peers. Returns it as it was found.
+  func configureTunnel(key: TunnelKey, peers: inout TunnelPeers) throws(TaskFailure) -> TunnelPeers.Device {
+    let name = PrivateDevice.tunnel
     let device = TunnelPeers.Device(dump: try Self.run(["wg", "show", name, "dump"]))
     var words = device.publicKey == key.publicKey ? [] : ["private-key", "/dev/stdin"]
     if device.port != PrivateNetwork.tunnelPort { words += ["listen-port", "\(PrivateNetwork.tunnelPort)"] }
     words += peers.changes(to: device)
     if !words.isEmpty { try Self.run(["wg", "set", name] + words, key.secret) }
+    return device
+  }
+
+  /// Gives the WireGuard device its address and its route.
+  func raiseTunnel(for subnet: PrivateNetwork.Subnet) throws(TaskFailure) {
+    let name = PrivateDevice.tunnel
     // Podman refuses a subnet that the prefix of an address covers, so the range is only a route.
     var commands = try raising(name, address: subnet.node, prefixLength: 32)
     if !commands.isEmpty || !hasRoute(through: name) {
       commands.append("route replace \(network) dev \(name) src \(subnet.node)")
     }
     try Self.change(commands)
-    return device
   }
 
   func removeTunnel() throws(TaskFailure) {
@@ -159,11 +148,11 @@ public struct PrivateHost: Sendable {
     if !commands.isEmpty { try run(["ip", "-batch", "-"], commands.map { $0 + "\n" }.joined()) }
   }
 
-  @discardableResult private static func run(_ words: [String], _ input: String = "") throws(TaskFailure) -> String {
+  @discardableResult static func run(_ words: [String], _ input: String = "") throws(TaskFailure) -> String {
     let call = ProgramCall(words, input: Array(input.utf8), outputBytesMax: 1 << 20)
     guard call.isSuccess else {
       let reason = call.errors.prefix { $0 != "\n" }
-      throw TaskFailure(.setup, "\(words[0]) has failed with \"\(reason)\"; correct that, and the agent tries again")
+      throw TaskFailure(.setup, "\(words[0]) has failed with \"\(reason)\"")
     }
     return String(decoding: call.output, as: UTF8.self)
   }

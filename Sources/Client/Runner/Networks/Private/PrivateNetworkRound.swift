@@ -3,7 +3,22 @@ import Client
 import Mesh
 import Workload
 
-/// One comparison of the host with what the private network needs. It blocks, and carries its memory to the next one.
+/// What a round looks at, beside what has changed in its input.
+struct NetworkChecks: OptionSet, Sendable {
+  let rawValue: UInt8
+
+  /// What the kernel does not announce: the sockets of tasks, and the paths to peers. It comes at a steady pace.
+  static let tick = NetworkChecks(rawValue: 1)
+  /// Links, addresses and routes.
+  static let devices = NetworkChecks(rawValue: 2)
+  /// The rules that let the network pass the host's own firewall.
+  static let passes = NetworkChecks(rawValue: 4)
+  /// WireGuard's own settings.
+  static let peers = NetworkChecks(rawValue: 8)
+}
+
+/// One comparison of the host's rules and bridge with what the tasks need. It blocks, and carries its memory to the
+/// next one. With no checks due, it only loads the table if that differs.
 struct PrivateNetworkRound: Sendable {
   struct Input: Sendable {
     var saved: SavedNetwork
@@ -12,7 +27,7 @@ struct PrivateNetworkRound: Sendable {
     var starting: [TaskSpecification]
     /// The processes of the running tasks on the host's network, by the names of their leases.
     var onHost: [String: TaskProcesses]
-    var probes: Bool
+    var due: NetworkChecks
   }
 
   let host: PrivateHost
@@ -20,17 +35,21 @@ struct PrivateNetworkRound: Sendable {
   /// The ports at which the agent serves tasks, besides DNS.
   let agentPorts: [Int]
   private(set) var key = TunnelKey()
-  private(set) var peers = TunnelPeers()
   /// The ports of `Input.starting`, by the names of their leases.
   private(set) var newPorts: [String: TaskLeases.Ports] = [:]
   /// Why no task may start: it would have no network, or an open one.
-  private(set) var failure: String?
+  private(set) var failure: NetworkFault?
   /// What else is wrong.
-  private(set) var fault: String?
+  var fault: NetworkFault? { rules.fault ?? saveFault }
+  /// How to open the public ports of tasks on the host's network, if the host's own firewall blocks any.
+  private(set) var advice: NetworkFault?
 
-  private var endpoints: [String] = []
-  private var socket: EchoSocket?
+  private var rules = LoadedFirewall()
+  /// The subnet for which the last round has succeeded.
+  private var built: PrivateNetwork.Subnet?
+  private var stored: SavedNetwork?
   private var written: [UInt8] = []
+  private var saveFault: NetworkFault?
   private var listening = ListeningPorts()
 
   init(_ host: PrivateHost, path: String, agentPorts: [Int]) {
@@ -46,43 +65,31 @@ struct PrivateNetworkRound: Sendable {
     key = saved.key
     newPorts = [:]
     failure = nil
-    fault = nil
     if let subnet = saved.subnet(ofNode: input.node.id, in: host.network) {
-      var ruleset = ""
+      let due = built.take() == subnet && input.starting.isEmpty ? input.due : [.tick, .devices, .passes]
+      if due.contains(.tick) { findListeningPorts(of: input.onHost) }
+      let firewall = firewall(for: subnet, &saved.leases, input)
       do throws(TaskFailure) {
-        let firewall = firewall(for: subnet, &saved.leases, input)
-        ruleset = try HostNetwork.inetRuleset()
-        fault = try host.apply(firewall, to: ruleset)
-        try host.makeBridge(for: subnet)
+        try rules.load(firewall)
+        if due.contains(.passes) { rules.pass(host) }
+        if due.contains(.devices) { try host.makeBridge(for: subnet) }
+        built = subnet
       } catch {
-        failure = error.text
+        failure = NetworkFault(.hostError, error.text)
       }
-      // This goes on after a failure, so that a banned node is still removed.
-      do throws(TaskFailure) { try connect(subnet, input) } catch { fault = error.text }
-      // The overview would take any fault for the cause of a broken path.
-      if fault == nil, !peers.hasBrokenPath { fault = adviceOnPublicPorts(saved.leases, ruleset) }
+      advice = adviceOnPublicPorts(saved.leases)
     }
-    let bytes = saved.packed
-    if bytes == written || FileBytes.replaceAtomically(path, with: bytes) {
-      written = bytes
-    } else if fault == nil {
-      fault = TaskDirectory.failure("write \(path)").text + "; make room, or a reboot will need the servers"
-    }
+    if saved != stored || saveFault != nil { store(saved) }
   }
 
-  private mutating func connect(_ subnet: PrivateNetwork.Subnet, _ input: Input) throws(TaskFailure) {
-    let members = key.secret.isEmpty ? [] : input.saved.members
-    peers.follow(members, in: host.network, own: subnet, hasMoved: endpoints != input.node.endpoints)
-    endpoints = input.node.endpoints
-    guard !peers.isEmpty else {
-      try host.removeTunnel()
-      guard key.secret.isEmpty, input.saved.members.count > 1 else { return }
-      throw TaskFailure(.setup, "the tunnel needs the program wg; install wireguard-tools")
+  private mutating func store(_ saved: SavedNetwork) {
+    // Not every difference is one in the file.
+    let bytes = saved.packed
+    if bytes == written || FileBytes.replaceAtomically(path, with: bytes) {
+      (stored, written, saveFault) = (saved, bytes, nil)
+    } else {
+      saveFault = NetworkFault(.cannotSave, TaskDirectory.failure("write \(path)").text)
     }
-    let device = try host.makeTunnel(for: subnet, key: key, peers: &peers)
-    if socket?.address != subnet.node { socket = try EchoSocket(from: subnet.node) }
-    guard input.probes, let socket else { return }
-    peers.probe(replies: socket.takeReplies(), device).forEach(socket.send)
   }
 
   private mutating func firewall(for subnet: PrivateNetwork.Subnet, _ leases: inout TaskLeases, _ input: Input)
@@ -98,8 +105,7 @@ struct PrivateNetworkRound: Sendable {
     var firewall = PrivateFirewall(host.network, subnet)
     firewall.admitted.formUnion((agentPorts + leases.ports.flatMap(\.admitted)).flatMap(HostPort.both))
     firewall.hidden.formUnion(leases.ports.flatMap(\.hidden).flatMap(HostPort.both))
-    findListeningPorts(of: input.onHost)
-    for (name, ports) in listening.ports {
+    for (name, ports) in listening.ports where input.onHost[name] != nil {
       firewall.admitted.formUnion(ports)
       firewall.hidden.formUnion(ports.subtracting(leases.ports(of: name)?.exposed.flatMap(HostPort.both) ?? []))
     }
@@ -124,12 +130,11 @@ struct PrivateNetworkRound: Sendable {
     }
   }
 
-  /// How to open the public ports of tasks on the host's network, if the host's own firewall blocks any.
-  private func adviceOnPublicPorts(_ leases: TaskLeases, _ ruleset: String) -> String? {
+  private func adviceOnPublicPorts(_ leases: TaskLeases) -> NetworkFault? {
+    guard let own = rules.own else { return nil }
     let tasks = listening.ports.compactMap { name, ports in
       leases.ports(of: name).map { (lease: $0, ports: ports.intersection($0.exposed.flatMap(HostPort.both))) }
     }
-    guard tasks.contains(where: { !$0.ports.isEmpty }), let own = PrivateHost.ownFirewall(ruleset) else { return nil }
     let blocked = tasks.flatMap { own.overlooked($0.ports, hasPublicAddress: $0.lease.hasPublicAddress) }
     return own.advice(toOpen: Set(blocked))
   }

@@ -6,8 +6,10 @@ import Reactor
 import Wire
 import Workload
 
-/// Keeps this node's part of the private network in order, with one `PrivateNetworkRound` at a time: whenever something
-/// changes, and every few seconds. No packet passes through the agent.
+/// Keeps this node's part of the private network in order, when its tasks or members change, when the kernel announces
+/// a change, and every few seconds. No packet passes through the agent.
+///
+/// One `PrivateNetworkRound` runs at a time, and hands on to one `TunnelRound`. The next does not wait for that.
 public final class PrivateNetworkShell {
   /// What the network needs to know about the client.
   public struct Node: Equatable, Sendable {
@@ -25,6 +27,8 @@ public final class PrivateNetworkShell {
 
   /// Receives the node's subnet, if tasks can use it, and its attributes after each round.
   public var report: (PrivateNetwork.Subnet?, [NodeAttribute]) -> Void = { _, _ in }
+  /// Whether the client has lost its servers. The tunnel may then be the first to learn where they have moved.
+  public var seeksServers: () -> Bool = { false }
   var tasks: () -> [TaskID: TaskProcesses?] = { [:] }
 
   private let loop: Loop
@@ -32,10 +36,20 @@ public final class PrivateNetworkShell {
   private var saved: SavedNetwork
   private var node: Node?
   private var waiting: [(task: TaskSpecification, resume: (Result<IPAddress?, TaskFailure>) -> Void)] = []
-  private var timer: DelayedCall?
-  private var isRunning = false, isStale = false, isProbeDue = false, isClosed = false
+  private var tunnel: TunnelRound
+  /// Nil until the rules have had their first round, which must come before the tunnel.
+  private var tunnelInput: TunnelRound.Input?
+  private let changes: NetworkChanges
+  private var timer: DelayedCall?, replyTimer: DelayedCall?
+  private var ticks = 0
+  private var due: NetworkChecks = [], tunnelDue: NetworkChecks = []
+  private var isRunning = false, isStale = false, isTunnelRunning = false, isClosed = false
 
   private static let interval = Interval.seconds(5)
+  /// After so many intervals, the devices and WireGuard are compared without a known cause.
+  private static let ticksPerComparison = 6
+  /// When a probe's reply is this late, WireGuard is compared at once.
+  private static let replyTimeout = Interval.milliseconds(750)
 
   /// Nil without a private network. If the last run had another one, this first removes that, and blocks meanwhile.
   init?(_ settings: RunnerSettings, on loop: Loop) throws(TaskFailure) {
@@ -50,7 +64,10 @@ public final class PrivateNetworkShell {
     self.saved = saved
     self.loop = loop
     round = PrivateNetworkRound(PrivateHost(network), path: path, agentPorts: settings.network.agentPorts)
-    scheduleProbe()
+    tunnel = TunnelRound(PrivateHost(network))
+    changes = NetworkChanges(on: loop)
+    changes.changed = { [weak self] in self?.beginRound(.passes) }
+    scheduleTick()
   }
 
   /// Nothing happens before the first call.
@@ -91,25 +108,32 @@ public final class PrivateNetworkShell {
   func close() {
     isClosed = true
     timer?.cancel()
+    replyTimer?.cancel()
+    changes.close()
   }
 
   private var subnet: PrivateNetwork.Subnet? { node.flatMap { saved.subnet(ofNode: $0.id, in: round.host.network) } }
 
-  private func scheduleProbe() {
+  private func scheduleTick() {
     timer = DelayedCall(on: loop, after: Self.interval) { [weak self] in
       guard let self else { return }
       saved.leases.age(running: Set(tasks().keys.map(\.leaseName)))
-      isProbeDue = true
-      beginRound()
-      scheduleProbe()
+      ticks = (ticks + 1) % Self.ticksPerComparison
+      if ticks == 0 { due.formUnion([.devices, .peers]) }
+      if seeksServers() { due.insert(.peers) }
+      beginRound([.tick, .passes])
+      scheduleTick()
     }
   }
 
-  private func beginRound() {
+  private func beginRound(_ checks: NetworkChecks = []) {
+    due.formUnion(checks)
+    if !checks.isEmpty, changes.takeDeviceChange() { due.insert(.devices) }
     isStale = true
     guard !isRunning, !isClosed, let node else { return }
     let subnet = subnet
-    let admitted = subnet == nil ? [] : waiting
+    // Tasks wait for the tunnel's first round, so that they reach other nodes from their start.
+    let admitted = subnet == nil || subnet != tunnel.input?.subnet ? [] : waiting
     waiting.removeFirst(admitted.count)
     var onHost: [String: TaskProcesses] = [:]
     for (id, processes) in tasks() where saved.leases.ports(of: id.leaseName)?.usesHostNetwork == true {
@@ -122,10 +146,10 @@ public final class PrivateNetworkShell {
       return saved.leases.addressNumber(of: task.id.leaseName).flatMap { subnet?.container($0) }
     }
     let input = PrivateNetworkRound.Input(
-      saved: saved, node: node, starting: admitted.map(\.task), onHost: onHost, probes: isProbeDue)
+      saved: saved, node: node, starting: admitted.map(\.task), onHost: onHost, due: due)
     isRunning = true
     isStale = false
-    isProbeDue = false
+    due = []
     loop.submitWork(in: .host) { [round] () -> PrivateNetworkRound in
       var round = round
       round.perform(input)
@@ -135,11 +159,16 @@ public final class PrivateNetworkShell {
       round = finished
       saved.key = round.key
       for (name, ports) in round.newPorts { saved.leases.begin(name, with: ports) }
-      // A new node takes no work until it has its bridge and its rules.
-      report(round.failure == nil ? subnet : nil, attributes(of: node, in: subnet))
+      // The tunnel goes on after a failure, so that a banned node is still removed.
+      tunnelInput = subnet.map {
+        TunnelRound.Input(subnet: $0, key: round.key, members: input.saved.members, endpoints: node.endpoints)
+      }
+      beginTunnelRound(input.due.subtracting(.passes))
+      publish()
       for ((task, resume), address) in zip(admitted, addresses) {
         let isFull = task.needsPrivateAddress && address == nil
-        let reason = round.failure ?? (isFull ? "all 253 addresses for containers are in use; add a node" : nil)
+        let reason =
+          round.failure?.description ?? (isFull ? "all 253 addresses for containers are in use; add a node" : nil)
         resume(
           reason.map { .failure(TaskFailure(.setup, "private network: \($0)", isFinal: false)) } ?? .success(address))
       }
@@ -148,13 +177,51 @@ public final class PrivateNetworkShell {
     }
   }
 
+  private func beginTunnelRound(_ checks: NetworkChecks = []) {
+    tunnelDue.formUnion(checks)
+    guard !isTunnelRunning, let input = tunnelInput, input != tunnel.input || !tunnelDue.isEmpty else { return }
+    let due = tunnelDue
+    tunnelDue = []
+    isTunnelRunning = true
+    loop.submitWork(in: .host) { [tunnel] () -> TunnelRound in
+      var tunnel = tunnel
+      tunnel.perform(input, due)
+      return tunnel
+    } completion: { [self] (finished: TunnelRound) in
+      guard !isClosed else { return }
+      tunnel = finished
+      isTunnelRunning = false
+      if due.contains(.tick), !tunnel.peers.isEmpty, tunnel.fault == nil { awaitReplies() }
+      publish()
+      if !waiting.isEmpty { beginRound() }
+      beginTunnelRound()
+    }
+  }
+
+  private func awaitReplies() {
+    replyTimer?.cancel()
+    replyTimer = DelayedCall(on: loop, after: Self.replyTimeout) { [weak self] in
+      guard let self, !isTunnelRunning, tunnel.missesReply() else { return }
+      beginTunnelRound(.peers)
+    }
+  }
+
+  /// A new node takes no work until it has its bridge and its rules, and has tried to make its tunnel.
+  private func publish() {
+    let subnet = tunnelInput?.subnet
+    guard let node, subnet == nil || subnet == tunnel.input?.subnet else { return }
+    report(round.failure == nil ? subnet : nil, attributes(of: node, in: subnet))
+  }
+
   private func attributes(of node: Node, in subnet: PrivateNetwork.Subnet?) -> [NodeAttribute] {
     typealias Attribute = PrivateNetwork.Attribute
     let own: [NodeAttribute] = [
       NodeAttribute(Attribute.subnet, subnet?.description ?? ""), NodeAttribute(Attribute.key, saved.key.publicKey),
       NodeAttribute(Attribute.endpoints, node.endpoints.joined(separator: ",")),
-      NodeAttribute(Attribute.fault, round.failure ?? round.fault ?? ""),
     ]
-    return own.filter { !$0.value.isEmpty } + round.peers.attributes
+    // The overview would take the advice for the cause of a broken path.
+    let advice = tunnel.peers.hasBrokenPath ? nil : round.advice
+    let fault = [round.failure, tunnel.fault, round.fault, advice].compactMap(\.self).first
+    return own.filter { !$0.value.isEmpty } + (fault?.attributes ?? []) + tunnel.peers.attributes
   }
 }
