@@ -167,7 +167,8 @@ let package = Package(
     module("Simulators/RaftSimulator", ["Raft"], in: "Tools"),
     module("Simulators/Simulator", ["Agent", "Discovery"], in: "Tools"),
     executable(
-      "Bench/nomad-bench", ["APIClient", "CAllocations", "CBench", "Discovery", "Harness", "Reactor", "Server"],
+      "Bench/nomad-bench",
+      ["APIClient", "CAllocations", "CBench", "Discovery", "Harness", "Membership", "RPC", "Reactor", "Workload"],
       in: "Tools"),
     module("Build/Distribution", ["Product", "nomad-bench"], in: "Tools"),
     executable("Testing/nomad-fuzz", ["Flags", "Harness", "Region"], in: "Tools"),

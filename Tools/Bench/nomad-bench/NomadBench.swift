@@ -18,9 +18,6 @@ import Glibc
   private static let developerCommands: [Entry] = [
     (CrowdCommand.command, { try CrowdCommand(flags: $0).run() }),
     (WriteCommand.command, { try WriteCommand(flags: $0).run() }),
-    (HeartbeatsCommand.command, { try HeartbeatsCommand(flags: $0).run() }),
-    (SchedulerCommand.command, { try SchedulerCommand.run($0) }),
-    (PushCommand.command, { try PushCommand(flags: $0).run() }),
     (GossipCommand.command, { try GossipCommand(flags: $0).run() }),
     (GossipPeerCommand.command, { try GossipPeerCommand(flags: $0).run() }),
     (AllocationsCommand.command, { try AllocationsCommand(flags: $0).run() }),

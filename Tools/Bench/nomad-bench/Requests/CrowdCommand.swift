@@ -121,7 +121,6 @@ private final class Crowd: LoopDelegate {
         case .failure(_, let text), .ended(let text):
           failure = .refused(text)
           return
-        case .pushed: break
         }
       }
     }

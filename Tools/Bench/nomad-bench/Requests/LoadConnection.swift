@@ -19,8 +19,6 @@ struct LoadConnection {
   enum Answer {
     case success(stream: Int, sentAt: Instant)
     case failure(stream: Int, String)
-    /// The server pushed a list with this many servers.
-    case pushed(servers: Int)
     /// The connection is no longer usable.
     case ended(String)
   }
@@ -35,12 +33,8 @@ struct LoadConnection {
   var isOpen = false
   var hasEnded = false
   var keepsReplies = false
-  /// Number of servers in the last list that the server pushed.
-  var servers = 0
   private var session = YamuxSession(isDialer: true, at: .start)
   private var sequence: UInt64 = 0
-  /// Streams that the server opened, with the data received on them. Their tags follow those of `streams`.
-  private var inbound: [(id: UInt32, buffer: [UInt8])] = []
 
   init(id: ConnectionID, firstNumber: Int, streams: Int) {
     self.id = id
@@ -81,19 +75,15 @@ struct LoadConnection {
       do throws(YamuxFailure) {
         guard let event = try session.receive(bytes, at: &offset, now: now, output: &output) else { return nil }
         switch event {
-        case .data(let tag, let range) where Int(tag) >= streams.count:
-          let stream = Int(tag) - streams.count
-          session.consume(range.count, of: inbound[stream].id, output: &output)
-          if let answer = serve(bytes.extracting(range), on: stream, &output) { return answer }
+        // The server's own calls get the tag after the last of `streams`, and no answer.
+        case .opened(let id): session.setTag(streams.count, of: id)
+        case .data(let tag, _) where Int(tag) == streams.count, .finished(let tag) where Int(tag) == streams.count,
+          .reset(let tag) where Int(tag) == streams.count:
+          break
         case .data(let tag, let range):
           let stream = Int(tag)
           session.consume(range.count, of: streams[stream].id, output: &output)
           if let answer = deliver(bytes.extracting(range), to: stream) { return answer }
-        case .opened(let id):
-          inbound.append((id, []))
-          session.setTag(streams.count + inbound.count - 1, of: id)
-        case .finished(let tag) where Int(tag) >= streams.count, .reset(let tag) where Int(tag) >= streams.count:
-          break
         case .finished, .reset, .goAway: return .ended("the server closed the session or a stream")
         case .drained: break
         }
@@ -102,28 +92,6 @@ struct LoadConnection {
       }
     }
     return nil
-  }
-
-  /// Answers a call from the server with an empty map.
-  private mutating func serve(_ bytes: RawSpan, on stream: Int, _ output: inout [UInt8]) -> Answer? {
-    inbound[stream].buffer.append(contentsOf: bytes)
-    let whole = inbound[stream].buffer
-    // The stream's mode byte comes before its first call.
-    let start = whole.first == Self.streamByte ? 1 : 0
-    var reader = MessagePackReader(whole.bytes(start..<whole.count))
-    do throws(WireError) {
-      let header = try RPCRequestHeader(&reader)
-      let name = whole.bytes(start..<whole.count).extracting(header.method).text()
-      let change = try ServersChanged(&reader)
-      inbound[stream].buffer = []
-      let place = session.beginData(&output)
-      RPCResponseHeader.encode(method: name, sequence: header.sequence, into: &output)
-      output.packMapHeader(0)
-      session.endData(place, of: inbound[stream].id, output: &output)
-      return .pushed(servers: change.servers.count)
-    } catch {
-      return error == .truncated ? nil : .ended("cannot decode a call from the server: \(error)")
-    }
   }
 
   /// A stream carries one call at a time, so nothing follows a complete answer.

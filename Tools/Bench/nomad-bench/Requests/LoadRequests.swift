@@ -14,8 +14,6 @@ struct LoadRequests {
 
   let firstNode: Int
   let region: String
-  /// Whether the nodes accept pushed server lists over their connection.
-  var takesPushes = false
   /// Whether the nodes have resources and a driver.
   var isSchedulable = false
 
@@ -89,7 +87,6 @@ struct LoadRequests {
       NodeAttribute("cpu.arch", "amd64"), NodeAttribute("kernel.name", "linux"),
       NodeAttribute("nomad.version", isSchedulable ? "1.10.0" : "1.6.0"), NodeAttribute("unique.hostname", node.name),
     ]
-    if takesPushes { node.attributes.append(NodeAttribute.nomaddMarker) }
     if isSchedulable {
       node.cpuShares = 32_000
       node.cores = 8

@@ -45,7 +45,6 @@ final class RPCLoad: LoopDelegate {
   /// Streams that receive an answer send the next call until this time.
   private var callUntil = Instant.start
   private var unanswered = 0
-  private var awaited: (count: Int, start: Instant)?
   private var connected = 0
   private var failure: LoadFailure?
 
@@ -148,20 +147,6 @@ final class RPCLoad: LoopDelegate {
 
   func wait(_ time: Interval) { _ = loop.run(self, within: time, until: { false }) }
 
-  /// Waits until every connection has been notified of this many servers. Records the times since `start`.
-  func awaitServers(_ count: Int, since start: Instant) throws(LoadFailure) {
-    awaited = (count, start)
-    for position in lines.indices where lines[position].servers >= count { times.add(.zero) }
-    try run("pushing a list of \(count) servers") { [self] in times.count >= UInt64(lines.count) || failure != nil }
-  }
-
-  private func note(servers: Int, _ position: Int, _ now: Instant) {
-    let before = lines[position].servers
-    lines[position].servers = servers
-    guard let awaited, before < awaited.count, servers >= awaited.count else { return }
-    times.add(now - awaited.start)
-  }
-
   /// The errors stay if a connection was lost, because later calls cannot use it either.
   func forgetResults() {
     times.removeAll()
@@ -220,7 +205,6 @@ final class RPCLoad: LoopDelegate {
           errors += 1
           note(error: text)
           finish(position, stream, name, now, &output)
-        case .pushed(let servers): note(servers: servers, position, now)
         case .ended(let text): lost(position, text)
         }
       }

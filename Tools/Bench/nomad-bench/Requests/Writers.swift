@@ -145,7 +145,6 @@ final class Writers: LoopDelegate {
         case .failure(let stream, let text):
           lines[position].streams[stream].isDoubtful = true
           lines[position].obstacle = text
-        case .pushed: break
         case .ended(let text):
           hasEnded = true
           lines[position].obstacle = text
