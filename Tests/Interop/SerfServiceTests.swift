@@ -85,15 +85,11 @@ struct SerfServiceTests {
     #expect(machines[1].answers.map { $0.filter { $0 != "\n" } } == ["serf2: load of serf2"])
   }
 
-  @Test func `agents and machines estimate their distance`() throws {
+  @Test func `an agent accepts our coordinate`() throws {
     let pool = try MixedPool()
     let stage = pool.stage
     let (agents, machines) = try pool.formed(agents: 1, machines: 2)
-    try stage.wait("round trips are known", within: .seconds(30)) {
-      machines[0].roundTrip(to: "serf1") != nil && machines[1].roundTrip(to: "machine1") != nil
-    }
-    // The agent has one of our coordinates after it has probed us once; its estimate for loopback is a few
-    // milliseconds.
+    // The agent has our coordinate after it has probed us once.
     var estimate = ""
     try stage.wait("serf rtt", within: .seconds(30), state: { estimate }) {
       estimate = (try? agents[0].call("rtt", "machine1", on: stage)) ?? ""

@@ -30,10 +30,6 @@ public protocol GossipLayer {
   mutating func handleConflict(
     _ node: NodeRecord, claimedBy address: SocketAddress, at now: Instant, effects: inout Effects)
 
-  /// A node answered our probe directly; `payload` is from the ack.
-  mutating func handleProbed(
-    _ node: NodeRecord, roundTrip: Interval, payload: RawSpan, effects: inout Effects)
-
   /// An application message; never empty.
   mutating func handleUserMessage(_ bytes: RawSpan, at now: Instant, effects: inout Effects)
   /// Appends the layer's own part of a state exchange.
@@ -60,10 +56,6 @@ extension GossipLayer {
   public func compatibility(of metadata: RawSpan) -> PeerCompatibility { .memberlist }
   /// By default, no node is shunned.
   public func shuns(_ node: AliveMessage) -> Bool { false }
-  /// By default, round trips and the payloads of acks are ignored.
-  public mutating func handleProbed(
-    _ node: NodeRecord, roundTrip: Interval, payload: RawSpan, effects: inout Effects
-  ) {}
 }
 
 /// The kind of a peer, which decides how fast its failure is detected. The wire format is the same for all.

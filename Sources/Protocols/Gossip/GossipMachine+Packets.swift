@@ -73,7 +73,7 @@ extension GossipMachine {
       case .ping: handlePing(try PingMessage(body), from: peer, at: now, above: &above, effects: &effects)
       case .indirectPing:
         handleIndirectPing(try IndirectPingMessage(body), from: peer, at: now, above: &above, effects: &effects)
-      case .ack: handleAck(try AckMessage(body), at: now, above: &above, effects: &effects)
+      case .ack: handleAck(try AckMessage(body), at: now, effects: &effects)
       case .nack: handleNack(try NackMessage(body))
       case .alive:
         handleAlive(try AliveMessage(body), from: peer, at: now, above: &above, effects: &effects)

@@ -202,9 +202,7 @@ extension GossipMachine {
     return probe.expectedNacks > 0 ? probe.expectedNacks - probe.receivedNacks : 1
   }
 
-  mutating func handleAck(
-    _ ack: AckMessage, at now: Instant, above: inout some GossipLayer, effects: inout Effects
-  ) {
+  mutating func handleAck(_ ack: AckMessage, at now: Instant, effects: inout Effects) {
     for scope in ProbeScope.allCases {
       guard let current = self[scope].current, current.sequence == ack.sequence else { continue }
       nodes[current.node].lastHeard = now
@@ -214,11 +212,7 @@ extension GossipMachine {
       recordUDPReachability(of: current.node, areBlocked: false, effects: &effects)
       // Later acks may have come through a helper or belong to an earlier ping, so they say nothing about the
       // round-trip time.
-      if current.phase == .direct, current.pings == 1 {
-        let roundTrip = now - current.sent
-        recordRoundTrip(roundTrip)
-        above.handleProbed(nodes[current.node], roundTrip: roundTrip, payload: ack.payload, effects: &effects)
-      }
+      if current.phase == .direct, current.pings == 1 { recordRoundTrip(now - current.sent) }
       return
     }
     guard let index = relays.firstIndex(where: { $0.sequence == ack.sequence }) else { return }

@@ -47,10 +47,6 @@ struct MemberRecord: NameTableRecord, Sendable {
   var leaveTime: Instant?
   /// When to forget a member that was still leaving when `force-leave -prune` named it.
   var pruneTime: Instant?
-  /// The member's coordinate from its last ack.
-  var coordinate: NetworkCoordinate?
-  /// The latest round-trip times in seconds, the newest last; at most `CoordinateTracker.latencySamples`.
-  var roundTrips: [Double] = []
 
   static var vacant: MemberRecord {
     MemberRecord(

@@ -54,7 +54,7 @@ public struct MembershipMachine {
     let restored = Snapshot(lines: snapshot, rejoinAfterLeave: configuration.rejoinAfterLeave)
     serf = SerfLayer(configuration: configuration, snapshot: restored)
     gossip = GossipMachine(configuration: configuration.gossip, cipher: cipher, at: now, effects: &effects)
-    gossip.ackPayload = serf.coordinates.own.payload
+    gossip.ackPayload = NetworkCoordinate().payload
     nextReap = now + configuration.reapInterval
     nextReconnect = now + configuration.reconnectInterval
     nextClockWriteAt = now
@@ -214,10 +214,6 @@ public struct MembershipMachine {
     }
     if !serf.rejoiningNames.isEmpty { readmitPrunedMembers(at: now, effects: &effects) }
     if !serf.exchanges.isEmpty { startExchanges(at: now, effects: &effects) }
-    if serf.hasCoordinateChanged {
-      serf.hasCoordinateChanged = false
-      gossip.ackPayload = serf.coordinates.own.payload
-    }
     advanceDeparture(at: now, effects: &effects)
     gossip.scheduleUrgentGossip(at: now, above: serf)
   }

@@ -90,14 +90,4 @@ extension MembershipMachine {
     runDeferredWork(at: now, effects: &effects)
     return true
   }
-
-  /// Our own network coordinate.
-  public var coordinate: NetworkCoordinate { serf.coordinates.own }
-
-  /// Round-trip time to a member in seconds, estimated from its coordinate; `nil` before it was probed.
-  public func estimatedRoundTrip(to name: String) -> Double? {
-    let bytes = Array(name.utf8)
-    guard let id = serf.members.find(bytes.bytes), let other = serf.members[id].coordinate else { return nil }
-    return serf.coordinates.own.distance(to: other)
-  }
 }

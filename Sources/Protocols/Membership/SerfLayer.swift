@@ -42,9 +42,6 @@ struct SerfLayer {
   var detachments: Detachments
   var nextConflictQuery = Instant.start
   var nextNumber: UInt64 = 1
-  var coordinates = CoordinateTracker()
-  /// True if our coordinate has changed since `MembershipMachine` last checked.
-  var hasCoordinateChanged = false
 
   enum Lifecycle: Hashable {
     /// Next: `leaving`.
@@ -245,22 +242,6 @@ extension SerfLayer: GossipLayer {
     events.append(.nameConflict(members[id].member, claimedBy: address))
     recordClaim(of: address, at: now)
     if node.name == localName { queryNameOwner(claimedBy: address, at: now, effects: &effects) }
-  }
-
-  mutating func handleProbed(
-    _ node: NodeRecord, roundTrip: Interval, payload: RawSpan, effects: inout Effects
-  ) {
-    guard payload.byteCount > 0, roundTrip >= .zero, roundTrip <= CoordinateTracker.longestRoundTrip,
-      let id = members.find(node.name.bytes)
-    else { return }
-    // An invalid coordinate is ignored.
-    guard let other = try? NetworkCoordinate(payload: payload) else { return }
-    members[id].coordinate = other
-    members[id].roundTrips.append(roundTrip.seconds)
-    if members[id].roundTrips.count > CoordinateTracker.latencySamples { members[id].roundTrips.removeFirst() }
-    coordinates.observe(
-      other, roundTrip: CoordinateTracker.filtered(members[id].roundTrips), random: &effects.random)
-    hasCoordinateChanged = true
   }
 
   var hasBroadcasts: Bool { !intentQueue.isEmpty || !queryQueue.isEmpty || !eventQueue.isEmpty }

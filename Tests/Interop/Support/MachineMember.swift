@@ -101,8 +101,6 @@ final class MachineMember: PoolMember, Performer {
   }
 
   var currentKeys: [[UInt8]] { driver?.machine.gossip.cipher?.keys ?? [] }
-  /// Estimated seconds to another member.
-  func roundTrip(to other: String) -> Double? { driver?.machine.estimatedRoundTrip(to: other) }
   func forceLeave(_ name: String, prune: Bool) -> ForceLeaveOutcome? {
     driver?.command { $0.forceLeave(name, prune: prune, at: $1, effects: &$2) }
   }

@@ -168,22 +168,6 @@ import Testing
     #expect(single.effects.log.lines.allSatisfy { !"\($0)".contains("0123456789abc") })
   }
 
-  @Test func `an impossible round trip changes no coordinate`() {
-    var network = TestNetwork(seed: 6)
-    // More than ten seconds for a round trip. The probe itself succeeds thanks to its long timeout.
-    network.latency = .milliseconds(5200)
-    for name in ["a", "b"] {
-      network.start(name) {
-        $0.gossip.probeTimeout = .seconds(30)
-        $0.gossip.probeInterval = .seconds(40)
-      }
-    }
-    network.join(1, [0])
-    network.run(.minutes(5))
-    #expect(network.nodes[1].machine.gossip.statistics.roundTrips > 0)
-    #expect(network.nodes[1].machine.coordinate.error == NetworkCoordinate.initialError)
-  }
-
   /// Others may hold a later "left" intent for us than the peer through which we rejoin.
   @Test func `rejoins with a later Lamport time than others may hold`() {
     var single = Single { $0.admission = .anybody }

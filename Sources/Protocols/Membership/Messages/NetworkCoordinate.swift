@@ -3,8 +3,8 @@ import Gossip
 import MessagePack
 
 /// A point in Serf's network coordinate space, where the distance between two points estimates the round-trip time.
-/// Everything is in seconds except `error`, which has no unit. Nomad itself does not use coordinates, but `serf rtt`
-/// does.
+/// Everything is in seconds except `error`, which has no unit. Nomad does not use coordinates, so we estimate none, and
+/// our acks always carry the starting point.
 public struct NetworkCoordinate: Hashable, Sendable {
   /// The Euclidean part of the coordinate, in seconds.
   public var vector: [Double]
