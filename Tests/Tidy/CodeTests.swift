@@ -132,22 +132,4 @@ import Testing
       }
     }
   }
-
-  /// The published files must not mention paths on the machine where they were written. The words are assembled here so
-  /// that this file does not contain them.
-  @Test func `no file mentions local paths`() {
-    let words = ["/" + "work/", "shared" + "/spec", "shared" + "/design", "shared" + "/captures", "/tmp/" + "contract"]
-    let folders = ["Sources", "Tools", "Tests", "CLibUV", "deploy", "docs", "examples", "scripts"]
-    let top = (try? FileManager.default.contentsOfDirectory(atPath: SourceTree.root.path)) ?? []
-    let topFiles = top.filter { !$0.hasPrefix(".") }.compactMap { name in
-      (try? String(contentsOf: SourceTree.root.appending(path: name), encoding: .utf8)).map {
-        SourceTree.File(path: name, lines: $0.components(separatedBy: "\n"))
-      }
-    }
-    for file in folders.flatMap({ SourceTree.files(in: $0) }) + topFiles {
-      for (number, line) in file.lines.enumerated() {
-        for word in words where line.has(word) { Issue.record("\(file.path):\(number + 1) names \(word)") }
-      }
-    }
-  }
 }

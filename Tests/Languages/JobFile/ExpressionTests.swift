@@ -5,12 +5,6 @@ import Testing
 @testable import JobFile
 
 @Suite struct ExpressionTests {
-  /// Where we differ on purpose. This list only shrinks.
-  static let different = [
-    "log(-1, 2)": "Nomad's error message quotes its own source lines",
-    #"indent(-1, "a\nb")"#: "the same",
-  ]
-
   private func disagreement(_ line: JSONValue) -> String? {
     let expression = line["expr"]?.string ?? ""
     let text = """
@@ -48,8 +42,7 @@ import Testing
       let expression = line["expr"]?.string ?? ""
       let disagreement = disagreement(line)
       if disagreement == nil { agreed += 1 }
-      #expect(
-        (disagreement != nil) == (Self.different[expression] != nil), "\(expression) \(disagreement ?? "agrees now")")
+      #expect(disagreement == nil, "\(expression)")
     }
     print("conformance: expressions: \(agreed) of \(lines.count) agree")
   }
