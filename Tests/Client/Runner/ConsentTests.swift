@@ -154,7 +154,7 @@ import Workload
   }
 
   @Test(arguments: ["/a,b", "/a\"b", "/a\nb", "/a b"], ["Source", "Target"])
-  func `no path of a mount brings fields of its own to Podman`(path: String, field: String) throws {
+  func `on Podman a mount with a separator in its path is refused`(path: String, field: String) throws {
     let task = TaskSpecification(id: Self.id)
     var request = ContainerRequest(
       specification: task, config: try DockerConfig(["image": .text("busybox")]), settings: DockerSettings(),
@@ -167,7 +167,7 @@ import Workload
   }
 
   @Test(arguments: ["/dev/a:b", "/dev/a"], ["PathOnHost", "PathInContainer"])
-  func `no path of a device brings fields of its own to Podman`(path: String, field: String) throws {
+  func `on Podman a device with a separator in its path is refused`(path: String, field: String) throws {
     var request = ContainerRequest(
       specification: TaskSpecification(id: Self.id), config: try DockerConfig(["image": .text("busybox")]),
       settings: DockerSettings(), directory: TaskDirectory("/data", Self.id), readFile: { _ in nil })

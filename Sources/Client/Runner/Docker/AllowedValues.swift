@@ -3,12 +3,10 @@ import Client
 /// The values that keep a container confined to its allocation on Docker and on Podman. All others need the operator's
 /// consent, including any that a later engine may introduce.
 ///
-/// Engines have their own rules for ignoring case, splitting at separators and stopping at a NUL. So a value is allowed
-/// only if it is spelled exactly as listed here, or contains no possible separator. Each `has` function returns whether
-/// its argument is allowed.
+/// A value is allowed only if it is spelled exactly as listed here, or contains no possible separator. Each `has`
+/// function returns whether its argument is allowed.
 enum AllowedValues {
-  /// `shared` and `rshared` are excluded, because any other mount below the target would appear on the host too. Such a
-  /// mount stays there, and is writable even if the container has it read-only.
+  /// `shared` and `rshared` are excluded, so that a container's mounts stay its own.
   static let propagations = ["", "private", "rprivate", "slave", "rslave"]
   static let volumeOptions = propagations + words("ro rw nocopy noexec nosuid nodev cached delegated consistent")
   static let securityOptions = words("no-new-privileges no-new-privileges:true no-new-privileges=true")
@@ -54,7 +52,7 @@ enum AllowedValues {
     """)
 
   static func has(logOption name: String, _ value: String) -> Bool {
-    // The region becomes part of the host name to which the engine sends its credentials.
+    // A region must be a plain name.
     if name == "awslogs-region" { return isWord(value, with: "-") }
     guard logAddresses.contains(name) else { return logOptions.contains(name) }
     if networkSchemes.contains(where: { value.utf8.starts(with: $0.utf8) }) { return true }
@@ -75,7 +73,7 @@ enum AllowedValues {
   static func has(sysctl name: String, mode: (String) -> String) -> Bool {
     if networkSysctls.contains(name) {
       let network = mode("network_mode")
-      // The engine also finds a network by the beginning of its ID.
+      // A name that could be the beginning of an ID does not count as a network of its own.
       let mayBeHost = network.lowercased() == "host" || network.allSatisfy(\.isHexDigit)
       return network.isEmpty || (isWord(network, with: "._-") && !mayBeHost)
     }
@@ -83,7 +81,7 @@ enum AllowedValues {
     return name == "kernel.domainname" && ["", "private"].contains(mode("uts_mode"))
   }
 
-  /// Allows a group name or ID. For Podman, `keep-groups` stands for the groups of the engine.
+  /// Allows a group name or ID, but not Podman's keyword `keep-groups`.
   static func has(group name: String) -> Bool { isWord(name, with: "._-") && name != "keep-groups" }
 
   /// Allows a network name, or a container of this allocation. The names of those containers end with the allocation
@@ -95,14 +93,13 @@ enum AllowedValues {
     return isWord(name, with: "._-") && (name.hasSuffix("-\(allocation)") || name == "nomad_init_\(allocation)")
   }
 
-  /// The runtime creates a device by path, so the path must be in the container's own `/dev`, which no task can write
-  /// to yet.
+  /// Allows a device only in the container's own `/dev`, which no task can write to yet.
   static func has(deviceTarget path: String) -> Bool {
     isWord(path, with: "/._-+:=@,#") && path.path(below: "/dev") != nil && path.path(below: "/dev/shm") == nil
   }
 
-  /// Whether files that tasks can change may be mounted at `path`. Engines and runtimes work in the excluded
-  /// directories as root while they start a container.
+  /// Whether files that tasks can change may be mounted at `path`. The excluded directories are reserved for the engine
+  /// and the runtime.
   static func has(mountTarget path: String, isPodman: Bool) -> Bool {
     let parts = "/\(path)".canonicalPath.pathParts
     if parts.starts(with: ["dev", "shm"]) { return true }

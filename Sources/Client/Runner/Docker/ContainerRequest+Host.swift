@@ -75,8 +75,8 @@ extension ContainerRequest {
     }
   }
 
-  /// Podman 4.3.1 writes the fields of a mount as a line of comma-separated values and reads that again, so a path
-  /// could inject fields of its own. `body` is the finished request, since many keys and names end up in paths.
+  /// On Podman, refuses a comma, a quote or a control character in a mount's path, and a colon in a device's. `body` is
+  /// the finished request, since many keys and names end up in paths.
   func rejectSeparatorsInMounts(in body: JSONValue) throws(TaskFailure) {
     guard isPodman else { return }
     for mount in body["HostConfig"]?["Mounts"]?.array ?? [] {
@@ -86,7 +86,6 @@ extension ContainerRequest {
           .driver, "Podman cannot mount \(path.quoted), which has a comma, a quote or a control character; rename it")
       }
     }
-    // Podman re-parses the fields of a device in the same way, with colons as separators.
     for device in body["HostConfig"]?["Devices"]?.array ?? [] {
       for path in [device["PathOnHost"]?.string, device["PathInContainer"]?.string].compactMap(\.self)
       where path.utf8.contains(UInt8(ascii: ":")) {

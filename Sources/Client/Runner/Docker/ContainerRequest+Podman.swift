@@ -26,7 +26,7 @@ extension ContainerRequest {
   }
 
   /// Docker's default capabilities that Podman 5.8.2 does not grant, for a `docker` task that runs as root. Other users
-  /// get none, because they could use added capabilities on Podman but not on Docker.
+  /// must get none.
   var capabilitiesThatPodmanLacks: [String] {
     let user = (specification.user.isEmpty ? imageUser : specification.user).prefix { $0 != ":" }
     guard isPodman, specification.driver == "docker", ["", "0", "root"].contains(user) else { return [] }

@@ -33,8 +33,7 @@ extension ContainerRequest {
 
   /// The `Tmpfs` of the request; empty for Docker, which gets tmpfs mounts in `Mounts`.
   ///
-  /// By default Podman fills a tmpfs with the previous contents of its target. It copies as root, and another task
-  /// could redirect the copy with a symlink. Only this field accepts `notmpcopyup`, which turns the copy off.
+  /// Every tmpfs must start empty. Podman needs `notmpcopyup` for that, which only this field accepts.
   func podmanTmpfs() throws(TaskFailure) -> NameMap<String> {
     var result = NameMap<String>()
     for mount in tmpfsMounts {

@@ -4,7 +4,7 @@ import Glibc
 
 /// The root file system of a container that has not started, without the container's mounts. Blocks.
 ///
-/// The engine and the runtime prepare some of its paths from the host, so those must be what they are in any Linux.
+/// An image is refused unless its system paths are what they are in any Linux.
 struct ContainerRoot {
   private let root: OpenedFile
 
@@ -34,8 +34,7 @@ struct ContainerRoot {
     return Self.userDatabases.first { !isRegularOrMissing($0) }.map { "an image whose \($0) is not a regular file" }
   }
 
-  /// Follows links as the container would. A dangling link does not count as missing, because its target may be created
-  /// before the start.
+  /// Follows links as the container would. A dangling link is refused, and does not count as missing.
   private func isRegularOrMissing(_ path: String) -> Bool {
     let slash = UInt8(ascii: "/")
     var remaining = Array(path.utf8).split(separator: slash).map { (name: Array($0), isFromLink: false) }[...]

@@ -2,8 +2,8 @@ import Base
 import Client
 import Workload
 
-/// Checks the keys that Nomad passes to the engine unchecked, although they let a task escape its allocation. The keys
-/// that Nomad also guards are checked in `ContainerRequest`, where the errors begin with Nomad's message.
+/// Checks the keys that need the operator's consent only in nomadd. The keys that Nomad also guards are checked in
+/// `ContainerRequest`, where the errors begin with Nomad's message.
 extension DockerConfig {
   /// Rejects values that the operator has not allowed. This check runs before any host file is read for the task.
   func requireOperatorOptIn(of settings: DockerSettings, in directory: TaskDirectory, of allocation: AllocationID)
@@ -55,8 +55,7 @@ extension DockerConfig {
     {
       throw .notAllowedByOperator("the network \(mode.quoted) is not allowed", key: "network_mode")
     }
-    // A container that takes another container's MAC address receives its packets from the bridge. No engine prevents
-    // this.
+    // Addresses on a shared bridge are the operator's to give.
     if let address = texts["mac_address"], !address.isEmpty,
       !settings.allowedCapabilities.contains(where: ["all", "net_admin"].contains)
     {
@@ -86,7 +85,7 @@ extension DockerConfig {
       guard let forbidden = options.first(where: { !allowedOptions.contains($0) }) else { continue }
       throw .notAllowedByOperator("the option \(forbidden.quoted) is not allowed", key: "volumes")
     }
-    // Engines join the fields of a mount with commas, so a comma in a value could inject another field.
+    // No field of a mount may contain a comma.
     for text in mounts.flatMap({ [$0.source, $0.target, $0.propagation] }) where text.utf8.contains(UInt8(ascii: ",")) {
       throw .notAllowedByOperator("the comma in \(text.quoted) is not allowed", key: "mount")
     }

@@ -37,8 +37,7 @@ struct DockerImage: Hashable {
     return !path.isEmpty && path.allSatisfy { !$0.isEmpty && $0.allSatisfy(allowed.contains) }
   }
 
-  /// Whether the registry is a host with an optional port. Podman reads a word before a colon as a transport, and the
-  /// rest as a path of the host.
+  /// Whether the registry is a host with an optional port. A name with anything else after the colon is refused.
   private var hasValidRegistry: Bool {
     let registry = repository.prefix { $0 != "/" }
     let afterHost = registry.hasPrefix("[") ? registry.drop { $0 != "]" }.dropFirst() : registry.drop { $0 != ":" }

@@ -18,7 +18,7 @@ struct EngineProfile: Hashable, Sendable {
 
   var dialect: Dialect
   var logWriter: LogWriter
-  /// The checks for what the engine adds to a container by itself, or does in its files as root.
+  /// The checks of what the engine adds to a container by itself, and of the container's image.
   var privilegeChecks: [StartCheck] = []
   /// The least time limit with which a stop sends a signal before it kills.
   var stopSecondsMin = 0

@@ -7,9 +7,9 @@ import Workload
 /// Protects the sources of a container's mounts from symlink races. At every start, each source in the allocation is
 /// opened one path component at a time.
 ///
-/// The engine resolves a source later, by path. If another task could swap in a symlink meanwhile, the source is
-/// pinned: the open file is bind-mounted where no task can reach it, and the engine gets that path. An agent that may
-/// not mount, such as an unprivileged one, passes on only the sources that no other task can replace.
+/// The engine gets only paths that no other task can change. Any other source is pinned: the open file is bind-mounted
+/// where no task can reach it, and the engine gets that path. An agent that may not mount, such as an unprivileged one,
+/// passes on only the sources that need no pin.
 final class PinnedMounts {
   private let parent: String
   private let directory: TaskDirectory
@@ -83,8 +83,8 @@ final class PinnedMounts {
     return .object(result)
   }
 
-  /// Makes the logs read-only inside each pin of `alloc/`, and returns those pins. The engine finds the target of a
-  /// separate mount by its path, which a link can redirect.
+  /// Makes the logs read-only inside each pin of `alloc/`, and returns those pins. That holds wherever a pin is
+  /// mounted.
   private func coverLogsInPins() throws(TaskFailure) -> [String] {
     let shared = resolved.filter { $0.value.parts == ["alloc"] && $0.key.path(below: parent) != nil }.keys.sorted()
     for place in shared {
@@ -133,7 +133,7 @@ final class PinnedMounts {
   /// Mounts each tmpfs of the container where no task can reach it, and gives it to the engine as a directory. Takes
   /// and returns the body from `pinSources`, which stays as it is if the agent may not mount.
   ///
-  /// After mounting a tmpfs, a runtime may work on its target by path, where another task can have put a link by then.
+  /// This leaves the runtime nothing to do at the target but to mount it.
   func provide(_ tmpfsMounts: [TmpfsMount], in body: JSONValue) throws(TaskFailure) -> JSONValue {
     guard isPinningEnabled, !tmpfsMounts.isEmpty, var result = body.object, var host = body["HostConfig"]?.object else {
       return body

@@ -10,8 +10,8 @@ enum PodmanAdditions {
     "/v4.0.0/libpod/containers/\(name)/\(action)"
   }
 
-  /// The API path that inspects the described container's image by ID. The container is created by the image's name,
-  /// under which another job may have put another image since that name was looked up.
+  /// The API path that inspects the described container's image by ID, so that the image that is judged is the one that
+  /// will run.
   static func path(ofImageIn description: JSONValue) -> String? {
     guard let id = description["Image"]?.string?.trimmingPrefix("sha256:"), !id.isEmpty, id.allSatisfy(\.isHexDigit)
     else { return nil }
@@ -23,11 +23,9 @@ enum PodmanAdditions {
     guard let config = description["Config"], config.object != nil else {
       return TaskFailure(.driver, "Podman returned no details for the container", isFinal: false)
     }
-    // Systemd mode mounts cgroups writable (with v1, the whole host's), and copies files into tmpfs mounts as root.
     if config["SystemdMode"]?.bool == true {
       return refusal("Podman's systemd mode, which it chooses for commands such as /sbin/init,")
     }
-    // `podman auto-update` restarts the host's unit that the second label names.
     if config["Labels"]?["io.containers.autoupdate"] != .none, config["Labels"]?["PODMAN_SYSTEMD_UNIT"] != .none {
       return refusal("the label io.containers.autoupdate together with PODMAN_SYSTEMD_UNIT")
     }
@@ -38,8 +36,8 @@ enum PodmanAdditions {
     return nil
   }
 
-  /// Like `refusal(ofContainer:)`, for the container's image. Podman 4.3.1 passes an image's annotations to the
-  /// runtime, which obeys annotations with these prefixes. Podman 5.8.2 passes none.
+  /// Like `refusal(ofContainer:)`, for the container's image. Refuses a malformed variable and, with
+  /// `passesAnnotations`, an annotation that is reserved for runtimes.
   static func refusal(ofImage description: JSONValue, passesAnnotations: Bool) -> TaskFailure? {
     // The OCI image specification allows only entries of the form NAME=VALUE.
     let variables = (description["Config"]?["Env"]?.array ?? []).compactMap(\.string)
@@ -65,7 +63,7 @@ enum PodmanAdditions {
     let directory = (description["Config"]?["WorkingDir"]?.string ?? "").utf8
     let names = directory.split(separator: UInt8(ascii: "/")).map { String(decoding: $0, as: UTF8.self) }
     guard directory.isEmpty || directory.first == UInt8(ascii: "/") else { return nil }
-    // A path that could be read as a pattern might not be the one that is inspected.
+    // Only a literal path is accepted.
     let isLiteral = !directory.contains { "*?[\\".utf8.contains($0) }
     guard isLiteral, names.count <= depthMax, !names.contains(".."), !names.contains(".") else { return nil }
     let paths = names.indices.map { "/" + names[...$0].joined(separator: "/") }

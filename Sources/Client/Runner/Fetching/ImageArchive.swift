@@ -6,8 +6,7 @@ import Reactor
 
 /// Copies a job's image archive for the container engine. It blocks, and runs in `nomadd task-fetcher`.
 ///
-/// The engine unpacks archives as root, so it never gets the job's own bytes: a task could change them after a check,
-/// and two parsers could disagree about them. The archive is unpacked where no task can reach, held to the rules for
+/// The engine never gets the job's own bytes. The archive is unpacked where no task can reach, held to the rules for
 /// artifacts, and packed anew. The layers in it are copied as they are.
 struct ImageArchive {
   /// The fetcher's exit code if the archive cannot be opened, which a restart of the task would not mend.

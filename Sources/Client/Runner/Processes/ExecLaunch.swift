@@ -127,7 +127,7 @@ struct ExecLaunch: LaunchSpecification {
   private static let entrypoint = "/dev/.nomadd-enter"
   private static let workDirectoryVariable = "NOMADD_WORK_DIR"
 
-  /// The runtime would create and enter `work_dir` as root, also below a directory that is closed to the task's user.
+  /// `work_dir` must be entered with the rights of the task's user, so it is not left to the runtime.
   private static func needsEntrypoint(_ config: ExecConfig, _ user: HostUser) -> Bool {
     user.id != 0 && !config.workDirectory.pathParts.isEmpty
   }

@@ -1,8 +1,8 @@
 import Client
 import Glibc
 
-/// Keeps a job from choosing the `/etc/group` of an `exec` task whose user has supplementary groups. The runtime looks
-/// those groups up there, at the start and for each `alloc exec` and script check.
+/// Refuses an `exec` task whose user has supplementary groups if its `/etc/group` is not the one that the host
+/// provides.
 enum GroupFile {
   private static let path = "/etc/group"
 

@@ -29,9 +29,8 @@ public func runTaskMounts(arguments: [String]) -> Int32 {
 /// The bind mounts, called views, through which an `exec` task sees host directories and files. A view hides the
 /// agent's own files, and a read-only view is read-only in its submounts too.
 ///
-/// The runtime finds the target of a mount by its path in the task's directory, where tasks can put links. So a view is
-/// completed where no task can write, and the runtime gets it as a single mount, which is safe wherever it lands. Views
-/// exist only in a mount namespace of the runtime's own, so there is nothing to clean up.
+/// A view is completed where no task can write, and the runtime gets it as a single mount, which is safe wherever it
+/// lands. Views exist only in a mount namespace of the runtime's own, so there is nothing to clean up.
 struct HostBindMounts {
   struct View: Hashable {
     let source: String

@@ -2,8 +2,8 @@ import Base
 import Client
 import Glibc
 
-/// The paths in the root of an `exec` task that the runtime uses as root after the `SymlinkBarrier` is lifted, and for
-/// each `alloc exec`. No file that a task can change may be at one of them.
+/// The paths in the root of an `exec` task that are reserved for the runtime, for as long as the task runs. No file
+/// that a task can change may be at one of them.
 enum RuntimePaths {
   private static let all = [
     "/dev/null", "/dev/ptmx", "/dev/pts/ptmx", "/proc", "/sys/devices/virtual/powercap", "/sys/firmware",
@@ -36,9 +36,8 @@ enum RuntimePaths {
     }
   }
 
-  /// Whether the runtime's own mounts provide the paths. A task can redirect a volume with a link after the agent has
-  /// checked its destination, so this judges the finished `mounts`. `offered` are the places where the operator's
-  /// volumes show the host's paths of the same names.
+  /// Whether the runtime's own mounts provide the paths. This judges the finished `mounts`, and not what the job has
+  /// asked for. `offered` are the places where the operator's volumes show the host's paths of the same names.
   static func areIntact(in mounts: [MountPoint], root: String, offered: [String]) -> Bool {
     let isJudged = { (place: String) in !offered.contains { place.path(below: $0) != nil } }
     // The runtime mounts the root itself before `/proc`. In a user namespace it mounts `/dev/null` too.

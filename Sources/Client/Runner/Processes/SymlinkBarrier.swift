@@ -6,10 +6,9 @@ import Reactor
 
 /// Keeps the runtime from following links while it builds the root of an `exec` task.
 ///
-/// The runtime works there as root and by paths, with the host's files still accessible, and other tasks can replace
-/// any part of such a path with a link. So until all mounts are made, the task's directory and its volumes are mounted
-/// with `nosymfollow`. The runtime can still read a link and resolve it within the root, which is intended. A hook
-/// lifts the barrier before the task's program is looked for.
+/// Until all mounts are made, the task's directory and its volumes are mounted with `nosymfollow`. The runtime can
+/// still read a link and resolve it within the root, which is intended. A hook lifts the barrier before the task's
+/// program is looked for.
 ///
 /// Linux before 5.14 cannot do that. There the task starts without a barrier.
 enum SymlinkBarrier {

@@ -1,4 +1,4 @@
-"""What an engine would do for a container as root, in places that other tasks can change."""
+"""The mounts, commands and working directories that the agent refuses, or prepares itself."""
 from harness import Steps, expect, expect_in, skip_unless
 
 from .site import HOLD, container_task

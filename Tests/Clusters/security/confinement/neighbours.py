@@ -43,7 +43,6 @@ def a_read_only_volume_is_read_only_in_all_its_file_systems(cluster):
 
 @STEPS.add
 def the_engine_gets_no_path_in_a_read_only_volume(cluster):
-    """Another job could rename the directories on such a path before the engine has followed it."""
     group = {"Volumes": {"v": {"Name": "v", "Type": "host", "Source": "disks", "ReadOnly": True}}}
     task = {"VolumeMounts": [{"Volume": "v", "Destination": "/v"}]}
     script = "until [ -e /alloc/data/seen ]; do sleep 0.1; done"
