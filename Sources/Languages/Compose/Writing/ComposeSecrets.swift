@@ -2,7 +2,8 @@ import Base
 
 /// Finds passwords, and keeps them as the items of the job's variable.
 ///
-/// In a text, a secret is replaced by a *mark*, a private-use character that passes unchanged through all quoting.
+/// Calling order: `learn` for every variable, `hiding` for each text, and `resolving` once that text is quoted. In
+/// between, a secret is a *mark*: a private-use character, which passes unchanged through all quoting.
 struct ComposeSecrets {
   private(set) var items: [(name: String, value: String)] = []
   /// The values that are looked for in every text, the longest first.
@@ -10,30 +11,14 @@ struct ComposeSecrets {
   /// A password such as `postgres` is also the name of other things, which must not change with it.
   var ordinaryWords: Set<String> = ["password", "secret", "postgres", "example"]
   private static let firstMark: UInt32 = 0x10_0000
-
-  /// Judges by the name of a variable, option or parameter.
-  static func isSecret(_ name: String, _ value: String) -> Bool {
-    let parts = name.nameParts
-    let settings = """
-      file path dir url uri endpoint id name user username host port length size type method mode plugin algorithm
-      encryption prefix header enabled required ttl timeout lifetime expiry expiration minutes seconds days stdin
-      """
-    guard let last = parts.last, !value.isEmpty, !value.lowercased().isOne(of: "true false yes no on off none 0 1"),
-      !value.hasPrefix("/run/secrets/")
-    else { return false }
-    if last.isOne(of: "auth dsn") || parts.contains("webhook") && last.isOne(of: "webhook url") { return true }
-    return !last.isOne(of: settings)
-      && parts.contains { part in
-        part.isOne(of: "pw pwd keys salt credentials masterauth")
-          || ["password", "passwd", "pass", "passphrase", "secret", "token", "key"].contains(where: part.hasSuffix)
-      }
-  }
+  /// How many characters before a value can announce it.
+  private static let leadMax = 200
 
   /// Remembers the secrets in a variable, to recognise them wherever else they stand.
   mutating func learn(_ name: String, _ value: String) {
-    if Self.isSecret(name, value) {
+    if SecretNames.isSecret(name, value) {
       known.append((name, value))
-    } else if name.nameParts.last?.isOne(of: "user username db database name dbname host") == true {
+    } else if SecretNames.isIdentity(name) {
       ordinaryWords.insert(value)
     }
     known.sort { $0.value.count > $1.value.count }
@@ -47,8 +32,6 @@ struct ComposeSecrets {
     items.append((name.unlike(items.map(\.name), separator: "_"), value))
     return items.count - 1
   }
-
-  static func mark(_ index: Int) -> String { Unicode.Scalar(firstMark + UInt32(index)).map(String.init) ?? "" }
 
   /// Replaces each mark by what `reference` makes of the item's name and the mark.
   func resolving(_ text: String, _ reference: (String, String) -> String) -> String {
@@ -65,14 +48,16 @@ struct ComposeSecrets {
     file.contains("PRIVATE KEY-----") || known.contains { isDistinctive($0.value) && file.contains($0.value) }
   }
 
+  /// Hides the whole value if the name says that it is secret, and otherwise the secrets in it.
   mutating func hiding(variable name: String, _ value: String) -> String {
-    Self.isSecret(name, value) ? Self.mark(store(value, as: name)) : hiding(value, owner: name)
+    SecretNames.isSecret(name, value) ? hide(value, as: name) : hiding(value, owner: name)
   }
 
+  /// Hides the secrets in the words of a command. One without a known name is named after `owner`.
   mutating func hiding(words: [String], owner: String) -> [String] {
     zip([""] + words, words).map { before, word in
-      guard announces(before, word) else { return hiding(word, owner: owner) }
-      return Self.mark(store(word, as: owner + "_PASSWORD"))
+      guard isSecret(word, afterOption: before) else { return hiding(word, owner: owner) }
+      return hide(word, as: owner + "_PASSWORD")
     }
   }
 
@@ -81,8 +66,9 @@ struct ComposeSecrets {
     var result = ""
     var rest = text[...]
     while !rest.isEmpty {
-      if result.last?.isAlphanumeric != true || result.hasSuffix("-p"), let value = secret(at: rest, after: result) {
-        result += Self.mark(store(value, as: owner + "_PASSWORD"))
+      let mayBeginValue = result.last?.isAlphanumeric != true || result.hasSuffix("-p")
+      if mayBeginValue, let value = knownSecret(at: rest) ?? announcedSecret(at: rest, after: result) {
+        result += hide(value, as: owner + "_PASSWORD")
         rest = rest.dropFirst(value.count)
       } else {
         result.append(rest.removeFirst())
@@ -91,33 +77,61 @@ struct ComposeSecrets {
     return result
   }
 
-  private func isDistinctive(_ value: String) -> Bool { value.count >= 6 && !ordinaryWords.contains(value) }
-
-  /// Whether `value` is a secret because it follows this option.
-  private func announces(_ option: String, _ value: String) -> Bool {
-    if option.isOne(of: "-p -P -a") { return known.contains { $0.value == value } }
-    return option.hasPrefix("--") && !option.hasPrefix("--no-") && !option.contains("=") && !option.contains(" ")
-      && !value.hasPrefix("-") && !value.hasPrefix("/") && Self.isSecret(option, value)
+  /// Stores a value, and returns its mark.
+  private mutating func hide(_ value: String, as name: String) -> String {
+    Unicode.Scalar(Self.firstMark + UInt32(store(value, as: name))).map(String.init) ?? ""
   }
 
-  private func secret(at rest: Substring, after before: String) -> String? {
-    for (_, value) in known where rest.hasPrefix(value) && isDistinctive(value) {
-      if rest.dropFirst(value.count).first?.isAlphanumeric != true { return value }
-    }
+  // MARK: Recognising a secret at the beginning of a text
+
+  private func isDistinctive(_ value: String) -> Bool { value.count >= 6 && !ordinaryWords.contains(value) }
+
+  /// A value that was learnt, as a whole word.
+  private func knownSecret(at rest: Substring) -> String? {
+    known.first { _, value in
+      rest.hasPrefix(value) && isDistinctive(value) && rest.dropFirst(value.count).first?.isAlphanumeric != true
+    }?.value
+  }
+
+  /// A value that is secret because of the text before it.
+  private func announcedSecret(at rest: Substring, after before: String) -> String? {
     // A reference to a variable or a command is for the container's shell.
     guard let first = rest.first, !"$`{\"' ".contains(first) else { return nil }
-    var lead = before.suffix(200)
-    if lead.last == ":", let start = lead.ranges(of: "://").last?.upperBound,
-      !lead[start...].dropLast().contains(where: ":/ ".contains),
-      let end = rest.prefix(while: { !$0.isWhitespace && !"/,".contains($0) }).lastIndex(of: "@")
-    {
-      return end == rest.startIndex ? nil : String(rest[..<end])
-    }
+    let lead = before.suffix(Self.leadMax)
+    return Self.passwordInURL(at: rest, after: lead) ?? secretArgument(at: rest, after: lead)
+  }
+
+  /// The value in `scheme://user:VALUE@host`.
+  private static func passwordInURL(at rest: Substring, after lead: Substring) -> String? {
+    guard lead.last == ":", let scheme = lead.ranges(of: "://").last else { return nil }
+    let user = lead[scheme.upperBound...].dropLast()
+    guard !user.contains(where: ":/ ".contains) else { return nil }
+    let passwordAndHost = rest.prefix { !$0.isWhitespace && !"/,".contains($0) }
+    guard let end = passwordAndHost.lastIndex(of: "@"), end > rest.startIndex else { return nil }
+    return String(rest[..<end])
+  }
+
+  /// The value in `password=VALUE`, `--password VALUE` or `-pVALUE`, with or without quotes.
+  private func secretArgument(at rest: Substring, after lead: Substring) -> String? {
+    var lead = lead
     let quote = lead.last == "\"" || lead.last == "'" ? lead.popLast() : nil
-    let value = String(rest.prefix { quote == nil ? !$0.isWhitespace && !";&|,\"'".contains($0) : $0 != quote })
     let separator = lead.last == "=" || lead.last == " " ? lead.popLast() : nil
     let name = String(lead.reversed().prefix { $0.isOfName || $0 == "-" }.reversed())
-    if separator == nil, name != "-p" { return nil }
-    return (separator == "=" ? first != "/" && Self.isSecret(name, value) : announces(name, value)) ? value : nil
+    let value = String(rest.prefix { quote == nil ? !$0.isWhitespace && !";&|,\"'".contains($0) : $0 != quote })
+    let isAnnounced =
+      switch separator {
+      case "=": !value.hasPrefix("/") && SecretNames.isSecret(name, value)
+      case " ": isSecret(value, afterOption: name)
+      default: name == "-p" && isSecret(value, afterOption: name)
+      }
+    return isAnnounced ? value : nil
+  }
+
+  private func isSecret(_ value: String, afterOption option: String) -> Bool {
+    // These take a password in the clients of databases, but a port or an address elsewhere.
+    if option.isOne(of: "-p -P -a") { return known.contains { $0.value == value } }
+    let takesValue = option.hasPrefix("--") && !option.hasPrefix("--no-") && !option.contains(where: "= ".contains)
+    let isOptionOrPath = value.hasPrefix("-") || value.hasPrefix("/")
+    return takesValue && !isOptionOrPath && SecretNames.isSecret(option, value)
   }
 }

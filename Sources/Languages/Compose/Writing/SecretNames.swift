@@ -1,0 +1,32 @@
+/// What the name of a variable, an option or a parameter says about its value.
+enum SecretNames {
+  /// Words that name a secret only when they stand alone, as in `DB_PW`.
+  private static let words = "pw pwd keys salt credentials masterauth"
+  /// Words that also do so at the end of a longer one, as in `PGPASSWORD`.
+  private static let endings = ["password", "passwd", "pass", "passphrase", "secret", "token", "key"]
+  /// Last words that name something about a secret, and not the secret, as in `PASSWORD_FILE`.
+  private static let properties = """
+    file path dir url uri endpoint id name user username host port length size type method mode plugin algorithm
+    encryption prefix header enabled required ttl timeout lifetime expiry expiration minutes seconds days stdin
+    """
+
+  static func isSecret(_ name: String, _ value: String) -> Bool {
+    let isSwitch = value.lowercased().isOne(of: "true false yes no on off none 0 1")
+    return !value.isEmpty && !isSwitch && !value.hasPrefix("/run/secrets/") && isSecret(name)
+  }
+
+  /// Whether the value is the name of a user, a database or a host.
+  static func isIdentity(_ name: String) -> Bool {
+    name.nameParts.last?.isOne(of: "user username db database name dbname host") == true
+  }
+
+  private static func isSecret(_ name: String) -> Bool {
+    let parts = name.nameParts
+    guard let last = parts.last else { return false }
+    // Whoever knows the address of a webhook may use it.
+    let isWebhook = parts.contains("webhook") && last.isOne(of: "webhook url")
+    if isWebhook || last.isOne(of: "auth dsn") { return true }
+    if last.isOne(of: properties) { return false }
+    return parts.contains { $0.isOne(of: words) || endings.contains(where: $0.hasSuffix) }
+  }
+}
