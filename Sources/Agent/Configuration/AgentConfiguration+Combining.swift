@@ -65,7 +65,8 @@ extension AgentConfiguration {
       ("tls.verify_https_client", "tls.http", tls.verifiesHTTPSClient && !tls.http),
       ("tls.verify_server_hostname", "tls.rpc", tls.verifiesServerHostname && !tls.rpc),
     ] where isDropped {
-      settings.warn("ignored: \(path) = true needs \(needed) = true; no certificate is checked without it")
+      settings.warn(
+        "ignored: \(path) = true needs \(needed) = true; no certificate is checked without it", code: .setting)
     }
     if !tls.http { tls.verifiesHTTPSClient = false }
     if !tls.rpc { tls.verifiesServerHostname = false }
@@ -93,10 +94,10 @@ extension AgentConfiguration {
         throw ConfigurationError(
           "Bootstrap requires server mode to be enabled: add --server, or remove --bootstrap-expect", at: place)
       }
-      settings.warn("\(place): bootstrap_expect has no effect because server mode is not enabled")
+      settings.warn(at: place, "bootstrap_expect has no effect because server mode is not enabled")
     }
     if settings.boolean("acl.enabled") == true, let place = settings.place("operator_token") {
-      settings.warn("\(place): operator_token has no effect because ACLs are on; use a management token")
+      settings.warn(at: place, "operator_token has no effect because ACLs are on; use a management token")
     }
   }
 
@@ -169,9 +170,9 @@ extension AgentConfiguration {
     for case .endpoint(let endpoint) in serverJoin.retry where isOwnHTTPOrRPC(endpoint, host: host) {
       // A new server waits for a host that answers in another protocol, because a cluster may run there.
       serverJoin.retry.removeAll { $0 == .endpoint(endpoint) }
-      settings.warn("ignored: \(endpoint) in retry_join: it is this server's own HTTP or RPC port; remove it")
+      settings.ignore("\(endpoint) in retry_join", "it is this server's own HTTP or RPC port; remove it")
     }
-    for warning in serverJoin.warnings { settings.warn(warning) }
+    for warning in serverJoin.warnings { settings.warn(warning, code: .setting) }
     settings.warnAboutPorts(of: serverJoin.endpoints.filter { $0.port != bind.serf.port }, wanted: .gossip)
     server.region.join.hasEntries = !serverJoin.retry.isEmpty || !serverJoin.start.isEmpty
     server.region.join.firstRoundIsFatal = !serverJoin.start.isEmpty
@@ -206,7 +207,7 @@ extension AgentConfiguration {
     client.node.datacenter = datacenter
     client.rpc.streams = agent.streams
     clientJoin = try JoinSettings(client: &settings)
-    for warning in clientJoin.warnings { settings.warn(warning) }
+    for warning in clientJoin.warnings { settings.warn(warning, code: .setting) }
     settings.warnAboutPorts(of: servers + clientJoin.endpoints, wanted: .rpc)
     let asksConsul = client.rules.consul.isEnabled && agent.consul.client.autoJoins
     if !isServer, servers.isEmpty, clientJoin.retry.isEmpty, !asksConsul {
@@ -219,7 +220,7 @@ extension AgentConfiguration {
     if let place = settings.blocks["client.drain_on_shutdown"] {
       client.shutdownDrain = drain
       if !agent.leavesOnTerminate, !agent.leavesOnInterrupt {
-        settings.warn("\(place): drain_on_shutdown has no effect without leave_on_terminate or leave_on_interrupt")
+        settings.warn(at: place, "drain_on_shutdown has no effect without leave_on_terminate or leave_on_interrupt")
       }
     }
     completeDiscovery(&settings)
@@ -248,11 +249,12 @@ extension AgentConfiguration {
         .flatMap(settings.place)
     {
       settings.warn(
-        "\(place): templates do not get the agent's Consul token; if every job may read what it can, set "
+        at: place,
+        "templates do not get the agent's Consul token; if every job may read what it can, set "
           + "client { template { use_client_consul_token = true } }, or else set that to false")
     }
     for name in client.rules.templates.deniedFunctions where !TemplateInputs.hasFunction(matching: name) {
-      settings.warn("ignored: \(name.quoted) in function_denylist: templates have no such function; check its spelling")
+      settings.ignore("\(name.quoted) in function_denylist", "templates have no such function; check its spelling")
     }
   }
 

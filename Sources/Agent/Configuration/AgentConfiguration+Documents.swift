@@ -5,7 +5,7 @@ import JSON
 extension AgentConfiguration {
   /// What an agent on `host` makes of these parsed files, in order. Throws what would stop its start.
   package static func resolve(_ documents: [Block], on host: HostFacts) throws(ConfigurationError) -> (
-    configuration: AgentConfiguration, warnings: [String], plugins: [String: ConfigurationLocation]
+    configuration: AgentConfiguration, warnings: [ConfigurationWarning], plugins: [String: ConfigurationLocation]
   ) {
     var settings = Settings()
     for document in documents { try settings.merge(document) }

@@ -30,7 +30,7 @@ public func resolveCommandLine(
     var configuration = try AgentConfiguration(
       &settings, host: host, developmentMode: flags.bool("dev"), loadedFiles: files)
     configuration.dataDirectoryInFiles = dataDirectoryInFiles
-    return .run(configuration, warnings: settings.warnings)
+    return .run(configuration, warnings: settings.warnings.map(\.text))
   } catch FlagError.help(let text) {
     return .printAndExit(text: text, status: 0)
   } catch FlagError.misuse(let sentence) {

@@ -31,7 +31,8 @@ extension Settings {
       warn(
         "\(endpoint) is usually a server's \(usual.name) port, but "
           + (wanted == .rpc ? "clients need" : "joining needs")
-          + " its \(wanted.name) port; did you mean \(HostAndPort(endpoint.host, port: wanted.rawValue))?")
+          + " its \(wanted.name) port; did you mean \(HostAndPort(endpoint.host, port: wanted.rawValue))?",
+        code: wanted == .rpc ? .general : .wrongJoinPort)
     }
   }
 }
@@ -78,7 +79,7 @@ extension JoinSettings {
   init(client settings: inout Settings) throws(ConfigurationError) {
     let block = "client.server_join"
     if let start = settings.list("\(block).start_join").first {
-      settings.warn("ignored: \(block).start_join (\(start.place)): it is only for servers; use retry_join")
+      settings.ignore("\(block).start_join", at: start.place, "it is only for servers; use retry_join")
     }
     try self.init(
       settings, start: [], retry: settings.list("\(block).retry_join"), paths: [block],

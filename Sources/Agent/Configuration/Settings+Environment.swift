@@ -46,15 +46,15 @@ extension Settings {
       try merge("vault.address", .text(text), from: .option("VAULT_AGENT_ADDR"))
     }
     for name in Self.unreadVariables where given[name] != nil {
-      warn("ignored: the environment variable \(name): nomadd does not use it")
+      ignore("the environment variable \(name)", "nomadd does not use it")
     }
     for name in EndpointProxies.variables + EndpointProxies.vaultVariables {
       guard usesVault || text("consul.address") != nil, let url = given[name], EndpointProxies.Proxy(url) == nil
       else { continue }
-      warn("ignored: the environment variable \(name): nomadd reaches Consul and Vault only through an http:// proxy")
+      ignore("the environment variable \(name)", "nomadd reaches Consul and Vault only through an http:// proxy")
     }
     if given["DOCKER_HOST"]?.hasPrefix("unix://") == false {
-      warn("ignored: the environment variable DOCKER_HOST: nomadd reaches an engine only at unix://PATH")
+      ignore("the environment variable DOCKER_HOST", "nomadd reaches an engine only at unix://PATH")
     }
     if given["VAULT_CACERT_BYTES"] != nil, self["vault.ca_file"] == nil, self["vault.ca_path"] == nil {
       throw ConfigurationError(

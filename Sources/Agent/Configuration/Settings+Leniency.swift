@@ -11,12 +11,12 @@ extension Settings {
   /// Throws the error about a key of the block at `path`, or makes it a warning if Nomad would start.
   mutating func refuseUnlessLenient(_ error: ConfigurationError, in path: String) throws(ConfigurationError) {
     guard Self.lenientBlocks.contains(where: { (path + ".").hasPrefix($0 + ".") }) else { throw error }
-    warn(error.description)
+    warn(at: error.place, error.message)
   }
 
   /// Such a path is not followed, because the service's working directory is the one that has the agent's secrets.
   mutating func warnAboutRelativePath(_ path: String, of subject: String, at place: ConfigurationLocation) {
-    warn("ignored: \(subject) (\(place)): its path is \(path.quoted); tasks get it only with an absolute path")
+    ignore(subject, at: place, "its path is \(path.quoted); tasks get it only with an absolute path", value: path)
   }
 
   /// Takes an address without a scheme for HTTPS, so that no secret is sent in the clear by a guess.
@@ -25,7 +25,8 @@ extension Settings {
     guard let address = text(path), let place = place(path), (try? HostAndPort(address, defaultPort: 443)) != nil
     else { return }
     try merge(path, .text("https://" + address), from: place)
-    warn("\(place): \(path) is \(address.quoted), so HTTPS is assumed; begin it with https:// or http://")
+    warn(
+      at: place, "\(path) is \(address.quoted), so HTTPS is assumed; begin it with https:// or http://", value: address)
   }
 
   /// The list `client.servers` without its URLs, which Nomad skips too. They may hold a password, so none is quoted.
@@ -33,7 +34,7 @@ extension Settings {
     guard case .list(let entries) = servers.kind else { return servers }
     let urls = entries.filter { $0.scalarText?.contains("://") == true }
     for url in urls {
-      warn("ignored: a URL in client.servers (\(url.place)): write the host and its RPC port, like \"10.0.0.1:4647\"")
+      ignore("a URL in client.servers", at: url.place, "write the host and its RPC port, like \"10.0.0.1:4647\"")
     }
     return ConfigurationValue(.list(entries.filter { !urls.contains($0) }), at: servers.place)
   }

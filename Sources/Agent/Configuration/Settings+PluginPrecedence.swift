@@ -41,7 +41,7 @@ extension Settings {
     // A block also replaces the default of development mode, which enables the driver.
     let rawExec = "driver.raw_exec.enable"
     if developmentMode, let place = plugins["raw_exec"]?.place, !resolved.contains(where: { $0.key == rawExec }) {
-      warn("\(place): raw_exec is disabled, because its plugin block lacks enabled = true")
+      warn(at: place, "raw_exec is disabled, because its plugin block lacks enabled = true")
       resolved.append(ConfiguredValue.Pair(key: rawExec, text: "false", place: place))
     }
     remove("client.options")
@@ -63,7 +63,7 @@ extension Settings {
     if definition.isBoolean ? option.text.optionFlag == blockValue.text.optionFlag : option.text == blockValue.text {
       return false
     }
-    warn("ignored: \(option.key) in client.options (\(option.place)): \(path) at \(blockValue.place) replaces it")
+    ignore("\(option.key) in client.options", at: option.place, "\(path) at \(blockValue.place) replaces it")
     return false
   }
 
@@ -78,7 +78,7 @@ extension Settings {
     case .grant where definition.isBoolean && value.text.optionFlag != true: return true
     case .grant, .allowlist:
       if value.key == "docker.auth.config" { unusedKeyFiles.append(value.text) }
-      warn("ignored: \(path) (\(value.place)): \(reason)")
+      ignore(path, at: value.place, reason)
       return false
     }
   }

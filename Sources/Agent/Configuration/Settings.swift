@@ -8,7 +8,7 @@ struct Settings: Sendable {
   private(set) var labels: [String: Set<String>] = [:]
   /// Where each block was opened, for those that mean something even when empty.
   private(set) var blocks: [String: ConfigurationLocation] = [:]
-  private(set) var warnings: [String] = []
+  private(set) var warnings: [ConfigurationWarning] = []
   /// Secret files that ignored keys refer to. They must still be hidden from tasks.
   var unusedKeyFiles: [String] = []
   /// The sockets that the plugins' blocks name for the container engine, by the path of the key.
@@ -35,8 +35,8 @@ struct Settings: Sendable {
   }
 
   /// Adds a warning for the operator, unless it is there already.
-  mutating func warn(_ sentence: String) {
-    if !warnings.contains(sentence) { warnings.append(sentence) }
+  mutating func add(_ warning: ConfigurationWarning) {
+    if !warnings.contains(warning) { warnings.append(warning) }
   }
 
   mutating func remove(_ path: String) { byPath[path] = nil }
@@ -91,7 +91,7 @@ struct Settings: Sendable {
       // A content security policy that is no stricter than the web UI's fixed one only causes a warning.
       case .refused(let reason, .stricterWebUIPolicy)
       where !Setting.EnablingValues.stricterWebUIPolicy.isRequested(by: item):
-        warn("ignored: \(inner) (\(item.place)): nomadd \(reason)")
+        ignore(inner, at: item.place, "nomadd \(reason)")
         continue
       case .refused(let reason, let enablingValues):
         guard enablingValues.isRequested(by: item) else { continue }
@@ -108,9 +108,9 @@ struct Settings: Sendable {
         continue
       case .ignored:
         if key.name == "key_file", let file = item.value.scalarText { unusedKeyFiles.append(file) }
-        warn("ignored: \(inner) (\(item.place)): nomadd does not use this setting")
+        ignore(inner, at: item.place, "nomadd does not use this setting")
         continue
-      case .withoutEffect(let reason): warn("\(item.value.place): \(key.name) has no effect here: \(reason)")
+      case .withoutEffect(let reason): warn(at: item.value.place, "\(key.name) has no effect here: \(reason)")
       case .supported: break
       }
       if case .labelled(let schema) = key.kind {
@@ -129,7 +129,7 @@ struct Settings: Sendable {
         // A later block replaces this one as a whole, so it also undoes an earlier opt-in to oversubscription or
         // preemption.
         if inner == "server.default_scheduler_config", let earlier = blocks[inner] {
-          warn("ignored: \(inner) (\(earlier)): the block at \(item.place) replaces it")
+          ignore(inner, at: earlier, "the block at \(item.place) replaces it")
           byPath = byPath.filter { !$0.key.hasPrefix(inner + ".") }
         }
         blocks[inner] = item.place
@@ -182,7 +182,8 @@ struct Settings: Sendable {
     byPath[path] = merged
     if isIgnored {
       warn(
-        "\(setting.place): \(path) = false has no effect, because \(earlier.place) already set it to true; "
+        at: setting.place,
+        "\(path) = false has no effect, because \(earlier.place) already set it to true; "
           + "remove it there")
     }
   }
@@ -213,7 +214,9 @@ struct Settings: Sendable {
     } else {
       remedy = "remove it, or correct its spelling"
     }
-    return ConfigurationError("unknown key \(key) \(place): \(remedy)", at: item.place)
+    return ConfigurationError(
+      "unknown key \(key) \(place): \(remedy)", at: item.place,
+      unknownKey: path.isEmpty ? item.key : "\(path).\(item.key)")
   }
 
   private static func kind(of path: String) -> SettingBlock.Kind? {

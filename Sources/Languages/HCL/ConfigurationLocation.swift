@@ -23,10 +23,13 @@ public struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvert
   public var place: ConfigurationLocation?
   /// What is wrong and how to fix it, without the location.
   public var message: String
+  /// The dotted path of a key, if the error is that there is no such key.
+  public var unknownKey: String?
 
-  public init(_ message: String, at place: ConfigurationLocation? = nil) {
+  public init(_ message: String, at place: ConfigurationLocation? = nil, unknownKey: String? = nil) {
     self.place = place
     self.message = message
+    self.unknownKey = unknownKey
   }
 
   public var description: String { place.map { "\($0): \(message)" } ?? message }

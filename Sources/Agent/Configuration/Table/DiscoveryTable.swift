@@ -28,7 +28,7 @@ extension AgentConfiguration {
     discovery.servesCatalog = !client.rules.consul.isConfigured
     if !discovery.servesCatalog {
       settings.warn(
-        "\(place): consul_catalog has no effect, because this client uses a real Consul; remove one of them")
+        at: place, "consul_catalog has no effect, because this client uses a real Consul; remove one of them")
     }
   }
 }
