@@ -33,7 +33,7 @@ struct AddressResolution {
 
     var advertised: [HostAndPort] = []
     for (index, service) in Self.services.enumerated() {
-      if let endpoint = try configuredAdvertiseAddress(service, port: ports[index], &settings) {
+      if let endpoint = try usableAdvertiseAddress(service, port: ports[index], &settings) {
         advertised.append(endpoint)
       } else if service == "serf", !isServer {
         // A client does not use gossip; the value is only shown.
@@ -105,6 +105,19 @@ struct AddressResolution {
       if case .address(let address) = host { address.isUnspecified } else { false }
     }
     return (some + others).contains(where: isWildcard) || some.contains { others.contains($0) }
+  }
+
+  /// Like `configuredAdvertiseAddress`, but a fault in the address of a port that is not served is only a warning.
+  private func usableAdvertiseAddress(
+    _ service: String, port: UInt16, _ settings: inout Settings
+  ) throws(ConfigurationError) -> HostAndPort? {
+    do {
+      return try configuredAdvertiseAddress(service, port: port, &settings)
+    } catch {
+      guard !isServer, service != "http" else { throw error }
+      settings.ignore("advertise.\(service)", at: error.place, "it is no usable address, but only servers need one")
+      return nil
+    }
   }
 
   /// Returns the configured `advertise` address; `nil` when it is not set.

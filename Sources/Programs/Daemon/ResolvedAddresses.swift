@@ -23,12 +23,19 @@ package struct ResolvedAddresses {
         return SocketAddress(host, port: port)
       }
     }
+    // A client serves neither RPC nor gossip, so their names need not resolve.
+    func serverAddress(_ endpoint: HostAndPort, _ what: String) throws(StartFailure) -> SocketAddress {
+      guard !configuration.isServer, case .name(let name, let port) = endpoint else {
+        return try address(endpoint, what)
+      }
+      return SocketAddress(HostSystem.firstAddress(of: name) ?? .loopback, port: port)
+    }
     bindHTTP = []
     for endpoint in configuration.bind.http { bindHTTP.append(try address(endpoint, "addresses.http")) }
-    bindRPC = try address(configuration.bind.rpc, "addresses.rpc")
-    bindSerf = try address(configuration.bind.serf, "addresses.serf")
+    bindRPC = try serverAddress(configuration.bind.rpc, "addresses.rpc")
+    bindSerf = try serverAddress(configuration.bind.serf, "addresses.serf")
     advertiseHTTP = try address(configuration.advertise.http, "advertise.http")
-    advertiseRPC = try address(configuration.advertise.rpc, "advertise.rpc")
-    advertiseSerf = try address(configuration.advertise.serf, "advertise.serf")
+    advertiseRPC = try serverAddress(configuration.advertise.rpc, "advertise.rpc")
+    advertiseSerf = try serverAddress(configuration.advertise.serf, "advertise.serf")
   }
 }

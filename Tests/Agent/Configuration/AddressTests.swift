@@ -237,6 +237,17 @@ import Testing
     for (text, wanted) in cases { #expect(refusal(minimal + text) == "a.hcl:2:" + wanted) }
   }
 
+  @Test(arguments: ["rpc", "serf"], ["0.0.0.0", "::", "10.0.0.1:99999", #"{{ GetInterfaceIP \"wg0\" }}"#])
+  func `an address that only servers advertise does not stop a client`(service: String, address: String) {
+    let client = #"data_dir = "/d" client { enabled = true servers = ["10.0.0.1"] } "#
+    let advertise = "advertise { \(service) = \"\(address)\" }"
+    let outcome = resolve([], hcl: client + advertise)
+    #expect(outcome.configuration?.advertise.rpc == endpoint("10.0.0.5:4647"))
+    #expect(outcome.warnings.contains { $0.hasPrefix("ignored: advertise.\(service) (a.hcl:1:") })
+    #expect(refusal(minimal + advertise) != nil)
+    #expect(refusal(client + #"advertise { http = "10.0.0.1:99999" }"#) != nil)
+  }
+
   @Test func `services may share a port on different addresses`() throws {
     let configuration = try accepted(
       minimal + "ports { http = 4000 rpc = 4000 }\naddresses { http = \"10.0.0.1\" rpc = \"10.0.0.2\" }")
