@@ -86,8 +86,11 @@ public struct APIMachine: Sendable {
     }
     guard let caller = sender.caller else { return false }
     let target = Caller.Target(namespace: request.query.namespace)
-    guard caller.may(permission, on: target) else { throw .forbidden(caller.denial(lacking: permission, on: target)) }
-    return true
+    if caller.may(permission, on: target) { return true }
+    let denial = caller.denial(lacking: permission, on: target)
+    guard sender.isLeaderless, let remedy = route.remedyWithoutLeader else { throw .forbidden(denial) }
+    throw .forbidden(
+      Denial(reason: "\(denial.reason); a new cluster has no tokens until it has a leader, so \(remedy)"))
   }
 
   /// Parsing JSON takes twenty times its size in memory, so with ACLs a large body needs a token that this agent's

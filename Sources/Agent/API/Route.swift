@@ -65,6 +65,8 @@ final class Route: Sendable {
   let isForOperators: Bool
   /// While a server has no leader, callers on its own host need no token for this route.
   let isOpenLocallyWithoutLeader: Bool
+  /// For a route that helps to form a cluster: what to do instead while no token can exist yet, as a clause.
+  let remedyWithoutLeader: String?
   /// With ACLs, what callers from the internet need in place of the responder's permission.
   let internetPermission: Permission?
   /// The error for an HTTP method that no route of this path accepts. Only the value on the path's first route is used.
@@ -74,7 +76,7 @@ final class Route: Sendable {
   init(
     _ verbs: Verbs, _ path: String, _ responder: Responder, _ help: String, on role: Role? = nil,
     audience: Audience? = nil, isOpenLocallyWithoutLeader: Bool = false, fromInternet: Permission? = nil,
-    wrongMethodFailure: APIFailure = .invalidMethod
+    remedyWithoutLeader: String? = nil, wrongMethodFailure: APIFailure = .invalidMethod
   ) {
     self.verbs = verbs
     self.path = PathPattern(path)
@@ -83,6 +85,7 @@ final class Route: Sendable {
     self.role = role
     internetPermission = fromInternet
     self.isOpenLocallyWithoutLeader = isOpenLocallyWithoutLeader
+    self.remedyWithoutLeader = remedyWithoutLeader
     isForOperators = audience ?? responder.method?.audience ?? responder.permission.audience != .anyone
     self.wrongMethodFailure = wrongMethodFailure
   }

@@ -203,6 +203,21 @@ import Testing
     #expect(status == 405 || status == 404)
   }
 
+  @Test(arguments: ["join?address=a", "bootstrap"], [true, false])
+  func `a refusal to form a cluster names the way that needs no token`(path: String, isLeaderless: Bool) throws {
+    var settings = serverSettings
+    settings.hasACLs = true
+    let request = try request("PUT /v1/agent/" + path)
+    var sender = Sender(request)
+    sender.caller = Caller(address: .loopback, identity: .anonymous, rights: .none)
+    sender.isLeaderless = isLeaderless
+    guard case .respond(let response) = APIMachine(settings: settings).handle(request, from: sender) else {
+      throw APIFailure("it was allowed")
+    }
+    #expect(response.status == 403 && Denial.isEntireDenial(response.text))
+    #expect(response.text.contains("retry_join") == isLeaderless)
+  }
+
   @Test func `an untrusted host cannot run a command in a task`() throws {
     let line = "GET /v1/client/allocation/11111111-2222-4333-8444-555555555555/exec"
     let headers = [("Upgrade", "websocket"), ("Sec-WebSocket-Key", "AAAA")]

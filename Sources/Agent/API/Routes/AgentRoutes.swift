@@ -18,12 +18,15 @@ extension APIRequest {
     Route(.get, "/v1/agent/members", .rpc(.statusMembers, members), "Lists the servers of all regions."),
     Route(.write, "/v1/agent/reload", .agent(.agentWrite, reload), "Reads the configuration again, like SIGHUP."),
     Route(.write, "/v1/agent/leave", .agent(.agentWrite, leave), "Leaves the cluster and stops (nomadd only)."),
-    Route(.write, "/v1/agent/join", .agent(.agentWrite, join), "Joins the servers at `address`.", on: .server),
+    Route(
+      .write, "/v1/agent/join", .agent(.agentWrite, join), "Joins the servers at `address`.", on: .server,
+      remedyWithoutLeader: "list its servers in retry_join and restart this one"),
     Route(
       .write, "/v1/agent/force-leave", .agent(.agentWrite, forceLeave), "Marks a failed server as left.", on: .server),
     Route(
       .write, "/v1/agent/bootstrap", .agent(.agentWrite, bootstrap),
-      "Forms the first quorum without the servers that do not answer (nomadd only).", on: .server),
+      "Forms the first quorum without the servers that do not answer (nomadd only).", on: .server,
+      remedyWithoutLeader: "start the missing servers, or remove them from retry_join and restart the others"),
     Route(
       .write, "/v1/agent/detach", .agent(.agentWrite, detach), "Detaches this region from another one (nomadd only).",
       on: .server),
