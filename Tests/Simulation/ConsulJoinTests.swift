@@ -6,18 +6,23 @@ import Server
 import Simulator
 import Testing
 
-/// Agents that know no address, and a Consul that may fail or lie.
+/// Agents that look for servers in a Consul that may fail or lie.
 @Suite struct ConsulJoinTests {
   private let consul = VirtualConsul()
 
   @discardableResult
   private func start(
     _ numbers: Range<Int>, in story: Story, asClients: Bool = false, region: String = "global",
-    datacenter: String = "dc1", using other: VirtualConsul? = nil
+    datacenter: String = "dc1", using other: VirtualConsul? = nil, knowing known: Range<Int> = 0..<0
   ) -> [VirtualAgent] {
     numbers.map { number in
       var plan = AgentPlan(name: "a\(number)", region: region, datacenter: datacenter, host: AgentPlan.host(number))
-      if asClients { plan.client = .init(servers: []) } else { plan.server = .init(bootstrapExpect: 3, join: []) }
+      func addresses(_ port: UInt16) -> [SocketAddress] { known.map { SocketAddress(AgentPlan.host($0), port: port) } }
+      if asClients {
+        plan.client = .init(servers: addresses(AgentPlan.rpcPort))
+      } else {
+        plan.server = .init(bootstrapExpect: 3, join: addresses(AgentPlan.gossipPort))
+      }
       let agent = story.simulation.add(plan)
       agent.consul = other ?? consul
       story.simulation.start(agent)
@@ -86,10 +91,39 @@ import Testing
     try awaitCluster(story, clients)
   }
 
-  @Test func `servers that all return at new addresses find each other`() throws {
+  @Test(arguments: ["dc1", "dc2"]) func `written addresses decide the cluster of a new agent`(site: String) throws {
     let story = Story(servers: 0)
-    let servers = start(0..<3, in: story)
-    let clients = start(9..<10, in: story, asClients: true)
+    story.simulation.checker.allowsSeveralClusters = true
+    let first = start(0..<3, in: story, knowing: 0..<3)
+    try awaitCluster(story)
+    let client = start(9..<10, in: story, asClients: true, datacenter: site, knowing: 3..<6)[0]
+    var second: [VirtualAgent] = []
+    for number in 3..<6 {
+      story.run(.seconds(15))
+      second += start(number..<number + 1, in: story, datacenter: site, knowing: 3..<6)
+    }
+    try story.wait("the client in the second cluster", within: .seconds(60)) {
+      Set(client.client?.persisted.servers ?? []) == Set(second.map(\.plan.rpcAddress))
+    }
+    #expect((first + second).allSatisfy { $0.server?.region.raft.configuration.servers.count == 3 })
+    #expect(!story.logs("waiting for the configured servers").isEmpty)
+  }
+
+  @Test func `a server with written addresses and no leader draws in nobody from another datacenter`() throws {
+    let story = Story(servers: 0)
+    let first = start(0..<3, in: story, knowing: 0..<3)
+    try awaitCluster(story)
+    for server in first.dropFirst() { story.simulation.crash(server) }
+    let newcomer = start(3..<4, in: story, datacenter: "dc2", knowing: 3..<6)[0]
+    story.run(.seconds(40))
+    #expect(newcomer.server?.region.directory.all.count == 1)
+  }
+
+  @Test(arguments: [0..<0, 0..<3])
+  func `servers that all return at new addresses find each other`(known: Range<Int>) throws {
+    let story = Story(servers: 0)
+    let servers = start(0..<3, in: story, knowing: known)
+    let clients = start(9..<10, in: story, asClients: true, knowing: known)
     try awaitCluster(story, clients)
     for server in servers { story.simulation.crash(server, .power) }
     story.run(.seconds(40))

@@ -282,6 +282,11 @@ extension ClientMachine {
   /// Whether servers are configured, or remembered from an earlier run.
   public var knowsServers: Bool { !core.configuredEntries.isEmpty || !core.persisted.servers.isEmpty }
 
+  /// Whether the configured servers have yet to decide which cluster this client belongs to.
+  public var awaitsConfiguredServers: Bool {
+    !core.configuredEntries.isEmpty && (core.persisted.servers.isEmpty || core.isReconfigured)
+  }
+
   /// Whether no server accepts the heartbeats, so that `handleServerHints` may help.
   public var needsServers: Bool { core.servers.first == nil || heartbeats.failingSince != nil }
 

@@ -27,7 +27,8 @@ public struct AgentConsul: Sendable {
     guard (agent.hasServer ? settings.server : settings.client).autoJoins else { return }
     search = ServerSearch(
       service: settings.server.serviceName, port: agent.hasServer ? .serf : .rpc,
-      knowsAddresses: agent.server?.region.knowsPeers ?? agent.client?.knowsServers ?? false, at: agent.startedAt)
+      knowsAddresses: agent.server?.region.knowsPeers ?? agent.client?.knowsServers ?? false,
+      isLocal: agent.server?.region.configuration.join.hasEntries == true, at: agent.startedAt)
   }
 
   var deadline: Instant? { exit?.deadline ?? earliest(registration.deadline, search?.deadline) }

@@ -9,6 +9,8 @@ struct ServerSearch: Sendable {
   let service: String
   /// Servers look for `serf`, and clients for `rpc`.
   private let port: AgentService.Port
+  /// A server with join entries asks no other datacenter, where it could draw in the new servers of another site.
+  private let isLocal: Bool
   /// When the search began or will begin; nil while the agent has its cluster.
   private var startsAt: Instant?
   private var nextRemoteAt: Instant
@@ -27,9 +29,10 @@ struct ServerSearch: Sendable {
   private static let datacentersMax = 25
   private static let addressesMax = 32
 
-  init(service: String, port: AgentService.Port, knowsAddresses: Bool, at now: Instant) {
+  init(service: String, port: AgentService.Port, knowsAddresses: Bool, isLocal: Bool, at now: Instant) {
     self.service = service
     self.port = port
+    self.isLocal = isLocal
     deadline = knowsAddresses ? now + Self.interval : now
     startsAt = deadline
     nextRemoteAt = now
@@ -65,7 +68,7 @@ struct ServerSearch: Sendable {
     // Shuffling spreads the clients, and keeps stale entries from always taking the place of a live one.
     found[datacenter] = Array(rows.compactMap(Self.address).shuffled(using: &random).prefix(Self.addressesMax))
     // Servers federate with other datacenters, whereas a client goes there only for lack of a local server.
-    if datacenter.isEmpty, now >= nextRemoteAt, port == .serf || rows.isEmpty || isOverdue(at: now) {
+    if !isLocal, datacenter.isEmpty, now >= nextRemoteAt, port == .serf || rows.isEmpty || isOverdue(at: now) {
       nextRemoteAt = now + Self.interval
       ask(.listDatacenters)
     }
