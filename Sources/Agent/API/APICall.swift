@@ -89,7 +89,8 @@ public struct APIStream: Hashable, Sendable {
   public enum ErrorStyle: Hashable, Sendable {
     /// As an HTTP error whose status is the error's code.
     case httpStatus
-    /// As a body with status 200, like the errors of Nomad's `cat` and `readat` in Tests/API/Corpus/answers.jsonl.
+    /// As a body with status 200, like the errors of Nomad's `cat` and `readat` in
+    /// Tests/Agent/API/Corpus/answers.jsonl.
     case asContent
     /// With the error text unchanged, including any `RPC Error:: 404,` prefix. The status is 400 for code 400,
     /// otherwise 500.

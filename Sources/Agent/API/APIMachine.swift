@@ -172,7 +172,7 @@ public struct APIMachine: Sendable {
       throw APIFailure(failure.text)
     case .failure(let failure):
       guard case .variable = context.projection else { throw normalized(failure) }
-      // Nomad keeps the `RPC Error:: 400,` prefix when it rejects a variable (Tests/API/Corpus/answers.jsonl).
+      // Nomad keeps the `RPC Error:: 400,` prefix when it rejects a variable (Tests/Agent/API/Corpus/answers.jsonl).
       let text = failure.status == 400 ? CodedError(400, failure.text).text : failure.text
       var response = HTTPResponse(status: failure.httpStatus, text: text)
       response.headers.append(HTTPHeader("X-Nomad-Index", "0"))

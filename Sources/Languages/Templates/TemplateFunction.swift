@@ -30,7 +30,8 @@ struct TemplateFunction: Sendable {
       function.byteCost = parsersAndEncoders.contains(own) ? 8 : byteCost
       return function
     }
-    // As in Nomad, these fail only when called ("functions that exist" in `Tests/Templates/Corpus/templates.jsonl`).
+    // As in Nomad, these fail only when called ("functions that exist" in
+    // `Tests/Languages/Templates/Corpus/templates.jsonl`).
     if disabled.contains(name) { return alwaysFailing("function is disabled") }
     if unsupported.contains(name) { return alwaysFailing("this function is not supported") }
     if needingConnect.contains(name) {

@@ -66,7 +66,8 @@ struct RuleTable<Granted: Capability>: Hashable, Sendable {
     var granted: CapabilitySet<Granted>
 
     /// The closest pattern leaves the least text to its stars, which does not depend on the name that both match. Ties
-    /// go to the last pattern in byte order, as Nomad 1.11.3 answers (`the closest glob wins` in Tests/Policies).
+    /// go to the last pattern in byte order, as Nomad 1.11.3 answers (`the closest glob wins` in
+    /// Tests/Languages/Policies).
     func isCloser(than other: Self) -> Bool {
       let mine = pattern.count { $0 != Self.star }
       let theirs = other.pattern.count { $0 != Self.star }

@@ -85,7 +85,7 @@ public final class JobField<Value>: DeclaredField {
   var byField: JobField { with { $0.effect = .byField } }
 
   /// See `FieldDeclaration.Display`. The ranks give the order of Nomad's recorded diffs
-  /// (Tests/JobRules/Corpus/differences.jsonl).
+  /// (Tests/Model/JobRules/Corpus/differences.jsonl).
   func diff(_ rank: Int, as name: String? = nil, by key: String? = nil) -> JobField {
     with { $0.display = FieldDeclaration.Display(rank: rank, name: name, key: key) }
   }

@@ -22,7 +22,7 @@ package struct TestOverrides: Hashable, Sendable {
 }
 
 /// Classic bugs of Raft implementations, and some of our own. Each is found by a simulation: the first group by that of
-/// consensus alone (`Tests/Raft/PlantedBugTests.swift`), the second by that of whole agents.
+/// consensus alone (`Tests/Protocols/Raft/PlantedBugTests.swift`), the second by that of whole agents.
 package enum PlantedBug: String, CaseIterable, Hashable, Sendable {
   /// Grants a vote without writing it to disk first.
   case voteNotPersisted

@@ -210,7 +210,7 @@ extension APIRequest {
   private func wholeFile() throws(APIFailure) -> RouteAction { content(readsAll: true) }
   private func partOfFile() throws(APIFailure) -> RouteAction { content(readsAll: false) }
 
-  /// Parameter errors are sent with status 200, as recorded from Nomad in Tests/API/Corpus/answers.jsonl.
+  /// Parameter errors are sent with status 200, as recorded from Nomad in Tests/Agent/API/Corpus/answers.jsonl.
   private func content(readsAll: Bool) -> RouteAction {
     do throws(APIFailure) { return try checkedContent(readsAll: readsAll) } catch {
       return .response(HTTPResponse(status: 200, text: error.text))

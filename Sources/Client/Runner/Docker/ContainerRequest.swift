@@ -263,7 +263,8 @@ struct ContainerRequest {
   private func addOtherSettings(to host: inout SparseJSONObject) throws(TaskFailure) {
     host.add("NetworkMode", networkMode)
     if !hasResolver {
-      // Invalid addresses are skipped, as in Nomad: see the case `dns-server-bad` in Tests/Runner/Corpus/docker.jsonl.
+      // Invalid addresses are skipped, as in Nomad: see the case `dns-server-bad` in
+      // Tests/Client/Runner/Corpus/docker.jsonl.
       host.add("Dns", config.dnsServers.filter { IPAddress($0) != nil })
       host.add("DnsSearch", config.dnsSearches)
       host.add("DnsOptions", config.dnsOptions)

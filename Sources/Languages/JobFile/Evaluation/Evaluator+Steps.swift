@@ -16,7 +16,7 @@ extension Evaluator {
   ///
   /// If the reference is already written that way in a string, the delimiters are taken from there, spaces included.
   /// Closing braces after `${...}` are duplicated, because Nomad does that and jobs depend on it: `"${attr.x}}"`
-  /// becomes `${attr.x}}}` (recorded in `Tests/JobFile/Corpus/expressions.jsonl`).
+  /// becomes `${attr.x}}}` (recorded in `Tests/Languages/JobFile/Corpus/expressions.jsonl`).
   private func clientReference(_ range: Range<Int>) -> String {
     func isWhitespace(_ offset: Int) -> Bool { [0x20, 0x09, 0x0A, 0x0D].contains(source[offset]) }
     var start = range.lowerBound - 1

@@ -132,7 +132,7 @@ struct Evaluator {
     }
     let key = value(of: item.key, in: scope)
     if case .null = key {
-      // Nomad reports this at the value, not the key (recorded in `Tests/JobFile/Corpus/expressions.jsonl`).
+      // Nomad reports this at the value, not the key (recorded in `Tests/Languages/JobFile/Corpus/expressions.jsonl`).
       diagnose("Null value as key", "Can't use a null value as a key.", item.value.range)
       return nil
     }

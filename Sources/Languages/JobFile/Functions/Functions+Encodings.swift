@@ -14,7 +14,7 @@ extension Function {
         throw .call("failed to decode base64 data '\(values[0].text)'")
       }
       guard let text = String(validating: bytes, as: UTF8.self) else {
-        // Nomad's message has the doubled "the" (recorded in `Tests/JobFile/Corpus/expressions.jsonl`).
+        // Nomad's message has the doubled "the" (recorded in `Tests/Languages/JobFile/Corpus/expressions.jsonl`).
         throw .call("the result of decoding the the provided string is not valid UTF-8")
       }
       return .string(text.normalized)

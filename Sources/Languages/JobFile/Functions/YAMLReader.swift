@@ -20,7 +20,7 @@ struct YAMLReader {
     // The end of the document.
     _ = try reader.events.next()
     let rest = try reader.events.next()
-    // Nomad reports the line before the extra content (recorded in `Tests/JobFile/Corpus/expressions.jsonl`).
+    // Nomad reports the line before the extra content (recorded in `Tests/Languages/JobFile/Corpus/expressions.jsonl`).
     guard case .endOfText = rest.kind else {
       throw .call("on line \(rest.line), column 1: unexpected extra content after value")
     }

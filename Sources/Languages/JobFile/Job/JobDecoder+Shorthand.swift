@@ -79,7 +79,7 @@ extension JobGroup {
     changeEach(\.tasks) { task in
       task.fill(\.vault, vault)
       // As in Nomad, a task with its own secrets gets them twice instead of the group's (the case `secret-inherit` in
-      // `Tests/JobFile/Corpus/language.jsonl`).
+      // `Tests/Languages/JobFile/Corpus/language.jsonl`).
       if !secrets.isEmpty { task.secrets = task.secrets.isEmpty ? secrets : task.secrets + task.secrets }
     }
   }

@@ -2,7 +2,7 @@
 public struct JobFileError: Error, Hashable, Sendable {
   public var diagnostics: [SourceDiagnostic]
   /// For errors in syntax or in free-form content, Nomad shows the first one and counts the others (recorded in
-  /// `Tests/JobFile/Corpus`).
+  /// `Tests/Languages/JobFile/Corpus`).
   private var showsFirstOnly: Bool
   /// The start of the message.
   private var prefix: String

@@ -9,7 +9,7 @@ extension JSONNode {
 }
 
 extension JSONSyntaxError {
-  /// The error in Nomad's style for a job or variable file (see `json-broken` in `Tests/JobFile/Corpus`).
+  /// The error in Nomad's style for a job or variable file (see `json-broken` in `Tests/Languages/JobFile/Corpus`).
   func diagnostic(in source: SourceText) -> SourceDiagnostic {
     func at(_ offset: Int, _ summary: String, _ detail: String) -> SourceDiagnostic {
       SourceDiagnostic(summary, detail, at: source.place(offset..<min(offset + 1, source.bytes.count)))

@@ -1,5 +1,5 @@
 /// Suggests the intended word: the first candidate within an edit distance of two. This reproduces Nomad's suggestions
-/// as recorded in `Tests/JobFile/Corpus`.
+/// as recorded in `Tests/Languages/JobFile/Corpus`.
 enum Suggestion {
   static func nearest(to word: String, among words: [String]) -> String? {
     words.first { distance(Array(word.utf8), Array($0.utf8)) <= 2 }

@@ -1,4 +1,4 @@
-/// Why a type conversion failed, worded like Nomad's errors in `Tests/JobFile/Corpus`.
+/// Why a type conversion failed, worded like Nomad's errors in `Tests/Languages/JobFile/Corpus`.
 struct ConversionError: Error, Hashable {
   var text: String
   init(_ text: String) { self.text = text }

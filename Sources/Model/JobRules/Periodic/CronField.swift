@@ -91,7 +91,7 @@ struct CronField: Sendable {
   }
 }
 
-/// Why a cron expression is invalid, worded as in Nomad's recorded errors (Tests/JobRules/Corpus/cron.jsonl).
+/// Why a cron expression is invalid, worded as in Nomad's recorded errors (Tests/Model/JobRules/Corpus/cron.jsonl).
 public enum CronError: Error, Hashable, Sendable {
   case missingFields
   case syntax(field: String, element: String)

@@ -89,7 +89,8 @@ public struct PeriodicSchedule: Sendable {
     return several.isEmpty && !periodic.expression.isEmpty ? [periodic.expression] : several
   }
 
-  /// Validation errors in a stored job's `Periodic`, worded as in Nomad's recorded errors (Tests/JobRules/Corpus).
+  /// Validation errors in a stored job's `Periodic`, worded as in Nomad's recorded errors
+  /// (Tests/Model/JobRules/Corpus).
   public static func errors(in periodic: PeriodicBlock, zones: TimeZones) -> [String] {
     guard periodic.isEnabled else { return [] }
     var errors: [String] = []

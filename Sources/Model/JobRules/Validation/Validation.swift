@@ -15,8 +15,8 @@ extension Admission {
   }
 }
 
-/// The job validation rules. Messages match those recorded from Nomad (Tests/JobRules/Corpus/validation.jsonl), since
-/// users search for them; where none was recorded, the wording is ours.
+/// The job validation rules. Messages match those recorded from Nomad (Tests/Model/JobRules/Corpus/validation.jsonl),
+/// since users search for them; where none was recorded, the wording is ours.
 struct Validation {
   let settings: AdmissionSettings
   let context: ValidationContext

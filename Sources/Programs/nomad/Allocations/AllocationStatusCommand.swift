@@ -30,7 +30,7 @@ enum AllocationStatusCommand {
       guard found.count == 1 else {
         let list = AllocationLookup.ambiguityMessage(found, argument, call)
         if AllocationLookup.isName(argument, of: found) { return call.fail(list) }
-        // Nomad's CLI exits with 0 for an ambiguous prefix (recording 299 in Tests/Command/Corpus).
+        // Nomad's CLI exits with 0 for an ambiguous prefix (recording 299 in Tests/Programs/Command/Corpus).
         call.console.print(list)
         return 0
       }

@@ -164,7 +164,7 @@ enum Paging {
   }
 
   /// Prints how to get the next page with the flag before the last argument, spaced as in the recordings of
-  /// `service info` in Tests/Command/Corpus.
+  /// `service info` in Tests/Programs/Command/Corpus.
   static func printNext(_ response: HTTPResponse, _ call: Invocation, before argument: String) {
     guard let token = token(response) else { return }
     let last = argument.shellQuoted

@@ -9,7 +9,7 @@ struct JobDiffFormatter {
   let isVerbose: Bool
 
   /// The escape sequence that turns bold on. Job and task titles do not turn it off; the next colored mark or
-  /// annotation does. This matches the output of Nomad's CLI (recording 472 in Tests/Command/Corpus).
+  /// annotation does. This matches the output of Nomad's CLI (recording 472 in Tests/Programs/Command/Corpus).
   private var bold: String { console.switching(to: .bold) }
   private var plain: String { console.switching(to: .plain) }
   private static let colors: [String: Console.Style] = [

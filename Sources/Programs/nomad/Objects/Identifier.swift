@@ -26,8 +26,9 @@ struct Identifier {
   ) throws(ClientError) -> [Match] {
     guard mayBeID else {
       let named = try byName()
-      // Query the prefix only to get the error that Nomad's CLI prints (recording 301 in Tests/Command/Corpus). Matches
-      // are discarded: an odd last character is not sent, so `cedar` would match IDs that begin with `ceda`.
+      // Query the prefix only to get the error that Nomad's CLI prints (recording 301 in
+      // Tests/Programs/Command/Corpus). Matches are discarded: an odd last character is not sent, so `cedar` would
+      // match IDs that begin with `ceda`.
       if named.isEmpty, text.count > 1 { _ = try byPrefix() }
       return named
     }

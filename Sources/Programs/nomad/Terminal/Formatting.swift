@@ -39,8 +39,8 @@ extension Timestamp {
 }
 
 extension JSONValue {
-  /// Removes fields that Nomad's CLI does not show in the recordings of Tests/Command/Corpus. A path is a list of keys
-  /// joined by dots, in which `*` stands for every key. It applies to each element of an array.
+  /// Removes fields that Nomad's CLI does not show in the recordings of Tests/Programs/Command/Corpus. A path is a list
+  /// of keys joined by dots, in which `*` stands for every key. It applies to each element of an array.
   func without(_ paths: String...) -> JSONValue {
     paths.reduce(self) { $0.without($1.split(separator: ".")[...]) }
   }

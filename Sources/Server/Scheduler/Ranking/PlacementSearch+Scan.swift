@@ -59,8 +59,8 @@ extension PlacementSearch {
     return Choice(slot: slot, metric: metric)
   }
 
-  /// Scores a node that needs preemption. As in Nomad's recorded decisions (Tests/Scheduler/Corpus), the usage may
-  /// include victims, and there is no preemption score if the placement is tied to this node (`isOnlyOne`).
+  /// Scores a node that needs preemption. As in Nomad's recorded decisions (Tests/Server/Scheduler/Corpus), the usage
+  /// may include victims, and there is no preemption score if the placement is tied to this node (`isOnlyOne`).
   func choice(of slot: Int, evicting eviction: Preemption.Choice, in draft: DraftFleet, isOnlyOne: Bool) -> Choice {
     var used = draft.used(at: slot) + demand.amounts(at: slot, in: draft.fleet)
     used =
@@ -91,8 +91,8 @@ extension PlacementSearch {
     return sum
   }
 
-  /// Uses Nomad's score names (recorded in Tests/Scheduler/Corpus), sorted. The common ones are listed even if they do
-  /// not apply.
+  /// Uses Nomad's score names (recorded in Tests/Server/Scheduler/Corpus), sorted. The common ones are listed even if
+  /// they do not apply.
   private func nodeScore(
     of index: Int, final: Double, isAvoided: Bool, _ draft: DraftFleet
   ) -> PlacementMetric.NodeScore {

@@ -96,8 +96,8 @@ struct Preemption {
       .squareRoot()
   }
 
-  /// A logistic curve that falls from 1 to 0 as the victims grow in priority and number. Tests/Scheduler/Corpus has
-  /// recorded `preemption` scores to compare it with.
+  /// A logistic curve that falls from 1 to 0 as the victims grow in priority and number. Tests/Server/Scheduler/Corpus
+  /// has recorded `preemption` scores to compare it with.
   private static func score(_ priorities: [Int]) -> Double {
     let highest = Double(priorities.max() ?? 0)
     let penalty = highest > 0 ? highest + Double(priorities.reduce(0, +)) / highest : 0

@@ -95,8 +95,8 @@ struct ResourceDemand {
     return fleet.hasPorts(staticPorts, others: dynamicPorts, at: slot)
   }
 
-  /// The first exhausted resource, in the order of Nomad's recorded decisions (Tests/Scheduler/Corpus); nil if the
-  /// allocation fits.
+  /// The first exhausted resource, in the order of Nomad's recorded decisions (Tests/Server/Scheduler/Corpus); nil if
+  /// the allocation fits.
   func shortage(at slot: Int, in draft: DraftFleet) -> ExhaustedResource? {
     let sum = draft.used(at: slot) + amounts(at: slot, in: draft.fleet)
     let capacity = draft.fleet.capacities[slot]

@@ -141,7 +141,7 @@ extension RequestError {
     .coded(501, "nomadd does not support \(what)")
   }
 
-  /// Several reasons, in the layout of Nomad's errors as recorded in `Tests/API/Corpus/answers.jsonl`.
+  /// Several reasons, in the layout of Nomad's errors as recorded in `Tests/Agent/API/Corpus/answers.jsonl`.
   static func list(_ reasons: [String]) -> String {
     "\(reasons.count) error\(reasons.count == 1 ? "" : "s") occurred:\n" + reasons.map { "\t* \($0)\n" }.joined() + "\n"
   }

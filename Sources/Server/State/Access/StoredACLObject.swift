@@ -11,7 +11,7 @@ public protocol StoredACLObject: ACLObject {
   static var storage: ACLStorage { get }
 }
 
-/// Nomad's type numbers and names for one kind of ACL object. `Tests/State/AccessTests.swift` checks the numbers
+/// Nomad's type numbers and names for one kind of ACL object. `Tests/Server/State/AccessTests.swift` checks the numbers
 /// against a recorded log and snapshot.
 public struct ACLStorage: Sendable {
   /// The log entry whose body is an `ACLUpsert`.

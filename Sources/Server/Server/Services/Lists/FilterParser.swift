@@ -1,5 +1,5 @@
 /// Parses a filter expression. An error lists what was expected at the farthest position reached, like the errors of
-/// Nomad that are recorded in `Tests/Command/Corpus/answers.jsonl`.
+/// Nomad that are recorded in `Tests/Programs/Command/Corpus/answers.jsonl`.
 struct FilterParser {
   private static let byteCountMax = 16 << 10
   private static let nestingMax = 32
