@@ -10,6 +10,8 @@ import Workload
 final class FleetCatalog {
   /// False for servers of 0.1.0, which send whole shards, and the members in a query of their own.
   private(set) var getsEdits = true
+  /// Whether the run's instances exceed the room that a namespace has in a client's copy.
+  private(set) var isTruncated = false
   private unowned let fleet: SimulatedFleet
   private var progress = CatalogProgress(clients: 0, at: 0)
   /// Of the first copy. A stage replaces instances, but does not add any.
@@ -62,6 +64,9 @@ final class FleetCatalog {
     }
     hostCount = shards.values.reduce(0) { $0 + $1.hosts.count }
     rowCount = shards.values.reduce(hostCount) { $0 + $1.instances.count }
+    isTruncated = shards.values.contains { shard in
+      shard.instances.contains { $0.registration.name.isEmpty && $0.registration.key.namespace == fleet.scope.name }
+    }
     return cursor
   }
 

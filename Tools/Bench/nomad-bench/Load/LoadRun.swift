@@ -91,6 +91,9 @@ final class LoadRun {
     guard !followers.isEmpty else { return }
     progress.show { "reading the catalog" }
     fleet.catalog = try FleetCatalog(followedBy: followers, of: fleet)
+    if fleet.catalog?.isTruncated == true {
+      throw BenchFailure("the instances exceed a namespace's share of the clients' catalog; lower -allocations")
+    }
     if fleet.catalog?.getsEdits == false {
       note("Servers of 0.1.0 send whole lists of members, which real clients would make longer than these do.")
     }
