@@ -12,8 +12,9 @@ from monitoring.alerts import Receiver
 from .servers import Bench, Servers, SetUpServers
 
 # No machine is so busy that it misses these limits.
-LOAD = "load -limit 5m -gap-limit 5m -outages 100"
-OPERATIONS = ["heartbeat", "fetch allocations", "report status", "read", "dispatch", "deploy", "submit to start"]
+LOAD = "load -limit 5m -change-limit 5m -gap-limit 5m -outages 100"
+OPERATIONS = ["heartbeat", "fetch allocations", "report status", "register service", "deregister service", "read",
+              "dispatch", "deploy", "submit to start"]
 
 STEPS = Steps()
 
@@ -21,10 +22,6 @@ STEPS = Steps()
 def job(name, **fields):
     task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sleep", "args": ["1000"]}}
     return {"Job": {"ID": name, "TaskGroups": [{"Name": "g", "Tasks": [task]}]} | fields}
-
-
-def run_name(bench):
-    return re.search(r"nomad-bench-\w{8}", bench.output)[0]
 
 
 @STEPS.add
@@ -73,16 +70,16 @@ def endings(options, cluster):
     benches = [Bench(options, f"{LOAD} -c 3 -R 2 -d 1h", cluster.environment) for _ in range(3)]
     interrupted, killed, lost = [bench.await_measuring() for bench in benches]
     killed.process.kill()
-    wait("the standby's clean-up", lambda: run_name(killed) not in str(cluster.contents()), 180)
+    wait("the standby's clean-up", lambda: killed.run not in str(cluster.contents()), 180)
 
-    name = run_name(lost)
+    name = lost.run
     os.kill(next(pid for pid, line in processes().items() if "-standby" in line and name in line), signal.SIGKILL)
     lost.process.kill()
     lost.end(-signal.SIGKILL)
     eventually(lambda: cluster.ask("jobs", job("stray", Namespace=name, Type="batch", ParameterizedJob={})))
     expect_in(Bench(options, "clean", cluster.environment).end(1),
-              f"{run_name(interrupted)} may still be running", 'the job "stray"')
-    expect_in(cluster.contents()[1], "stray", f"{run_name(interrupted)}-0")
+              f"{interrupted.run} may still be running", 'the job "stray"')
+    expect_in(cluster.contents()[1], "stray", f"{interrupted.run}-0")
     eventually(lambda: cluster.ask(f"job/stray?namespace={name}&purge=true", method="DELETE"))
 
     interrupted.process.send_signal(signal.SIGINT)
@@ -104,7 +101,7 @@ def leader_killed(options, cluster):
            {(True, True), (False, False)})
     expect_in(bench.end(0), "PASS: 20 clients", f"{leader.name}.global stopped answering", "became the leader", "a gap")
     print(bench.output)
-    expect([row["name"] for row in bench.report["stages"][0]["rows"]], OPERATIONS)
+    expect([row["name"] for row in bench.report["stages"][0]["rows"]], OPERATIONS + ["change to all clients"])
     expect(cluster.contents(), before)
 
 
@@ -140,7 +137,7 @@ def test_load_of_nomad(options):
     before = cluster.contents()
     for flags in (cluster.authority.issue("client").flags, []):
         bench = Bench(options, f"{LOAD} -c 10 -d 3s {' '.join(flags)}", cluster.environment)
-        expect_in(bench.end(0), "Testing Nomad 1.", "PASS: 10 clients")
+        expect_in(bench.end(0), "Testing Nomad 1.", "PASS: 10 clients", "did not follow the catalog")
         print(bench.output)
         expect([row["name"] for row in bench.report["stages"][0]["rows"]], OPERATIONS)
         expect(cluster.contents(), before)

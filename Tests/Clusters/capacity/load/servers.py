@@ -3,12 +3,21 @@ import itertools
 import json
 import os
 import pathlib
+import re
 import ssl
 import subprocess
+import types
 
 from harness import Agent, Authority, Cluster, Failure, eventually, expect, sandbox, wait
 
 numbers = itertools.count(1)
+
+
+def chosen_sizes(defaults, options):
+    """The defaults as attributes, with the changes of --size."""
+    given = dict(each.split("=", 1) for each in options.size)
+    expect(sorted(given.keys() - defaults.keys()), [])
+    return types.SimpleNamespace(**{key: type(value)(given.get(key, value)) for key, value in defaults.items()})
 
 
 class Servers(Cluster):
@@ -98,6 +107,11 @@ class Bench:
     @property
     def output(self):
         return (self.folder / "output").read_text()
+
+    @property
+    def run(self):
+        """The name of its namespace and node pool."""
+        return re.search(r"nomad-bench-\w{8}", self.output)[0]
 
     @property
     def report(self):

@@ -13,13 +13,12 @@ import re
 import shutil
 import statistics
 import time
-import types
 
 import pytest
 
-from harness import Steps, expect, in_turn, sandbox
+from harness import Steps, in_turn, sandbox
 
-from .servers import Bench, Servers
+from .servers import Bench, Servers, chosen_sizes
 
 SIZES = {
     # fleet: usage is measured for `seconds`, then the leader is killed. With 5,000 nodes, a new leader marks none down
@@ -42,9 +41,7 @@ ROWS = Steps()
 
 class Table:
     def __init__(self, options):
-        given = dict(each.split("=", 1) for each in options.size)
-        expect(sorted(given.keys() - SIZES.keys()), [])
-        self.size = types.SimpleNamespace(**{key: type(value)(given.get(key, value)) for key, value in SIZES.items()})
+        self.size = chosen_sizes(SIZES, options)
         self.options, self.lines = options, []
         programs = {"nomadd": [options.nomadd], "nomad": [options.nomad, "agent"]}
         self.programs = {name: words for name, words in programs.items() if name in self.size.programs.split(",")}

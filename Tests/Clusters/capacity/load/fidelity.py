@@ -1,0 +1,65 @@
+"""Simulated clients cost a server about what as many real agents do, under the same deployments."""
+import signal
+import time
+
+from harness import Failure, expect, marks
+
+from .servers import chosen_sizes
+from .site import Site
+
+# Each second, one service of ten instances is replaced.
+SIZES = {"clients": 24, "seconds": 30}
+FACTOR = 1.5
+
+
+def cost_of_tool(site, options, words, seconds):
+    bench = site.start_fleet(options, words)
+    cost = site.cost(lambda: time.sleep(seconds))
+    attributes = [site.ask(f"node/{each['ID']}")["Attributes"] for each in site.ask("nodes")]
+    expect([name for each in attributes for name in each if "nomadd.network" in name], [])
+    bench.process.send_signal(signal.SIGINT)
+    bench.end(130)
+    print(bench.output)
+    return cost
+
+
+def cost_of_agents(site, clients, seconds):
+    site.grow(clients)
+    # As long as the tool's names, which every instance repeats.
+    names = [f"real-agents-12345678-{number}" for number in range(max(1, clients // 5))]
+    for name in names:
+        site.submit(name, 10, 0, parallel=10, healthy_seconds=1)
+    for name in names:
+        site.await_deployment(name)
+
+    def deploy():
+        start = time.monotonic()
+        for number in range(1, seconds + 1):
+            name = names[number % len(names)]
+            # On a slow machine the same work takes longer, instead of being superseded.
+            site.await_deployment(name)
+            site.submit(name, 10, number, parallel=10, healthy_seconds=1)
+            time.sleep(max(0, start + number - time.monotonic()))
+
+    return site.cost(deploy)
+
+
+@marks.nightly
+@marks.root
+@marks.lasts(3)
+def test_simulated_clients_cost_what_real_ones_do(options):
+    size, site = chosen_sizes(SIZES, options), Site(options.bin)
+    # The tool's probes for gaps cost the same for any fleet, and would hide a difference in so small a one.
+    idle = site.cost(lambda: time.sleep(size.seconds / 3))
+    probes = cost_of_tool(site, options, "-c 1 -R 0", size.seconds)
+    simulated = cost_of_tool(site, options, f"-c {size.clients} -R 1 -mix 0:0:1", size.seconds)
+    real = cost_of_agents(site, size.clients, size.seconds)
+
+    def net(name, cost, base):
+        return getattr(cost, name) - getattr(base, name) * cost.seconds / base.seconds
+
+    ratios = {name: net(name, simulated, probes) / net(name, real, idle)
+              for name in ("processor_seconds", "sent_bytes")}
+    print(f"{idle=}\n{probes=}\n{simulated=}\n{real=}\n{ratios=}")
+    if not all(1 / FACTOR <= ratio <= FACTOR for ratio in ratios.values()):
+        raise Failure(f"simulated clients cost these multiples of real ones: {ratios}")
