@@ -18,10 +18,12 @@ final class DataLedger {
   private var origins: [String] = []
   /// When the record last named each node.
   private var lastHome: [String: Instant] = [:]
-  /// The allocations that were on a node while the servers took it for lost.
+  /// The allocations that were on a node while it was not ready, which a restore takes to mean lost.
   private var abandoned: Set<AllocationID> = []
 
   var volume: HostVolumeConfig? { state?.hostVolumes.first?.config }
+  /// The ID of the node that had the volume before the present one.
+  var formerHome: String? { lastHome.map { ($1, $0) }.sorted(by: <).dropLast().last?.1 }
 
   init(_ clients: [VirtualAgent], in simulation: Simulation) {
     self.clients = clients
@@ -35,7 +37,7 @@ final class DataLedger {
 
   func observe(_ newer: StateStore) {
     state = newer
-    newer.forEachNode { if $0.isSilent { abandoned.formUnion(newer.allocations(on: $0.id).map(\.id)) } }
+    newer.forEachNode { if $0.status != Node.ready { abandoned.formUnion(newer.allocations(on: $0.id).map(\.id)) } }
     check()
   }
 

@@ -147,7 +147,8 @@ public final class DataScenario: Scenario {
       guard isFaulty, bytes.count > 300, simulation.cuts.isEmpty, bytes.contains(word),
         simulation.random.chance(lateRemovals)
       else { return }
-      cutOff(agent, for: simulation.random.interval(.seconds(8), .seconds(25)))
+      cutOff(agent, for: simulation.random.interval(.seconds(13), .seconds(25)))
+      users.regretMove(for: .seconds(27))
     }
   }
 

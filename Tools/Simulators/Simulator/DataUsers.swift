@@ -19,6 +19,7 @@ final class DataUsers {
   private let ledger: DataLedger
   private unowned let simulation: Simulation
   private var imageCount = 0
+  private var regret: (node: String, until: Instant)?
 
   init(_ clients: [VirtualAgent], _ ledger: DataLedger, in simulation: Simulation) {
     self.clients = clients
@@ -30,6 +31,9 @@ final class DataUsers {
     change(.backup)
     pushNext()
   }
+
+  /// For this time, the user only wants the volume back on the node that it has just left.
+  func regretMove(for time: Interval) { regret = ledger.formerHome.map { ($0, simulation.now + time) } }
 
   /// The job whose task writes to the volume.
   static func job(count: Int) -> String {
@@ -45,6 +49,9 @@ final class DataUsers {
   private func changeNext() {
     pause(upTo: .seconds(3)) { [self] in
       guard mood == .adventurous else { return change(.move) }
+      if let regret, simulation.now < regret.until {
+        return ledger.volume?.nodeID == regret.node ? changeNext() : change(.move, to: regret.node)
+      }
       if simulation.random.chance(0.15) {
         _ = simulation.request(anyServer, "PUT", "/v1/jobs", Self.job(count: simulation.draw(from: [0, 1, 1])))
       }
@@ -52,10 +59,11 @@ final class DataUsers {
     }
   }
 
-  private func change(_ action: VolumeChange.Action) {
+  private func change(_ action: VolumeChange.Action, to node: String? = nil) {
     guard let volume = ledger.volume else { return }
     var change = VolumeChange(action, of: volume.id)
-    change.nodeID = simulation.draw(from: clients.filter { action != .move || $0.nodeID != volume.nodeID }).nodeID
+    let choices = clients.map(\.nodeID).filter { action != .move || $0 != volume.nodeID }
+    change.nodeID = node ?? simulation.draw(from: choices)
     simulation.note("the user asks for a \(action) to \(change.nodeID)")
     let start = simulation.now
     simulation.ask(anyServer, .nomaddChangeVolume, change) { [self] (queued: VolumeActivity?) in
@@ -141,8 +149,13 @@ final class DataUsers {
     mutating func declare(_ field: inout Fields) {}
   }
 
+  /// Mostly one that is not cut off, since little happens while a user waits for such a server.
   private var anyServer: VirtualAgent {
-    simulation.servers(of: "global").randomElement(using: &simulation.random) ?? simulation.agents[0]
+    var servers = simulation.servers(of: "global")
+    if simulation.random.chance(0.8) {
+      servers.removeAll { server in clients.allSatisfy { simulation.isCut(from: server.number, to: $0.number) } }
+    }
+    return servers.randomElement(using: &simulation.random) ?? simulation.agents[0]
   }
 
   private func pause(upTo most: Interval, then next: @escaping () -> Void) {
