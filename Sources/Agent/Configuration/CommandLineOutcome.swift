@@ -3,7 +3,7 @@ import Flags
 /// The result of reading the agent's command line.
 public enum CommandLineOutcome: Sendable {
   /// Start an agent. `warnings` are sentences for the operator, in order and without a prefix.
-  case run(AgentConfiguration, warnings: [String])
+  indirect case run(AgentConfiguration, warnings: [String])
   /// Print `text` with a newline and exit: help and version to standard output with status 0, an error of one sentence
   /// to standard error with status 1.
   case printAndExit(text: String, status: Int32)

@@ -40,12 +40,12 @@ public enum ClientEvent: Hashable, Sendable {
   /// A token lookup has finished. Unless it failed, `caller(presenting:)` now finds the token in the cache.
   case tokenResolved(token: String, error: String?)
   /// A line for the audit log.
-  case audited(AuditEntry)
+  indirect case audited(AuditEntry)
   case files(FileDirective)
   /// Carry this out and answer with `handleTask`.
   case task(TaskDirective)
   /// Carry this out and answer with `handleVolume`.
-  case volume(VolumeDirective)
+  indirect case volume(VolumeDirective)
   /// Carry this out and answer with `handleCSI`.
   indirect case csi(CSIDirective)
   /// Give this to `NodeHandlers`, and the outcome to `answer`.

@@ -94,7 +94,7 @@ package func printResult(_ text: String) throws {
 
 /// The steps from a configuration to a running agent.
 struct AgentStart {
-  var configuration: AgentConfiguration
+  @Shared var configuration: AgentConfiguration
   let warnings: [String]
   let arguments: [String]
   let announcement: String?

@@ -55,7 +55,7 @@ public func runRecover(arguments: some Sequence<String>) -> Int32 {
 }
 
 /// The current and the proposed configuration.
-struct RecoverPlan {
+final class RecoverPlan {
   let directory: String
   /// This server, with the ID that it will start with.
   let localServer: RaftServer

@@ -5,6 +5,7 @@ import Durable
 import Raft
 import Reactor
 import Server
+import Workload
 
 /// Opens a server's directory, and repairs any damage before Raft reads it.
 ///
@@ -24,7 +25,7 @@ struct ServerRepair {
   }
 
   private let directory: String
-  private let configuration: AgentConfiguration
+  @Shared private var configuration: AgentConfiguration
   private let resolved: ResolvedAddresses
   private let lock: DirectoryLock
   /// The high-water mark: a file outside the Raft store that records which server wrote the log, how far it was

@@ -1,11 +1,12 @@
 import Base
 import Configuration
 import Daemon
+import Workload
 
 /// An agent's configuration, without the keys that would stop it.
 struct CheckedAgent {
   var subject: String
-  var configuration: AgentConfiguration
+  @Shared var configuration: AgentConfiguration
   /// Where the last block of each plugin is.
   var plugins: [String: ConfigurationLocation] = [:]
 }

@@ -13,7 +13,7 @@ import State
 
 /// `nomadd init`: makes this host the first server of a new cluster, of an additional region, or of a cluster restored
 /// from a backup. On a server that is already set up, it repairs the files and prints fresh join tokens.
-struct InitCommand {
+final class InitCommand {
   private var setUp: SetUp
   private let flags: Flags
   /// The backup that `--from-backup` names, if any.
@@ -59,7 +59,7 @@ struct InitCommand {
   }
 
   /// Returns the exit status.
-  mutating func run() throws -> Int32 {
+  func run() throws -> Int32 {
     try checkTasks()
     let authority = try chooseAuthority()
     try setUp.printHostFlaws()
@@ -100,7 +100,7 @@ struct InitCommand {
     }
   }
 
-  private mutating func readLog() throws -> InitPlan.Log {
+  private func readLog() throws -> InitPlan.Log {
     try setUp.pauseAgent()
     let found = try secrets.storedLog()
     switch found.log {
@@ -151,7 +151,7 @@ struct InitCommand {
   /// Warns if ACL replication has been disconnected. A backup does not record the authoritative region, and
   /// `secure.hcl` may have been lost. A disconnected region would keep accepting tokens that the authoritative region
   /// deletes.
-  private mutating func checkReplication() throws {
+  private func checkReplication() throws {
     guard try !replicatesOtherRegion() else { return }
     if seed != nil, federation == nil, let state, state.bootstrapIndex > 0,
       case let regions = JoinService.replicatingRegions(in: state), !regions.isEmpty
@@ -176,7 +176,7 @@ struct InitCommand {
   // MARK: Keys
 
   /// Chooses the CA: the other region's with `--federate-with`, else the stored one or the backup's, else a new one.
-  private mutating func chooseAuthority() throws -> ClusterAuthority {
+  private func chooseAuthority() throws -> ClusterAuthority {
     guard let token = try flags.ifGiven("federate-with", flags.string).map({ try JoinToken(argument: $0) }) else {
       let kept = try plan.authority(wantsNew: flags.bool("new-ca"), at: Loop.wallNow())
       if flags.bool("new-ca"), kept != nil, kept == plan.ownAuthority { printNote("The CA is valid, so it is kept.") }
@@ -201,7 +201,7 @@ struct InitCommand {
   }
 
   /// The secret for `management.token`: that of an existing token, or of the token that the first leader will create.
-  private mutating func managementSecret(_ authority: ClusterAuthority, hasLog: Bool, bootstrapsCluster: Bool) throws
+  private func managementSecret(_ authority: ClusterAuthority, hasLog: Bool, bootstrapsCluster: Bool) throws
     -> String
   {
     let own = setUp.directory.managementSecret

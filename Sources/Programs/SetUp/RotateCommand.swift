@@ -9,6 +9,7 @@ import Glibc
 import Joining
 import Reactor
 import Wire
+import Workload
 
 extension Command {
   static let rotateAuthority = Command(
@@ -55,7 +56,7 @@ private func printProgress(_ text: String) { printText(text, to: STDOUT_FILENO) 
 /// The file handling and output of `nomadd rotate-ca`. The logic is in `RotationPreflight` and `RotationProgress`.
 private struct RotateCommand {
   private let flags: Flags
-  private let configuration: AgentConfiguration
+  @Shared private var configuration: AgentConfiguration
   private let ownKey: PublicKey
   private let current: ClusterAuthority
   private let planFile: SmallFile

@@ -104,7 +104,7 @@ public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
   do {
     switch words.first {
     case "init":
-      var command = try InitCommand(Flags(words.dropFirst(), of: .initialize))
+      let command = try InitCommand(Flags(words.dropFirst(), of: .initialize))
       return try command.run()
     case "join":
       var command = try JoinCommand(Flags(words.dropFirst(), of: .join))

@@ -4,11 +4,17 @@ import Wire
 import Workload
 
 /// A client's metrics, under Nomad's names. The I/O layer measures actual host and task usage.
-public struct ClientMetrics {
+public final class ClientMetrics {
   let core: ClientCore
   let eligibility: String
   /// How long requested restarts took.
   let restartTimes: Series
+
+  init(core: ClientCore, eligibility: String, restartTimes: Series) {
+    self.core = core
+    self.eligibility = eligibility
+    self.restartTimes = restartTimes
+  }
 
   /// Terminal allocations count until they are garbage collected.
   public var allocationCount: Int { core.allocations.machines.count }

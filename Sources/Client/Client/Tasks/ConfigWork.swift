@@ -9,7 +9,7 @@ public struct ConfigWork: Hashable, Sendable {
   public let config: NameMap<DriverValue>
   let variables: [String: String]
   let secrets: [String: String]
-  let host: TaskHost
+  @Shared var host: TaskHost
 
   /// Returns `config` with its expressions replaced. This may take seconds.
   public func evaluate(with interpreter: any Interpreter) throws(TaskFailure) -> NameMap<DriverValue> {

@@ -19,27 +19,27 @@ public struct TaskID: Hashable, Comparable, Sendable {
 /// What the client wants its I/O layer to do with tasks. Answer with `ClientMachine.handleTask`.
 public enum TaskDirective: Hashable, Sendable {
   /// Starts a task: `.started` or `.failed`, and later `.exited`.
-  case start(TaskSpecification)
+  indirect case start(TaskSpecification)
   /// Recovers a task that an earlier run of this agent started: `.recovered`, `.exited` or `.lost`.
-  case recover(TaskSpecification)
+  indirect case recover(TaskSpecification)
   /// Sends the signal (empty: the driver's default) and kills the task if it has not exited in time. Cancels a start
   /// that is in progress. A final report always follows; `.lost` if the task never ran.
   case stop(TaskID, signal: String, within: Interval)
   case signal(TaskID, String)
   /// Creates a group's network, or confirms the existing one: `.network`, with an empty task name.
-  case connect(NetworkRequest)
+  indirect case connect(NetworkRequest)
   /// Destroys the group's network.
   case disconnect(AllocationID)
   /// All services to register with the local Consul agent, if there is one. Consul's statuses come back as
   /// `.consulStatuses`, with an empty task name.
-  case announce(ConsulAnnouncement)
+  indirect case announce(ConsulAnnouncement)
   /// Runs a check once: `.checked`. For a script check, the ID names the task to run it in.
   case check(TaskID, number: Int, CheckRequest)
   /// Looks for the open ports in a running task's network namespace: `.openPorts`.
   case findPorts(TaskID, inGroupNetwork: Bool)
   /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
   case write(TaskID, TaskSpecification.File)
-  case hook(TaskID, TaskHook)
+  indirect case hook(TaskID, TaskHook)
   /// Moves the data of a terminal allocation to one that is about to start.
   case moveData(from: AllocationID, to: AllocationID, tasks: [String])
   /// Deletes the directory of an allocation whose tasks have all stopped.

@@ -25,7 +25,7 @@ public enum TaskHook: Hashable, Sendable {
   case callVault(VaultCall)
   /// Evaluates a task's templates in another process: `.rendered`. The I/O layer should share that time fairly among
   /// jobs.
-  case render(TemplateWork)
+  indirect case render(TemplateWork)
   /// Cancels a `render`, without an outcome.
   case cancelRendering
   /// Runs the `change_script` of a template in the task: `.scriptEnded`.

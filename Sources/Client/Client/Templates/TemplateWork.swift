@@ -15,11 +15,11 @@ public struct TemplateWork: Hashable, Sendable {
   }
 
   let number: UInt64
-  let machine: AllocationMachine
+  @Shared var machine: AllocationMachine
   /// The index of the task in `machine.tasks`.
   let index: Int
   let state: TaskTemplates
-  let host: TaskHost
+  @Shared var host: TaskHost
   let time: WallTime
 
   /// The work limit for all templates of the task together.

@@ -1,6 +1,7 @@
 import Base
 import Client
 import HTTP
+import Workload
 
 /// The state machine for one run of a container, from fetching its image to removing it. It decides which request goes
 /// to the engine next and interprets the responses. It does no I/O; `DockerTask` carries out its directives.
@@ -100,7 +101,7 @@ struct ContainerMachine {
   private(set) var container: String
   /// The PID of the container's first process; set only if `wantsProcess`.
   private(set) var process: Int32?
-  private let task: TaskSpecification
+  @Shared private var task: TaskSpecification
   private let wantsProcess: Bool
   private let keepsExited: Bool
   /// Known from `handleImage` on. For a recovered run, the caller sets it when the engine has answered.

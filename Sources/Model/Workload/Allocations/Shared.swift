@@ -1,5 +1,8 @@
 /// A value on the heap that copies share until one of them changes it.
-struct Shared<Value: Hashable & Sendable>: Hashable, Sendable {
+///
+/// As `@Shared` it keeps a large value out of the code that copies its owner. Each read of such a property may copy the
+/// whole value, so it is not for hot paths.
+@propertyWrapper public struct Shared<Value: Sendable>: Sendable {
   /// `@unchecked Sendable` is safe because the box is mutated only while it is uniquely referenced.
   private final class Box: @unchecked Sendable {
     var value: Value
@@ -18,6 +21,17 @@ struct Shared<Value: Hashable & Sendable>: Hashable, Sendable {
     }
   }
 
+  /// Moves the value to the heap.
+  public init(wrappedValue: Value) { self.init(wrappedValue) }
+
+  /// The value. A change leaves other copies as they are.
+  public var wrappedValue: Value {
+    get { value }
+    set { value = newValue }
+  }
+}
+
+extension Shared: Equatable, Hashable where Value: Hashable {
   /// Uses the memory of `other` if both are equal. Returns whether they are.
   @discardableResult
   mutating func share(with other: Shared) -> Bool {
@@ -26,6 +40,6 @@ struct Shared<Value: Hashable & Sendable>: Hashable, Sendable {
     return true
   }
 
-  static func == (a: Shared, b: Shared) -> Bool { a.box === b.box || a.value == b.value }
-  func hash(into hasher: inout Hasher) { hasher.combine(value) }
+  public static func == (a: Shared, b: Shared) -> Bool { a.box === b.box || a.value == b.value }
+  public func hash(into hasher: inout Hasher) { hasher.combine(value) }
 }

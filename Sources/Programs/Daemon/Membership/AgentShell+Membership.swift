@@ -6,11 +6,12 @@ import Durable
 import Joining
 import Reactor
 import Wire
+import Workload
 
 /// The credentials and join state that `nomadd init` or `nomadd join` has stored, as loaded at agent startup.
 struct StoredMembership {
   /// The state machines that renew this agent's certificate and, on a server, answer `nomadd join`.
-  var machines = ClusterMembership()
+  @Shared var machines = ClusterMembership()
   /// The secret of the cluster's first management token, derived from the CA's key. Nil on clients.
   var managementSecret: String?
   /// The one-time token in the web UI link that `nomadd init` prints.

@@ -4,11 +4,12 @@ import Crypto
 import Durable
 import Joining
 import Wire
+import Workload
 
 /// The CA key and join state in a server's data directory, in a cluster that `nomadd init` created.
 package struct ServerSecrets {
   package let directory: String
-  package let configuration: AgentConfiguration
+  @Shared package var configuration: AgentConfiguration
 
   package init(_ configuration: AgentConfiguration) throws(StartFailure) {
     guard let directory = configuration.serverDirectory else {

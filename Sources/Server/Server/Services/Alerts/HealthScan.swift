@@ -9,7 +9,7 @@ import Workload
 
 /// A copy of the data from which the region's diagnostics are computed, for notifications and metrics. The scan takes
 /// up to O(records), and runs off the event loop.
-struct HealthScan: Sendable {
+final class HealthScan: Sendable {
   private let state: StateStore
   private let zones: TimeZones
   private let now: WallTime

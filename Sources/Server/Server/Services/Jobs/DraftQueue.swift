@@ -5,6 +5,7 @@ import RPC
 import Scheduler
 import State
 import Wire
+import Workload
 
 /// Runs job admission, which turns a request into a `JobDraft`. Small jobs are admitted at once, and large ones off the
 /// event loop, from a copy of the state. Only one large job is admitted at a time, to leave threads for the planner and
@@ -14,7 +15,7 @@ struct DraftQueue {
 
   /// A draft or a rejection, with the state and the records that it was decided from.
   private struct Outcome: Sendable {
-    let admitter: JobAdmitter
+    @Shared var admitter: JobAdmitter
     let subjects: [PendingWrites.Subject]
     let result: Result<JobAdmitter.Result, any Error>
   }

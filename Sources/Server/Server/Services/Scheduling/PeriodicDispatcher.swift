@@ -153,7 +153,7 @@ struct PeriodicDispatcher {
 struct DueLaunch: Sendable {
   let parent: Job
   let time: WallTime
-  let admitter: JobAdmitter
+  @Shared var admitter: JobAdmitter
 
   func draft() -> Result<JobDraft, JobRejection> {
     var admitter = admitter
