@@ -88,9 +88,6 @@ extension RegionMachine {
     configuration.join.hasEntries || !raft.isPristine || configuration.bootstrapExpect == 1
   }
 
-  /// Whether the join entries have yet to decide which cluster this server belongs to.
-  public var awaitsConfiguredPeers: Bool { configuration.join.hasEntries && raft.isPristine }
-
   /// Whether this server knows no leader, so that `join(hints:)` may help.
   public var needsPeers: Bool { raft.leader == nil && raft.role != .leader && !isLeaving }
 

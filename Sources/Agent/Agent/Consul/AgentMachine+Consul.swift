@@ -8,13 +8,9 @@ extension AgentMachine {
   public mutating func handleConsul(_ call: ConsulCall, _ reply: ConsulMachine.Reply, at now: Moment) {
     self.now = now
     guard let found = consul?.handle(call, reply, settings, at: now.instant, effects: &effects) else { return }
-    // Consul may list several clusters. Where the operator has written addresses, it only helps to find theirs again.
-    if server?.inPlace({ $0.region.awaitsConfiguredPeers }) ?? (client?.awaitsConfiguredServers == true) {
-      guard !found.isEmpty, consul?.search?.isOverdue(at: now.instant) == true else { return }
-      let remedy = "start those servers, correct their addresses, or remove all addresses to let Consul decide"
-      effects.log.logRateLimited(
-        .warn, "agent.consul", "waiting for the configured servers, and not using those that Consul lists",
-        ["remedy": remedy], at: now.instant)
+    let awaitsEntries = server?.inPlace { $0.region.configuration.join.hasEntries && $0.region.raft.isPristine }
+    if awaitsEntries ?? (client?.awaitsConfiguredServers == true) {
+      consul?.search?.passOver(found, at: now.instant, &effects.log)
       return
     }
     server?.withRegion(at: now, effects: &effects) { region, effects in region.join(hints: found, effects: &effects) }

@@ -75,6 +75,16 @@ struct ServerSearch: Sendable {
     return Array(datacenters.flatMap { found[$0] ?? [] }.prefix(Self.addressesMax))
   }
 
+  /// Explains why a new agent with written addresses does not use what was found. Consul may list several clusters, so
+  /// it only helps such an agent to find its own again.
+  func passOver(_ addresses: [SocketAddress], at now: Instant, _ log: inout LogSink) {
+    guard !addresses.isEmpty, isOverdue(at: now) else { return }
+    let remedy = "start those servers, correct their addresses, or remove all addresses to let Consul decide"
+    log.logRateLimited(
+      .warn, "agent.consul", "waiting for the configured servers, and not using those that Consul lists",
+      ["remedy": remedy], at: now)
+  }
+
   private mutating func ask(_ call: ConsulCall) {
     if pending.insert(call).inserted { queue.append(call) }
   }
