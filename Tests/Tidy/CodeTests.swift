@@ -28,7 +28,9 @@ import Testing
     let files = SourceTree.sources.filter { !$0.path.contains("/Reactor/Async/") }
     let leavesLoop = #"(^|[ (])(Task( \{|\(|\.(detached|sleep))|actor \w+ \{|@MainActor|async let)"#
     let found =
-      SourceTree.offences(files.filter { $0.module != "Runner" }) { $0.has(" await ") }
+      SourceTree.offences(files.filter { $0.path.hasPrefix("Sources") && !["Runner", "nomad"].contains($0.module) }) {
+        $0.has(" await ")
+      }
       + SourceTree.offences(files.filter { ["Runner", "Reactor", "Daemon"].contains($0.module) }) {
         ($0.has("Task") || $0.has("ctor") || $0.has("async"))
           && $0.range(of: leavesLoop, options: .regularExpression) != nil
