@@ -19,7 +19,7 @@ public struct HostFirewall: Sendable {
     trustsSome = rules.contains { $0.last == "ACCEPT" && Self.portList(of: $0) == nil }
   }
 
-  /// From the output of `iptables-save`; nil unless ufw is on. Its chains stay when it is disabled, so the policy tells.
+  /// From the output of `iptables-save`; nil unless ufw is on. Its chains stay when it is off, so the policy tells.
   public init?(saved text: String) {
     let lines = text.split(separator: "\n")
     guard [":INPUT DROP ", ":ufw-user-input "].allSatisfy({ start in lines.contains { $0.hasPrefix(start) } })
