@@ -49,7 +49,8 @@ import Workload
   @Test func `a cluster that is not the writer neither saves nor prunes until it takes over`() throws {
     for _ in 0..<3 { try perform("backup") }
     try #require(history("state")?.expired.isEmpty == false && problems.isEmpty)
-    addState(tags: ["writer:2:other"])
+    // The other's state is empty, and so cannot be read.
+    addState(tags: [repository.saved.withLock { $0[0].listed.tags[0] }, "writer:2:other"])
     let before = repository.ids
     #expect(try perform("backup").contains("take-over"))
     _ = try server.call(.nomaddConfigureBackups, ["Interval": 10_000_000_000])

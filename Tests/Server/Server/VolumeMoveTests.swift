@@ -94,8 +94,10 @@ import Workload
 
   @Test func `nobody is told to delete a volume because another node has its former copy`() throws {
     try addTarget(["HostVolumes": ["a": ["Name": "a", "Path": "/d", "ID": .string(Self.a)]]])
+    _ = try server.call(.namespaceUpsertNamespaces, ["Namespaces": [["Name": "other"]]])
     for (node, text) in [("", "no node meets"), (Self.target, "is set aside")] {
-      let volume: JSONValue = ["Name": "a", "Namespace": "default", "PluginID": "mkdir", "NodeID": .string(node)]
+      // In the volume's own namespace, the first request would be a repetition.
+      let volume: JSONValue = ["Name": "a", "Namespace": "other", "PluginID": "mkdir", "NodeID": .string(node)]
       let refusal = try server.refusal(.hostVolumeCreate, ["Volume": volume])
       #expect(refusal.contains(text) && !refusal.contains("volume delete"), "\(refusal)")
     }

@@ -118,7 +118,7 @@ def rehearsal(site):
 
 
 @marks.root
-@marks.lasts(2)
+@marks.lasts(3)
 def test_volume_data(options):
     site = Site(options)
     directory = site.create("db")

@@ -14,9 +14,11 @@ struct RepositorySurvey: Sendable {
   private let present: Set<Substring>
   private let foreignWrite: WallTime?
   /// The writer's saved states that the records lack.
-  private let unknownStates: [VolumeSnapshot]
+  private var unknownStates: [VolumeSnapshot] = []
   /// The records in the newest of those.
-  private let savedHistories: [VolumeHistory]
+  private var savedHistories: [VolumeHistory] = []
+  /// Why that state cannot be read. The survey goes on, because a damaged state must not prevent a take-over.
+  private var failure = ""
 
   /// A history must fit into one variable.
   private static let snapshotsMax = 160, missingMax = 30
@@ -42,7 +44,11 @@ struct RepositorySurvey: Sendable {
     // What an earlier leader found to be foreign stays so.
     let distrustedUntil = foreignWrite ?? own.findings.foreignWrite ?? WallTime(unixNanoseconds: 0)
     let trusted = unknown.filter { $0.claim == claim && $0.tags.contains(origin.tag) && $0.time > distrustedUntil }
-    savedHistories = try trusted.last.map { try BackupCatalog(tool.state($0.id, in: repository)).histories() } ?? []
+    guard let newest = trusted.last else { return }
+    do { savedHistories = BackupCatalog(try tool.state(newest.id, in: repository)).histories() } catch {
+      failure = "the saved state \(newest.id.short) cannot be read, so its snapshots are unknown: \(error)"
+      return
+    }
     unknownStates = trusted.map { listed in
       var snapshot = VolumeSnapshot()
       snapshot.id = listed.id
@@ -86,12 +92,12 @@ struct RepositorySurvey: Sendable {
     // But a state is saved before the older ones that it replaces expire.
     if !lost.isEmpty, saved?.kind != .state {
       history.missing = Array((lost + history.missing).prefix(Self.missingMax))
-      if isWriter { history.missedAt = now }
+      if isWriter, failure.isEmpty { history.missedAt = now }
     }
     if history.kind == .state {
       history.findings.writer = writer
       history.findings.foreignWrite = foreignWrite ?? history.findings.foreignWrite
-      history.findings.failure = ""
+      history.findings.failure = failure
     }
     return history
   }

@@ -216,8 +216,11 @@ struct VolumeDataService: Service {
   private static func recordFailure(of activity: VolumeActivity, _ core: inout ServerCore, _ effects: inout Effects)
     throws
   {
-    guard var history = try BackupCatalog(core.replica.state).history(of: activity.change.volumeID) else { return }
+    let catalog = BackupCatalog(core.replica.state)
+    guard var history = try catalog.history(of: activity.change.volumeID) else { return }
     switch activity.change.action {
+    // The overview explains this refusal, which must not outlast a take-over.
+    case .backup where catalog.isReadOnly(forRaftCluster: core.region.raft.cluster): return
     case .backup: (history.failure, history.isFailurePublic) = (activity.failure, activity.isFailurePublic)
     case .prune: history.pruneFailure = activity.failure
     case .survey: history.findings.failure = activity.failure
