@@ -40,6 +40,8 @@ def cost_of_agents(site, clients, seconds):
             site.await_deployment(name)
             site.submit(name, 10, number, parallel=10, healthy_seconds=1)
             time.sleep(max(0, start + number - time.monotonic()))
+        for name in names:
+            site.await_deployment(name)
 
     return site.cost(deploy)
 

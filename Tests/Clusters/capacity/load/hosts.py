@@ -105,11 +105,14 @@ def measure_fleet(programs, tools, nodes, real, rate, seconds):
     alone = site.cost(lambda: Removals(site, rate).play(instances[count:count + count // 2]))
     site.grow(real)
     site.use_name(Removals.name(instances[0]))
+    # A host that has just joined still reports on its tunnels.
+    time.sleep(5)
     removals = Removals(site, rate)
     followed = site.cost(lambda: removals.play(instances[:count]))
     eventually(lambda: expect(removals.look(), 0), 60, 0.004)
-    cores = followed.processor_seconds / followed.seconds - alone.processor_seconds / alone.seconds
-    return statistics.median(removals.delays) * 1000, max(removals.delays) * 1000, cores / real * 1000
+    base, total = (1000 * each.processor_seconds / each.seconds for each in (alone, followed))
+    print(f"  {programs}: the server needs {base:.1f} ms a second without the real hosts, and {total:.1f} with them")
+    return statistics.median(removals.delays) * 1000, max(removals.delays) * 1000, (total - base) / real
 
 
 def measure_idle(programs, hosts, seconds):

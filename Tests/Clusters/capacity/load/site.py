@@ -7,6 +7,7 @@ import http.client
 import json
 import os
 import pathlib
+import select
 import socket
 import ssl
 import struct
@@ -82,7 +83,8 @@ class Site:
 
     def ask(self, path, body=None, method=None):
         """Uses one connection over the server's loopback, so that asking adds no bytes and no handshakes to a cost."""
-        if not self.connection:
+        # An idle connection is readable once the server has closed it.
+        if not self.connection or not self.connection.sock or select.select([self.connection.sock], [], [], 0)[0]:
             context = ssl.create_default_context(cafile=self.server.config / "tls/ca.pem")
             plain = socket_on(self.server, socket.SOCK_STREAM)
             plain.settimeout(60)
