@@ -82,7 +82,7 @@ final class LoadRun {
 
   private func followCatalog() throws {
     guard fleet.cluster.servers.allSatisfy({ $0.program == "nomadd" }) else {
-      return note("Like Nomad's own, the clients registered services but did not follow the catalog, as nomadd's do.")
+      return note("The clients registered services, but did not follow the catalog, because Nomad's do not.")
     }
     let followers = Array(fleet.clients.prefix(plan.followersMax))
     if followers.count < fleet.clients.count {
