@@ -4,8 +4,8 @@ import State
 import Wire
 import Workload
 
-/// The users of `DataScenario`. One moves, backs up and restores the volume, and stops and starts its job. Another pushes
-/// and deletes images that share their layers.
+/// The users of `DataScenario`. One moves, backs up and restores the volume, and stops and starts its job. Another
+/// pushes and deletes images that share their layers.
 final class DataUsers {
   enum Mood {
     case adventurous
