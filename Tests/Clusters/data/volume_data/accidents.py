@@ -51,7 +51,7 @@ def stale_lock(site):
 def long_pause(site):
     """It ends in time, and the check that would restart the task does not fail."""
     site.enable("-detach -max-pause 8s -keep-last 1 -keep-daily 0 -keep-weekly 0")
-    with holding(site.two, "rsync", "-r?--delete"):
+    with holding(site.two, "rsync", "--recursive?--delete"):
         site.refuses("volume backup now db", "within a pause of 8s")
     site.await_counting("db")
     expect(site.running("db")[0]["TaskStates"]["t"]["Restarts"], 0)
@@ -61,7 +61,7 @@ def long_pause(site):
 def killed_in_pause(site):
     site.enable("-detach -max-pause 10m -keep-last 1 -keep-daily 0 -keep-weekly 0")
     file = site.directory("db") / "a"
-    with holding(site.two, "rsync", "-r?--delete") as held:
+    with holding(site.two, "rsync", "--recursive?--delete") as held:
         backup = site.begin("volume backup now db")
         wait("the pause", held.exists)
         workers = [str(pid) for pid, line in processes().items() if "volume-worker" in line]

@@ -13,7 +13,7 @@ from .hosts import Site, holding, listing
 STEPS = ["record", "measure", "copy-live", "withhold", "stop", "copy-changed", "copy-rest", "adopt", "commit", "retire"]
 # The program that the source runs in these steps, and a pattern of its arguments.
 TOOLS = {"measure": ("sync", "-f"), "copy-live": ("rsync", "--partial"), "copy-changed": ("rsync", "--inplace"),
-         "copy-rest": ("rsync", "-r?--delete")}
+         "copy-rest": ("rsync", "--recursive?--delete")}
 
 ACCIDENTS = Steps()
 
