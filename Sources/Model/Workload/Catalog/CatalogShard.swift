@@ -2,8 +2,8 @@ import Wire
 
 /// A part of the service catalog, as clients replicate it for DNS, the Consul-compatible API and the private network.
 ///
-/// Rows are spread over the shards by their names. A client follows the `CatalogEdit`s of all shards. One that is new or
-/// has fallen behind sends its checksums, and gets the shards that differ.
+/// Rows are spread over the shards by their names. A client follows the `CatalogEdit`s of all shards. One that is new
+/// or has fallen behind sends its checksums, and gets the shards that differ.
 public struct CatalogShard: Record, Hashable, Sendable {
   /// The fields of a node that service discovery exposes.
   public struct Host: Record, Hashable, Sendable {
