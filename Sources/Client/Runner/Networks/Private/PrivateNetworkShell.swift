@@ -29,6 +29,11 @@ public final class PrivateNetworkShell {
   public var report: (PrivateNetwork.Subnet?, [NodeAttribute]) -> Void = { _, _ in }
   /// Whether the client has lost its servers. The tunnel may then be the first to learn where they have moved.
   public var seeksServers: () -> Bool = { false }
+  /// The IDs of the nodes that do not answer this one through the tunnel. It needs no server, and is current within
+  /// seconds. Their tasks may still run, so it is a reason to prefer others, and not to end connections.
+  public private(set) var unreachedNodes: Set<String> = []
+  /// Called when `unreachedNodes` has changed.
+  public var unreachedNodesChanged: () -> Void = {}
   var tasks: () -> [TaskID: TaskProcesses?] = { [:] }
 
   private let loop: Loop
