@@ -63,6 +63,7 @@ struct CatalogReplica: Sendable {
   private(set) var hostCount = 0
   /// The `index` of the last change of the private network's members.
   private(set) var membersIndex: UInt64
+  private(set) var access = AccessIndex()
   private let settings: DiscoverySettings
 
   // These estimates need only have the right order of magnitude, because they decide when a caller is slowed down.
@@ -142,6 +143,7 @@ struct CatalogReplica: Sendable {
       }
       for host in shards[number].hosts { datacenters[host.datacenter.lowercased(), default: 0] -= 1 }
       for host in shard.hosts { datacenters[host.datacenter.lowercased(), default: 0] += 1 }
+      access.replace(shards[number], with: shard)
       shards[number] = shard
     }
     datacenters = datacenters.filter { entry in entry.value > 0 }

@@ -109,28 +109,7 @@ public enum SearchDomain {
 
   /// The names of a job's services in lower case, with the variables replaced that the job itself determines.
   public static func serviceNames(of job: JobDefinition) -> Set<String> {
-    var names: Set<String> = []
-    for group in job.groups {
-      func add(_ service: ServiceBlock, of task: JobTask?) {
-        let parts = service.name.split { character in character == "$" || character == "}" }.map { part -> String in
-          switch part {
-          case "{NOMAD_JOB_NAME": return job.name
-          case "{NOMAD_JOB_ID": return job.id
-          case "{NOMAD_NAMESPACE": return job.namespace
-          case "{NOMAD_GROUP_NAME": return group.name
-          case "{NOMAD_TASK_NAME": return task?.name ?? ""
-          default: return String(part)
-          }
-        }
-        let byteCount = parts.reduce(0) { sum, part in sum + part.utf8.count }
-        if byteCount <= ServiceRegistration.nameBytesMax { names.insert(parts.joined().lowercased()) }
-      }
-      for service in group.services { add(service, of: nil) }
-      for task in group.tasks {
-        for service in task.services { add(service, of: task) }
-      }
-    }
-    return names
+    Set(job.declaredServices.map(\.name))
   }
 
   /// Returns the DNS label of a namespace. DNS ignores case and limits a label to 63 bytes, so a name that is longer or

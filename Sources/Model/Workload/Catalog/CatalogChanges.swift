@@ -70,7 +70,7 @@ public struct CatalogEdit: Record, Sendable {
 extension CatalogShard {
   /// The lists of a shard. Their raw values are part of the protocol.
   public enum List: Int, CaseIterable, Sendable {
-    case instances, hosts, members
+    case instances, hosts, members, jobs, allocations, policies
 
     /// The list's field in an encoded shard.
     public var field: StaticString {
@@ -78,6 +78,9 @@ extension CatalogShard {
       case .instances: "Instances"
       case .hosts: "Hosts"
       case .members: "Members"
+      case .jobs: "Jobs"
+      case .allocations: "Allocations"
+      case .policies: "Policies"
       }
     }
   }
@@ -88,6 +91,9 @@ extension CatalogShard {
     case .instances: try instances.apply(edit)
     case .hosts: try hosts.apply(edit)
     case .members: try members.apply(edit)
+    case .jobs: try jobs.apply(edit)
+    case .allocations: try allocations.apply(edit)
+    case .policies: try policies.apply(edit)
     case nil: break
     }
     checksum = edit.checksum

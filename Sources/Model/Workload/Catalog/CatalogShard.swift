@@ -50,6 +50,10 @@ public struct CatalogShard: Record, Hashable, Sendable {
   public var instances: [Instance] = []
   public var hosts: [Host] = []
   public var members: [PrivateNetwork.Member] = []
+  public var jobs: [JobAccess] = []
+  public var allocations: [AllocationAddresses] = []
+  /// At most one, in the first shard.
+  public var policies: [NetworkPolicy] = []
 
   /// The number of shards, which is part of the protocol.
   public static let count = 256
@@ -57,11 +61,14 @@ public struct CatalogShard: Record, Hashable, Sendable {
   public init() {}
 
   public mutating func declare(_ field: inout Fields) {
+    field(List.allocations.field, &allocations, .omitEmpty)
     field("Checksum", &checksum)
     field(List.hosts.field, &hosts)
     field(List.instances.field, &instances)
+    field(List.jobs.field, &jobs, .omitEmpty)
     field(List.members.field, &members, .omitEmpty)
     field("Number", &number)
+    field(List.policies.field, &policies, .omitEmpty)
   }
 
   /// The shard of a service or node. DNS ignores case, so names that differ only in case share a shard.
