@@ -1,4 +1,5 @@
 import APIClient
+import Base
 import HTTP
 
 /// The catalog that Traefik's `nomad` provider reads in place of the cluster's.
@@ -32,9 +33,10 @@ enum ProxyCatalog {
 
   /// The response for `/v1/service/all`.
   static func instances(
-    of routes: [NamespaceRoutes], issuers: [ServiceRegistrationView], _ settings: IngressSettings
+    of routes: [NamespaceRoutes], issuers: [ServiceRegistrationView], _ settings: IngressSettings,
+    avoiding unreached: Set<SocketAddress> = []
   ) -> JSONValue {
-    var all = routes.flatMap(\.backends) + [builtIn(for: routes, settings)]
+    var all = routes.flatMap(\.backends).map { $0.avoiding(unreached) } + [builtIn(for: routes, settings)]
     // An issuer on a lost host may still be registered beside its successor.
     let issuer = issuers.max { left, right in left.createIndex < right.createIndex }
     if let issuer, !settings.usesDNSChallenge { all.append(challenges(to: issuer)) }

@@ -1,3 +1,4 @@
+import APIClient
 import Base
 import Descriptors
 import Glibc
@@ -10,8 +11,13 @@ package struct RoutesTask {
   private let call: any IngressCall
   private var reader: CatalogReader
   private var log: FailureLog
-  /// The last catalog. It stays in use while the servers cannot be reached.
-  private var catalog: JSONValue?
+  /// What was last read. It stays in use while the servers cannot be reached.
+  private var known: (routes: [NamespaceRoutes], issuers: [ServiceRegistrationView], settings: IngressSettings)?
+  private var reach = InstanceReach()
+  private var reachLog: FailureLog
+  /// When the last full attempt to read ended, in Unix seconds.
+  private var attemptedAt: Int64 = 0
+  private var hasSkippedUpdate = false
   private var probes = InstanceProbes()
   private var probeLog: FailureLog
   /// Whether the routes have been read since the last probes.
@@ -19,12 +25,16 @@ package struct RoutesTask {
   /// The failures that were last stored; nil if that is unknown.
   private var reported: [String: String]?
 
+  /// For so long, servers that do not answer promptly are not waited for.
+  private static let impatientSeconds: Int64 = 20
+
   package init(_ client: IngressClient, _ call: any IngressCall) {
     self.client = client
     self.call = call
     reader = CatalogReader(client)
     log = FailureLog(call: call)
     probeLog = FailureLog(call: call)
+    reachLog = FailureLog(call: call)
   }
 
   /// Answers one request at a time, which is how Traefik sends them.
@@ -52,7 +62,7 @@ package struct RoutesTask {
   private mutating func probeInstances() throws {
     guard let allocation = call.environment("NOMAD_ALLOC_ID") else { return }
     let targets = reader.entries.values.flatMap { $0.routes.targets.values.joined() }
-    try probes.update(Set(targets.map(\.address)), at: call.unixSeconds, connect: Self.connectOverTCP)
+    try probes.update(Set(targets.map(\.address)), at: call.unixSeconds) { try Self.connectOverTCP($0, within: 1000) }
     let items = probes.items
     // Failures are compared with the variable each time, as the issuer deletes it while this proxy is unregistered.
     guard !items.isEmpty || items != reported else { return }
@@ -88,13 +98,27 @@ package struct RoutesTask {
   }
 
   private mutating func currentCatalog() -> JSONValue? {
-    var log = log
-    log.attempt("Some routes are not updated") { try update() }
-    self.log = log
-    return catalog
+    var (log, reachLog) = (log, reachLog)
+    var hasLoss = false
+    reachLog.attempt("Unreachable instances are not avoided") {
+      let routers = known?.routes.flatMap { $0.targets.sortedByKey.map(\.value) } ?? []
+      hasLoss = try reach.update(routers, connect: Self.connectOverTCP)
+    }
+    // The lost host may have been the leader, so Traefik hears of it before the servers are asked.
+    hasSkippedUpdate = hasLoss && !hasSkippedUpdate
+    if !hasSkippedUpdate { log.attempt("Some routes are not updated") { try update() } }
+    (self.log, self.reachLog) = (log, reachLog)
+    return known.map {
+      ProxyCatalog.instances(of: $0.routes, issuers: $0.issuers, $0.settings, avoiding: reach.unreached)
+    }
   }
 
   private mutating func update() throws {
+    // No instance is probed while a request waits for a leader.
+    if known != nil, abs(call.unixSeconds - attemptedAt) < Self.impatientSeconds {
+      _ = try client.api.withShortTimeouts.getIndexed("/v1/services")
+    }
+    defer { attemptedAt = call.unixSeconds }
     var settings = try client.settings()
     // Prefer this allocation's port, because the job may have been edited or reverted since `init` stored the settings.
     settings.httpsPort = call.environment("NOMAD_PORT_websecure").flatMap { Int($0) } ?? settings.httpsPort
@@ -102,7 +126,7 @@ package struct RoutesTask {
     try reader.update(settings.namespaces, settings, at: call.unixSeconds)
     let entries = reader.entries.sortedByKey.map(\.value)
     let issuers = try client.instances(of: .certificates)
-    catalog = ProxyCatalog.instances(of: entries.map(\.routes), issuers: issuers, settings)
+    known = (entries.map(\.routes), issuers, settings)
     areProbesDue = true
     if let failure = entries.compactMap(\.failure).first { throw failure }
   }
@@ -116,8 +140,10 @@ package struct RoutesTask {
     return HTTPResponse(status: content == nil ? 503 : 200, headers: headers, body: Array((content?.text() ?? "").utf8))
   }
 
-  /// Connects to all addresses at once, and gives up after a second without progress.
-  private static func connectOverTCP(_ addresses: [SocketAddress]) throws(SystemError) -> [SocketAddress: Int32] {
+  /// Connects to all addresses at once, and gives up after so many milliseconds without progress.
+  private static func connectOverTCP(_ addresses: [SocketAddress], within limit: Int32) throws(SystemError)
+    -> [SocketAddress: Int32]
+  {
     var codes: [SocketAddress: Int32] = [:]
     var pending: [Int32: SocketAddress] = [:]
     defer { for descriptor in pending.keys { close(descriptor) } }
@@ -140,7 +166,7 @@ package struct RoutesTask {
     }
     while !pending.isEmpty {
       var events = pending.keys.map { pollfd(fd: $0, events: Int16(POLLOUT), revents: 0) }
-      guard unsafe poll(&events, nfds_t(pending.count), 1000) > 0 else { break }
+      guard unsafe poll(&events, nfds_t(pending.count), limit) > 0 else { break }
       for event in events where event.revents != 0 {
         var code: Int32 = 0
         var size = socklen_t(MemoryLayout<Int32>.size)
