@@ -14,7 +14,7 @@ final class DriverProbe {
   private var docker: NodeDriver?
   private var details: [NodeAttribute] = []
   private var health = ""
-  private var isPodman = false
+  private var isPodman = false, isRootless = false
   /// Podman's version header in the last ping response.
   private var podmanVersion: String?
   private let settings: DockerSettings
@@ -23,6 +23,12 @@ final class DriverProbe {
   private var request: EndpointRequest?
   private var isRechecking = false
   private var isClosed = false
+
+  /// Why the host's network lets no task start, and why no container. Those drivers are unhealthy meanwhile, so that
+  /// the work goes to other nodes.
+  var networkFaults: (all: NetworkFault?, engine: NetworkFault?) = (nil, nil) {
+    didSet { if networkFaults != oldValue { reportAll() } }
+  }
 
   static let interval = Interval.seconds(30)
   private static let recheckDelay = Interval.seconds(2)
@@ -41,6 +47,9 @@ final class DriverProbe {
       return driver
     }
   }
+
+  /// Whether the engine answers, and is a Docker that runs as root.
+  var hasRootDocker: Bool { docker?.isHealthy == true && !isPodman && !isRootless }
 
   func begin() {
     if !processDrivers.isEmpty { report(processDrivers) }
@@ -100,7 +109,7 @@ final class DriverProbe {
     {
       gateway = "\(IPAddress.v4(base | 1))"
     }
-    let isRootless = info["SecurityOptions"]?.array?.contains("name=rootless") == true || info["Rootless"]?.bool == true
+    isRootless = info["SecurityOptions"]?.array?.contains("name=rootless") == true || info["Rootless"]?.bool == true
     let runtimes = info["Runtimes"]?.object?.sorted.members.map(\.name) ?? []
     let texts = [("bridge_ip", gateway), ("runtimes", runtimes.joined(separator: ","))].filter { !$0.1.isEmpty }
     let flags = [
@@ -144,12 +153,23 @@ final class DriverProbe {
     docker?.updatedAt = before?.updatedAt ?? .zero
     guard docker != before else { return }
     docker?.updatedAt = GoTime(loop.wall)
+    reportAll()
+  }
+
+  private func reportAll() {
     var podman = isPodman ? docker : nil
     podman?.name = "podman"
     podman?.attributes = (docker?.attributes ?? []).map {
       NodeAttribute($0.name.replacing("docker", with: "podman"), $0.value)
     }
-    report(processDrivers + [docker, podman].compactMap(\.self))
+    var drivers = processDrivers + [docker, podman].compactMap(\.self)
+    for (index, driver) in drivers.enumerated() where driver.isHealthy {
+      guard let fault = networkFaults.all ?? (driver.name == "docker" ? networkFaults.engine : nil) else { continue }
+      drivers[index].isHealthy = false
+      drivers[index].description = "The host's network has a fault: \(fault)"
+      drivers[index].updatedAt = GoTime(loop.wall)
+    }
+    report(drivers)
   }
 
   func close() {

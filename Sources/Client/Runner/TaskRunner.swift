@@ -188,7 +188,7 @@ public final class TaskRunner {
     }
     standby = StandbyLogger(settings, on: loop)
     dns = TaskDNS(settings, on: loop)
-    networkWatch = EngineNetworkWatch(on: loop)
+    networkWatch = EngineNetworkWatch(DockerEngine(on: loop, socket: settings.docker.socket))
     networks = GroupNetworks(settings, on: loop) { allocation, outcome in
       // The network belongs to the whole allocation, so the report has an empty task name.
       report(TaskID(allocation: allocation, task: ""), .network(outcome))
@@ -227,6 +227,7 @@ public final class TaskRunner {
     removal.warn = warn
     cores.warn = warn
     networkWatch.warn = warn
+    networkWatch.repair.warn = warn
     dns.warn = warn
     if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
       warn("plain processes have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
@@ -403,6 +404,18 @@ public final class TaskRunner {
       report(drivers)
     }
     probe?.begin()
+    networkWatch.repair.subnet = { [weak self] in
+      self?.probe?.hasRootDocker == true ? self?.settings.network.privateSubnet : nil
+    }
+    networkWatch.repair.report = { [weak self] fault in
+      self?.privateNetwork?.engineFault = fault
+      self?.probe?.networkFaults.engine = fault
+    }
+    privateNetwork?.reportFailure = { [weak self] in self?.probe?.networkFaults.all = $0 }
+    privateNetwork?.compareOtherRules = { [networkWatch, networks] in
+      networkWatch.repair.compare()
+      networks.compareChangedRules()
+    }
   }
 
   /// Call it when the agent shuts down. Tasks keep running unless `killingTasks` is set, which is meant for an agent
@@ -415,6 +428,7 @@ public final class TaskRunner {
     removal.close()
     cores.close()
     probe?.close()
+    networkWatch.close()
     for check in checks.values { check.cancel() }
     checks = [:]
     for task in tasks.values {
@@ -428,7 +442,6 @@ public final class TaskRunner {
     consul?.close()
     vault?.close()
     images.tasks.close()
-    networkWatch.close()
     privateNetwork?.close()
     standby.close(isNeeded: !killingTasks)
     networks.close(removingAll: killingTasks)
@@ -452,7 +465,9 @@ public final class TaskRunner {
       guard awaitingNetwork[task.id] == task.run else { return }
       awaitingNetwork[task.id] = nil
       var task = task
-      do throws(TaskFailure) { task.privateAddress = try result.get() } catch { return report(task.id, .failed(error)) }
+      do throws(TaskFailure) { task.privateAddress = try result.get() } catch {
+        return report(task.id, .failed(error.blamingHost))
+      }
       // The networks of a rootless engine are in a namespace of their own, so only its published ports are reached.
       if OpenedFile(onHost: settings.docker.socket)?.status?.st_uid ?? 0 != 0 { task.privateAddress = nil }
       begin(task, isRecovered: false)
@@ -464,6 +479,7 @@ public final class TaskRunner {
     let id = specification.id
     // An update in place can add a service of the group, which then needs the address.
     if privateNetwork != nil { specification.wantsAddress = true }
+    if !given.publicPorts.isEmpty, !HostNetwork.hasIPv6 { specification.publicPorts = [] }
     // The name becomes a part of the paths of records and control groups.
     do throws(TaskFailure) { _ = try TaskDirectory(settings.allocations, id).path("") } catch {
       return report(id, .failed(error))

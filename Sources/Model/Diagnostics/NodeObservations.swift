@@ -159,13 +159,16 @@ struct NodeObservations {
     let severity: Diagnostic.Severity = driverUsers.values.contains(where: \.isUrgent) ? .error : .warning
     var diagnostic = Diagnostic(.driverUnhealthy, severity, row.name, "The \(subject) not healthy.")
     diagnostic.cause = sentences(driver.description.asSentence, "No task of \(listed(jobs)) can start there.")
-    diagnostic.remedy = Self.remedy(forDriver: first)
+    diagnostic.remedy = Self.remedy(forDriver: first, on: node)
     diagnostic.since = driver.updatedAt.isZero ? 0 : driver.updatedAt.wall.unixMilliseconds
     return diagnostic
   }
 
-  static func remedy(forDriver name: String) -> String {
-    switch name {
+  static func remedy(forDriver name: String, on node: Node? = nil) -> String {
+    if let fault = node.flatMap(NetworkFault.init(of:)), fault.disablesDrivers {
+      return fault.wording.remedy.asSentence
+    }
+    return switch name {
     case "docker": "Start the container engine on that host, as with 'systemctl start docker'."
     case "podman": "Start the container engine on that host, as with 'systemctl start podman.socket'."
     default: "Look at the agent's log on that host."

@@ -24,6 +24,8 @@ final class TaskProblem {
   /// The step of a start that has failed.
   enum Step {
     case validation, artifact, image, driver, preparation
+    /// The client has found the cause in its host.
+    case host
   }
 
   enum Phase {
@@ -194,7 +196,7 @@ final class TaskProblem {
         guard let step = startFailures[event.type] else { continue }
         // A driver reports progress only while it pulls an image.
         let wasPulling = step == .driver && position > 0 && events[position - 1].type == TaskEventType.driver
-        add(.cannotStart(event.message, wasPulling ? .image : step), ran: .zero)
+        add(.cannotStart(event.message, event.isHostFault ? .host : wasPulling ? .image : step), ran: .zero)
       }
     }
     if found.isEmpty, hasFailed, let last = events.last {
@@ -251,6 +253,7 @@ final class TaskProblem {
     switch problem {
     case .exit(let event) where event.details["oom_killed"] == "true":
       return isOngoing ? "runs out of memory" : "ran out of memory"
+    case .exit(let event) where event.isHostFault: return "was stopped by the container engine"
     case .exit(let event):
       if let signal = Int(event.details["signal"] ?? ""), signal > 0 {
         return "\(killed) by " + (Self.signals[signal] ?? "signal \(signal)")
@@ -301,6 +304,7 @@ final class TaskProblem {
     case .exit(let event) where event.details["oom_killed"] == "true":
       let resources = allocation.resources()?.tasks[task]
       return resources.map { "Its limit is \(max($0.memoryMB, $0.memoryMaxMB)) MB." } ?? ""
+    case .exit(let event) where event.isHostFault: return "The engine has stopped or restarted."
     case .exit(let event):
       switch event.details["exit_code"] {
       case "0": return "It is meant to keep running."
@@ -314,6 +318,9 @@ final class TaskProblem {
   var remedy: String {
     switch problem {
     case .exit(let event) where event.details["oom_killed"] == "true": "Raise its memory, or make it use less."
+    case .exit(let event) where event.isHostFault:
+      "The job needs no change. If nobody has restarted Docker, read 'journalctl -u docker' on that host."
+    case .cannotStart(_, .host): "The job needs no change. Check the container engine and the firewall of that host."
     case .exit(let event) where event.details["exit_code"] == "0":
       "Keep its program in the foreground, or make the job's type batch."
     case .exit, .killed: "Read its logs, and correct the job or what it depends on."
@@ -383,6 +390,10 @@ final class TaskProblem {
     default: false
     }
   }
+}
+
+extension TaskEvent {
+  fileprivate var isHostFault: Bool { details["host_fault"] != nil }
 }
 
 extension Diagnostic {

@@ -28,6 +28,7 @@ final class PrivateNetworkLink {
   private var failures = 0
   private var refusal = ""
   private var loggedFault: String?
+  private var watched: (revision: UInt64, nodes: Set<String>) = (0, [])
 
   private static let wait = Interval.seconds(30)
   /// The first queries of a node can come before its registration has been applied.
@@ -37,6 +38,7 @@ final class PrivateNetworkLink {
     guard let network = shell.runner?.privateNetwork else { return nil }
     self.shell = shell
     self.network = network
+    network.nodesToWatch = { [unowned self] in nodesToWatch() }
     network.report = { [unowned self] in publish($0, $1) }
     network.seeksServers = { [unowned shell] in shell.agent.client?.needsServers == true }
     describeNode()
@@ -91,6 +93,13 @@ final class PrivateNetworkLink {
     failures = 0
     describeNode()
     network.setMembers(members)
+  }
+
+  private func nodesToWatch() -> Set<String> {
+    if let machine = shell.discovery?.machine, machine.revision != watched.revision {
+      watched = (machine.revision, machine.nodesWithAlternatives)
+    }
+    return watched.nodes
   }
 
   func finish(_ answered: LocalCallID, _ result: Result<[UInt8], RPCErrorMessage>) {
@@ -167,6 +176,7 @@ extension AgentConfiguration {
   /// Replaces the settings of the bridge.
   mutating func use(_ network: PrivateNetwork, subnet: PrivateNetwork.Subnet?) {
     client.rules.publishesPortsEverywhere = false
+    client.rules.publishesOverIPv6 = !node.networks.contains { $0.name == PrivateNetwork.publicHostNetwork }
     groupNetworks.privateNetwork = network
     groupNetworks.privateSubnet = subnet
     groupNetworks.bridgeName = PrivateDevice.groups

@@ -46,6 +46,7 @@ extension SetUp {
       return printNote("Note: The ports of tasks will be open on this host's address, because \(reason).")
     }
     if network != former { printNote("Tasks run in the private network \(network).") }
+    for limit in PrivateHost.limitsOfIPv6 { printNote("Note: \(limit)") }
     // The command that `printFirewallCommand` names may be run before the agent has a subnet.
     try PrivateHost(network).writeZone()
   }

@@ -73,6 +73,13 @@ import Workload
     #expect(scene.said.map { $0.hasPrefix("error worker: " + words) } == [true], "\(scene.said)")
   }
 
+  @Test(arguments: ["Terminated", "Driver Failure"])
+  mutating func `a host's fault is not blamed on the job`(type: String) {
+    let event = TaskEvent(type, "", ["exit_code": "0", "host_fault": "true"], at: Scene.ago(5))
+    scene.allocation(.pending, restarts: 1, [.started(6), event, .restarting(5)])
+    #expect(scene.diagnostic.remedy.contains("The job needs no change."))
+  }
+
   @Test mutating func `an event from a clock that was ahead does not hide the later ones`() {
     let day: Int64 = 24 * 3600
     let earlier: [TaskEvent] = [.started(-day), .exited(-day, 3), .restarting(-day)]

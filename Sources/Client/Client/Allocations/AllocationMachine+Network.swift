@@ -68,6 +68,7 @@ extension AllocationMachine {
     let interpolation = preparation.interpolation()
     request.hostname = interpolation.replacing(wanted.hostname)
     request.ports = preparation.resources.ports
+    request.publicPorts = preparation.publicPorts
     request.publishesEverywhere = host.rules.publishesPortsEverywhere
     request.isManagedByTasks = group.tasks.contains { task in
       // The values are not interpolated yet, so any task with one of these keys is assumed to be privileged.
@@ -137,6 +138,7 @@ extension AllocationMachine {
     network.phase = .answered
     network.failure = TaskFailure(
       .setup, "failed to setup alloc: pre-run hook \"network\" failed: \(failure.text)", isFinal: failure.isFinal)
+    if failure.isHostFault { network.failure = network.failure?.blamingHost }
   }
 
   private mutating func recordChange(from former: GroupNetwork, to ready: GroupNetwork, at now: Moment) {

@@ -304,7 +304,9 @@ struct AllocationMachine: Sendable {
         tasks[index].addEvent(TaskEventType.killed, "Task successfully killed", at: now)
         return tasks[index].end(at: now)
       }
-      finishRun(index, tasks[index].succeeds(with: exit) ? .success : .failure, at: now, &effects)
+      finishRun(
+        index, tasks[index].succeeds(with: exit) ? .success : .failure, byEngine: exit.isCausedByEngine, at: now,
+        &effects)
     case .failed(let failure):
       tasks[index].addEvent(failure, at: now)
       if tasks[index].stop != nil { return tasks[index].end(at: now) }
@@ -313,7 +315,7 @@ struct AllocationMachine: Sendable {
   }
 
   mutating func finishRun(
-    _ index: Int, _ ending: RestartTracker.Ending, at now: Moment, _ effects: inout Effects
+    _ index: Int, _ ending: RestartTracker.Ending, byEngine: Bool = false, at now: Moment, _ effects: inout Effects
   ) {
     tasks[index].stop = nil
     recheckNetwork()
@@ -325,6 +327,10 @@ struct AllocationMachine: Sendable {
     tasks[index].isRestartWanted = false
     tasks[index].isUnhealthy = false
     if skipsRestartPolicy { return tasks[index].restart(after: .zero, reason: "", at: now) }
+    // This costs no attempt. If the engine stays away, the next start fails, and that does.
+    if byEngine, tasks[index].repeats(in: job.type) {
+      return tasks[index].restart(after: .seconds(4), reason: "The container engine has stopped", at: now)
+    }
     let run = tasks[index]
     let policy = RestartTracker.policy(of: run.task, in: group, job.type)
     let decision = tasks[index].tracker.next(

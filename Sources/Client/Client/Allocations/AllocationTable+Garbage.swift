@@ -10,6 +10,8 @@ public struct AllocationRules: Hashable, Sendable {
   public var allowsExec = true
   /// Whether the ports of bridge and CNI networks answer at all addresses of the host, and not only at their own.
   public var publishesPortsEverywhere = true
+  /// Whether the ports of the host network `public` also answer at the host's IPv6 addresses.
+  public var publishesOverIPv6 = false
   /// For each driver, the agent's environment variables that its tasks neither inherit nor can interpolate.
   public var withheldVariables: [String: Set<String>] = [:]
   /// The most health checks of one job that may run at the same time on this node.

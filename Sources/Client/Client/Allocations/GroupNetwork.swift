@@ -11,6 +11,8 @@ public struct NetworkRequest: Hashable, Sendable {
   public var ports: [AllocatedPort] = []
   /// Publish ports on all host addresses, not just each port's own.
   public var publishesEverywhere = true
+  /// The labels of the `ports` that also answer at the host's IPv6 addresses.
+  public var publicPorts: [String] = []
   /// Whether the group has container tasks. They can only join a namespace that another container owns.
   public var hasContainers = false
   /// A task may have the right to change the addresses and routes in the namespace, so these are not repaired.

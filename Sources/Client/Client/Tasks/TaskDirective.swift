@@ -80,6 +80,8 @@ public struct TaskExit: Hashable, Sendable {
   public var isOutOfMemory: Bool
   /// What the driver says about the exit; may be empty.
   public var message: String
+  /// Whether the task has ended because its container engine stopped or restarted.
+  public var isCausedByEngine = false
 
   public init(code: Int, signal: Int = 0, isOutOfMemory: Bool = false, message: String = "") {
     self.code = code

@@ -12,6 +12,15 @@ public struct TaskFailure: Error, Hashable, Sendable {
   public var isFinal: Bool
   /// The exit code of the tool that has failed, such as curl; nil for other causes.
   public var exitCode: Int32?
+  /// Whether the cause lies in the host, and no change of the job would help.
+  public private(set) var isHostFault = false
+
+  /// The same failure with `isHostFault`.
+  public var blamingHost: TaskFailure {
+    var failure = self
+    failure.isHostFault = true
+    return failure
+  }
 
   public init(_ step: Step, _ text: String, isFinal: Bool = true) {
     self.step = step

@@ -27,6 +27,11 @@ struct TaskPreparation {
 
   typealias Variables = [String: String]
 
+  var publicPorts: [String] {
+    let all = host.rules.publishesOverIPv6 ? group.networks.flatMap { $0.ports } : []
+    return all.filter { $0.hostNetwork == PrivateNetwork.publicHostNetwork }.map { $0.label }
+  }
+
   init(
     _ machine: AllocationMachine, _ task: JobTask, _ host: TaskHost, _ meter: WorkMeter = WorkMeter()
   ) throws(TaskFailure) {
@@ -81,6 +86,7 @@ struct TaskPreparation {
     result.pushedImage = ImageReference(of: task, in: allocation.jobKey.namespace)
     result.labels = labels
     result.ports = resources.ports
+    result.publicPorts = publicPorts
     result.ownPorts = Self.ports(of: allocated.networks)
     result.setLogLimits(of: task)
     result.environment = NameMap(

@@ -138,7 +138,9 @@ struct TaskRun: Hashable, Sendable {
       case .setup: (TaskEventType.setupFailure, "setup_error")
       case .driver: (TaskEventType.driverFailure, "driver_error")
       }
-    addEvent(type, failure.text, [detail: failure.text], at: now)
+    var details: NameMap<String> = [detail: failure.text]
+    if failure.isHostFault { details["host_fault"] = "true" }
+    addEvent(type, failure.text, details, at: now)
   }
 
   mutating func recordStart(at now: Moment) {
@@ -213,6 +215,7 @@ extension TaskExit {
     var details: NameMap<String> = [
       "exit_code": "\(code)", "oom_killed": isOutOfMemory ? "true" : "false", "signal": "\(signal)",
     ]
+    if isCausedByEngine { details["host_fault"] = "true" }
     if !message.isEmpty { details["exit_message"] = message }
     return details
   }

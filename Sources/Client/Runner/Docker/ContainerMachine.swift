@@ -380,7 +380,9 @@ struct ContainerMachine {
   private mutating func failedToStart(_ failure: HTTPRequestFailure, attempt: Int, at now: Instant) {
     if failure.isTransient { return retry(.verifying(attempt: attempt, error: failure.text), after: attempt, at: now) }
     let remedy = ". The host's firewall has lost the engine's rules. \(engine.networkRemedy) on its node"
-    failStart(failure.text + (failure.engineCode == .missingFirewallChain ? remedy : ""), isFinal: true)
+    let lacksChain = failure.engineCode == .missingFirewallChain
+    // In the private network, the chains are made again before the next start.
+    failStart(failure.text + (lacksChain ? remedy : ""), isFinal: !lacksChain || task.privateAddress == nil)
   }
 
   // MARK: Steps

@@ -113,13 +113,16 @@ struct ContainerRequest {
   private func publishedPorts() throws(TaskFailure) -> [(name: String, value: [JSONValue])] {
     var list: [(name: String, value: [JSONValue])] = []
     func publish(_ port: AllocatedPort, inside: Int) {
+      var hosts = [port.hostIP]
+      // Docker relays from IPv6 to a container's IPv4 address. Podman does not.
+      if specification.publicPorts.contains(port.label), !isPodman, !port.hostIP.contains(":") { hosts.append("::") }
+      let bindings = hosts.map { host -> JSONValue in ["HostIp": .string(host), "HostPort": .string("\(port.value)")] }
       for kind in ["tcp", "udp"] {
         let name = "\(inside)/\(kind)"
-        let binding: JSONValue = ["HostIp": .string(port.hostIP), "HostPort": .string("\(port.value)")]
         if let index = list.firstIndex(where: { $0.name == name }) {
-          list[index].value.append(binding)
+          list[index].value += bindings
         } else {
-          list.append((name, [binding]))
+          list.append((name, bindings))
         }
       }
     }

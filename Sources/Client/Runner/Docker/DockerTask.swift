@@ -34,6 +34,7 @@ final class DockerTask: DriverTask {
 
   private var machine: ContainerMachine
   private var outages: DockerOutages
+  private var blame = EngineBlame()
   private var isPerforming = false
   /// The request and the image that `prepare` has produced.
   private var prepared: (request: ContainerRequest, image: ImageStore.LocalImage)?
@@ -184,7 +185,8 @@ final class DockerTask: DriverTask {
       pins.release()
       // `docker cp` needs the mounts of a container that is kept.
       if case .exited = outcome, !settings.removesExitedContainers { direct.close() } else { direct.remove() }
-      guard case .failed(let failure) = outcome else { return report(outcome) }
+      let judged = blame.judge(outcome, daemonRun: outages.daemonRunID, at: now)
+      guard case .failed(let failure) = judged else { return report(judged) }
       report(.failed(failure.namingPlugin(of: specification.driver)))
     }
   }
@@ -264,9 +266,11 @@ final class DockerTask: DriverTask {
     let finish = { [self] (result: Result<HTTPResponse, HTTPRequestFailure>) in
       if prepared == nil, let found = result.engine { machine.engine = found }
       if result.failure?.isUnanswered == true { onEngineUnreachable() }
+      if profile.logWriter == .daemon, call != .remove { blame.handle(result.failure, at: now) }
       reportOutage(after: call, failure: result.failure)
       step { $0.handle(result.map { EndpointRequest.json($0.body) ?? .null }, to: call, at: now) }
     }
+    if call == .wait, profile.logWriter == .daemon { blame.awaitedRun = outages.daemonRunID }
     switch call {
     case .create:
       do throws(TaskFailure) {
@@ -419,10 +423,18 @@ final class DockerTask: DriverTask {
           needsPingSysctl: !image.engine.allowsPing && PingSysctl.isSupportedByPodman(at: settings.socket))
         if machine.isPreparing { images.garbageCollector.images.held[specification.id] = image.id }
         guard let (network, subnet) = privateNetwork else { return finishPreparing(request, image) }
-        network.provide(subnet, on: engine, isPodman: request.isPodman) { [self] failure in
-          if let failure { step { $0.handleFailure(failure) } } else { finishPreparing(request, image) }
+        networkWatch.repair.compare { [self] in
+          network.provide(subnet, on: engine, isPodman: request.isPodman) { [self] failure in
+            if let failure { step { $0.handleFailure(failure.blamingHost) } } else { finishPreparing(request, image) }
+          }
         }
-      case .failure(let error): step { $0.handleFailure(error as? TaskFailure ?? TaskFailure(.driver, "\(error)")) }
+      case .failure(let error):
+        // Only an engine that answers can have found fault with the image.
+        cancelImage =
+          engine.sendRequest("GET", "/_ping", within: .seconds(5)) { [self] ping in
+            blame.handle(ping.failure, at: now)
+            step { $0.handleFailure(error as? TaskFailure ?? TaskFailure(.driver, "\(error)")) }
+          }.cancel
       }
     }
   }

@@ -2,8 +2,8 @@ import Base
 import Client
 import Reactor
 
-/// Notices when a container is cut off from a network of its engine, which the engines do not. It changes nothing:
-/// their firewall rules and bridges are theirs to restore (decision 0009).
+/// Notices when a container is cut off from a network of its engine, which the engines do not. Their firewall rules and
+/// bridges are theirs to restore (decision 0009), except for what `repair` does in the private network.
 final class EngineNetworkWatch {
   enum Event {
     /// The container is known to need firewall rules.
@@ -34,6 +34,7 @@ final class EngineNetworkWatch {
   }
 
   var warn: (String) -> Void = { _ in }
+  let repair: EngineNetworkRepair
   private let loop: Loop
   /// By the container's ID.
   private var entries: [String: Entry] = [:]
@@ -51,7 +52,10 @@ final class EngineNetworkWatch {
   /// and when the container ends.
   private static let gracePeriod = Interval.seconds(5)
 
-  init(on loop: Loop) { self.loop = loop }
+  init(_ engine: DockerEngine) {
+    loop = engine.loop
+    repair = EngineNetworkRepair(engine)
+  }
 
   /// Call it when the engine is found healthy, so that a flush is noticed also by containers that start after it. What
   /// was known is forgotten, because a restarted Docker may be configured to leave the firewall alone.
@@ -62,6 +66,7 @@ final class EngineNetworkWatch {
 
   func close() {
     isClosed = true
+    repair.close()
     timer?.cancel()
   }
 
@@ -75,7 +80,10 @@ final class EngineNetworkWatch {
     look()
   }
 
-  func remove(_ id: String) { entries[id] = nil }
+  func remove(_ id: String) {
+    entries[id] = nil
+    if !isClosed { repair.set([], of: id) }
+  }
 
   private func look() {
     guard !isLooking, !isClosed else { return }
@@ -127,7 +135,10 @@ final class EngineNetworkWatch {
       let needsRules = container.needsRules ?? (withRules.contains(id) || hadRules(container.requirement))
       entries[id]?.container.needsRules = needsRules
       if needsRules, container.needsRules == nil { entries[id]?.notify(.mapped) }
-      let lacksRules = needsRules && !withRules.contains(id) && rulesFailure == nil
+      let need = container.requirement
+      // A Docker that is told to leave the firewall alone gets no translations either.
+      if needsRules, need.isRepaired, entries[id] != nil { repair.set(need.privatePorts ?? [], of: id) }
+      let lacksRules = needsRules && !need.isRepaired && !withRules.contains(id) && rulesFailure == nil
       suspect(look.deviceFaults[id] ?? (lacksRules ? .rulesLost : nil), of: id)
     }
     let failure = look.deviceFailure ?? (containers.values.contains { $0.needsRules == true } ? rulesFailure : nil)

@@ -1,6 +1,7 @@
 import Base
 import Client
 import HTTP
+import Mesh
 
 /// The IPv4 firewall rules that connect the containers in an engine's own networks.
 struct EngineRules: Sendable {
@@ -34,6 +35,11 @@ struct EngineRules: Sendable {
     /// The subnet and the gateway of the network in which the container has `address`.
     var subnet: IPNetwork?
     var gateway: IPAddress?
+    /// Its published IPv4 ports; nil unless it is in the private network.
+    var privatePorts: [SubstituteRules.Mapping]?
+
+    /// Whether `EngineNetworkRepair` replaces its lost rules.
+    var isRepaired: Bool { isDocker && privatePorts != nil }
   }
 
   /// The containers that have port mappings: IDs among other words for iptables, and IP addresses for nft.
@@ -42,6 +48,8 @@ struct EngineRules: Sendable {
   private let masqueraded: [IPNetwork]
   /// Docker's subnets that can reach other hosts.
   private(set) var dockerSubnets: [IPNetwork] = []
+  /// The containers to which Docker translates a port.
+  private var dockerTargets: Set<IPAddress> = []
 
   /// Reads the output of `iptables-save`.
   ///
@@ -52,6 +60,8 @@ struct EngineRules: Sendable {
     let reached = Set(rules.filter { $0.starts(with: ["-A", "PREROUTING"]) }.compactMap(\.last))
     let mappings = rules.filter { $0.count > 2 && $0[0] == "-A" && reached.contains($0[1]) }
     portTargets = Set(mappings.joined().map { String($0.filter(\.isHexDigit)) })
+    let translations = Self.words(of: text) { $0.hasPrefix("-A DOCKER ") }.compactMap(\.last)
+    dockerTargets = Set(translations.compactMap { SocketAddress($0)?.host })
     masqueraded = rules.compactMap { rule in
       guard rule.count > 3, rule[1] == "POSTROUTING", let chain = rule.last else { return nil }
       return chain.hasPrefix("CNI-") || chain.hasPrefix("NETAVARK-") ? IPNetwork(String(rule[3])) : nil
@@ -83,6 +93,7 @@ struct EngineRules: Sendable {
   func satisfy(_ need: Requirement, of container: String) -> Bool {
     if need.hasPorts, portTargets.contains(container) { return true }
     guard let address = need.address else { return false }
+    if need.isRepaired, dockerTargets.contains(address) { return true }
     if need.isDocker { return dockerSubnets.contains { $0.contains(address) } }
     return need.hasPorts ? portTargets.contains("\(address)") : masqueraded.contains { $0.contains(address) }
   }
@@ -105,5 +116,16 @@ extension EngineRules.Requirement {
     subnet = first?["IPPrefixLen"]?.integer.flatMap { IPNetwork("\(host)/\($0)") }
     gateway = IPAddress(first?["Gateway"]?.string ?? "")
     if address == nil, !hasPorts { return nil }
+    guard let address, networks.map(\.name) == [EngineNetwork.name] else { return }
+    privatePorts = (description["HostConfig"]?["PortBindings"]?.object?.sorted.members ?? []).flatMap { port in
+      let parts = port.name.fields(separatedBy: "/")
+      return (port.value.array ?? []).compactMap { binding -> SubstituteRules.Mapping? in
+        guard parts.count == 2, let inside = UInt16(parts[0]), let transport = HostPort.Transport(rawValue: parts[1]),
+          let host = IPAddress(binding["HostIp"]?.string ?? ""), case .v4 = host,
+          let number = UInt16(binding["HostPort"]?.string ?? "")
+        else { return nil }
+        return .init(transport, from: SocketAddress(host, port: number), to: SocketAddress(address, port: inside))
+      }
+    }
   }
 }

@@ -18,7 +18,10 @@ final class GroupNetworks {
   private var pendingRemovals: Set<AllocationID> = []
   /// The errors of the last comparison.
   private var failures: [String] = []
+  /// Nil during a comparison.
   private var timer: DelayedCall?
+  /// The firewall's version when the last comparison began.
+  private var compared: RulesetVersion?
 
   /// How often the host's network is compared with the recorded state and repaired.
   private static let comparisonInterval = Interval.seconds(10)
@@ -52,7 +55,8 @@ final class GroupNetworks {
         case .success(let owner): attach(request, to: owner, then: finish)
         case .failure(let failure):
           let text = "failed to create network for alloc: \(failure.text)"
-          finish(.failed(TaskFailure(.setup, text, isFinal: !failure.isTransient)))
+          let refusal = TaskFailure(.setup, text, isFinal: !failure.isTransient)
+          finish(.failed(failure.isUnanswered ? refusal.blamingHost : refusal))
         }
       }
     }
@@ -114,11 +118,18 @@ final class GroupNetworks {
 
   // MARK: Comparing
 
+  /// Brings the next comparison forward if the firewall has changed. A repair that fails keeps its slow pace.
+  func compareChangedRules() {
+    if timer != nil, failures.isEmpty, compared != .current { compare() }
+  }
+
   private func scheduleComparison(after delay: Interval) {
     timer = DelayedCall(on: loop, after: delay) { [weak self] in self?.compare() }
   }
 
   private func compare() {
+    timer.take()?.cancel()
+    compared = .current
     // Retry the networks whose pause containers could not be removed.
     for id in pendingRemovals.sorted() { disconnect(id) }
     steps.enqueue { [self] in
@@ -130,9 +141,11 @@ final class GroupNetworks {
         guard steps.isRunning else { return }
         // A failure that lasts is logged once.
         for text in reconciler.changes + reconciler.failures.filter({ !failures.contains($0) }) { warn(text) }
+        // A first failure may come from a reload that was still under way.
+        let retry: Interval = failures.isEmpty ? .seconds(2) : .minutes(1)
         failures = reconciler.failures
         for (id, network) in reconciler.moved.sorted(by: { $0.key < $1.key }) { report(id, .ready(network)) }
-        scheduleComparison(after: failures.isEmpty ? Self.comparisonInterval : .minutes(1))
+        scheduleComparison(after: failures.isEmpty ? Self.comparisonInterval : retry)
         steps.next()
       }
     }

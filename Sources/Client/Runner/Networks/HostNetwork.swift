@@ -107,6 +107,14 @@ enum HostNetwork {
     return found
   }
 
+  /// Whether the host has an IPv6 address of global scope.
+  static var hasIPv6: Bool {
+    // The columns are the address, the device's index, the length of the prefix and the scope.
+    (FileBytes.read("/proc/net/if_inet6", maximum: 4 << 20) ?? "").split(separator: "\n").contains {
+      $0.split(separator: " ").dropFirst(3).first == "00"
+    }
+  }
+
   /// The IPv4 routes of the main table. The device of an `unreachable` route is `*`.
   static var routes: [(device: String, network: IPNetwork, metric: Int)] {
     // The columns are the device, the destination, the gateway, flags, two counters, the metric and the mask.

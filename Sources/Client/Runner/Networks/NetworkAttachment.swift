@@ -122,6 +122,8 @@ struct NetworkAttachment: Sendable {
       // The inode tells this namespace from the previous one, whose inode is not reused while a task runs in it.
       record["generation"] = HostNetwork.inode(of: path).map { JSONValue.string("\($0)") }
       try addPlugins(arguments: arguments, isRecorded: true)
+      planRelays(for: request)
+      try startRelays()
       record["completeFor"] = .string(run)
     }
     record["hostname"] = .string(container?.hostname ?? "")
@@ -168,6 +170,7 @@ struct NetworkAttachment: Sendable {
   /// Tears down the network and its namespace, and returns the plugins' error messages.
   func tearDown() -> [String] {
     defer { NetworkNamespace.release(path) }
+    stopRelays()
     let failures = deletePlugins()
     // A kernel that cannot list its conntrack entries must not block the network's removal.
     try? resetConntrack()

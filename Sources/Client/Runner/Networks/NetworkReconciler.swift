@@ -77,6 +77,7 @@ struct NetworkReconciler: Sendable {
     if try attachment.restoreRoute() { addLogLine(repairOf: attachment, "the host had lost its route to the bridge") }
     if try attachment.restoreForwarding() { addLogLine(repairOf: attachment, "forwarding was off on the bridge") }
     if try attachment.restoreLease() { addLogLine(repairOf: attachment, "the lease of its address was gone") }
+    try attachment.startRelays()
   }
 
   private mutating func reconnect(_ attachment: inout NetworkAttachment, because fault: String) throws(TaskFailure) {

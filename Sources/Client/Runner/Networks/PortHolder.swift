@@ -15,6 +15,7 @@ public struct PortHolder: Hashable, Sendable {
   public let address: SocketAddress
   /// The program, as the subject of a sentence.
   let name: String
+  private var isIPv6Relay = false
 
   public init(_ address: SocketAddress, name: String) {
     self.address = address
@@ -41,7 +42,12 @@ public struct PortHolder: Hashable, Sendable {
       let isTaken = { (address: SocketAddress) in
         Int(address.port) == port.value && (mapped == nil || address.host.isUnspecified || address.host == mapped)
       }
-      let holder = trusted.first { isTaken($0.address) } ?? all.first { isTaken($0.address) }.map(PortHolder.init)
+      // The relay of a public port listens on IPv6 alone, and leaves that number free at the private address.
+      let holder =
+        (trusted.filter { isTaken($0.address) } + all.filter { isTaken($0.address) }.prefix(8).map(PortHolder.init))
+        .first {
+          !($0.isIPv6Relay && mapped?.networkBytes.count == 4)
+        }
       guard let holder else { continue }
       // The failure is retryable, because the holder may be a task that is just ending.
       throw TaskFailure(
@@ -114,6 +120,7 @@ public struct PortHolder: Hashable, Sendable {
       name = "the agent itself"
     } else if let process, let program = FileBytes.read("/proc/\(process)/comm") {
       name = "\(String(program.dropLast()).quoted) (process \(process))"
+      isIPv6Relay = program.dropLast() == NetworkAttachment.relayName && address.host.networkBytes.count == 16
     } else {
       name = "a process of user \(listener.user)"
     }

@@ -6,7 +6,7 @@ public struct NetworkFault: Error, Hashable, Sendable, CustomStringConvertible {
   public enum Code: String, Sendable {
     case noTunnelProgram, noWireGuard, firewalldBlocks
     /// The subject is the error.
-    case hostError, cannotSave, noSubnet
+    case hostError, cannotSave, noSubnet, engineRulesLost
     /// The subject is the table's name, and the command opens it.
     case tableBlocks
     /// The subject lists the ports, and the command opens them.
@@ -38,6 +38,9 @@ public struct NetworkFault: Error, Hashable, Sendable, CustomStringConvertible {
       .filter { !$0.1.isEmpty }.map { NodeAttribute(Self.prefix + $0.0, $0.1) }
   }
 
+  /// Whether the node may report drivers as unhealthy because of it.
+  public var disablesDrivers: Bool { code == .engineRulesLost || code == .hostError }
+
   /// Two clauses, without capitals and full stops.
   public var wording: (cause: String, remedy: String) {
     switch code {
@@ -45,6 +48,8 @@ public struct NetworkFault: Error, Hashable, Sendable, CustomStringConvertible {
     case .noWireGuard: ("the kernel has no WireGuard", "install wireguard-go, and let it open /dev/net/tun")
     case .firewalldBlocks: ("firewalld blocks the private network", "run: firewall-cmd --reload")
     case .hostError: (subject, "correct that, and the agent tries again")
+    case .engineRulesLost:
+      ("the firewall has lost Docker's rules, and they cannot be replaced (\(subject))", "restart Docker on that host")
     case .cannotSave: (subject, "make room, or a reboot will need the servers")
     case .noSubnet:
       ("the servers give it no subnet (\(subject))", "compare private_network on all hosts, or purge old nodes")

@@ -43,7 +43,7 @@ struct DockerOutages {
 
   /// Identifies the current run of dockerd, whose API does not report its uptime. A socket that systemd holds outlives
   /// the engine, but the PID file, which by default lies beside the socket, does not.
-  private var daemonRunID: String {
+  var daemonRunID: String {
     let times = [socket, "\(socket)/../docker.pid".canonicalPath].map { path -> String in
       var status = stat()
       guard unsafe stat(path, &status) == 0 else { return "none" }

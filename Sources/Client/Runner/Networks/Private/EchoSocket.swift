@@ -11,9 +11,11 @@ final class EchoSocket: Sendable {
 
   private static let ipHeaderBytes = 20
   /// Type, code, checksum, identifier and sequence number. The zeros that follow do not change the checksum.
-  private static let request: [UInt8] = [8, 0, 0x89, 0x9B, 0x6E, 0x64, 0, 0]
+  private let request: [UInt8]
 
-  init(from address: IPAddress) throws(TaskFailure) {
+  /// Each socket sees all replies, and takes those of its own `series`, which is below 100.
+  init(from address: IPAddress, series: UInt8 = 0) throws(TaskFailure) {
+    request = [8, 0, 0x89, 0x9B - series, 0x6E, 0x64, 0, series]
     self.address = address
     let kind = Int32(SOCK_RAW.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
     let descriptor = socket(AF_INET, kind, Int32(IPPROTO_ICMP))
@@ -30,19 +32,19 @@ final class EchoSocket: Sendable {
 
   /// A request that cannot be sent counts as unanswered.
   func send(_ echo: TunnelPeers.Echo) {
-    let padding = echo.isFull ? PrivateDevice.mtu - Self.ipHeaderBytes - Self.request.count : 0
-    let packet = Self.request + [UInt8](repeating: 0, count: padding)
+    let padding = echo.isFull ? PrivateDevice.mtu - Self.ipHeaderBytes - request.count : 0
+    let packet = request + [UInt8](repeating: 0, count: padding)
     _ = unsafe Self.call(with: echo.address) { unsafe sendto(descriptor, packet, packet.count, 0, $0, $1) }
   }
 
   /// The replies that have arrived since the last call.
   func takeReplies() -> Set<TunnelPeers.Echo> {
     var replies: Set<TunnelPeers.Echo> = []
-    var head = [UInt8](repeating: 0, count: Self.ipHeaderBytes + Self.request.count)
+    var head = [UInt8](repeating: 0, count: Self.ipHeaderBytes + request.count)
     for _ in 0..<16_384 {
       let count = unsafe recv(descriptor, &head, head.count, Int32(MSG_TRUNC))
       guard count >= 0 else { break }
-      guard count >= head.count, head[Self.ipHeaderBytes] == 0, head.suffix(4) == Self.request.suffix(4),
+      guard count >= head.count, head[Self.ipHeaderBytes] == 0, head.suffix(4) == request.suffix(4),
         let source = IPAddress(networkBytes: Array(head[12..<16]))
       else { continue }
       replies.insert(TunnelPeers.Echo(source, isFull: count == PrivateDevice.mtu))

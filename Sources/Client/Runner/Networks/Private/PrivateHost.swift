@@ -40,6 +40,17 @@ public struct PrivateHost: Sendable {
     }.map { "\($0.network) on \($0.device)" }
   }
 
+  /// What tasks cannot do over this host's IPv6, and the remedies, as sentences.
+  public static var limitsOfIPv6: [String] {
+    guard HostNetwork.hasIPv6 else { return [] }
+    let noWayOut =
+      "Containers and bridge groups will not reach the internet: they use IPv4, for which this host has no default "
+      + "route. Add one, as with clatd behind NAT64, or run such tasks on the host's network."
+    let noWayIn = "The public ports of containers and bridge groups answer over IPv6 only once Docker is installed."
+    let hasRoute = HostNetwork.routes.contains { $0.network.prefixLength <= 1 && $0.device != "*" }
+    return (hasRoute ? [] : [noWayOut]) + (NetworkAttachment.relayProgram == nil ? [noWayIn] : [])
+  }
+
   // MARK: The firewall
 
   /// Adds `PrivateFirewall.passes`. `saved` is what `iptables-save` prints.

@@ -31,9 +31,17 @@ public final class PrivateNetworkShell {
   public var seeksServers: () -> Bool = { false }
   /// The IDs of the nodes that do not answer this one through the tunnel. It needs no server, and is current within
   /// seconds. Their tasks may still run, so it is a reason to prefer others, and not to end connections.
-  public private(set) var unreachedNodes: Set<String> = []
+  public var unreachedNodes: Set<String> { watch.unreached }
   /// Called when `unreachedNodes` has changed.
   public var unreachedNodesChanged: () -> Void = {}
+  /// The IDs of the nodes that are worth a probe each second. Only these can be among `unreachedNodes`.
+  public var nodesToWatch: () -> Set<String> = { [] }
+  /// Called when the host's firewall may have changed.
+  var compareOtherRules: () -> Void = {}
+  /// Receives after each round why no task can start, if that is so.
+  var reportFailure: (NetworkFault?) -> Void = { _ in }
+  /// Why the engine's containers are cut off.
+  var engineFault: NetworkFault? { didSet { if engineFault != oldValue { beginRound() } } }
   var tasks: () -> [TaskID: TaskProcesses?] = { [:] }
 
   private let loop: Loop
@@ -45,6 +53,7 @@ public final class PrivateNetworkShell {
   /// Nil until the rules have had their first round, which must come before the tunnel.
   private var tunnelInput: TunnelRound.Input?
   private let changes: NetworkChanges
+  private let watch: PeerWatch
   private var timer: DelayedCall?, replyTimer: DelayedCall?
   private var ticks = 0
   private var due: NetworkChecks = [], tunnelDue: NetworkChecks = []
@@ -71,6 +80,8 @@ public final class PrivateNetworkShell {
     round = PrivateNetworkRound(PrivateHost(network), path: path, agentPorts: settings.network.agentPorts)
     tunnel = TunnelRound(PrivateHost(network))
     changes = NetworkChanges(on: loop)
+    watch = PeerWatch(on: loop)
+    watch.changed = { [weak self] in self?.unreachedNodesChanged() }
     changes.changed = { [weak self] in self?.beginRound(.passes) }
     scheduleTick()
   }
@@ -115,6 +126,7 @@ public final class PrivateNetworkShell {
     timer?.cancel()
     replyTimer?.cancel()
     changes.close()
+    watch.close()
   }
 
   private var subnet: PrivateNetwork.Subnet? { node.flatMap { saved.subnet(ofNode: $0.id, in: round.host.network) } }
@@ -169,6 +181,7 @@ public final class PrivateNetworkShell {
         TunnelRound.Input(subnet: $0, key: round.key, members: input.saved.members, endpoints: node.endpoints)
       }
       beginTunnelRound(input.due.subtracting(.passes))
+      if input.due.contains(.passes), round.failure == nil { compareOtherRules() }
       publish()
       for ((task, resume), address) in zip(admitted, addresses) {
         let isFull = task.needsPrivateAddress && address == nil
@@ -197,6 +210,10 @@ public final class PrivateNetworkShell {
       tunnel = finished
       isTunnelRunning = false
       if due.contains(.tick), !tunnel.peers.isEmpty, tunnel.fault == nil { awaitReplies() }
+      if due.contains(.tick) {
+        let wanted = nodesToWatch()
+        watch.follow(input.members.filter { wanted.contains($0.nodeID) }, in: round.host.network, own: input.subnet)
+      }
       publish()
       if !waiting.isEmpty { beginRound() }
       beginTunnelRound()
@@ -215,6 +232,7 @@ public final class PrivateNetworkShell {
   private func publish() {
     let subnet = tunnelInput?.subnet
     guard let node, subnet == nil || subnet == tunnel.input?.subnet else { return }
+    reportFailure(round.failure)
     report(round.failure == nil ? subnet : nil, attributes(of: node, in: subnet))
   }
 
@@ -226,7 +244,7 @@ public final class PrivateNetworkShell {
     ]
     // The overview would take the advice for the cause of a broken path.
     let advice = tunnel.peers.hasBrokenPath ? nil : round.advice
-    let fault = [round.failure, tunnel.fault, round.fault, advice].compactMap(\.self).first
+    let fault = [round.failure, engineFault, tunnel.fault, round.fault, advice].compactMap(\.self).first
     return own.filter { !$0.value.isEmpty } + (fault?.attributes ?? []) + tunnel.peers.attributes
   }
 }
