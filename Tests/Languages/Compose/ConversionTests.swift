@@ -46,6 +46,12 @@ private struct Converted {
     #expect(text.contains("auto_revert") && text.contains("canary") == hasCanary)
   }
 
+  @Test func `the job is closed, and an external network gets a note`() throws {
+    let converted = try Converted("services: {db: {image: a}}\nnetworks: {shared: {external: true}}\n")
+    #expect(converted.job["Meta"]?["nomadd_network"]?.string == "closed")
+    #expect(converted.result.notes.contains { $0.contains("nomadd.allow=JOB") })
+  }
+
   @Test func `a volume has a name that its namespace's token may mount`() throws {
     let yaml = "services: {db: {image: a, volumes: ['data:/data']}}\nvolumes: {data: {}}\n"
     #expect(try Converted(yaml, namespace: "team").text.contains("\"team--shop-data\""))

@@ -81,7 +81,11 @@ final class ComposeConverter {
     var job = JobText()
     job.comment("Converted from \(project.root.place.file). The first start takes these commands:")
     for command in commands { job.comment("  " + command) }
-    job.block("job", project.name) { $0 = groups }
+    job.block("job", project.name) { body in
+      body.comment("Other jobs reach only a service that has the tag \"nomadd.allow=JOB\".")
+      body.block("meta") { $0.set("nomadd_network", "closed") }
+      body.append(groups)
+    }
     files.insert(.init(name: jobFile, text: try Self.formatted(job)), at: 0)
     return ComposeConversion(files: files, notes: notes.lines, commands: commands)
   }
@@ -110,9 +114,14 @@ final class ComposeConverter {
       note("\(proxy.name) is left out with its settings, because the ingress takes its place.", at: proxy.value)
     }
     if let networks = root["networks"], networks.members.count > 1 {
-      note("The networks become one. Every task of the cluster can connect to every other.", at: networks)
+      note("The networks become one. Every service of this file can connect to every other.", at: networks)
     }
     for (_, network) in root["networks"]?.useMembers() ?? [] {
+      if network.peek("external")?.isTrue == true {
+        note(
+          "Other jobs do not share this network. Give each service that they use the tag nomadd.allow=JOB.", at: network
+        )
+      }
       for key in ["name", "external"] { network[key]?.dismiss() }
       if network.peek("driver")?.text?.isOne(of: "bridge overlay") == true { network["driver"]?.dismiss() }
     }
