@@ -34,6 +34,7 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case diskFull = "node-disk-full"
     case memoryFull = "node-memory-full"
     case networkBroken = "node-network-broken"
+    case connectionRefused = "connection-refused"
     case backupFailing = "backup-failing"
     case backupOld = "backup-old"
     case serviceUnhealthy = "service-unhealthy"

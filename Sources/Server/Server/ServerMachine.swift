@@ -38,6 +38,7 @@ public struct ServerMachine {
   var pings = NodePingService()
   var alerts = AlertService()
   var catalogFeed = CatalogFeed()
+  var separation = SeparationService()
   /// Health findings that are cached from one metrics scrape to the next.
   var scrapedHealth = HealthCache.Shared()
   /// Requests that did not fit into the budget of their turn, that is, one iteration of the event loop.

@@ -205,6 +205,7 @@ public struct StateStore: Hashable, Sendable {
       jobs.insert(job)
       topics += [.job(job), .jobs]
       records.append(.job(job))
+      catalog.append(.job(job))
     }
 
     mutating func touch(_ evaluation: Evaluation) {
@@ -229,6 +230,7 @@ public struct StateStore: Hashable, Sendable {
       topics.append(.allocation(one.id))
       if let node = one.nodeID { topics.append(.allocations(NodeID(node))) }
       records.append(.allocation(old: old, new: new))
+      catalog.append(.allocation(one.id))
     }
 
     mutating func touch(_ deployment: Deployment, of job: JobKey) {

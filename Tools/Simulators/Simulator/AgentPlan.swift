@@ -62,6 +62,7 @@ public struct AgentPlan: Sendable {
     public var shutdownDrain: ShutdownDrain?
     /// Besides those that every client has.
     var attributes: [NodeAttribute] = []
+    var offersPorts = false
     var flaws: Set<PlantedClientBug> = []
 
     public init(servers: [SocketAddress]) { self.servers = servers }
@@ -136,6 +137,10 @@ public struct AgentPlan: Sendable {
     ]
     node.attributes.append(NodeAttribute("nomad.service_discovery", "true"))
     node.attributes += plan.attributes
+    if plan.offersPorts {
+      node.network = NodeNetwork(device: "eth0")
+      node.network?.addresses = [host]
+    }
     node.cpuShares = 4000
     node.cores = 4
     node.memoryMB = 4096

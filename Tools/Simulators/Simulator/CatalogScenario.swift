@@ -36,6 +36,7 @@ public final class CatalogScenario: Scenario {
     self.simulation = simulation
     self.servers = servers
     clients = (0..<2 + simulation.random.below(3)).map { simulation.addClient($0, of: servers) }
+    for client in clients { client.plan.client?.offersPorts = true }
     followers = clients.map { VirtualDiscovery($0, in: simulation) }
     configuration = "catalog: \(clients.count) clients, \(historyBytes) bytes of history"
   }
@@ -59,11 +60,13 @@ public final class CatalogScenario: Scenario {
   private func change() {
     let id = simulation.draw(from: ["web", "db", "cache"])
     let number = simulation.random.below(1000)
-    let services = [id, "shared"].map { #"{"Name": "\#($0)", "Provider": "nomad", "Tags": ["\#(number)"]}"# }
+    let tag = "\(JobAccess.tagPrefix)\(number)"
+    let services = [id, "shared"].map { #"{"Name": "\#($0)", "Provider": "nomad", "Tags": ["\#(tag)"]}"# }
     simulation.runJob(
       id, type: "service", tasks: [.main],
       group: """
         "Count": \(1 + simulation.random.below(4)), "Services": [\(services.joined(separator: ","))],
+        "Networks": [{"DynamicPorts": [{"Label": "http"}]}],
         "Update": {"MinHealthyTime": \(JobShape.seconds(1))},
         """)
     let attributes = [
@@ -104,6 +107,15 @@ public final class CatalogScenario: Scenario {
       expected += state.services.filter { $0.nodeID == "\(node.id)" }.map { Self.text($0, isReachable) }
       if let subnet = node.attribute(PrivateNetwork.Attribute.subnet) {
         expected.append("\(node.id) \(subnet) \(node.attribute(PrivateNetwork.Attribute.endpoints) ?? "")")
+        for allocation in state.allocations(on: node.id) where !allocation.clientStatus.hasEnded {
+          expected.append(
+            "\(allocation.id) \(allocation.jobKey.id) \(allocation.resources()?.ports.map(\.value) ?? [])")
+        }
+      }
+    }
+    state.forEachJob { job in
+      for service in job.groups.flatMap({ $0.services }) {
+        expected.append("\(job.key.id) \(service.name) \(service.tags.joined())")
       }
     }
     if state.services.isEmpty { return "no service is registered" }
@@ -112,6 +124,10 @@ public final class CatalogScenario: Scenario {
       var found = shards.flatMap(\.hosts).map { "\($0.id) \($0.isReachable)" }
       found += shards.flatMap(\.instances).map { Self.text($0.registration, $0.host.isReachable) }
       found += follower.machine.members.map { "\($0.nodeID) \($0.subnet) \($0.endpoints.joined())" }
+      found += shards.flatMap(\.allocations).map { "\($0.id) \($0.job.id) \($0.ports.map(\.value))" }
+      for job in shards.flatMap(\.jobs) {
+        found += job.services.map { "\(job.key.id) \($0.name) \(JobAccess.tagPrefix)\($0.callers.map(\.id).joined())" }
+      }
       guard found.sorted() != expected.sorted() else { continue }
       return "the copy of \(client.plan.name) differs in \(Set(found).symmetricDifference(expected).sorted())"
     }

@@ -105,3 +105,15 @@ struct AllocationReports: Sendable {
     self = Self()
   }
 }
+
+extension AllocationReport {
+  /// On the private network, the report also tells other nodes which addresses are the job's.
+  init(_ machine: AllocationMachine, on host: TaskHost) {
+    self = machine.report(nodeID: host.nodeID)
+    guard host.attributes[PrivateNetwork.Attribute.range] != nil else { return }
+    // The address of a container that has ended may go to another job.
+    for run in machine.tasks where run.state.state == .running {
+      if let address = machine.network.containers[run.task.name] { network.containers.append(address.host) }
+    }
+  }
+}

@@ -395,7 +395,7 @@ struct AllocationTable: Sendable {
   mutating func compareReports(with digest: NodeDigest, list: [AllocationID: UInt64]) {
     for entry in digest.allocations
     where list[entry.id] == knownIndex(of: entry.id) && !restored.unconfirmed.contains(entry.id) {
-      if let report = machines[entry.id]?.report(nodeID: host.nodeID) ?? refused[entry.id]?.report {
+      if let report = machines[entry.id].map({ AllocationReport($0, on: host) }) ?? refused[entry.id]?.report {
         if report.checksum != entry.report { unreported.insert(entry.id) }
       } else {
         outdated.insert(entry.id)
@@ -413,7 +413,7 @@ struct AllocationTable: Sendable {
     let ids = unreported.sorted().prefix(maximum)
     unreported.subtract(ids)
     return ids.filter { !isSyncingRecord($0) && !isStopUndone($0) }.compactMap {
-      machines[$0]?.report(nodeID: host.nodeID) ?? refused[$0]?.report
+      machines[$0].map { machine in AllocationReport(machine, on: host) } ?? refused[$0]?.report
     }
   }
 

@@ -49,6 +49,8 @@ public struct NetworkStatus: Record, Hashable, Sendable {
   public var interfaceName = ""
   /// The resolver that the network's CNI plugins name; nil if they name none.
   public var resolver: ResolverSettings?
+  /// The addresses of the running containers, from a node on the private network. Nomad's servers drop them.
+  public var containers: [String] = []
 
   public init() {}
 
@@ -57,5 +59,6 @@ public struct NetworkStatus: Record, Hashable, Sendable {
     field.unread("AddressIPv6", String.self)
     field("DNS", &resolver)
     field("InterfaceName", &interfaceName)
+    field("NomaddContainers", &containers, .omitEmpty)
   }
 }

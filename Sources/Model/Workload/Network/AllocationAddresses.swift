@@ -15,6 +15,23 @@ public struct AllocationAddresses: Record, Hashable, Sendable {
 
   public init() {}
 
+  /// `subnet` is that of the allocation's node. Nil if the allocation has ended, or has neither address nor port.
+  public init?(_ allocation: Allocation, in subnet: PrivateNetwork.Subnet) {
+    guard !allocation.clientStatus.hasEnded, let node = allocation.nodeID else { return nil }
+    let status = (try? allocation.networkStatus.decoded()) ?? NetworkStatus()
+    let reported = ([status.address] + status.containers.prefix(256)).compactMap { IPAddress($0) }
+    addresses = Set(reported.filter { subnet.contains($0) && $0 != subnet.node }.map { "\($0)" }).sorted()
+    let claims = allocation.claim.ports
+    // The claim also has the ports of the tasks' own `network` blocks, but not where a port leads.
+    let assigned = claims.isEmpty ? [] : allocation.resources()?.ports ?? []
+    let targets = Dictionary(assigned.map { ($0.value, $0.to) }) { first, _ in first }
+    ports = claims.map { AllocatedPort("", value: $0.number, to: targets[$0.number] ?? 0, hostIP: $0.address) }
+    guard !addresses.isEmpty || !ports.isEmpty else { return nil }
+    id = "\(allocation.id)"
+    nodeID = "\(node)"
+    job = allocation.job?.accessKey ?? allocation.jobKey
+  }
+
   public mutating func declare(_ field: inout Fields) {
     field("Addresses", &addresses, .omitEmpty)
     field("ID", &id)

@@ -19,12 +19,14 @@ enum OwnTables {
   /// Deleting a use revives a join token.
   static let joinTokenUses = OwnTable<PlainItems>("join/", read: .policy, write: .management)
   static let bans = OwnTable<PlainItems>("banned/", read: .policy, write: .management, check: JoinService.checkBan)
+  /// It names jobs of all namespaces. `nomad network` writes it.
+  static let separation = OwnTable<SeparationSettings>(SeparationSettings.path, read: .management, write: .management)
   /// Reserves the other paths for later versions.
   private static let others = OwnTable<PlainItems>("", read: .policy, write: .management)
 
   private static let rules = [
     repository.rule, histories.rule, images.rule, alerts.rule, replicationStops.rule, joinTokenUses.rule, bans.rule,
-    others.rule,
+    separation.rule, others.rule,
   ]
 
   /// Nil for a user's variable.

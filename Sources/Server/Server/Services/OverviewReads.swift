@@ -62,6 +62,7 @@ enum OverviewReads {
     overview.add(VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: rights, at: query.now))
     overview.add(diagnostics: CSIReads.diagnostics(in: state, rights: rights, at: query.now))
     overview.add(diagnostics: OwnTables.diagnostics(in: state, rights: rights))
+    if query.configuration.privateNetwork != nil { SeparationService.complete(&overview, from: state, rights: rights) }
     overview.index = state.lastIndex
     overview.grants = grants
     overview.needsNomadLists = needsNomadLists

@@ -60,6 +60,9 @@ extension ServerMachine {
       { $0.keyring.deadline($0.core) },
       { server, event, effects in server.keyring.handle(event, &server.core, &effects) })
     visit(
+      { $0.separation.deadline($0.core) },
+      { server, event, effects in server.separation.handle(event, &server.core, &effects) })
+    visit(
       { $0.locks.deadline($0.core) },
       { server, event, effects in server.locks.handle(event, &server.core, &effects) })
     visit({ $0.acl.deadline($0.core) }, { server, event, effects in server.acl.handle(event, &server.core, &effects) })

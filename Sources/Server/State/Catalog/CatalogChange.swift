@@ -6,4 +6,6 @@ public enum CatalogChange: Hashable, Sendable {
   case node(NodeID)
   /// A service registration, or the health of its allocation.
   case instance(ScopedName)
+  case job(JobKey)
+  case allocation(AllocationID)
 }

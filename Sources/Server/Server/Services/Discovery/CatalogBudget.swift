@@ -5,7 +5,8 @@ import Workload
 /// Divides the room in the clients' copies of the catalog, so that whoever takes up most of it loses instances first.
 struct CatalogBudget: Sendable {
   private enum Account: Hashable {
-    case namespace(String)
+    case namespace(String, CatalogShard.List)
+    case share(String, ofShard: Int)
     case shard(Int, CatalogShard.List)
   }
 
@@ -16,7 +17,7 @@ struct CatalogBudget: Sendable {
 
   /// The limit on the edits that a server keeps.
   let historyBytes: Int
-  /// The limit on what one namespace adds to the memory of every client.
+  /// The limit on what one namespace adds to each list in the memory of every client.
   private let namespaceBytes: Int
   /// The limit on each list of one shard.
   private let shardBytes: Int
@@ -50,7 +51,11 @@ struct CatalogBudget: Sendable {
   private func limits(of key: CatalogStore.Key, inShard shard: Int) -> [(account: Account, bytes: Int)] {
     // Nodes have no namespace.
     let namespace = key.name.namespace
-    return [(.shard(shard, key.list), shardBytes), (.namespace(namespace), namespace.isEmpty ? .max : namespaceBytes)]
+    var limits: [(account: Account, bytes: Int)] = [(.shard(shard, key.list), shardBytes)]
+    if !namespace.isEmpty { limits.append((.namespace(namespace, key.list), namespaceBytes)) }
+    // `divide` covers only instances. A job's author chooses its shard, and must not fill that for other namespaces.
+    if key.list == .jobs { limits.append((.share(namespace, ofShard: shard), shardBytes / 16)) }
+    return limits
   }
 
   /// Chooses the instances that get room, whatever has been reserved so far.

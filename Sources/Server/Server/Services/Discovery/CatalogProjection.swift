@@ -18,18 +18,27 @@ struct CatalogProjection: Sendable {
   private var nodeIDs: [ScopedName: String] = [:]
   private var instancesOfNode: [String: Set<ScopedName>] = [:]
   private var bans: [String]
-  private var bansIndex: UInt64
+  private var separation = SeparationSettings(isClosed: false)
+  private var variablesIndex: UInt64
+  private var subnets: [NodeID: PrivateNetwork.Subnet] = [:]
+  /// The key of each allocation's row, which outlasts the allocation's record.
+  private var allocationKeys: [AllocationID: CatalogStore.Key] = [:]
 
-  /// Reads every node and registration, so it belongs on a worker thread.
+  /// Reads every node, registration, job and allocation, so it belongs on a worker thread.
   init(_ state: StateStore, network: PrivateNetwork?, budget: CatalogBudget) {
     self.network = network
     self.budget = budget
     bans = state.bans
-    bansIndex = state.index(ofCatalog: .variables)
+    variablesIndex = state.index(ofCatalog: .variables)
     state.forEachNode { node in refreshNode(node.id, state) }
     let (kept, omitted) = budget.divide(state.services.compactMap { track($0.key, state) })
     for instance in kept { add(instance) }
     for instance in omitted { markOmitted(instance) }
+    if network != nil {
+      refreshSeparation(state)
+      state.forEachJob { job in refreshJob(job.key, state) }
+    }
+    needsRebalancing = false
     store.historyBytesMax = budget.historyBytes
   }
 
@@ -39,12 +48,14 @@ struct CatalogProjection: Sendable {
       switch change {
       case .node(let id): refreshNode(id, state)
       case .instance(let name): refreshInstance(name, state)
+      case .job(let key): if network != nil { refreshJob(key, state) }
+      case .allocation(let id): if network != nil { refreshAllocation(id, state) }
       }
     }
     let index = state.index(ofCatalog: .variables)
-    if network != nil, exchange(&bansIndex, with: index) != index, exchange(&bans, with: state.bans) != bans {
-      state.forEachNode { node in refreshNode(node.id, state) }
-    }
+    guard network != nil, exchange(&variablesIndex, with: index) != index else { return }
+    if exchange(&bans, with: state.bans) != bans { state.forEachNode { node in refreshNode(node.id, state) } }
+    refreshSeparation(state)
   }
 
   private mutating func refreshNode(_ id: NodeID, _ state: StateStore) {
@@ -54,6 +65,10 @@ struct CatalogProjection: Sendable {
       store.set(.init(list: .members, name: name), to: member, inShard: CatalogShard.number(of: member.subnet))
     } else {
       store.remove(.init(list: .members, name: name))
+    }
+    let subnet = network?.subnet(node?.attribute(PrivateNetwork.Attribute.subnet))
+    if exchange(&subnets[id], with: subnet) != subnet {
+      for allocation in state.allocations(on: id) { refreshAllocation(allocation.id, state) }
     }
     let host = node.map(CatalogShard.Host.init)
     guard exchange(&hosts[name.name], with: host) != host else { return }
@@ -114,6 +129,47 @@ struct CatalogProjection: Sendable {
     // No registration has an empty namespace.
     let name = ScopedName("\(instance.shardNumber)/\(namespace)", in: "")
     store.set(.init(list: .instances, name: name), to: marker, inShard: instance.shardNumber)
+    isTruncated = true
+  }
+
+  // MARK: Separation
+
+  private mutating func refreshSeparation(_ state: StateStore) {
+    let former = exchange(&separation, with: state.separation)
+    guard former != separation else { return }
+    for job in former.jobs + separation.jobs where former.privileges(of: job) != separation.privileges(of: job) {
+      refreshJob(job, state)
+    }
+    let key = CatalogStore.Key(list: .policies, name: ScopedName("", in: ""))
+    var policy = NetworkPolicy()
+    policy.isClosed = separation.isClosed
+    if policy.isClosed { store.set(key, to: policy, inShard: 0) } else { store.remove(key) }
+  }
+
+  private mutating func refreshJob(_ name: JobKey, _ state: StateStore) {
+    let key = CatalogStore.Key(list: .jobs, name: ScopedName(name.id, in: name.namespace))
+    guard let job = state.job(name), job.parentID.isEmpty else { return set(key, to: JobAccess?.none) }
+    set(key, to: JobAccess(job.definition, privileges: separation.privileges(of: name)))
+  }
+
+  private mutating func refreshAllocation(_ id: AllocationID, _ state: StateStore) {
+    var row: AllocationAddresses?
+    if let allocation = state.allocation(id), let node = allocation.nodeID, let subnet = subnets[NodeID(node)] {
+      row = AllocationAddresses(allocation, in: subnet)
+    }
+    let key = row.map { CatalogStore.Key(list: .allocations, name: ScopedName($0.id, in: $0.job.namespace)) }
+    if let known = exchange(&allocationKeys[id], with: key) ?? key { set(known, to: row) }
+  }
+
+  /// A row that finds no room is left out, which opens nothing. It is tried again after another row has gone.
+  private mutating func set(_ key: CatalogStore.Key, to row: (some Record)?) {
+    guard let row else {
+      needsRebalancing = isTruncated
+      return remove(key)
+    }
+    let shard = CatalogShard.number(of: key.name.name + "@" + key.name.namespace)
+    if budget.reserve(row.packed.count, for: key, inShard: shard) { return store.set(key, to: row, inShard: shard) }
+    remove(key)
     isTruncated = true
   }
 }

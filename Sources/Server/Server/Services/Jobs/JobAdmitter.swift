@@ -36,6 +36,7 @@ struct JobAdmitter: Sendable {
   private let admission: Admission
   private let zones: TimeZones
   private let sourceBytesMax: Int
+  private let hasNetwork: Bool
   private let now: WallTime
   private var random: RandomSource
 
@@ -45,6 +46,7 @@ struct JobAdmitter: Sendable {
 
   init(_ state: StateStore, _ configuration: ServerConfiguration, at now: WallTime, seed: UInt64) {
     self.state = state
+    hasNetwork = configuration.privateNetwork != nil
     var settings = configuration.admission
     settings.allowsMemoryOversubscription = SchedulerSettings(state.scheduler).allowsMemoryOversubscription
     settings.region = configuration.region.name
@@ -281,7 +283,8 @@ struct JobAdmitter: Sendable {
     validationResult.warnings += SharedVolumes.warnings(for: job)
     validationResult.warnings += DiscoveryWarnings.warnings(for: job, in: state)
     validationResult.warnings += AmbiguousNames.warnings(for: job, in: state)
-    var errors = validationResult.errors + PublicPorts.refusals(of: job)
+    validationResult.warnings += SeparationService.warnings(for: job, by: submitter, hasNetwork: hasNetwork, in: state)
+    var errors = validationResult.errors + PublicPorts.refusals(of: job) + JobAccess.problems(in: job)
     // The default identity is accepted by the API whatever its audience, and is recognised by this suffix of its `sub`
     // claim.
     var identities = job.groups.flatMap { $0.tasks }.flatMap { $0.identities }
