@@ -15,7 +15,7 @@ struct Dispatcher {
     ServerCommands.all + NodeCommands.all + OperatorCommands.all + SnapshotCommands.all + OtherCommands.all
       + JobCommands.all + AllocationCommands.all + EvaluationCommands.all + DeploymentCommands.all
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
-      + ImageCommands.all
+      + ImageCommands.all + NetworkCommands.all
       + TLSCommands.all + InvitationCommands.all + LoginCommand.all + IngressCommands.all
       + TokenCommands.all + PolicyCommands.all + RoleCommands.all + AuthMethodCommands.all + BindingRuleCommands.all
   }
@@ -210,7 +210,7 @@ struct Dispatcher {
     "volume backup": "Back up volumes to a restic repository", "image": "Push container images to the cluster",
     "config": "Interact with configurations", "ingress": "Serve applications over HTTPS",
     "tls": "Create a CA and certificates", "tls ca": "Manage certificate authorities",
-    "tls cert": "Manage certificates",
+    "tls cert": "Manage certificates", "network": "Decide what tasks may connect to",
     "operator gossip": "Manages gossip encryption keys",
     "operator gossip keyring": "Manages gossip encryption keys",
     "operator scheduler": "Provides access to the scheduler configuration",
