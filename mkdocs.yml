@@ -44,6 +44,7 @@ nav:
       - docs/guide/csi.md
       - docs/guide/backups.md
       - docs/guide/network.md
+      - docs/guide/separation.md
       - docs/guide/discovery.md
       - docs/guide/ingress.md
       - docs/guide/page.md

@@ -1,3 +1,5 @@
+# If Prometheus runs as a job, let it reach the agents: nomad network allow JOB hosts
+#
 # Prometheus for a cluster that `nomadd init` has made. Put this file beside rules.yml and a copy of
 # /etc/nomadd.d/tls/ca.pem, and name every agent below. Copy ca.pem again after `nomadd rotate-ca`.
 global:
