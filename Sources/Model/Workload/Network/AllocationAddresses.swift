@@ -25,7 +25,11 @@ public struct AllocationAddresses: Record, Hashable, Sendable {
     // The claim also has the ports of the tasks' own `network` blocks, but not where a port leads.
     let assigned = claims.isEmpty ? [] : allocation.resources()?.ports ?? []
     let targets = Dictionary(assigned.map { ($0.value, $0.to) }) { first, _ in first }
-    ports = claims.map { AllocatedPort("", value: $0.number, to: targets[$0.number] ?? 0, hostIP: $0.address) }
+    ports = claims.map { claim in
+      var port = AllocatedPort("", value: claim.number, to: targets[claim.number] ?? 0, hostIP: claim.address)
+      port.ignoresCollision = claim.ignoresCollision
+      return port
+    }
     guard !addresses.isEmpty || !ports.isEmpty else { return nil }
     id = "\(allocation.id)"
     nodeID = "\(node)"
