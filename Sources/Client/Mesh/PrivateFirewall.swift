@@ -28,6 +28,8 @@ public struct PrivateFirewall: Equatable, Sendable {
   public var admitted = Set(HostPort.both(53))
   /// The ports of the host that only the network may reach.
   public var hidden: Set<HostPort> = []
+  /// The `rules` of a `ServicePlan`.
+  public var services = ""
 
   /// The input of `nft -f` that removes the table if it exists.
   public static let removal = "table inet nomadd {}\ndelete table inet nomadd\n"
@@ -72,13 +74,13 @@ public struct PrivateFirewall: Equatable, Sendable {
           ct status dnat accept
           ip saddr \(subnet) ip daddr \(network) snat ip to ip saddr
         }
-      }
 
       """
     // The mark covers the rules themselves, so that an upgrade replaces them.
-    let bytes = Array(table.utf8)
+    let bytes = Array((table + services).utf8)
     let mark = "comment \"nomadd \(CRC32.checksum(bytes.bytes))\""
-    return ruleset.contains(mark) ? nil : Self.removal + table.split(separator: "MARK").joined(separator: mark)
+    if ruleset.contains(mark) { return nil }
+    return Self.removal + table.split(separator: "MARK").joined(separator: mark) + services + "}\n"
   }
 
   /// What ufw and other users of iptables must let through, as `iptables -S` prints it after `-A`.

@@ -37,7 +37,27 @@ public struct TaskLeases: Record, Hashable, Sendable {
     }
   }
 
+  /// Who sends from an address.
+  public struct Identity: Record, Hashable, Sendable {
+    public var address = ""
+    public var job = JobKey()
+    /// The `accessKey` of the job.
+    public var owner = JobKey()
+    /// Whether the task ends by itself, as a prestart task does.
+    public var runsOnce = false
+
+    public init() {}
+
+    public mutating func declare(_ field: inout Fields) {
+      field("Address", &address)
+      field("Job", &job)
+      field("Owner", &owner)
+      field("RunsOnce", &runsOnce)
+    }
+  }
+
   private struct Lease: Record, Hashable, Sendable {
+    var identity: Identity?
     var ports = Ports()
     /// The last byte of the container's address; 0 for none.
     var number = 0
@@ -45,6 +65,7 @@ public struct TaskLeases: Record, Hashable, Sendable {
     var idleRounds = 0
 
     mutating func declare(_ field: inout Fields) {
+      field("Identity", &identity)
       field("Number", &number)
       field("Ports", &ports)
     }
@@ -72,7 +93,28 @@ public struct TaskLeases: Record, Hashable, Sendable {
 
   /// Begins or renews a lease.
   public mutating func begin(_ task: String, with ports: Ports) {
-    leases[task] = Lease(ports: ports, number: leases[task]?.number ?? 0)
+    leases[task] = Lease(identity: leases[task]?.identity, ports: ports, number: leases[task]?.number ?? 0)
+  }
+
+  /// The tasks that have begun with an address of their own or of their group.
+  public var identities: [(task: String, identity: Identity)] {
+    leases.compactMap { task, lease in lease.identity.map { (task, $0) } }
+  }
+
+  /// Says who a task is that has begun. An empty address stands for that of its container, if it has one.
+  ///
+  /// After a reboot, groups get each other's addresses. So a task that starts takes its address from other jobs, and a
+  /// recovered one, which may prove to be gone, does not.
+  public mutating func identify(_ task: String, as given: Identity, in subnet: PrivateNetwork.Subnet, isRecovered: Bool)
+  {
+    var identity = given
+    if identity.address.isEmpty, let number = leases[task]?.number, Self.numbers.contains(number) {
+      identity.address = "\(subnet.container(UInt8(number)))"
+    }
+    let rivals = identities.filter { $0.identity.address == identity.address && $0.identity.job != identity.job }
+    guard IPAddress(identity.address).map(subnet.contains) == true, rivals.isEmpty || !isRecovered else { return }
+    for rival in rivals { leases[rival.task]?.identity = nil }
+    leases[task]?.identity = identity
   }
 
   /// The last byte of the address of a task that has begun; nil if running tasks have all addresses.

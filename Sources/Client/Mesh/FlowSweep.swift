@@ -1,0 +1,60 @@
+import Base
+import Workload
+
+/// Decides which connections of a node's tasks end after a change. New rules alone move no connection.
+public struct FlowSweep: Sendable {
+  /// An entry of the kernel's connection tracking.
+  public struct Flow: Sendable {
+    /// UDP, or one of two states of TCP.
+    public enum Kind: Sendable { case datagrams, connecting, established }
+
+    public let kind: Kind
+    /// As the caller's socket has them.
+    public let source: SocketAddress, destination: SocketAddress
+    /// Where the destination was translated to.
+    let target: IPAddress
+
+    public init(_ kind: Kind, from source: SocketAddress, to destination: SocketAddress, target: IPAddress) {
+      self.kind = kind
+      self.source = source
+      self.destination = destination
+      self.target = target
+    }
+  }
+
+  /// What becomes of a flow.
+  public enum Verdict: Sendable {
+    case keep
+    /// Delete the entry, so that the next packet is translated anew.
+    case move
+    /// Abort the caller's socket too, since one that only waits sends no next packet.
+    case reset
+  }
+
+  private let plan: ServicePlan
+  private let ended: Set<String>
+  private let kept: [String: Set<String>]
+
+  /// Nil if no flow can be concerned. `ended` is what `ServiceDirectory.follow` has returned since `former`.
+  public init?(from former: ServicePlan?, to plan: ServicePlan, ended: Set<String>) {
+    var kept: [String: Set<String>] = [:]
+    for route in plan.routes { if let address = route.address { kept[address] = route.kept } }
+    self.plan = plan
+    self.kept = kept
+    self.ended = ended.subtracting(plan.input.tasks.map(\.address)).subtracting(kept.values.joined())
+    guard let former, self.ended.isEmpty, plan.lost.isSubset(of: former.lost) else { return }
+    let isKept = { (route: ServicePlan.Route) in route.address.map { route.kept.isSubset(of: kept[$0] ?? []) } ?? true }
+    if former.routes.allSatisfy(isKept) { return nil }
+  }
+
+  /// Flows from other nodes are left to those.
+  public func verdict(on flow: Flow) -> Verdict {
+    guard plan.input.subnet.contains(flow.source.host), plan.input.network.contains(flow.target) else { return .keep }
+    let (destination, target) = ("\(flow.destination.host)", "\(flow.target)")
+    if flow.kind != .established, plan.pool?.contains(destination) == true {
+      return kept[destination]?.contains(target) == true ? .keep : .move
+    }
+    let isGone = ended.contains(target) || plan.lost.contains { $0.contains(flow.target) }
+    return isGone && flow.kind != .datagrams ? .reset : .keep
+  }
+}

@@ -1,0 +1,130 @@
+import Base
+import Wire
+import Workload
+
+/// What a node's rules need of the catalog, and the stable address that the node has given each service.
+///
+/// The node that answers a name also translates the address, so nodes need not agree, and nothing is written to Raft.
+public struct ServiceDirectory: Record, Hashable, Sendable {
+  struct Instance: Record, Hashable, Sendable {
+    var allocation = "", nodeID = "", address = ""
+    var port = 0
+    var isFailing = false
+    /// It has left the catalog, but its allocation lives: it drains, or its check fails.
+    var isWithdrawn = false
+
+    mutating func declare(_ field: inout Fields) {
+      field("Address", &address)
+      field("Allocation", &allocation)
+      field("Failing", &isFailing, .omitEmpty)
+      field("NodeID", &nodeID)
+      field("Port", &port)
+      field("Withdrawn", &isWithdrawn, .omitEmpty)
+    }
+  }
+
+  struct Service: Record, Hashable, Sendable {
+    var job = JobKey()
+    /// In lower case.
+    var name = ""
+    /// Empty while the pool has no room.
+    var address = ""
+    var instances: [Instance] = []
+
+    var key: String { "\(job.namespace)\0\(job.id)\0\(name)" }
+
+    mutating func declare(_ field: inout Fields) {
+      field("Address", &address)
+      field("Instances", &instances)
+      field("Job", &job)
+      field("Name", &name)
+    }
+  }
+
+  /// Whether the region separates its jobs.
+  public private(set) var isClosed = false
+  private(set) var jobs: [JobAccess] = []
+  private(set) var allocations: [AllocationAddresses] = []
+  private(set) var hosts: [CatalogShard.Host] = []
+  /// The servers' addresses, since a server without a client is not among `hosts`.
+  private(set) var servers: [String] = []
+  /// Those that have an instance, or have had one and are still declared; in the order of their keys.
+  private(set) var services: [Service] = []
+  /// Former services, the oldest first. Callers may still know their addresses, so others get those last.
+  private(set) var resting: [Service] = []
+
+  static let restingMax = 1024
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("Allocations", &allocations)
+    field("Closed", &isClosed)
+    field("Hosts", &hosts)
+    field("Jobs", &jobs)
+    field("Resting", &resting)
+    field("Servers", &servers)
+    field("Services", &services)
+  }
+
+  /// Takes the whole catalog, and returns the addresses of the allocations that have ended or were lost since the last.
+  @discardableResult
+  public mutating func follow(_ shards: [CatalogShard], servers: [IPAddress], pool: ServicePool?) -> Set<String> {
+    let former = allocations.flatMap(\.addresses)
+    isClosed = shards.contains { $0.policies.contains(where: \.isClosed) }
+    jobs = shards.flatMap(\.jobs)
+    allocations = shards.flatMap(\.allocations)
+    hosts = shards.flatMap(\.hosts)
+    self.servers = Set(servers.map(\.description)).sorted()
+    var current = Self.services(in: shards)
+    carryOver(to: &current)
+    services = current.sorted { $0.key < $1.key }.map(\.value)
+    giveAddresses(from: pool)
+    // A server of 0.1.0 lists neither members nor allocations, which does not mean that they have ended.
+    guard shards.contains(where: { !$0.members.isEmpty }) else { return [] }
+    return Set(former).subtracting(allocations.flatMap(\.addresses))
+  }
+
+  private static func services(in shards: [CatalogShard]) -> [String: Service] {
+    var found: [String: Service] = [:]
+    for row in shards.flatMap(\.instances) where !row.registration.name.isEmpty {
+      let listed = row.registration
+      let job = JobKey(namespace: listed.key.namespace, id: listed.jobID)
+      let service = Service(job: job, name: listed.name.lowercased())
+      found[service.key, default: service].instances.append(
+        Instance(
+          allocation: listed.allocationID, nodeID: row.host.id, address: IPAddress(listed.address)?.description ?? "",
+          port: Int(clamping: listed.port), isFailing: row.isFailing))
+    }
+    return found
+  }
+
+  /// Keeps the addresses of known services, and their withdrawn instances.
+  private mutating func carryOver(to current: inout [String: Service]) {
+    let live = Dictionary(allocations.map { ($0.id, $0.addresses) }) { first, _ in first }
+    let declared = Set(jobs.flatMap { job in job.services.map { Service(job: job.key, name: $0.name).key } })
+    for var service in exchange(&resting, with: []) + services {
+      let key = service.key
+      let former = exchange(&service.instances, with: current[key]?.instances ?? [])
+      let listed = Set(service.instances.map(\.allocation))
+      // A child of a periodic job has no record of its own, so its services end with their last instance.
+      let exists = declared.contains(key) || !listed.isEmpty
+      for var instance in former where exists && !listed.contains(instance.allocation) {
+        guard let own = live[instance.allocation], own.isEmpty || own.contains(instance.address) else { continue }
+        instance.isWithdrawn = true
+        service.instances.append(instance)
+      }
+      if exists { current[key] = service } else { resting.append(service) }
+    }
+  }
+
+  private mutating func giveAddresses(from pool: ServicePool?) {
+    resting = resting.filter { pool?.contains($0.address) == true }.suffix(Self.restingMax)
+    var taken = Set((services + resting).map(\.address).filter { pool?.contains($0) == true })
+    for index in services.indices.filter({ !taken.contains(services[$0].address) }) {
+      let free = pool?.address(for: services[index].key, taken: taken)
+      if let free { taken.insert(free) }
+      services[index].address = free ?? (resting.isEmpty ? "" : resting.removeFirst().address)
+    }
+  }
+}

@@ -1,0 +1,119 @@
+import Base
+import Workload
+
+/// The plan in the language of nftables. Only numbers and parsed addresses get into the text.
+extension ServicePlan {
+  /// The set in which the rules note the source, destination and port of what they refuse.
+  public static let refusedSet = "refused"
+
+  private static let bridges = "{ \"\(PrivateDevice.groups)\", \"\(PrivateDevice.containers)\" }"
+  private static let transports = "meta l4proto { tcp, udp }"
+
+  /// The sets and chains for `PrivateFirewall.services`.
+  public var rules: String {
+    // ICMP is rate-limited, so TCP gets a reset. One stray packet must not end a connection.
+    let refuse = Self.chain("refuse", ["ct state invalid drop", "meta l4proto tcp reject with tcp reset", "reject"])
+    return refuse + (pool.map(translation) ?? "") + (input.directory.isClosed ? separation : "")
+  }
+
+  private func translation(in pool: ServicePool) -> String {
+    var text = ""
+    var services: [String] = []
+    for (number, route) in routes.enumerated() {
+      guard let address = route.address, let first = route.targets.first else { continue }
+      let choices = route.targets.enumerated().map { "\($0.offset) : \($0.element)" }
+      let target = choices.count == 1 ? first : "numgen random mod \(choices.count) map \(Self.list(choices))"
+      text += Self.chain("service\(number)", ["dnat ip to \(target)"])
+      services.append("\(address) : goto service\(number)")
+    }
+    text += Self.collection("map services", "ipv4_addr : verdict", services)
+    for hook in ["prerouting", "output"] {
+      text += Self.chain(
+        "stable_\(hook)",
+        ["type nat hook \(hook) priority -110", "ip daddr vmap @services", "ip daddr \(pool) goto refuse"])
+    }
+    // The reply of a task that has reached itself, or an unseen neighbour, must come back through the host.
+    let local = Set(routes.flatMap(\.targets)).intersection(callers.keys)
+    text += Self.collection("set same", "ipv4_addr . ipv4_addr", local.map { "\($0) . \($0)" })
+    let detour = input.seesNeighbours ? "ip saddr . ip daddr @same" : "ip daddr \(input.subnet)"
+    return text
+      + Self.chain(
+        "stable_sources",
+        [
+          "type nat hook postrouting priority srcnat - 2",
+          // A packet that has missed both tables while one replaced the other is translated when it is sent again.
+          "ip daddr \(pool) drop",
+          "ct original ip daddr \(pool) \(detour) masquerade",
+          "ct original ip daddr \(pool) ip saddr \(input.subnet) snat ip to ip saddr",
+        ])
+  }
+
+  /// The decision comes before any translation, because a refusal from a bridge is not translated back.
+  private var separation: String {
+    let access = Separation(self)
+    var text = "  set \(Self.refusedSet) { type ipv4_addr . ipv4_addr . inet_service; flags dynamic, timeout; "
+    text += "timeout 15s; size 256; }\n"
+    let note = "add @\(Self.refusedSet) { ip saddr . ip daddr . th dport }"
+    text += Self.chain("forbid", ["tcp flags & (syn | ack) == syn \(note)", "meta l4proto udp \(note)", "goto refuse"])
+
+    func accept(_ jobs: Set<JobKey>) -> String {
+      jobs.isEmpty ? "" : "ip saddr \(Self.list(jobs.flatMap { access.callers[$0] ?? [] })) accept"
+    }
+    // Destinations that admit the same jobs share a chain, so the text does not grow with the product of both.
+    var verdicts: [Set<JobKey>: String] = [:]
+    let audiences = Set(access.ports.values).union(access.addresses.values).map { (jobs: $0, rule: accept($0)) }
+    for (number, audience) in audiences.sorted(by: { $0.rule < $1.rule }).enumerated() {
+      text += Self.chain("callers\(number)", [audience.rule, "goto forbid"])
+      verdicts[audience.jobs] = "goto callers\(number)"
+    }
+    func key(_ port: Separation.Port) -> String? { UInt16(exactly: port.number).map { "\(port.address) . \($0)" } }
+    let ports = access.ports.compactMap { port, jobs in key(port).map { "\($0) : \(verdicts[jobs] ?? "drop")" } }
+    let addresses = access.addresses.filter { !$0.value.isEmpty }.map { "\($0.key) : \(verdicts[$0.value] ?? "drop")" }
+    text += Self.collection("map task_ports", "ipv4_addr . inet_service : verdict", ports)
+    text += Self.collection("map tasks", "ipv4_addr : verdict", addresses)
+    text += Self.collection("set nodes", "ipv4_addr", subnets.values.map { "\($0.node)" })
+    text += Self.collection("set hosts", "ipv4_addr", Array(access.hosts))
+    text += Self.collection("set public_ports", "ipv4_addr . inet_service", access.publicPorts.compactMap(key))
+
+    let port = "\(Self.transports) ip daddr . th dport"
+    let monitors = accept(access.holders(of: .jobs))
+    // A node itself refuses its ports that belong to no task.
+    text += Self.chain(
+      "to_task",
+      [monitors, "\(port) vmap @task_ports", "ip daddr vmap @tasks", "ip daddr @nodes accept", "goto forbid"]
+    )
+    text += Self.chain("to_host", ["\(port) @public_ports accept", accept(access.holders(of: .hosts)), "goto forbid"])
+    // Clouds also serve names and the time there.
+    text += Self.chain(
+      "to_metadata",
+      ["\(Self.transports) th dport { 53, 123 } accept", accept(access.holders(of: .metadata)), "goto forbid"])
+    let others = ["iifname != \(Self.bridges) accept", "ct direction reply accept", "ct state related accept"]
+    let served = Self.list(([53] + input.agentPorts).map(String.init))
+    text += Self.chain(
+      "sender",
+      ["type filter hook prerouting priority -150"] + others + [
+        "\(Self.transports) th dport \(served) fib daddr type local accept",
+        "meta l4proto icmp fib daddr type local accept",
+        "ip daddr \(input.network) goto to_task",
+        "meta l4proto { icmp, ipv6-icmp } accept",
+        "ip6 daddr fe80::/10 goto refuse",
+        "ip daddr \(Self.list(Separation.metadata)) goto to_metadata",
+        "ip daddr @hosts goto to_host",
+        "fib daddr type local goto to_host",
+      ])
+    guard let pool else { return text }
+    // The stable address of a task on the host's network leads to its node, where other jobs have ports too.
+    let recheck = "ct original ip daddr \(pool) ip daddr @nodes goto to_task"
+    return text + Self.chain("translated", ["type filter hook prerouting priority -90"] + others + [recheck])
+  }
+
+  private static func list(_ elements: [String]) -> String { "{ \(Set(elements).sorted().joined(separator: ", ")) }" }
+
+  private static func chain(_ name: String, _ rules: [String]) -> String {
+    "  chain \(name) {\n\(rules.filter { !$0.isEmpty }.map { "    \($0)\n" }.joined())  }\n"
+  }
+
+  private static func collection(_ name: String, _ type: String, _ elements: [String]) -> String {
+    "  \(name) { type \(type); \(elements.isEmpty ? "" : "elements = \(list(elements)); ")}\n"
+  }
+}

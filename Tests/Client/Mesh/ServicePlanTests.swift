@@ -1,0 +1,159 @@
+import Base
+import Testing
+import Wire
+import Workload
+
+@testable import Mesh
+
+/// A region of three nodes, as the first sees it. Node `n` has the subnet 10.92.2n.0/23.
+private struct Region {
+  var shard = CatalogShard()
+  var input: ServicePlan.Input
+  var plan: ServicePlan
+  var sweep: FlowSweep?
+
+  init(_ range: String = PrivateNetwork.standardRange) throws {
+    let network = try #require(PrivateNetwork(range))
+    input = ServicePlan.Input(network, network.subnets[0])
+    plan = ServicePlan(input)
+    for number in 0..<3 {
+      var (member, host) = (PrivateNetwork.Member(), CatalogShard.Host())
+      (member.nodeID, member.subnet) = ("\(number)", "\(network.subnets[number])")
+      (host.id, host.address) = ("\(number)", "192.0.2.\(number + 1)")
+      shard.members.append(member)
+      shard.hosts.append(host)
+    }
+    input.members = shard.members
+  }
+
+  /// Adds an instance on port 80, with its allocation and its job.
+  mutating func run(_ name: String, of job: JobKey = JobKey(id: "shop"), at address: String, on node: Int) {
+    var (row, instance) = (AllocationAddresses(), CatalogShard.Instance())
+    (row.id, row.nodeID, row.job, row.addresses) = (address, "\(node)", job, [address])
+    instance.host.id = row.nodeID
+    instance.registration.key = ScopedName(address, in: job.namespace)
+    (instance.registration.name, instance.registration.jobID) = (name, job.id)
+    (instance.registration.allocationID, instance.registration.address) = (row.id, address)
+    instance.registration.port = 80
+    var (access, service) = (JobAccess(), JobAccess.Service())
+    service.name = name
+    (access.key, access.services) = (job, [service])
+    shard.allocations.append(row)
+    shard.instances.append(instance)
+    if !shard.jobs.contains(access) { shard.jobs.append(access) }
+  }
+
+  @discardableResult mutating func follow() -> ServicePlan.Route? {
+    let ended = input.directory.follow([shard], servers: [], pool: ServicePool(input.network, members: input.members))
+    let next = ServicePlan(input)
+    sweep = FlowSweep(from: plan, to: next, ended: ended)
+    plan = next
+    return plan.routes.first
+  }
+
+  /// What becomes of a connection and of a UDP flow that the first stable address has led to `target`.
+  func verdicts(_ target: String) throws -> [FlowSweep.Verdict] {
+    let stable = try #require(SocketAddress("\(input.directory.services[0].address):80"))
+    let (source, end) = (SocketAddress(input.subnet.container(9), port: 999), try #require(IPAddress(target)))
+    return [FlowSweep.Flow.Kind.established, .datagrams].map {
+      sweep?.verdict(on: FlowSweep.Flow($0, from: source, to: stable, target: end)) ?? .keep
+    }
+  }
+}
+
+@Suite struct ServicePlanTests {
+  @Test func `a full pool keeps its addresses across a restart, and then gives out those that rest`() throws {
+    var region = try Region("10.92.0.0/21")
+    for number in 0..<508 { region.run("s\(number)", at: "10.92.3.2", on: 1) }
+    region.follow()
+    let before = region.plan.routes
+    #expect(Set(before.compactMap(\.address)).count == 508)
+    let bytes = region.input.directory.packed
+    region.input.directory = try ServiceDirectory(decoding: bytes.bytes)
+    region.run("late", at: "10.92.3.2", on: 1)
+    #expect(region.follow()?.address == nil)
+    #expect(Array(region.plan.routes.dropFirst()) == before)
+    region.shard.instances.removeFirst()
+    #expect(region.follow()?.address == nil)
+    region.shard.jobs.removeFirst()
+    #expect(region.follow()?.address == before[0].address)
+  }
+
+  @Test func `only so many addresses rest`() throws {
+    var region = try Region()
+    for number in 0...ServiceDirectory.restingMax { region.run("s\(number)", at: "10.92.3.2", on: 1) }
+    region.follow()
+    region.shard = CatalogShard()
+    region.follow()
+    #expect(region.input.directory.resting.count == ServiceDirectory.restingMax)
+  }
+
+  @Test func `the pool avoids a subnet that a node holds`() throws {
+    var input = try Region().input
+    #expect(ServicePool(input.network, members: input.members)?.description == "10.95.192.0/18")
+    input.members[1].subnet = "10.95.194.0/23"
+    #expect(ServicePool(input.network, members: input.members)?.description == "10.95.224.0/19")
+    input.members[1].subnet = "10.95.254.0/23"
+    #expect(ServicePool(input.network, members: input.members) == nil)
+  }
+
+  @Test func `an instance that drains keeps its connections, and one that has ended loses them`() throws {
+    var region = try Region()
+    region.run("db", at: "10.92.3.2", on: 1)
+    region.follow()
+    region.shard.instances = []
+    #expect(region.follow()?.targets == ["10.92.3.2"])
+    region.run("db", at: "10.92.5.2", on: 2)
+    #expect(region.follow()?.targets == ["10.92.5.2"])
+    #expect(try region.verdicts("10.92.3.2") == [.keep, .keep])
+    region.shard.allocations.removeFirst()
+    region.follow()
+    #expect(try region.verdicts("10.92.3.2") == [.reset, .move])
+    #expect(try region.verdicts("10.92.5.2") == [.keep, .keep])
+  }
+
+  @Test func `a silent node gets no new connections, and is lost only if the leader agrees`() throws {
+    var region = try Region()
+    region.run("db", at: "10.92.3.2", on: 1)
+    region.run("db", at: "10.92.5.2", on: 2)
+    region.shard.instances[1].isFailing = true
+    #expect(region.follow()?.targets == ["10.92.3.2"])
+    region.input.unreached = ["1"]
+    #expect(region.follow()?.targets == ["10.92.5.2"])
+    #expect(try region.verdicts("10.92.3.2") == [.keep, .move])
+    region.shard.hosts[1].isReachable = false
+    region.follow()
+    #expect(try region.verdicts("10.92.3.2") == [.reset, .move])
+  }
+
+  @Test func `the shorter catalog of an older server changes no route`() throws {
+    var region = try Region()
+    region.run("db", at: "10.92.3.2", on: 1)
+    let route = region.follow()
+    (region.shard.members, region.shard.jobs, region.shard.allocations) = ([], [], [])
+    #expect(region.follow() == route)
+    #expect(region.sweep == nil)
+  }
+
+  @Test func `a grant opens one port, and a job cannot claim another's address`() throws {
+    var region = try Region()
+    let (blog, guest) = (JobKey(id: "blog"), JobKey(namespace: "guests", id: "shop"))
+    region.run("db", at: "10.92.3.2", on: 1)
+    region.run("web", of: blog, at: "10.92.1.2", on: 0)
+    region.run("claim", of: guest, at: "10.92.1.3", on: 0)
+    region.shard.instances[2].registration.address = "10.92.3.2"
+    region.follow()
+    #expect(region.plan.routes[2].targets == [])
+    #expect(Separation(region.plan).addresses["10.92.3.2"] == [blog])
+    region.shard.jobs[0].isClosed = true
+    region.shard.jobs[0].services[0].callers = [guest]
+    region.follow()
+    let (access, stable) = (Separation(region.plan), try #require(region.plan.routes[1].address))
+    #expect(
+      access.ports == [.init(address: stable, number: 80): [guest], .init(address: "10.92.3.2", number: 80): [guest]])
+    #expect(access.addresses[stable] == [] && access.addresses["10.92.3.2"] == [])
+    let destination = try #require(SocketAddress("\(stable):80"))
+    let expected = NetworkRefusal(caller: blog, target: .init(JobKey(id: "shop"), service: "db"), port: 80)
+    #expect(region.plan.refusal(from: region.input.subnet.container(2), to: destination) == expected)
+  }
+}
