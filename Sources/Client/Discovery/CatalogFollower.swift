@@ -44,7 +44,7 @@ struct CatalogFollower: Sendable {
   private var usedAt = Instant.start
   private var cursor = CatalogCursor()
   /// Whether the replica is following the servers' changes.
-  private var isCurrent = false
+  private(set) var isCurrent = false
   /// The scan in progress. A scan is the fallback for Nomad servers, which cannot send the catalog in shards.
   private var scan: CatalogScan?
   /// The namespaces that a scan reads because of the settings, and those that queries have named, oldest first.

@@ -13,6 +13,7 @@ struct CatalogReplica: Sendable {
     let tags: Set<String>
     let namespace: String
     let namespaceLabel: String
+    let jobID: String
     let jobLabel: String
     let node: CatalogShard.Host
 
@@ -24,6 +25,7 @@ struct CatalogReplica: Sendable {
       tags = Set(registration.tags.map { tag in tag.lowercased() })
       namespace = registration.key.namespace
       namespaceLabel = SearchDomain.label(for: namespace)
+      jobID = registration.jobID
       jobLabel = instance.jobLabel
       node = instance.host
     }

@@ -10,9 +10,24 @@ extension CatalogView {
     /// No instance was found, but one may exist, because the servers left some of this namespace's instances out of the
     /// replica.
     case truncated(namespace: String)
+    /// The kernel cannot translate the service's stable address yet.
+    case awaitsRule
   }
 
   private typealias Target = CatalogReplica.Target
+
+  /// Nil for a name that other servers answer. A service's bare name counts as if the task had used its search domain.
+  func name(in query: DNSQuery, from caller: DNSCaller) -> DNSName? {
+    if let name = DNSName(query.labels) { return name }
+    guard query.labels.count == 1, let job = privateNames.caller(at: caller.address.host)?.job else { return nil }
+    let (service, label, namespace) = (
+      query.labels[0], SearchDomain.label(for: job), SearchDomain.label(for: job.namespace)
+    )
+    guard service != "localhost",
+      hasService(service, job: label) || replica.services[service]?.targets[namespace] != nil
+    else { return nil }
+    return DNSName([service, label, namespace, SearchDomain.label, "nomad"])
+  }
 
   func answer(_ query: DNSQuery, about name: DNSName, to caller: DNSCaller, using random: inout RandomSource)
     -> DNSAnswer
@@ -47,8 +62,13 @@ extension CatalogView {
         return .truncated(namespace: namespace)
       }
       found.shuffle(using: &random)
-      exists = !found.isEmpty
-      addresses = found.compactMap(\.address)
+      if case .plainService(_, let job) = name.subject, query.type != .srv {
+        if found.contains(where: { privateNames.awaitsRule(for: service, ofJob: $0.jobLabel) }) { return .awaitsRule }
+        addresses = stableAddresses(of: service, found, for: caller.address.host, job: job)
+      } else {
+        addresses = found.compactMap(\.address)
+      }
+      exists = !found.isEmpty || !addresses.isEmpty
       if query.type == .srv {
         addServiceRecords(found, in: name.domain, to: &response)
       } else if addresses.isEmpty, let first = found.first {
@@ -64,6 +84,25 @@ extension CatalogView {
     return .packet(response.finished(exists ? .success : .noSuchName))
   }
 
+  private func hasService(_ service: String, job label: String) -> Bool {
+    declaredServices[label]?.contains(service) == true || replica.services[service]?.jobLabels.contains(label) == true
+  }
+
+  /// The answer for a short name. An instance whose service has no stable address stands for itself.
+  private func stableAddresses(of service: String, _ healthy: [Target], for caller: IPAddress, job: String)
+    -> [IPAddress]
+  {
+    // A program may listen at its own name. That answer stays good for as long as the program runs.
+    if healthy.count == 1, healthy[0].address == caller, privateNames.caller(at: caller) != nil { return [caller] }
+    guard healthy.isEmpty else {
+      return healthy.compactMap { privateNames.address(of: service, ofJob: $0.jobLabel) ?? $0.address }
+    }
+    guard let task = privateNames.caller(at: caller), !task.runsOnce, SearchDomain.label(for: task.job) == job,
+      !Self.agentServices.contains(service), service != "localhost"
+    else { return [] }
+    return privateNames.address(of: service, ofJob: job).map { [$0] } ?? []
+  }
+
   /// Returns the healthy instances. An instance on an unreachable node may still be running, so such instances are
   /// returned if there are no others.
   private func targets(of service: String, _ name: DNSName, for caller: IPAddress) -> [Target] {
@@ -76,17 +115,23 @@ extension CatalogView {
     } else {
       found = replica.targets(of: service, coveredBy: name)
     }
-    // While a job's own database is down, no answer is better than the database of another job.
-    if case .plainService(_, let job) = name.subject,
-      declaredServices[job]?.contains(service) == true || replica.services[service]?.jobLabels.contains(job) == true
-    {
-      found.removeAll { target in target.jobLabel != job }
-    }
     if case .service(_, let tag?) = name.subject { found.removeAll { target in !target.tags.contains(tag) } }
+    // While a job's own database is down, no answer is better than the database of another job.
+    if case .plainService(_, let job) = name.subject, hasService(service, job: job) {
+      found.removeAll { target in target.jobLabel != job }
+    } else if replica.access.isClosed, let owner = privateNames.caller(at: caller)?.owner,
+      replica.access.jobs[owner]?.has(.jobs) != true
+    {
+      // Several jobs may have the name. If none admits the caller, it gets a refusal that the status explains.
+      found.prefer {
+        replica.access.jobs[JobKey(namespace: $0.namespace, id: $0.jobID)]?.admits(owner, to: service) != false
+      }
+    }
     found.removeAll { target in
       target.address.map { address in !host.leads(address, to: target.node, from: caller) } ?? false
     }
-    if found.contains(where: \.node.isReachable) { found.removeAll { target in !target.node.isReachable } }
+    found.prefer { target in !privateNames.unreached.contains(target.node.id) }
+    found.prefer(\.node.isReachable)
     return found
   }
 
@@ -106,5 +151,12 @@ extension CatalogView {
       if let address = target.address, seen.insert(name).inserted { extras.append((name, address)) }
     }
     for extra in extras { response.add(extra.address, named: extra.name, to: .additional) }
+  }
+}
+
+extension [CatalogReplica.Target] {
+  /// Keeps only the preferred instances, if there are any.
+  fileprivate mutating func prefer(_ isPreferred: (Element) -> Bool) {
+    if contains(where: isPreferred) { removeAll { !isPreferred($0) } }
   }
 }

@@ -7,6 +7,7 @@ struct CatalogView: Sendable {
   var host = DiscoveryHost()
   var replica: CatalogReplica
   var declaredServices: [String: Set<String>] = [:]
+  var privateNames = PrivateNames()
 
   /// The names that Consul and Nomad register for their agents. Callers send tokens there, so no job may have them.
   static let agentServices = ["consul", "nomad", "nomad-client"]

@@ -39,6 +39,10 @@ public struct DiscoveryMachine {
     get { view.declaredServices }
     set { view.declaredServices = newValue }
   }
+  /// The value of the last `setPrivateNames`.
+  public var privateNames: PrivateNames { view.privateNames }
+  /// Whether a server has confirmed `shards`, and is sending their changes.
+  public var isCurrent: Bool { follower.isCurrent }
   /// Changes whenever `shards` does.
   public var revision: UInt64 { follower.hasCatalog && !follower.isIdle ? view.replica.index : 0 }
   /// The shards of the replica, to be saved for `restore`; nil unless the replica is being kept current. A shard holds
@@ -70,6 +74,12 @@ public struct DiscoveryMachine {
     view.host = host
     view.replica.advanceIndex()
     catalog.reviewAll(view, follower, at: now)
+  }
+
+  /// Call it when the private network has loaded its rules. It answers the queries that have waited for them.
+  public mutating func setPrivateNames(_ privateNames: PrivateNames, at now: Instant, effects: inout Effects) {
+    view.privateNames = privateNames
+    names.advance(view, follower, at: now, &effects)
   }
 
   /// Loads the `shards` that an earlier run has saved, and starts following the servers' catalog. Queries are answered

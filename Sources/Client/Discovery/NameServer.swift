@@ -15,7 +15,10 @@ struct NameServer: Sendable {
   private struct Pending {
     let query: DNSQuery
     let caller: DNSCaller
-    /// Nil while the query waits for the catalog.
+    var name: DNSName?
+    /// Whether `dueAt` is the end of the wait for the rule of a stable address.
+    var awaitsRule = false
+    /// Nil while the query waits for the catalog, or for that rule.
     var forward: Forward?
     var dueAt: Instant
   }
@@ -72,7 +75,7 @@ struct NameServer: Sendable {
     var request = Pending(query: query, caller: caller, dueAt: now)
     // The host's name server may allow zone transfers to the host's address, which is not meant for tasks.
     if query.type == .axfr || query.type == .ixfr { return respond(.refused, to: request, &effects) }
-    guard let name = DNSName(query.labels) else {
+    guard let name = view.name(in: query, from: caller) else {
       if DNSName.isSearchExpansion(query.labels, of: view.host.searchDomains) {
         return respond(.noSuchName, to: request, &effects)
       }
@@ -89,6 +92,7 @@ struct NameServer: Sendable {
       return forward(request, to: [consul], at: now, &effects)
     }
     guard query.extensions?.version ?? 0 == 0 else { return respond(.success, to: request, &effects) }
+    request.name = name
     if name.needsCatalog {
       follower.recordUse(of: name.namespace, at: now)
       if !follower.isReady(for: name.namespace) {
@@ -104,8 +108,7 @@ struct NameServer: Sendable {
     for (id, request) in pending.sorted(by: { first, second in first.key < second.key }) {
       if request.forward != nil {
         if request.dueAt <= now { askNextServer(id, at: now, &effects) }
-      } else if let name = DNSName(request.query.labels), request.dueAt <= now || follower.isReady(for: name.namespace)
-      {
+      } else if let name = request.name, request.dueAt <= now || follower.isReady(for: name.namespace) {
         remove(id)
         answer(request, about: name, view, follower, at: now, &effects)
       }
@@ -131,6 +134,10 @@ struct NameServer: Sendable {
     }
     switch view.answer(request.query, about: name, to: request.caller, using: &effects.random) {
     case .packet(let bytes): send(bytes, to: request.caller, &effects)
+    case .awaitsRule:
+      var request = request
+      if !exchange(&request.awaitsRule, with: true) { request.dueAt = now + Self.catalogTimeout }
+      if request.dueAt <= now || insert(request, at: now, &effects) == nil { respond(.failure, to: request, &effects) }
     case .truncated(let namespace):
       effects.log.logRateLimited(.warn, "discovery", CatalogFollower.truncationText, ["namespace": namespace], at: now)
       respond(.failure, to: request, &effects)
