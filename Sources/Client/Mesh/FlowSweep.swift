@@ -35,13 +35,15 @@ public struct FlowSweep: Sendable {
   private let ended: Set<String>
   private let kept: [String: Set<String>]
 
-  /// Nil if no flow can be concerned. `ended` is what `ServiceDirectory.follow` has returned since `former`.
-  public init?(from former: ServicePlan?, to plan: ServicePlan, ended: Set<String>) {
+  /// Nil if no flow can be concerned. `ended` collects what `ServiceDirectory.follow` returns. An address stays
+  /// there while a service still lists it, since an allocation can end before its registration does.
+  public init?(from former: ServicePlan?, to plan: ServicePlan, ended: inout Set<String>) {
     var kept: [String: Set<String>] = [:]
     for route in plan.routes { if let address = route.address { kept[address] = route.kept } }
     self.plan = plan
     self.kept = kept
     self.ended = ended.subtracting(plan.input.tasks.map(\.address)).subtracting(kept.values.joined())
+    ended.formIntersection(kept.values.joined())
     guard let former, self.ended.isEmpty, plan.lost.isSubset(of: former.lost) else { return }
     let isKept = { (route: ServicePlan.Route) in route.address.map { route.kept.isSubset(of: kept[$0] ?? []) } ?? true }
     if former.routes.allSatisfy(isKept) { return nil }

@@ -229,6 +229,7 @@ public final class TaskRunner {
     networkWatch.warn = warn
     networkWatch.repair.warn = warn
     dns.warn = warn
+    privateNetwork?.warn = warn
     if settings.confinesTasks, settings.runsProcesses || settings.runtime != nil, !ControlGroup.enable("memory") {
       warn("plain processes have no memory limits: the agent cannot use the memory controller in /sys/fs/cgroup")
     }
@@ -496,7 +497,9 @@ public final class TaskRunner {
         let hasFailed = if case .failed = outcome { true } else { false }
         privateNetwork?.release(id, hasFailed: hasFailed)
         if DriverCapabilities(of: given.driver).fileSystem == .host { unconfinedTaskEnded(id) }
-      case .started, .recovered: cores.update()
+      case .started, .recovered:
+        cores.update()
+        privateNetwork?.handleRunning(given, processes: tasks[id]?.processes)
       case .paused(let isFrozen): if pauses.explains(id, isFrozen: isFrozen) { return }
       case .network, .message, .hook, .checked, .openPorts, .consulStatuses, .notWritten: break
       }

@@ -244,7 +244,7 @@ final class AgentShell: LoopDelegate {
     var deadline = earliest(earliest(agent.deadline, notifier?.deadline), nextSample)
     deadline = earliest(deadline, earliest(nextDirectoryCheck, reloadDue))
     deadline = earliest(deadline, earliest(discoveryDeadline, jobParser.deadline))
-    deadline = earliest(deadline, networkLink?.deadline)
+    deadline = earliest(deadline, earliest(networkLink?.deadline, networkLink?.catalogDeadline))
     loop.setDeadline(earliest(deadline, earliest(commitMarkSync.deadline, trimmer.deadline)))
     agent.beginTurn()
     printer.print(&agent.effects.log, at: loop.wall, from: agent.settings.logLevel)

@@ -23,6 +23,8 @@ final class PrivateNetworkLink {
   private var index: UInt64 = 0
   /// When the next query is due, or the running one is given up; nil while the feed serves.
   private(set) var deadline: Instant? = .start
+  private var catalogRevision: UInt64?
+  private var catalogAllowedAt = Instant.start
   /// The leader at the time of the last query.
   private var leader = ""
   private var failures = 0
@@ -40,6 +42,11 @@ final class PrivateNetworkLink {
     self.network = network
     network.nodesToWatch = { [unowned self] in nodesToWatch() }
     network.report = { [unowned self] in publish($0, $1) }
+    network.serve = { [unowned shell] names in
+      guard let discovery = shell.discovery, names != discovery.machine.privateNames else { return }
+      discovery.setPrivateNames(names)
+      shell.discoveryProgress.savedRevision = nil
+    }
     network.seeksServers = { [unowned shell] in shell.agent.client?.needsServers == true }
     describeNode()
   }
@@ -59,6 +66,7 @@ final class PrivateNetworkLink {
 
   func endTurn() {
     takeMembersFromFeed()
+    takeCatalog()
     guard let due = deadline, due <= shell.loop.now, let client = shell.agent.client else { return }
     if let former = call.take() { shell.agent.cancelOwnCall(former, at: shell.loop.moment) }
     guard client.status.isRegistered else {
@@ -76,6 +84,20 @@ final class PrivateNetworkLink {
     EncodedFields().pack(with: options, into: &body)
     deadline = shell.loop.now + Self.wait + .seconds(10)
     call = shell.agent.call(.nomaddNetworkMembers, body, at: shell.loop.moment)
+  }
+
+  /// When the network gets the catalog; nil unless that has changed. A restored copy may be older than the rules.
+  var catalogDeadline: Instant? {
+    guard let discovery = shell.discovery, discovery.machine.isCurrent else { return nil }
+    return discovery.machine.revision == catalogRevision ? nil : catalogAllowedAt
+  }
+
+  private func takeCatalog() {
+    guard let due = catalogDeadline, due <= shell.loop.now, let discovery = shell.discovery else { return }
+    catalogRevision = discovery.machine.revision
+    // The whole table is made anew, so the changes of a large catalog come together.
+    catalogAllowedAt = shell.loop.now + min(Interval.microseconds(200) * discovery.machine.rowCount, .seconds(1))
+    network.setCatalog(discovery.machine.shards ?? [], servers: shell.agent.client?.status.servers.map(\.host) ?? [])
   }
 
   private func takeMembersFromFeed() {
@@ -177,6 +199,7 @@ extension AgentConfiguration {
   mutating func use(_ network: PrivateNetwork, subnet: PrivateNetwork.Subnet?) {
     client.rules.publishesPortsEverywhere = false
     client.rules.publishesOverIPv6 = !node.networks.contains { $0.name == PrivateNetwork.publicHostNetwork }
+    client.rules.shutdownDelayMin = .seconds(2)
     groupNetworks.privateNetwork = network
     groupNetworks.privateSubnet = subnet
     groupNetworks.bridgeName = PrivateDevice.groups

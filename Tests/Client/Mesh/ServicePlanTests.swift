@@ -44,9 +44,9 @@ private struct Region {
   }
 
   @discardableResult mutating func follow() -> ServicePlan.Route? {
-    let ended = input.directory.follow([shard], servers: [], pool: ServicePool(input.network, members: input.members))
+    var ended = input.directory.follow([shard], servers: [], pool: ServicePool(input.network, members: input.members))
     let next = ServicePlan(input)
-    sweep = FlowSweep(from: plan, to: next, ended: ended)
+    sweep = FlowSweep(from: plan, to: next, ended: &ended)
     plan = next
     return plan.routes.first
   }

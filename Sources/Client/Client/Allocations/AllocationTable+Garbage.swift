@@ -12,6 +12,8 @@ public struct AllocationRules: Hashable, Sendable {
   public var publishesPortsEverywhere = true
   /// Whether the ports of the host network `public` also answer at the host's IPv6 addresses.
   public var publishesOverIPv6 = false
+  /// How long an allocation serves at least after it has left the catalog, so that other nodes can follow.
+  public var shutdownDelayMin = Interval.zero
   /// For each driver, the agent's environment variables that its tasks neither inherit nor can interpolate.
   public var withheldVariables: [String: Set<String>] = [:]
   /// The most health checks of one job that may run at the same time on this node.

@@ -283,8 +283,10 @@ extension AllocationMachine {
       ending.deregisteringSince = since
     } else {
       ending.isDeregistered = true
-      ending.deregisteringSince = nil
       ending.startsAt += now - since
+      if ending.deregisteringSince.take() != nil {
+        ending.startsAt = max(ending.startsAt, now + rules.shutdownDelayMin)
+      }
     }
     self.ending = ending
   }

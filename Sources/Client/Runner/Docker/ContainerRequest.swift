@@ -265,6 +265,10 @@ struct ContainerRequest {
 
   private func addOtherSettings(to host: inout SparseJSONObject) throws(TaskFailure) {
     host.add("NetworkMode", networkMode)
+    if let clientResolver, specification.privateAddress != nil, !isPodman {
+      // Docker's own name server, at 127.0.0.11, forwards to this one from the container's address.
+      host.add("Dns", ResolverSettings(file: String(decoding: clientResolver.bytes, as: UTF8.self)).servers)
+    }
     if !hasResolver {
       // Invalid addresses are skipped, as in Nomad: see the case `dns-server-bad` in
       // Tests/Client/Runner/Corpus/docker.jsonl.

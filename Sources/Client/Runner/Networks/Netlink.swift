@@ -50,7 +50,7 @@ enum Netlink {
   }
 
   /// The kernel makes each part of its reply during the call before, so an empty socket means that it is complete.
-  private static func ask(_ family: Family, type: UInt16, isDump: Bool, _ body: [UInt8]) -> [UInt8]? {
+  static func ask(_ family: Family, type: UInt16, isDump: Bool, _ body: [UInt8]) -> [UInt8]? {
     guard let descriptor = open(family) else { return nil }
     defer { close(descriptor) }
     // The length, the type, and NLM_F_REQUEST with or without NLM_F_DUMP.

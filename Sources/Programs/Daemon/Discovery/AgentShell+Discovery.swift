@@ -74,6 +74,7 @@ extension AgentShell {
     }
     // Ignore a catalog saved under another node ID, because the host may have joined another cluster since.
     guard let saved, saved.hasCatalog, saved.node.id == shell.machine.host.node.id else { return }
+    if runner.privateNetwork != nil { shell.setPrivateNames(saved.privateNames) }
     if let shards = readingSavedDiscovery({ try saved.shards.decoded() }) { shell.restore(shards) }
   }
 

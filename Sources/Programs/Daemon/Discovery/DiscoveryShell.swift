@@ -66,6 +66,8 @@ final class DiscoveryShell {
 
   func declare(_ services: Set<String>?, forJob label: String) { machine.declaredServices[label] = services }
 
+  func setPrivateNames(_ names: PrivateNames) { machine.setPrivateNames(names, at: loop.now, effects: &effects) }
+
   func restore(_ shards: [CatalogShard]) { machine.restore(shards, at: loop.now) }
 
   func follow() { machine.follow(at: loop.now) }

@@ -13,6 +13,7 @@ struct SavedDiscovery: Record, Sendable {
   var catalogAddresses: [String] = []
   var nodeAddresses: [String] = []
   var declaredServices: NameMap<[String]> = [:]
+  var privateNames = PrivateNames()
   var consulDNS = ""
   var node = CatalogShard.Host()
   var hasCatalog = false
@@ -37,6 +38,7 @@ struct SavedDiscovery: Record, Sendable {
     catalogAddresses = host.catalogAddresses.map { address in "\(address)" }
     consulDNS = host.consulDNS?.description ?? ""
     node = host.node
+    privateNames = shell.machine.privateNames
     declaredServices = NameMap(shell.machine.declaredServices.map { (name: $0.key, value: $0.value.sorted()) })
     nodeAddresses = host.nodeAddresses.map { address in "\(address)" }
   }
@@ -50,6 +52,7 @@ struct SavedDiscovery: Record, Sendable {
     field("Networks", &networks)
     field("Node", &node)
     field("NodeAddresses", &nodeAddresses)
+    field("PrivateNames", &privateNames)
     field("Servers", &servers)
     field("Shards", &shards)
     field("TaskAddresses", &taskAddresses)

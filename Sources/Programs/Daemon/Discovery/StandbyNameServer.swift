@@ -61,6 +61,7 @@ private final class StandbyNameServer: LoopDelegate {
     }
     shell.changeHost { host in host = saved.host }
     for (job, names) in saved.declaredServices { shell.declare(Set(names), forJob: job) }
+    shell.setPrivateNames(saved.privateNames)
     shell.call = { [unowned shell] _ in shell.callFailed("the agent is down") }
     if saved.hasCatalog { shell.restore(try saved.shards.decoded() ?? []) }
     let expiry = DelayedCall(on: loop, after: Self.catalogLifetime) { [shell] in shell.expireCatalog() }

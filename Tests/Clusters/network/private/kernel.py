@@ -13,7 +13,8 @@ from harness.images import Image
 from .site import GROUPS, PAGE, SERVE, Site, group, install, reached, routed
 
 PROGRAMS = ("ip", "nft", "wg")
-MODULES = "virtio_pci virtio_net wireguard bridge nft_ct nft_nat nft_chain_nat nft_reject_inet"
+MODULES = ("virtio_pci virtio_net wireguard bridge nft_ct nft_nat nft_chain_nat nft_reject_inet"
+           " br_netfilter nft_fib_inet nft_masq nft_numgen")
 INIT = """#!/bin/sh -ex
 export PATH=/usr/local/bin:/bin HOME=/root
 mkdir -p /proc /sys /run /root /var/lib && ln -s /run /var/run

@@ -136,6 +136,7 @@ public struct PrivateHost: Sendable {
   /// Undoes everything but the bridges, on which tasks may still run.
   func leave() throws(TaskFailure) {
     try removeTunnel()
+    try Self.change(Self.routing(nil, from: .any4))
     if hasRoute(through: "*") { try Self.change(["route delete unreachable \(network) metric 4000"]) }
     for rule in PrivateFirewall.passes(for: network) {
       ProgramCall(["iptables", "-w", "-D"] + rule.fields(separatedBy: " "))
@@ -155,7 +156,7 @@ public struct PrivateHost: Sendable {
     return ["address replace \(address)/\(prefixLength) dev \(name)", "link set \(name) mtu \(PrivateDevice.mtu) up"]
   }
 
-  private static func change(_ commands: [String]) throws(TaskFailure) {
+  static func change(_ commands: [String]) throws(TaskFailure) {
     if !commands.isEmpty { try run(["ip", "-batch", "-"], commands.map { $0 + "\n" }.joined()) }
   }
 

@@ -28,6 +28,7 @@ struct PrivateNetworkRound: Sendable {
     /// The processes of the running tasks on the host's network, by the names of their leases.
     var onHost: [String: TaskProcesses]
     var due: NetworkChecks
+    var services = ServiceRound.Input()
   }
 
   let host: PrivateHost
@@ -40,9 +41,10 @@ struct PrivateNetworkRound: Sendable {
   /// Why no task may start: it would have no network, or an open one.
   private(set) var failure: NetworkFault?
   /// What else is wrong.
-  var fault: NetworkFault? { rules.fault ?? saveFault }
+  var fault: NetworkFault? { services.fault ?? rules.fault ?? saveFault }
   /// How to open the public ports of tasks on the host's network, if the host's own firewall blocks any.
   private(set) var advice: NetworkFault?
+  var services = ServiceRound()
 
   private var rules = LoadedFirewall()
   /// The subnet for which the last round has succeeded.
@@ -68,11 +70,13 @@ struct PrivateNetworkRound: Sendable {
     if let subnet = saved.subnet(ofNode: input.node.id, in: host.network) {
       let due = built.take() == subnet && input.starting.isEmpty ? input.due : [.tick, .devices, .passes]
       if due.contains(.tick) { findListeningPorts(of: input.onHost) }
-      let firewall = firewall(for: subnet, &saved.leases, input)
+      var firewall = firewall(for: subnet, &saved.leases, input)
+      firewall.services = services.rules(input.services, &saved, in: host.network, subnet, agentPorts: agentPorts)
       do throws(TaskFailure) {
         try rules.load(firewall)
         if due.contains(.passes) { rules.pass(host) }
         if due.contains(.devices) { try host.makeBridge(for: subnet) }
+        try services.handleLoaded(checksDevices: due.contains(.devices))
         built = subnet
       } catch {
         failure = NetworkFault(.hostError, error.text)
@@ -146,6 +150,17 @@ extension TaskID {
 
 extension TaskSpecification {
   private var networkMode: String { (try? config["network_mode"]?.text("network_mode")) ?? "" }
+
+  /// The address is empty unless the task is in the network of its group.
+  var identity: TaskLeases.Identity {
+    var identity = TaskLeases.Identity()
+    identity.address = needsPrivateAddress || usesHostNetwork ? "" : network?.address ?? ""
+    identity.job = JobKey(namespace: labels["namespace"] ?? "", id: labels["job_id"] ?? "")
+    identity.owner = identity.job
+    if let parent = labels["parent_job_id"], !parent.isEmpty { identity.owner.id = parent }
+    identity.runsOnce = runsOnce
+    return identity
+  }
 
   var usesHostNetwork: Bool { DriverCapabilities(of: driver).runsOnHost ? network == nil : networkMode == "host" }
 

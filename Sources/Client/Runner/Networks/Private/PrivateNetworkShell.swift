@@ -1,5 +1,6 @@
 import Base
 import Client
+import Discovery
 import Glibc
 import Mesh
 import Reactor
@@ -32,8 +33,6 @@ public final class PrivateNetworkShell {
   /// The IDs of the nodes that do not answer this one through the tunnel. It needs no server, and is current within
   /// seconds. Their tasks may still run, so it is a reason to prefer others, and not to end connections.
   public var unreachedNodes: Set<String> { watch.unreached }
-  /// Called when `unreachedNodes` has changed.
-  public var unreachedNodesChanged: () -> Void = {}
   /// The IDs of the nodes that are worth a probe each second. Only these can be among `unreachedNodes`.
   public var nodesToWatch: () -> Set<String> = { [] }
   /// Called when the host's firewall may have changed.
@@ -42,12 +41,18 @@ public final class PrivateNetworkShell {
   var reportFailure: (NetworkFault?) -> Void = { _ in }
   /// Why the engine's containers are cut off.
   var engineFault: NetworkFault? { didSet { if engineFault != oldValue { beginRound() } } }
+  /// Receives what the name server may answer after each round, before the round's tasks start.
+  public var serve: (PrivateNames) -> Void = { _ in }
+  var warn: (String) -> Void = { _ in }
   var tasks: () -> [TaskID: TaskProcesses?] = { [:] }
 
   private let loop: Loop
   private var round: PrivateNetworkRound
   private var saved: SavedNetwork
   private var node: Node?
+  private var services = ServiceRound.Input()
+  /// Whether a server has sent the catalog in this run.
+  private var hasCatalog = false
   private var waiting: [(task: TaskSpecification, resume: (Result<IPAddress?, TaskFailure>) -> Void)] = []
   private var tunnel: TunnelRound
   /// Nil until the rules have had their first round, which must come before the tunnel.
@@ -75,13 +80,15 @@ public final class PrivateNetworkShell {
     }
     guard let network = settings.network.privateNetwork else { return nil }
     saved.range = network.description
+    // The file is that of 0.1.0, whose regions are open. Its tasks must start even without a server.
+    if saved.directory == nil, !saved.leases.ports.isEmpty { saved.directory = ServiceDirectory() }
     self.saved = saved
     self.loop = loop
     round = PrivateNetworkRound(PrivateHost(network), path: path, agentPorts: settings.network.agentPorts)
     tunnel = TunnelRound(PrivateHost(network))
     changes = NetworkChanges(on: loop)
     watch = PeerWatch(on: loop)
-    watch.changed = { [weak self] in self?.unreachedNodesChanged() }
+    watch.changed = { [weak self] in self?.beginRound() }
     changes.changed = { [weak self] in self?.beginRound(.passes) }
     scheduleTick()
   }
@@ -104,15 +111,57 @@ public final class PrivateNetworkShell {
     beginRound()
   }
 
+  /// Takes the whole catalog, and the addresses of the servers.
+  public func setCatalog(_ shards: [CatalogShard], servers: [IPAddress]) {
+    services.catalog = (shards, servers)
+    hasCatalog = true
+    beginRound()
+  }
+
   /// Calls `resume` once the task's ports are closed to strangers, with an address if it needs one.
   func admit(_ task: TaskSpecification, resume: @escaping (Result<IPAddress?, TaskFailure>) -> Void) {
-    waiting.append((task, resume))
-    beginRound()
+    prepareNamespace(of: task, processes: nil) { [self] in
+      waiting.append((task, resume))
+      beginRound()
+    }
+  }
+
+  /// Call it when a task has started or was found running. Only then does a container's namespace exist.
+  func handleRunning(_ task: TaskSpecification, processes: TaskProcesses?) {
+    prepareNamespace(of: task, processes: processes) {}
+  }
+
+  private func prepareNamespace(of task: TaskSpecification, processes: TaskProcesses?, then: @escaping () -> Void) {
+    let group = task.needsPrivateAddress ? nil : task.network
+    let address = group?.address ?? saved.leases.identities.first { $0.task == task.id.leaseName }?.identity.address
+    guard let subnet, let address, IPAddress(address).map(subnet.contains) == true else { return then() }
+    loop.submitWork(in: .host) { () -> String? in
+      guard let namespace = group.map({ TaskNamespace(path: $0.path) }) ?? processes.flatMap(TaskNamespace.of) else {
+        return nil
+      }
+      do throws(TaskFailure) {
+        if group == nil { try namespace.allowHairpin() }
+        try namespace.redirectNames(from: address, to: group == nil ? subnet.container(1) : subnet.node)
+        return nil
+      } catch {
+        // A short task may have ended meanwhile.
+        return NetworkNamespace.exists(namespace.path) ? error.text : nil
+      }
+    } completion: { [self] (failure: String?) in
+      guard !isClosed else { return }
+      if let failure { warn("\(task.id.leaseName) may not reach 127.0.0.11, or itself by name: \(failure)") }
+      then()
+    }
   }
 
   /// Gives a running task its lease again, if that was lost.
   func recover(_ task: TaskSpecification) {
-    guard saved.leases.ports(of: task.id.leaseName) == nil, let subnet else { return }
+    guard let subnet else { return }
+    defer {
+      saved.leases.identify(task.id.leaseName, as: task.identity, in: subnet, isRecovered: true)
+      beginRound()
+    }
+    guard saved.leases.ports(of: task.id.leaseName) == nil else { return }
     let ports = TaskLeases.Ports(
       task.usesHostNetwork ? task.ports.filter { $0.hostIP != "\(subnet.node)" } : task.ports,
       usesHostNetwork: task.usesHostNetwork, node: subnet.node, listeners: [])
@@ -150,7 +199,9 @@ public final class PrivateNetworkShell {
     guard !isRunning, !isClosed, let node else { return }
     let subnet = subnet
     // Tasks wait for the tunnel's first round, so that they reach other nodes from their start.
-    let admitted = subnet == nil || subnet != tunnel.input?.subnet ? [] : waiting
+    // Without the catalog, a new node cannot know whether they must be closed.
+    let admitted =
+      subnet == nil || (saved.directory == nil && !hasCatalog) || subnet != tunnel.input?.subnet ? [] : waiting
     waiting.removeFirst(admitted.count)
     var onHost: [String: TaskProcesses] = [:]
     for (id, processes) in tasks() where saved.leases.ports(of: id.leaseName)?.usesHostNetwork == true {
@@ -158,12 +209,16 @@ public final class PrivateNetworkShell {
     }
     // Addresses are taken before the round, which stores them.
     let addresses = admitted.map { task, _ -> IPAddress? in
-      guard task.needsPrivateAddress else { return nil }
+      guard let subnet, !task.usesHostNetwork else { return nil }
       saved.leases.begin(task.id.leaseName, with: TaskLeases.Ports())
-      return saved.leases.addressNumber(of: task.id.leaseName).flatMap { subnet?.container($0) }
+      let number = task.needsPrivateAddress ? saved.leases.addressNumber(of: task.id.leaseName) : nil
+      saved.leases.identify(task.id.leaseName, as: task.identity, in: subnet, isRecovered: false)
+      return number.map(subnet.container)
     }
+    services.unreached = unreachedNodes
     let input = PrivateNetworkRound.Input(
-      saved: saved, node: node, starting: admitted.map(\.task), onHost: onHost, due: due)
+      saved: saved, node: node, starting: admitted.map(\.task), onHost: onHost, due: due, services: services)
+    if subnet != nil { services.catalog = nil }
     isRunning = true
     isStale = false
     due = []
@@ -175,6 +230,7 @@ public final class PrivateNetworkShell {
       guard !isClosed else { return }
       round = finished
       saved.key = round.key
+      finishServices()
       for (name, ports) in round.newPorts { saved.leases.begin(name, with: ports) }
       // The tunnel goes on after a failure, so that a banned node is still removed.
       tunnelInput = subnet.map {
@@ -185,13 +241,35 @@ public final class PrivateNetworkShell {
       publish()
       for ((task, resume), address) in zip(admitted, addresses) {
         let isFull = task.needsPrivateAddress && address == nil
+        let fault = round.failure ?? (task.usesHostNetwork ? nil : round.services.fault)
         let reason =
-          round.failure?.description ?? (isFull ? "all 253 addresses for containers are in use; add a node" : nil)
+          fault?.description ?? (isFull ? "all 253 addresses for containers are in use; add a node" : nil)
         resume(
           reason.map { .failure(TaskFailure(.setup, "private network: \($0)", isFinal: false)) } ?? .success(address))
       }
       isRunning = false
       if isStale { beginRound() }
+    }
+  }
+
+  private func finishServices() {
+    saved.directory = round.services.directory ?? saved.directory
+    if var names = round.services.names {
+      names.isFollowing = round.failure == nil && hasCatalog
+      names.unreached = unreachedNodes
+      serve(names)
+    }
+    guard let sweep = round.services.sweep.take() else { return }
+    let running = Dictionary(tasks().compactMap { id, processes in processes.map { (id.leaseName, $0) } }) { $1 }
+    var sources: [String: TaskProcesses] = [:]
+    for (task, identity) in saved.leases.identities where running[task] != nil {
+      sources[identity.address] = running[task]
+    }
+    loop.submitWork(in: .host) { [sources] () -> String? in
+      do throws(TaskFailure) { try sweep.perform(tasks: sources) } catch { return error.text }
+      return nil
+    } completion: { [self] (failure: String?) in
+      if let failure, !isClosed { warn("cannot reset the connections to an instance that is gone: \(failure)") }
     }
   }
 
@@ -245,6 +323,7 @@ public final class PrivateNetworkShell {
     // The overview would take the advice for the cause of a broken path.
     let advice = tunnel.peers.hasBrokenPath ? nil : round.advice
     let fault = [round.failure, engineFault, tunnel.fault, round.fault, advice].compactMap(\.self).first
-    return own.filter { !$0.value.isEmpty } + (fault?.attributes ?? []) + tunnel.peers.attributes
+    return own.filter { !$0.value.isEmpty } + round.services.attributes + (fault?.attributes ?? [])
+      + tunnel.peers.attributes
   }
 }

@@ -33,6 +33,8 @@ public struct SavedNetwork: Record, Hashable, Sendable {
   var key = TunnelKey()
   var members: [PrivateNetwork.Member] = []
   var leases = TaskLeases()
+  /// Nil until the node has had the catalog.
+  var directory: ServiceDirectory?
 
   public init() {}
 
@@ -49,6 +51,7 @@ public struct SavedNetwork: Record, Hashable, Sendable {
   }
 
   public mutating func declare(_ field: inout Fields) {
+    field("Directory", &directory)
     field("Key", &key)
     field("Leases", &leases)
     field("Members", &members)
