@@ -1,0 +1,85 @@
+"""For how long visitors suffer when another host loses its power: first the leader, then a second host of three.
+
+    pytest -s Tests/Clusters/network/ingress/power_loss.py [--old-bin DIR]
+"""
+import concurrent.futures
+import http.client
+import time
+import urllib.request
+
+import pytest
+
+from harness import acme, eventually, expect, host, marks, sandbox
+from harness.images import Image, start_docker
+from network.private.site import Site, group, routed
+
+from .site import tags
+
+NAME = "shop.example.com"
+SLOW_SECONDS = 1
+WATCHED_SECONDS = 25
+
+
+class Shop(Site):
+    """Three servers, each with a proxy and an instance."""
+
+    def __init__(self, traefik):
+        self.hosts = routed("ash", "birch", "cedar")
+        self.server = self.hosts[0]
+        start_docker(self.hosts, [Image("busybox:1"), Image(acme.TRAEFIK_IMAGE).add_program(traefik),
+                                  Image(acme.LEGO_IMAGE).add_program("/usr/bin/lego")])
+        token = host.printed_tokens(self.server.run("nomadd init --client --bootstrap-expect 3"))["s"]
+        for each in self.hosts[1:]:
+            each.join(token, "--client")
+        self.server.await_cluster(self.hosts, self.hosts)
+        # A route for plain HTTP orders no certificate, so no CA has to listen there.
+        self.server.ask("nomad ingress init -email ops@example.com -domain example.com "
+                        "-acme-server https://127.0.0.1:14000/dir")
+        web = group("web", script="hostname >local/index.html; exec httpd -h local -fp 5432")
+        self.run("shop", [web.replace("provider", f"tags = {tags(NAME, 'routers.web.entrypoints=web')}\nprovider")],
+                 "system")
+        for each in self.hosts:
+            eventually(lambda: expect(len({visit(each) for _ in range(6)} - {None}), 3), 120, 1)
+
+
+def visit(machine):
+    """The instance that has answered; None if the request was slow or has failed."""
+    request = urllib.request.Request(f"http://{machine.address}", headers={"Host": NAME})
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=SLOW_SECONDS) as reply:
+            return reply.read()
+    except (OSError, http.client.HTTPException):
+        return None
+
+
+def cut_off(victim, others):
+    """Returns the seconds until the last slow or failing request began, at ten requests a second."""
+    sandbox.shell(f"ip link set {victim.label} nomaster")
+    start, visits = time.monotonic(), []
+    with concurrent.futures.ThreadPoolExecutor(32) as pool:
+        while (elapsed := time.monotonic() - start) < WATCHED_SECONDS:
+            visits.append((elapsed, pool.submit(visit, others[len(visits) % len(others)])))
+            time.sleep(0.1)
+    bad = [elapsed for elapsed, answer in visits if not answer.result()]
+    print(f"{len(others)} left: {len(bad)} of {len(visits)} slow or failing, the last at {max(bad, default=0):.1f} s")
+    return max(bad, default=0)
+
+
+@marks.docker
+@marks.nightly
+@marks.peers("traefik")
+@marks.lasts(3)
+@pytest.mark.parametrize("build", ["old", "new"])
+def test_power_loss(options, build):
+    programs = options.bin if build == "new" else options.old_bin
+    if not programs:
+        pytest.skip("name the directory of the old programs with --old-bin")
+    host.prepare(programs)
+    acme.install_cli(programs)
+    site = Shop(options.traefik)
+    leader = site.server.api("/v1/status/leader").partition(":")[0]
+    first, second, last = sorted(site.hosts, key=lambda each: each.address != leader)
+    print(f"the {build} programs:")
+    seconds = [cut_off(first, [second, last]), cut_off(second, [last])]
+    if build == "new":
+        expect((seconds, max(seconds) <= 5.5), (seconds, True))
