@@ -101,7 +101,8 @@ public struct SubstituteRules: Equatable, Sendable {
     // The operator's restrictions keep their place before any permission.
     let restrictions = filter.has("DOCKER-USER") ? ["-j DOCKER-USER"] : []
     let passes = ["-i \(bridge) -j ACCEPT", "-o \(bridge) -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT"]
-    filter.set("NOMADD-PASS", to: forwards && lost.isEmpty ? [] : restrictions + passes, calledBy: ["FORWARD"])
+    filter.set(
+      "NOMADD-PASS", to: forwards && lost.isEmpty ? [] : restrictions + passes, calledBy: ["FORWARD"], by: "-I")
     return filter.script + nat.script
   }
 }
