@@ -8,8 +8,8 @@ import State
 import Wire
 import Workload
 
-/// Clients follow the catalog's feed while services and members change, under partitions, restarts, restores and changes
-/// of leader. Whenever the faults have ended, each client's copy must come to equal the state.
+/// Clients follow the catalog's feed while services and members change, under partitions, restarts, restores and
+/// changes of leader. Whenever the faults have ended, each client's copy must come to equal the state.
 public final class CatalogScenario: Scenario {
   public let simulation: Simulation
   public let configuration: String
