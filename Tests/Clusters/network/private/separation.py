@@ -179,6 +179,22 @@ def the_author_of_a_job_opens_nothing(site):
 
 
 @STEPS.add
+def a_service_with_a_foreign_address_leads_nowhere(site):
+    stolen = {name: target.split(":") for target, name in site.targets.items()
+              if name in ("db", "db-admin", "metadata", "host")}
+    services = "".join(f'service {{\nname = "my-{name}"\nprovider = "nomad"\naddress = "{address}"\n}}\n'
+                       for name, (address, _) in stolen.items())
+    host = site.hosts[1]
+    site.submit("wiki", on(host) + without_service("wiki").replace("task ", allowing(services, "*/*") + "task "))
+    for name, (_, port) in stolen.items():
+        request = f"{inside('wiki')} timeout 5 busybox wget -qO- http://my-{name}:{port}"
+        # DNS may withhold a link-local address.
+        wanted = "wget:" if name == "metadata" else "refused"
+        eventually(lambda: expect_in(host.run(request, 1), wanted), 20)
+    site.check(ALLOWED, {"wiki", "worker"})
+
+
+@STEPS.add
 def the_operator_opens_one_thing_to_one_job(site):
     jobs = CALLERS | {"db-admin"}
     for privilege, targets in (("metadata", {"metadata"}), ("hosts", {"host"}), ("jobs", jobs)):
