@@ -52,17 +52,31 @@ def visit(machine):
         return None
 
 
+def names(machine):
+    return len(machine.run("dig +short @127.0.0.1 -p 4653 web.service.nomad").split())
+
+
+def await_names(machine, count, start):
+    """Returns the seconds until this host's DNS lists only so many instances."""
+    while names(machine) != count and time.monotonic() - start < WATCHED_SECONDS:
+        time.sleep(0.2)
+    return time.monotonic() - start
+
+
 def cut_off(victim, others):
-    """Returns the seconds until the last slow or failing request began, at ten requests a second."""
+    """Returns the seconds until the last slow or failing request began, at ten a second, or until DNS has followed."""
+    expect(names(others[-1]), len(others) + 1)
     sandbox.shell(f"ip link set {victim.label} nomaster")
     start, visits = time.monotonic(), []
     with concurrent.futures.ThreadPoolExecutor(32) as pool:
+        dns = pool.submit(await_names, others[-1], len(others), start)
         while (elapsed := time.monotonic() - start) < WATCHED_SECONDS:
             visits.append((elapsed, pool.submit(visit, others[len(visits) % len(others)])))
             time.sleep(0.1)
     bad = [elapsed for elapsed, answer in visits if not answer.result()]
     print(f"{len(others)} left: {len(bad)} of {len(visits)} slow or failing, the last at {max(bad, default=0):.1f} s")
-    return max(bad, default=0)
+    print(f"DNS has followed after {dns.result():.1f} s")
+    return max([*bad, dns.result()])
 
 
 @marks.docker
