@@ -79,19 +79,7 @@ extension AllocationMachine {
     for (name, value) in group.networks.first?.cni?.arguments ?? [:] {
       request.arguments[name] = interpolation.replacing(value)
     }
-    // A plugin may choose a network policy by these arguments, so a job must not be able to set them.
-    for name in ["NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_JOB_ID", "NOMAD_GROUP_NAME", "NOMAD_ALLOC_ID"] {
-      // Names are compared as the plugins get them, which is without the separators of `CNI_ARGS`.
-      let isClaimed = request.arguments.names.contains { given in
-        String(given.unicodeScalars.filter { $0 != ";" && $0 != "=" }) == name
-      }
-      guard !isClaimed else { throw TaskFailure(.setup, "the agent sets \(name); remove it from cni { args }") }
-      request.arguments[name] = preparation.groupVariables[name]
-    }
-    // `CNI_ARGS` would end at a NUL, before the arguments that the agent sets.
-    for (name, value) in request.arguments where name.utf8.contains(0) || value.utf8.contains(0) {
-      throw TaskFailure(.setup, "the CNI argument \(name.quoted) has a NUL; remove it")
-    }
+    try request.addAgentArguments(from: preparation.groupVariables)
     try meter.check()
     return request
   }
@@ -170,6 +158,24 @@ extension AllocationMachine {
       _ = restart(name, reason: "The network of the group was replaced", at: now, into: &out)
     }
     for (name, reason) in network.unreachableTasks { _ = restart(name, reason: reason, at: now, into: &out) }
+  }
+}
+
+extension NetworkRequest {
+  fileprivate mutating func addAgentArguments(from variables: TaskPreparation.Variables) throws(TaskFailure) {
+    // A plugin may choose a network policy by these arguments, so a job must not be able to set them.
+    for name in ["NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_JOB_ID", "NOMAD_GROUP_NAME", "NOMAD_ALLOC_ID"] {
+      // Names are compared as the plugins get them, which is without the separators of `CNI_ARGS`.
+      let isClaimed = arguments.names.contains { given in
+        String(given.unicodeScalars.filter { $0 != ";" && $0 != "=" }) == name
+      }
+      guard !isClaimed else { throw TaskFailure(.setup, "the agent sets \(name); remove it from cni { args }") }
+      arguments[name] = variables[name]
+    }
+    // `CNI_ARGS` would end at a NUL, before the arguments that the agent sets.
+    for (name, value) in arguments where name.utf8.contains(0) || value.utf8.contains(0) {
+      throw TaskFailure(.setup, "the CNI argument \(name.quoted) has a NUL; remove it")
+    }
   }
 }
 
