@@ -37,6 +37,13 @@ package struct IngressClient {
     api.timeouts.read = 30
   }
 
+  /// A copy that waits two seconds for each response.
+  var impatient: IngressClient {
+    var copy = self
+    copy.api = api.withShortTimeouts
+    return copy
+  }
+
   /// Returns `nil` only for the status 404.
   func find<View: APIView>(_ path: String, _ query: [Parameter] = [], as type: View.Type) throws -> View? {
     do throws(ClientError) {

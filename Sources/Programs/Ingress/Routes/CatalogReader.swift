@@ -30,7 +30,7 @@ struct CatalogReader {
     fileprivate var isOversized = false
   }
 
-  private let client: IngressClient
+  var client: IngressClient
   private(set) var entries: [String: Entry] = [:]
   /// The catalog's index before the last update.
   private(set) var index: UInt64 = 0

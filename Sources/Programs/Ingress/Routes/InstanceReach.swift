@@ -15,12 +15,15 @@ struct InstanceReach {
   private static let waits: (first: Int32, second: Int32) = (200, 1300)
 
   private(set) var unreached: Set<SocketAddress> = []
+  /// Whether any router has instances on several nodes.
+  private(set) var hasChoice = false
   private var turn = 0
 
   /// Takes the targets of each router. Returns whether an instance has fallen silent since the last call.
   mutating func update(_ routers: [[NameClaim.Target]], connect: Connect) rethrows -> Bool {
     let spread = routers.filter { targets in targets.contains { $0.nodeID != targets[0].nodeID } }
     let nodes = Dictionary(grouping: spread.joined(), by: \.nodeID).sortedByKey.map { $0.value.map(\.address) }
+    hasChoice = !nodes.isEmpty
     turn += 1
     let due = (0..<min(nodes.count, Self.nodesMax)).map { nodes[(turn * Self.nodesMax + $0) % nodes.count] }
     let late = try connect(due.filter(unreached.isDisjoint).map { $0[turn % $0.count] }, Self.waits.first)

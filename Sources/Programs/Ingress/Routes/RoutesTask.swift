@@ -15,7 +15,7 @@ package struct RoutesTask {
   private var known: (routes: [NamespaceRoutes], issuers: [ServiceRegistrationView], settings: IngressSettings)?
   private var reach = InstanceReach()
   private var reachLog: FailureLog
-  /// When the last full attempt to read ended, in Unix seconds.
+  /// When a read last succeeded, or was waited for in full, in Unix seconds.
   private var attemptedAt: Int64 = 0
   private var hasSkippedUpdate = false
   private var probes = InstanceProbes()
@@ -115,10 +115,10 @@ package struct RoutesTask {
 
   private mutating func update() throws {
     // No instance is probed while a request waits for a leader.
-    if known != nil, abs(call.unixSeconds - attemptedAt) < Self.impatientSeconds {
-      _ = try client.api.withShortTimeouts.getIndexed("/v1/services")
-    }
-    defer { attemptedAt = call.unixSeconds }
+    let isPatient = !reach.hasChoice || abs(call.unixSeconds - attemptedAt) >= Self.impatientSeconds
+    defer { if isPatient { attemptedAt = call.unixSeconds } }
+    let client = isPatient ? client : client.impatient
+    reader.client = client
     var settings = try client.settings()
     // Prefer this allocation's port, because the job may have been edited or reverted since `init` stored the settings.
     settings.httpsPort = call.environment("NOMAD_PORT_websecure").flatMap { Int($0) } ?? settings.httpsPort
@@ -129,6 +129,7 @@ package struct RoutesTask {
     known = (entries.map(\.routes), issuers, settings)
     areProbesDue = true
     if let failure = entries.compactMap(\.failure).first { throw failure }
+    attemptedAt = call.unixSeconds
   }
 
   /// Without content the response is an error, after which Traefik keeps its routes. An empty list would delete them.

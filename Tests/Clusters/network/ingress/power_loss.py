@@ -4,12 +4,13 @@
 """
 import concurrent.futures
 import http.client
+import pathlib
 import time
 import urllib.request
 
 import pytest
 
-from harness import acme, eventually, expect, host, marks, sandbox
+from harness import acme, eventually, expect, host, marks, sandbox, traffic
 from harness.images import Image, start_docker
 from network.private.site import Site, group, routed
 
@@ -39,7 +40,16 @@ class Shop(Site):
         self.run("shop", [web.replace("provider", f"tags = {tags(NAME, 'routers.web.entrypoints=web')}\nprovider")],
                  "system")
         for each in self.hosts:
+            give_certificate(each)
             eventually(lambda: expect(len({visit(each) for _ in range(6)} - {None}), 3), 120, 1)
+
+
+def give_certificate(machine):
+    """A proxy in use has one. `default_certificate` says what it costs to have none."""
+    file = pathlib.Path(traffic.default_certificate(machine.label))
+    machine.ask(f"""cd /var/lib/nomadd/alloc/*/traefik/secrets
+        install -m 644 {file.with_suffix(".pem")} {file.with_suffix(".key")} .
+        sed 's|{file.parent}|/secrets|' {file} >traefik/default.toml""")
 
 
 def visit(machine):
