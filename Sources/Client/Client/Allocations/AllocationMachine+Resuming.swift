@@ -46,7 +46,7 @@ extension AllocationMachine {
       }
     }
     health = nil
-    if ending == nil { ending = Ending(cause: .stopped, startsAt: now.instant) }
+    if ending == nil { ending = AllocationEnding(cause: .stopped, startsAt: now.instant) }
   }
 
   mutating func recordLoss(of index: Int, at now: Moment) {

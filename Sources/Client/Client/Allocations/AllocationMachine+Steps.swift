@@ -90,7 +90,7 @@ extension AllocationMachine {
       }
     }
     if (mustStop && !fetchesDiskForReplacement) || disconnectStopAt.map({ now.instant >= $0 }) ?? false {
-      ending = Ending(cause: .stopped, startsAt: now.instant + (group.shutdownDelay ?? .zero))
+      ending = AllocationEnding(cause: .stopped, startsAt: now.instant + (group.shutdownDelay ?? .zero))
       if tasks.contains(where: { $0.kind == .main && !$0.isDead }) { isInterrupted = true }
       // An allocation counts as unhealthy if it is stopped before it was healthy.
       if health != nil, allocation.desiredStatus != .run {
@@ -119,8 +119,8 @@ extension AllocationMachine {
     }
   }
 
-  private mutating func end(_ cause: Cause, at now: Moment) {
-    ending = Ending(cause: cause, startsAt: now.instant + (group.shutdownDelay ?? .zero))
+  private mutating func end(_ cause: AllocationEnding.Cause, at now: Moment) {
+    ending = AllocationEnding(cause: cause, startsAt: now.instant + (group.shutdownDelay ?? .zero))
     isChanged = true
   }
 
@@ -132,7 +132,9 @@ extension AllocationMachine {
     for index in live where tasks[index].stopRank == first { endTask(index, ending, at: now, into: &out) }
   }
 
-  private mutating func endTask(_ index: Int, _ ending: Ending, at now: Moment, into out: inout [TaskDirective]) {
+  private mutating func endTask(
+    _ index: Int, _ ending: AllocationEnding, at now: Moment, into out: inout [TaskDirective]
+  ) {
     let task = tasks[index].task
     switch tasks[index].stop {
     case .sent:

@@ -37,29 +37,6 @@ struct AllocationMachine: Sendable {
     var isDiskMissing = false
   }
 
-  /// Why all tasks must stop.
-  enum Cause: Hashable {
-    /// The servers stopped the allocation, or no longer know it.
-    case stopped
-    case siblingFailed
-    case leaderDead
-    case mainTasksDead
-    case expired
-  }
-
-  /// The progress of stopping the whole allocation.
-  struct Ending: Hashable {
-    let cause: Cause
-    /// When the group's `shutdown_delay` ends.
-    var startsAt: Instant
-    var hasBegun = false
-    /// Set while the services are being deregistered, which happens before the tasks stop.
-    var deregisteringSince: Instant?
-    var isDeregistered = false
-
-    var deadline: Instant { deregisteringSince.map { $0 + AllocationServices.deregistrationTimeout } ?? startsAt }
-  }
-
   var allocation: Allocation
   var job: Job
   var group: JobGroup
@@ -67,7 +44,7 @@ struct AllocationMachine: Sendable {
   /// Whether the group has a CSI volume or plugin.
   let usesCSI: Bool
   /// Nil until the allocation has to stop.
-  var ending: Ending?
+  var ending: AllocationEnding?
   /// Set while the allocation's health is still undecided.
   var health: HealthWatch?
   var network = AllocationNetwork()
@@ -127,7 +104,7 @@ struct AllocationMachine: Sendable {
     guard !allocation.isTerminal else {
       // The allocation became terminal in an earlier run of the agent.
       for index in tasks.indices { tasks[index].end(at: now) }
-      ending = Ending(cause: .stopped, startsAt: now.instant)
+      ending = AllocationEnding(cause: .stopped, startsAt: now.instant)
       isInterrupted = true
       return
     }
