@@ -50,11 +50,12 @@ public struct DiscoveryMachine {
   public var shards: [CatalogShard]? { revision == 0 ? nil : view.replica.shards.filter { $0.checksum != 0 } }
   /// How many instances and nodes the replica has.
   public var rowCount: Int { view.replica.rowCount }
-  /// The IDs of the nodes that share a service with another node, which could answer in their place. It takes a pass
-  /// over all instances.
-  public var nodesWithAlternatives: Set<String> {
+  /// The IDs of the nodes that share a service with another node, which could answer in their place, and of those with
+  /// instances that the leader does not reach, whose connections may have to be reset. It reads all instances.
+  public var nodesToWatch: Set<String> {
     let spreads = view.replica.services.values.map { service in Set(service.instances.map(\.host.id)) }
-    return Set(spreads.filter { $0.count > 1 }.joined())
+    let doubted = view.replica.services.values.flatMap { $0.instances.filter { !$0.host.isReachable }.map(\.host.id) }
+    return Set(spreads.filter { $0.count > 1 }.joined()).union(doubted)
   }
   /// Changes whenever `members` does; nil unless a server has sent them all in this run.
   public var membersRevision: UInt64? { follower.hasAllLists ? view.replica.membersIndex : nil }

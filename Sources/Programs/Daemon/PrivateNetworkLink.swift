@@ -65,8 +65,9 @@ final class PrivateNetworkLink {
   }
 
   func endTurn() {
-    takeMembersFromFeed()
+    // The catalog comes first, so that the first rules of a node that has lost its file are not open ones.
     takeCatalog()
+    takeMembersFromFeed()
     guard let due = deadline, due <= shell.loop.now, let client = shell.agent.client else { return }
     if let former = call.take() { shell.agent.cancelOwnCall(former, at: shell.loop.moment) }
     guard client.status.isRegistered else {
@@ -119,7 +120,7 @@ final class PrivateNetworkLink {
 
   private func nodesToWatch() -> Set<String> {
     if let machine = shell.discovery?.machine, machine.revision != watched.revision {
-      watched = (machine.revision, machine.nodesWithAlternatives)
+      watched = (machine.revision, machine.nodesToWatch)
     }
     return watched.nodes
   }

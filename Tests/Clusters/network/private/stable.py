@@ -199,6 +199,23 @@ def the_address_outlasts_the_agent_and_the_rules(shop):
     shop.first.await_cluster([shop.first], [shop.first, shop.second])
 
 
+@STEPS.add
+def while_rules_cannot_be_loaded_the_former_stay_and_no_task_starts(shop):
+    host = shop.first
+    host.run("cat >/run/bin/nft && chmod +x /run/bin/nft", answer='#!/bin/sh\n[ $1 != -f ] && exec /usr/sbin/nft "$@"')
+    try:
+        # A new registration is a reason for new rules.
+        shop.release("-detach", db=group("db", on="second"))
+        eventually(lambda: expect_in(host.run("nomad status"), "nft has failed"), 60, 1)
+        host.run("docker kill $(docker ps -qf name=^bridged-)")
+        eventually(lambda: expect_in(str(host.api("/v1/job/shop/allocations")), "private network: "), 30, 1)
+        expect(host.run("docker ps -qf name=^bridged-"), "")
+        shop.get("front", "api:8000")
+    finally:
+        host.run("rm /run/bin/nft")
+    eventually(lambda: shop.get("bridged", "127.0.0.1:8000"))
+
+
 def pools(shop):
     """The outputs of a connection to the stable address of `db`, and of one to its own."""
     shop.first.run("rm -f again")
@@ -227,12 +244,13 @@ def a_connection_lasts_while_its_instance_drains_and_no_longer(shop):
 
 @STEPS.add
 def connections_to_a_host_without_power_are_reset(shop):
+    stable, = shop.lookup("db")
     outputs = pools(shop)
     shop.first.run("touch again")
     await_in(outputs, "served")
     shop.second.run("ip link set eth0 down")
     await_in(outputs, "ConnectionAbortedError")
-    eventually(lambda: [shop.get("front", "127.0.0.1:8000") for _ in range(8)])
+    expect_in(shop.first.run(f"{inside('front')} timeout 5 busybox nc {stable} 8000", 1), "refused")
 
 
 @marks.docker
