@@ -34,7 +34,8 @@ services:
     command: sh -c "sleep 10; exec redis-server --save '' --requirepass ${REDIS_PASSWORD}"
     healthcheck:
       test: redis-cli -h key_values -a ${REDIS_PASSWORD} ping | grep PONG
-      interval: 4s
+      # At a first start, `depends_on` waits only for a check that fails twice within three seconds.
+      interval: 1s
       retries: 100
 
   debugger:
