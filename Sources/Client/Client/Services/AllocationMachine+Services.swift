@@ -312,8 +312,9 @@ extension AllocationMachine {
     let isFailure = outcome.problem != nil && (run.check.restartsOnWarnings || !outcome.isWarning)
     run.count(isFailure: isFailure, at: now.instant)
     // A check that a deployment or a restart waits for runs more often, unless it has `check_restart`, whose limit it
-    // would reach sooner.
-    let isAwaited = services.awaitsPassingChecks && health != nil || services.isAwaitedAfterRestart(run.check.id)
+    // would reach sooner. So does a script at a job's first start, because Compose's `depends_on` waits for its result.
+    let isOnProbation = services.awaitsPassingChecks || run.check.request.kind == .script
+    let isAwaited = isOnProbation && health != nil || services.isAwaitedAfterRestart(run.check.id)
     let blocksRestart = run.awaitedTask != nil && services.restartProbation?.checks.contains(run.check.id) == true
     let isUrgent = ((isAwaited && !run.hasPassed) || blocksRestart) && run.check.restartLimit == 0
     run.nextAt = now.instant + (isUrgent ? AllocationServices.probationInterval : run.check.interval)

@@ -34,8 +34,7 @@ services:
     command: sh -c "sleep 10; exec redis-server --save '' --requirepass ${REDIS_PASSWORD}"
     healthcheck:
       test: redis-cli -h key_values -a ${REDIS_PASSWORD} ping | grep PONG
-      # At a first start, `depends_on` waits only for a check that fails twice within three seconds.
-      interval: 1s
+      interval: 4s
       retries: 100
 
   debugger:
