@@ -3,10 +3,10 @@ import http.server
 import threading
 import time
 
-from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox
+from harness import Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox
 from harness.host import Host
 
-from .site import PAGE, SERVE, Site, group, reached, routed
+from .site import PAGE, SERVE, Site, group, install, reached, routed
 from .upkeep import start_dockerd, stop_dockerd
 
 STEPS = Steps()
@@ -143,4 +143,13 @@ def init_says_that_tasks_do_not_get_out_without_ipv4(site):
 @marks.docker
 @marks.lasts(2)
 def test_repairs(package):
+    in_turn(STEPS, PublicSite())
+
+
+@marks.docker
+@marks.nightly
+@marks.peers("docker-26")
+@marks.lasts(3)
+def test_repairs_with_docker_of_debian_13(package):
+    install(peers.path("docker-26"))
     in_turn(STEPS, PublicSite())
