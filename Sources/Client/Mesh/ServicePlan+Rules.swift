@@ -11,8 +11,12 @@ extension ServicePlan {
 
   /// The sets and chains for `PrivateFirewall.services`.
   public var rules: String {
+    // The chains of a replaced table run for a moment after its maps were emptied, and would refuse everything. They
+    // tell that by this map, which comes first, and then only drop new connections, whose packets are sent again.
+    var refuse = Self.collection("map current", "nf_proto : verdict", ["ipv4 : goto answer", "ipv6 : goto answer"])
+    refuse += Self.chain("refuse", ["meta nfproto vmap @current", "ct state established accept", "drop"])
     // ICMP is rate-limited, so TCP gets a reset. One stray packet must not end a connection.
-    let refuse = Self.chain("refuse", ["ct state invalid drop", "meta l4proto tcp reject with tcp reset", "reject"])
+    refuse += Self.chain("answer", ["ct state invalid drop", "meta l4proto tcp reject with tcp reset", "reject"])
     return refuse + (pool.map(translation) ?? "") + (input.directory.isClosed ? separation : "")
   }
 

@@ -82,6 +82,15 @@ for word in ("connected", "served"):
         time.sleep(0.05)
 link.recv(1)
 """
+# Prints how many of its connections were refused.
+HAMMER = """import errno, socket, struct, sys, time
+end, refused = time.monotonic() + 4, 0
+while time.monotonic() < end:
+    with socket.socket() as link:
+        link.settimeout(0.05), link.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        refused += link.connect_ex((sys.argv[1], 8000)) == errno.ECONNREFUSED
+print(refused)
+"""
 # Always the same flow.
 DATAGRAM = """import socket, sys
 own = socket.socket(type=socket.SOCK_DGRAM)
@@ -118,7 +127,7 @@ class Shop:
         start_docker(hosts, [nginx_image()])
         for host in hosts:
             (host.config / "cpu.hcl").write_text("client {\ncpu_total_compute = 8000\nmemory_total_mb = 8000\n}\n")
-        for name, text in dict(load=LOAD, pool=POOL, datagram=DATAGRAM).items():
+        for name, text in dict(load=LOAD, pool=POOL, datagram=DATAGRAM, hammer=HAMMER).items():
             (self.first.root / f"{name}.py").write_text(text)
         self.first.run("nomadd init --client")
         self.groups = {}
@@ -156,6 +165,14 @@ def a_single_host_translates_for_containers_groups_and_itself(shop):
     expect(shop.get(None, f"{stable}:8000"), ["0", "10.92.0.1"])
     for task in ("sick", "bridged"):
         expect(shop.get(task, f"{shop.lookup(task)[0]}:8000")[0], "0")
+
+
+@STEPS.add
+def replacing_the_table_refuses_no_connection(shop):
+    output = shop.begin("hammer", *shop.lookup("api"))
+    shop.first.run(f"""(echo delete table inet nomadd; nft list table inet nomadd) >table
+        until [ -s {output.name} ]; do nft -f table; done""")
+    expect(output.read_text().strip(), "0")
 
 
 @STEPS.add

@@ -37,8 +37,8 @@ def test_connection_cost(package):
 
 def outage(server):
     """Moves the tutorial's database under load, and returns the longest time in which an instance served nobody."""
-    web = server.api("/v1/service/shop")[0]
-    holder = server.api("/v1/service/db")[0]["NodeID"]
+    web = wait("a healthy instance", lambda: server.api("/v1/service/shop"), pause=1)[0]
+    holder = wait("the database", lambda: server.api("/v1/service/db"), pause=1)[0]["NodeID"]
     other = next(each["Name"] for each in server.api("/v1/nodes") if each["ID"] != holder)
     visit = f"curl -fsm 2 -o /dev/null http://{web['Address']}:{web['Port']}/health && date +%s.%N >>served"
     server.run(f"rm -f enough; : >served; until [ -e enough ]; do {visit} & sleep 0.1; done >/dev/null 2>&1 &")
