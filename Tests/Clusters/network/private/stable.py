@@ -169,10 +169,12 @@ def a_single_host_translates_for_containers_groups_and_itself(shop):
 
 @STEPS.add
 def replacing_the_table_refuses_no_connection(shop):
-    output = shop.begin("hammer", *shop.lookup("api"))
-    shop.first.run(f"""(echo delete table inet nomadd; nft list table inet nomadd) >table
-        until [ -s {output.name} ]; do nft -f table; done""")
-    expect(output.read_text().strip(), "0")
+    """The fault shows only while both programs have a processor, so they get priority."""
+    refused = shop.first.run(f"""(echo delete table inet nomadd; nft list table inet nomadd) >table
+        {beside('front')} nice -n -19 python3 hammer.py {shop.lookup('api')[0]} >refused 2>&1 &
+        until [ -s refused ]; do nice -n -19 nft -f table; done
+        cat refused""")
+    expect(refused.strip(), "0")
 
 
 @STEPS.add
