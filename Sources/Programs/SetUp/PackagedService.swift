@@ -97,6 +97,8 @@ public func runServicePreparation(arguments: [String]) -> Int32 {
   var runsTasks = PackagedService.mayRunTasks
   if case .run(let given, _) = resolveCommandLine(arguments, host: .forAgent(arguments), version: "") {
     runsTasks = given.isClient
+    // The unit does not let the agent load modules. It reports this one if it is needed and missing.
+    if runsTasks, given.server.privateNetwork != nil { ProgramCall(["modprobe", "br_netfilter"]) }
   }
   do { try PackagedService(runsTasks: runsTasks).prepare() } catch { return exitStatus(of: "nomadd", after: error) }
   return 0
