@@ -78,6 +78,13 @@ public struct SubstituteRules: Equatable, Sendable {
     self.mappings = mappings
   }
 
+  private var masquerade: String { "-s \(subnet.containers) ! -o \(PrivateDevice.containers) -j MASQUERADE" }
+
+  /// Whether Docker's rule for the whole network is missing. Those of ports also go whenever a container ends.
+  public func isFlushed(_ saved: String) -> Bool {
+    !saved.split(separator: "\n").contains("-A POSTROUTING \(masquerade)")
+  }
+
   /// The input of `iptables-restore --noflush`; empty if all is in order. `saved` is what `iptables-save` prints, and
   /// `hasBridge` says that Docker has made the network.
   public func script(for saved: String, hasBridge: Bool) -> String {
@@ -89,8 +96,7 @@ public struct SubstituteRules: Equatable, Sendable {
     nat.make(["DOCKER"])
     nat.jump(from: local, to: "DOCKER")
 
-    let masquerade = "-s \(subnet.containers) ! -o \(bridge) -j MASQUERADE"
-    let translates = !hasBridge || nat.lines.contains("-A POSTROUTING \(masquerade)")
+    let translates = !hasBridge || !isFlushed(saved)
     nat.set("NOMADD-OUT", to: translates ? [] : [masquerade], calledBy: ["POSTROUTING"])
     let served = Set(nat.lines.filter { $0.hasPrefix("-A DOCKER ") }.compactMap { $0.split(separator: " ").last })
     let lost = mappings.filter { !$0.host.host.isLoopback && !served.contains("\($0.container)") }

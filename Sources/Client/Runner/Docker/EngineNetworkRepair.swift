@@ -75,7 +75,7 @@ final class EngineNetworkRepair {
     }
   }
 
-  /// Blocks. Returns whether anything had to change.
+  /// Blocks. Returns whether anything had to change because of a flush.
   private static func apply(_ rules: SubstituteRules, _ ports: [SubstituteRules.Mapping]) throws(TaskFailure) -> Bool {
     guard HostNetwork.iptables != .missing else { return false }
     let saved = try HostNetwork.savedFirewall()
@@ -86,6 +86,6 @@ final class EngineNetworkRepair {
     try HostNetwork.changeFirewall(script)
     // A UDP flow that began meanwhile would stay with Docker's proxy. It is served there, so a failure does no harm.
     if !ports.isEmpty { try? Conntrack.deleteUDP(from: 0, orTo: ports.map(\.host.port)) }
-    return true
+    return rules.isFlushed(saved)
   }
 }

@@ -310,7 +310,7 @@ public final class PrivateNetworkShell {
   private func publish() {
     let subnet = tunnelInput?.subnet
     guard let node, subnet == nil || subnet == tunnel.input?.subnet else { return }
-    reportFailure(round.failure)
+    reportFailure(round.failure ?? round.services.fault)
     report(round.failure == nil ? subnet : nil, attributes(of: node, in: subnet))
   }
 
