@@ -126,7 +126,8 @@ struct AllocationServices: Sendable {
       }
       nextNumber += 1
       let isAwaited = awaitsPassingChecks || restartProbation?.checks.contains(check.id) == true
-      let isUrgent = (isAwaited && check.restartLimit == 0) || check.request.kind == .script
+      let mayRecover = histories[check.id]?.expectsRecovery(at: now) == true
+      let isUrgent = ((isAwaited || mayRecover) && check.restartLimit == 0) || check.request.kind == .script
       let delay = isUrgent ? Self.probationInterval : check.interval / 2
       var run = CheckRun(
         check: check, number: nextNumber, usesConsulResult: usesConsulResult, graceEndsAt: now + check.grace)
@@ -135,11 +136,13 @@ struct AllocationServices: Sendable {
     }
   }
 
-  /// Group checks outlive their tasks, and each task that starts needs a new grace period.
+  /// Group checks outlive their tasks, and each task that starts needs a new grace period. Those that fail run soon.
   mutating func renewGrace(at now: Instant) {
     for (index, run) in checks.enumerated() where run.check.task.isEmpty {
       checks[index].graceEndsAt = now + run.check.grace
       checks[index].failures = 0
+      guard run.isRunByClient, run.check.restartLimit == 0, histories[run.check.id]?.failure != nil else { continue }
+      checks[index].nextAt = run.nextAt.map { min($0, now + Self.probationInterval) }
     }
   }
 
@@ -316,7 +319,8 @@ extension AllocationMachine {
     let isOnProbation = services.awaitsPassingChecks || run.check.request.kind == .script
     let isAwaited = isOnProbation && health != nil || services.isAwaitedAfterRestart(run.check.id)
     let blocksRestart = run.awaitedTask != nil && services.restartProbation?.checks.contains(run.check.id) == true
-    let isUrgent = ((isAwaited && !run.hasPassed) || blocksRestart) && run.check.restartLimit == 0
+    let mayRecover = services.histories[run.check.id]?.expectsRecovery(at: now.instant) == true
+    let isUrgent = ((isAwaited && !run.hasPassed) || blocksRestart || mayRecover) && run.check.restartLimit == 0
     run.nextAt = now.instant + (isUrgent ? AllocationServices.probationInterval : run.check.interval)
     services.checks[index] = run
   }

@@ -24,6 +24,8 @@ struct CheckHistory: Record, Sendable {
   private var startedAt: Instant?
   /// The longest that the check has taken to pass after a start.
   private var startupTime: Interval?
+  /// Until when a failure is likely to end soon, because a task has restarted that had passed the check.
+  private var recoversUntil: Instant?
 
   /// A task that starts has this long to pass its checks, or the `grace` of its `check_restart`. A task that has passed
   /// them before has twice the time that it took then, within the bounds below.
@@ -45,10 +47,16 @@ struct CheckHistory: Record, Sendable {
   /// Whether the check has not passed since its task started, and still has time to.
   func isInGrace(at now: Instant) -> Bool { graceEndsAt.map { now < $0 } ?? false }
 
+  /// Whether the check should run more often, so that a failure does not outlast the restart by two intervals.
+  func expectsRecovery(at now: Instant) -> Bool { failure != nil && recoversUntil.map { now < $0 } == true }
+
   mutating func recordStart(grace: Interval, at now: Instant) {
     let usual = startupTime.map { min(max($0 * 2, Self.shortestStartGrace), Self.longestStartGrace) }
     graceEndsAt = now + max(grace, usual ?? Self.startGrace)
     startedAt = now
+    if hasEverPassed { recoversUntil = now + max(Self.startGrace, usual ?? .zero) }
+    // The reported reason is about the former run, so the next one replaces it at once.
+    if failure != nil { changedAt = nil }
     recentFailureBits = 0
     passingSince = nil
   }
