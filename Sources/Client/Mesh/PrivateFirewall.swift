@@ -28,11 +28,16 @@ public struct PrivateFirewall: Equatable, Sendable {
   public var admitted = Set(HostPort.both(53))
   /// The ports of the host that only the network may reach.
   public var hidden: Set<HostPort> = []
+  /// The public ports of the host's tasks, which its other tasks may reach in spite of ufw. Only IPv4 counts.
+  public var published: Set<SocketAddress> = []
   /// The `rules` of a `ServicePlan`.
   public var services = ""
 
   /// The input of `nft -f` that removes the table if it exists.
   public static let removal = "table inet nomadd {}\ndelete table inet nomadd\n"
+
+  /// Tells iptables that a packet goes to one of `published`, so that its rules need not follow the tasks.
+  private static let passMark = "0x6e6d0064"
 
   public init(_ network: PrivateNetwork, _ subnet: PrivateNetwork.Subnet) {
     self.network = network
@@ -51,6 +56,8 @@ public struct PrivateFirewall: Equatable, Sendable {
     }
     let own = "\"\(PrivateDevice.prefix)*\""
     let port = "meta l4proto { tcp, udp } meta l4proto . th dport"
+    let places = published.filter { if case .v4 = $0.host { true } else { false } }.map { "\($0.host) . \($0.port)" }
+    let toPublished = "meta l4proto { tcp, udp } ip daddr . th dport { \(places.sorted().joined(separator: ", ")) }"
     let table = """
       table inet nomadd {
         chain guard {
@@ -68,6 +75,7 @@ public struct PrivateFirewall: Equatable, Sendable {
           \(hidden.isEmpty ? "" : "iifname != \(own) \(port) \(list(hidden)) drop")
           ct state established,related accept
           ip daddr \(network) \(port) != \(list(admitted)) reject
+          \(places.isEmpty ? "" : "iifname \(own) \(toPublished) meta mark set \(Self.passMark)")
         }
         chain sources {
           type nat hook postrouting priority srcnat - 1
@@ -86,9 +94,10 @@ public struct PrivateFirewall: Equatable, Sendable {
   /// What ufw and other users of iptables must let through, as `iptables -S` prints it after `-A`.
   public static func passes(for network: PrivateNetwork) -> [String] {
     let own = PrivateDevice.prefix + "+"
-    return ["INPUT -d \(network) -i \(own)", "FORWARD -i \(own) -o \(own)", "OUTPUT -o \(own)"].map {
-      $0 + " -j ACCEPT"
-    }
+    return [
+      "INPUT -d \(network) -i \(own)", "FORWARD -i \(own) -o \(own)", "OUTPUT -o \(own)",
+      "INPUT -i \(own) -m mark --mark \(passMark)",
+    ].map { $0 + " -j ACCEPT" }
   }
 
   /// The same for firewalld. A zone's target lets packets be forwarded, whereas its rules concern only the host.

@@ -59,7 +59,7 @@ struct Separation {
       for address in [service.address, isOwn ? instance.address : ""] where !address.isEmpty {
         if instance.port != 0 {
           ports[Port(address: address, number: instance.port), default: []].formUnion(guests)
-        } else if isOwn {
+        } else if isOwn || instance.isDown {
           addresses[address]?.formUnion(guests)
         }
       }

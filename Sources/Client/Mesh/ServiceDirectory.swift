@@ -10,12 +10,26 @@ public struct ServiceDirectory: Record, Hashable, Sendable {
     var allocation = "", nodeID = "", address = ""
     var port = 0
     var isFailing = false
-    /// It has left the catalog, but its allocation lives: it drains, or its check fails.
+    /// It has left the catalog: it drains, its check fails, or it is down.
     var isWithdrawn = false
+    /// Its allocation has reported the address and no longer does, so nothing is there to refuse a connection.
+    var isDown = false
+    /// The most addresses that its allocation has reported with this one among them; 0 if it never was.
+    var addressCount = 0
+
+    /// Takes the addresses that its allocation has now.
+    mutating func follow(_ addresses: [String]) {
+      // No registration tells where the container of a withdrawn instance has restarted.
+      if isWithdrawn, addressCount == 1, addresses.count == 1 { address = addresses[0] }
+      if addresses.contains(address) { addressCount = max(addressCount, addresses.count) }
+      isDown = addressCount > 0 && !addresses.contains(address)
+    }
 
     mutating func declare(_ field: inout Fields) {
       field("Address", &address)
+      field("AddressCount", &addressCount, .omitEmpty)
       field("Allocation", &allocation)
+      field("Down", &isDown, .omitEmpty)
       field("Failing", &isFailing, .omitEmpty)
       field("NodeID", &nodeID)
       field("Port", &port)
@@ -77,12 +91,12 @@ public struct ServiceDirectory: Record, Hashable, Sendable {
     hosts = shards.flatMap(\.hosts)
     self.servers = Set(servers.map(\.description)).sorted()
     var current = Self.services(in: shards)
-    carryOver(to: &current)
+    // A server of 0.1.0 lists neither members nor allocations, which does not mean that they have ended.
+    let listsAllocations = shards.contains { !$0.members.isEmpty }
+    carryOver(to: &current, listsAllocations: listsAllocations)
     services = current.sorted { $0.key < $1.key }.map(\.value)
     giveAddresses(from: pool)
-    // A server of 0.1.0 lists neither members nor allocations, which does not mean that they have ended.
-    guard shards.contains(where: { !$0.members.isEmpty }) else { return [] }
-    return Set(former).subtracting(allocations.flatMap(\.addresses))
+    return listsAllocations ? Set(former).subtracting(allocations.flatMap(\.addresses)) : []
   }
 
   private static func services(in shards: [CatalogShard]) -> [String: Service] {
@@ -99,9 +113,20 @@ public struct ServiceDirectory: Record, Hashable, Sendable {
     return found
   }
 
-  /// Keeps the addresses of known services, and their withdrawn instances.
-  private mutating func carryOver(to current: inout [String: Service]) {
+  /// Keeps the addresses of known services, and their withdrawn instances, and finds those that are down.
+  private mutating func carryOver(to current: inout [String: Service], listsAllocations: Bool) {
     let live = Dictionary(allocations.map { ($0.id, $0.addresses) }) { first, _ in first }
+    let counts = Dictionary(services.flatMap(\.instances).map { ([$0.allocation, $0.address], $0.addressCount) }) {
+      max($0, $1)
+    }
+    for (key, service) in current where listsAllocations {
+      current[key]?.instances = service.instances.map { listed in
+        var instance = listed
+        instance.addressCount = counts[[listed.allocation, listed.address]] ?? 0
+        instance.follow(live[listed.allocation] ?? [])
+        return instance
+      }
+    }
     let declared = Set(jobs.flatMap { job in job.services.map { Service(job: job.key, name: $0.name).key } })
     for var service in exchange(&resting, with: []) + services {
       let key = service.key
@@ -110,9 +135,12 @@ public struct ServiceDirectory: Record, Hashable, Sendable {
       // A child of a periodic job has no record of its own, so its services end with their last instance.
       let exists = declared.contains(key) || !listed.isEmpty
       for var instance in former where exists && !listed.contains(instance.allocation) {
-        guard let own = live[instance.allocation], own.isEmpty || own.contains(instance.address) else { continue }
+        let own = live[instance.allocation]
         instance.isWithdrawn = true
-        service.instances.append(instance)
+        instance.follow(own ?? [])
+        // The last instances stay even if they are down, because they keep the name alive, and may come back.
+        let stays = instance.isDown ? listed.isEmpty : own.map { $0.isEmpty || $0.contains(instance.address) } ?? false
+        if stays { service.instances.append(instance) }
       }
       if exists { current[key] = service } else { resting.append(service) }
     }

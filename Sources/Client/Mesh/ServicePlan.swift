@@ -29,9 +29,9 @@ public struct ServicePlan: Sendable {
     public let job: JobKey
     /// In lower case.
     public let name: String
-    /// The stable address; nil if it can lead to no instance, as when they are outside the private network.
+    /// The stable address; nil if the pool is full, or the instances are outside the private network.
     public let address: String?
-    /// Where new connections go.
+    /// Where new connections go. Without any, they are refused.
     let targets: [String]
     /// Where flows may stay, which includes instances that drain.
     let kept: Set<String>
@@ -79,7 +79,9 @@ public struct ServicePlan: Sendable {
     }
     for service in input.directory.services {
       let job = owner(of: service)
-      for instance in service.instances { assign(instance.address, in: subnets[instance.nodeID], to: job) }
+      for instance in service.instances where !instance.isDown {
+        assign(instance.address, in: subnets[instance.nodeID], to: job)
+      }
     }
     for row in input.directory.allocations {
       for address in row.addresses { assign(address, in: subnets[row.nodeID], to: row.job) }
@@ -90,6 +92,8 @@ public struct ServicePlan: Sendable {
   private func route(to service: ServiceDirectory.Service, doubted: Set<String>) -> Route {
     let job = owner(of: service)
     let usable = service.instances.filter { instance in
+      // One that is down but listed has an owner again once this node restarts it, which needs no server.
+      if instance.isDown, instance.isWithdrawn { return false }
       guard instance.address == subnets[instance.nodeID]?.node.description else {
         return owners[instance.address] == job
       }
@@ -98,7 +102,7 @@ public struct ServicePlan: Sendable {
     }
     func faults(_ instance: ServiceDirectory.Instance) -> Int {
       let gravestFirst = [
-        input.unreached.contains(instance.nodeID), instance.isWithdrawn, instance.isFailing,
+        instance.isDown, input.unreached.contains(instance.nodeID), instance.isWithdrawn, instance.isFailing,
         doubted.contains(instance.nodeID),
       ]
       return gravestFirst.reduce(0) { $0 * 2 + ($1 ? 1 : 0) }
@@ -106,7 +110,8 @@ public struct ServicePlan: Sendable {
     let alive = usable.filter { subnets[$0.nodeID].map(lost.contains) != true }
     let least = alive.map(faults).min()
     let targets = Set(alive.filter { faults($0) == least }.map(\.address))
-    let hasAddress = !usable.isEmpty && pool?.contains(service.address) == true
+    let isInNetwork = !usable.isEmpty || service.instances.allSatisfy(\.isDown)
+    let hasAddress = isInNetwork && pool?.contains(service.address) == true
     return Route(
       job: service.job, name: service.name, address: hasAddress ? service.address : nil, targets: targets.sorted(),
       kept: targets.union(alive.filter { !input.unreached.contains($0.nodeID) }.map(\.address)))

@@ -13,6 +13,8 @@ public struct TaskLeases: Record, Hashable, Sendable {
     /// Whether one of them is on an address of the internet.
     public private(set) var hasPublicAddress = false
     public private(set) var usesHostNetwork = false
+    /// For `PrivateFirewall.published`, as `IP:PORT`.
+    public private(set) var published: [String] = []
 
     public init() {}
 
@@ -26,6 +28,9 @@ public struct TaskLeases: Record, Hashable, Sendable {
       hasPublicAddress = ports.compactMap { IPAddress($0.hostIP) }.contains { !$0.isPrivate && !$0.isLoopback }
       admitted = ports.map(\.value).filter { (1...65535).contains($0) && !held.contains($0) }
       if usesHostNetwork { hidden = admitted.filter { !exposed.contains($0) } }
+      published = ports.compactMap { SocketAddress("\($0.hostIP):\($0.value)") }.filter {
+        $0.host != node && !$0.host.isLoopback && !held.contains(Int($0.port)) && !listeners.contains($0)
+      }.map(\.description)
     }
 
     public mutating func declare(_ field: inout Fields) {
@@ -33,6 +38,7 @@ public struct TaskLeases: Record, Hashable, Sendable {
       field("Exposed", &exposed)
       field("HasPublicAddress", &hasPublicAddress)
       field("Hidden", &hidden)
+      field("Published", &published, .omitEmpty)
       field("UsesHostNetwork", &usesHostNetwork)
     }
   }

@@ -124,6 +124,13 @@ import Workload
     #expect(ports.admitted == [80, 5432] && ports.hidden == [5432])
   }
 
+  @Test func `only a public port that no other program holds passes ufw`() throws {
+    let wanted = [22, 80, 2049].map { AllocatedPort("", value: $0, hostIP: "198.51.100.1") }
+    let listeners = [SocketAddress(.any4, port: 22), try #require(SocketAddress("198.51.100.1:2049"))]
+    let ports = TaskLeases.Ports(wanted, usesHostNetwork: false, node: own.node, listeners: listeners)
+    #expect(ports.published == ["198.51.100.1:80"])
+  }
+
   @Test func `the table is replaced only when it differs`() throws {
     var firewall = PrivateFirewall(network, own)
     let script = try #require(firewall.script(replacing: ""))

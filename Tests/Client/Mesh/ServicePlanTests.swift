@@ -112,6 +112,36 @@ private struct Region {
     #expect(try region.verdicts("10.92.5.2") == [.keep, .keep])
   }
 
+  @Test(arguments: [true, false]) func `a crashed container keeps its name, and gets no connections`(isListed: Bool)
+    throws
+  {
+    var region = try Region()
+    region.run("db", at: "10.92.3.2", on: 1)
+    let before = region.follow()
+    var row = region.shard.allocations.removeFirst()
+    if !isListed { region.shard.instances = [] }
+    for _ in 0..<2 {
+      let route = region.follow()
+      #expect(route?.address == before?.address && route?.targets == [] && region.plan.owners.isEmpty)
+    }
+    if !isListed { row.addresses = ["10.92.3.9"] }
+    region.shard.allocations = [row]
+    #expect(region.follow()?.targets == row.addresses)
+  }
+
+  @Test func `a sidecar does not stand in for a crashed container, and a successor replaces it`() throws {
+    var region = try Region()
+    region.run("db", at: "10.92.3.2", on: 1)
+    region.shard.allocations[0].addresses.append("10.92.3.3")
+    region.follow()
+    region.shard.allocations[0].addresses.removeFirst()
+    region.shard.instances = []
+    #expect(region.follow()?.targets == [])
+    region.run("db", at: "10.92.5.2", on: 2)
+    region.follow()
+    #expect(region.input.directory.services[0].instances.map(\.address) == ["10.92.5.2"])
+  }
+
   @Test func `a silent node gets no new connections, and is lost only if the leader agrees`() throws {
     var region = try Region()
     region.run("db", at: "10.92.3.2", on: 1)

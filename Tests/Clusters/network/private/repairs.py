@@ -6,7 +6,7 @@ import time
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox
 from harness.host import Host
 
-from .site import PAGE, SERVE, Site, group, install, reached, routed
+from .site import PAGE, SERVE, Site, group, inside, install, reached, routed
 from .upkeep import start_dockerd, stop_dockerd
 
 STEPS = Steps()
@@ -18,6 +18,29 @@ PUBLIC = 'static = {}\nto = 5432\nhost_network = "public"'
 # Like most servers, it listens on IPv4, and exits with 0 when it is asked to stop.
 SCRIPT = ("mkdir -p local/www/cgi-bin; (echo '#!/bin/sh'; echo 'echo; echo $REMOTE_ADDR') >local/www/cgi-bin/who; "
           f"chmod +x local/www/cgi-bin/who; trap 'exit 0' TERM; {SERVE} -fp 0.0.0.0:5432 & wait")
+
+# As a converted Compose file has it: no port, and a slow check.
+DATABASE = f"""group "db" {{
+  service {{
+    name = "db"
+    check {{
+      type     = "script"
+      task     = "db"
+      command  = "/bin/sh"
+      args     = ["-c", "[ ! -e /local/sick ] || exit 2"]
+      interval = "6s"
+      timeout  = "6s"
+    }}
+  }}
+  task "db" {{
+    driver = "docker"
+    config {{
+      image = "busybox:1"
+      args  = ["/bin/sh", "-c", "{SCRIPT}"]
+    }}
+  }}
+}}
+"""
 
 
 class Page(http.server.BaseHTTPRequestHandler):
@@ -38,7 +61,7 @@ class PublicSite(Site):
         self.start_engines()
         self.printed = self.server.run("nomadd init --client")
         self.run("open", [group("plain", PUBLIC.format(8080), script=SCRIPT),
-                          group("bridged", PUBLIC.format(8081), 'mode = "bridge"', script=SCRIPT)])
+                          group("bridged", PUBLIC.format(8081), 'mode = "bridge"', script=SCRIPT), DATABASE])
         eventually(self.check)
 
     def sees_visitor(self, port):
@@ -112,17 +135,43 @@ def a_host_that_cannot_be_repaired_is_named_and_takes_no_work(site):
 def restarts_of_docker_are_not_blamed_on_the_job(site):
     host = site.server
     before = {each["ID"] for each in host.api("/v1/job/open/allocations")}
+    eventually(lambda: expect(len(host.api("/v1/service/db")), 1))
+    host.run(f"{inside('db')} touch /local/sick")
+    eventually(lambda: expect(host.api("/v1/service/db"), []))
     # The default policy allows two restarts.
     for _ in range(3 if sandbox.FULL else 1):
         stop_dockerd(host)
         start_dockerd(host)
         within(60, "after Docker's start", lambda: (site.check(), site.check_ipv6()))
         expect("foreground" in host.run("nomad status"), False)
+    # The instance is still withdrawn.
+    within(30, "its own job finds it", lambda: expect(reached(host, {"db:5432"}, "plain"), {"db:5432"}))
+    host.run(f"{inside('db')} rm /local/sick")
+    within(5, "two passes, in less than one interval", lambda: expect(len(host.api("/v1/service/db")), 1))
     allocations = host.api("/v1/job/open/allocations")
     expect({each["ID"] for each in allocations}, before)
     for each in allocations:
         expect_in(str(each["TaskStates"]), "The container engine has stopped")
     eventually(lambda: expect("NOMADD-" in host.run("iptables-save"), False), 15)
+
+
+@STEPS.add
+def with_ufw_tasks_reach_the_public_ports_of_their_own_host(site):
+    host = site.server
+    # Separation would let tasks reach port 80, so only ufw guards it.
+    host.run(f"setsid sh -c '{SERVE} -p 80' </dev/null >/dev/null 2>&1")
+    site.run("proxy", [group("proxy", 'static = 443\nhost_network = "public"', driver="raw_exec",
+                             script=f"{SERVE} -fp 443")])
+    foreign, *public = (f"{host.address}:{port}" for port in (80, 443, 8080, 8081))
+    expect(reached(host, {foreign}, "plain"), {foreign})
+    host.run("ufw logging off && ufw --force enable")
+    try:
+        for task in ("plain", "bridged"):
+            eventually(lambda: expect(reached(host, public, task), set(public)), 15)
+        expect(reached(host, {foreign}, "plain"), set())
+        site.visitor.run(f"curl -sSm 1 http://{public[0]}", 28)
+    finally:
+        host.run("ufw disable")
 
 
 @STEPS.add

@@ -235,6 +235,18 @@ def while_rules_cannot_be_loaded_the_former_stay_and_no_task_starts(shop):
     eventually(lambda: shop.get("bridged", "127.0.0.1:8000"))
 
 
+@STEPS.add
+def a_crashed_container_refuses_until_it_is_back(shop):
+    shop.release(frail=group("frail", on="second").replace('"1s"', '"8s"'))
+    shop.get("front", "frail:8000")
+    shop.second.run("docker kill $(docker ps -qf name=^frail-)")
+    connect = f"{inside('front')} busybox nc -w 2 frail 8000 </dev/null"
+    eventually(lambda: expect_in(shop.first.run(connect, 1), "refused"), 6)
+    expect(shop.second.run("docker ps -qf name=^frail-"), "")
+    eventually(lambda: shop.get("front", "frail:8000"), 30)
+    shop.release("-detach", frail="")
+
+
 def pools(shop):
     """The outputs of a connection to the stable address of `db`, and of one to its own."""
     shop.first.run("rm -f again")

@@ -109,6 +109,7 @@ struct PrivateNetworkRound: Sendable {
     var firewall = PrivateFirewall(host.network, subnet)
     firewall.admitted.formUnion((agentPorts + leases.ports.flatMap(\.admitted)).flatMap(HostPort.both))
     firewall.hidden.formUnion(leases.ports.flatMap(\.hidden).flatMap(HostPort.both))
+    firewall.published = Set(leases.ports.flatMap(\.published).compactMap { SocketAddress($0) })
     for (name, ports) in listening.ports where input.onHost[name] != nil {
       firewall.admitted.formUnion(ports)
       firewall.hidden.formUnion(ports.subtracting(leases.ports(of: name)?.exposed.flatMap(HostPort.both) ?? []))

@@ -168,7 +168,11 @@ public final class PrivateNetworkShell {
     saved.leases.begin(task.id.leaseName, with: ports)
   }
 
-  func release(_ id: TaskID, hasFailed: Bool) { saved.leases.end(id.leaseName, hasFailed: hasFailed) }
+  func release(_ id: TaskID, hasFailed: Bool) {
+    saved.leases.end(id.leaseName, hasFailed: hasFailed)
+    // A failed start changes nothing in the catalog, and the rules would go on leading to its address.
+    if hasFailed { beginRound() }
+  }
 
   func close() {
     isClosed = true
