@@ -1,5 +1,6 @@
 import Base
 import Testing
+import Workload
 
 @testable import Client
 
@@ -107,6 +108,19 @@ import Testing
     history.recordStart(grace: .zero, at: .start + .seconds(100))
     #expect(history.isInGrace(at: .start + .seconds(107)))
     #expect(!history.isInGrace(at: .start + .seconds(109)))
+  }
+
+  @Test func `after a restart, a failing check is hurried for a while, and reports its new reason`() throws {
+    let now = try AllocationPlayer(allocation()).now
+    var (history, failure) = (CheckHistory(), FailingCheck())
+    history.recordSuccess(at: now.instant)
+    for _ in 0..<2 { history.recordFailure(as: .unhealthy, at: now) { failure } }
+    #expect(!history.expectsRecovery(at: now.instant))
+    history.recordStart(grace: .zero, at: now.instant)
+    #expect(history.expectsRecovery(at: now.instant) && !history.expectsRecovery(at: now.instant + .seconds(30)))
+    failure.problem = "refused"
+    history.recordFailure(as: .starting, at: now) { failure }
+    #expect(history.failure?.problem == "refused")
   }
 
   @Test func `health waits for the checks`() throws {
