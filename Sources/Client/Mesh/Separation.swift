@@ -18,9 +18,6 @@ struct Separation {
   let callers: [JobKey: [String]]
   private let jobs: [JobKey: JobAccess]
 
-  /// Clouds serve metadata and credentials at several link-local addresses, and Alibaba's at the last.
-  static let metadata = ["169.254.0.0/16", "100.100.100.200/32"]
-
   init(_ plan: ServicePlan) {
     let directory = plan.input.directory
     jobs = Dictionary(directory.jobs.map { ($0.key, $0) }) { first, _ in first }
@@ -70,6 +67,13 @@ struct Separation {
     }
   }
 
+  /// At another address of its host, a port's number may be a daemon's. But a host that has its public ports on a
+  /// private address is behind a NAT, which leads its address in the internet there.
+  private static func leads(_ address: String, to port: AllocatedPort) -> Bool {
+    guard let bound = IPAddress(port.hostIP), let asked = IPAddress(address) else { return false }
+    return bound == asked || bound.isUnspecified || (bound.isPrivate && !asked.isPrivate)
+  }
+
   private mutating func findHosts(_ plan: ServicePlan) {
     let directory = plan.input.directory
     func outside(_ text: String) -> String? {
@@ -87,9 +91,10 @@ struct Separation {
       let all = rows[node, default: []].flatMap(\.ports)
       let open = all.filter { outside($0.hostIP) != nil }
       // The operator may run a web server beside the tasks.
-      let numbers = Set([80, 443]).subtracting(all.map(\.value)).union(open.map(\.value))
-      for address in Set(texts + open.map(\.hostIP)).compactMap(outside) {
+      let web = Set([80, 443]).subtracting(Set(all.map(\.value)).subtracting(open.map(\.value)))
+      for address in Set(texts + open.map(\.hostIP)).compactMap(outside) where address != "\(IPAddress.any4)" {
         hosts.insert(address)
+        let numbers = web.union(open.filter { Self.leads(address, to: $0) }.map(\.value))
         publicPorts.formUnion(numbers.map { Port(address: address, number: $0) })
       }
     }
@@ -105,7 +110,7 @@ extension ServicePlan {
 
   private func target(at destination: SocketAddress, of caller: JobKey) -> NetworkRefusal.Target? {
     guard input.network.contains(destination.host) else {
-      return Separation.metadata.contains { IPNetwork($0)?.contains(destination.host) == true } ? .metadata : .host
+      return MetadataService.contains(destination.host) ? .metadata : .host
     }
     let address = "\(destination.host)"
     var numbers = [Int(destination.port), 0]

@@ -17,7 +17,19 @@ extension ServicePlan {
     refuse += Self.chain("refuse", ["meta nfproto vmap @current", "ct state established accept", "drop"])
     // ICMP is rate-limited, so TCP gets a reset. One stray packet must not end a connection.
     refuse += Self.chain("answer", ["ct state invalid drop", "meta l4proto tcp reject with tcp reset", "reject"])
-    return refuse + (pool.map(translation) ?? "") + (input.directory.isClosed ? separation : "")
+    return refuse + Self.downloads + (pool.map(translation) ?? "") + (input.directory.isClosed ? separation : "")
+  }
+
+  /// The kernel sees where a download really goes, after any redirect, submodule or change of a name's address.
+  private static var downloads: String {
+    let barred = "meta skgid \(MetadataService.barredGroup) tcp dport != 53"
+    return chain(
+      "downloads",
+      [
+        "type filter hook output priority -150",
+        "\(barred) ip daddr \(list(MetadataService.ipv4)) reject with tcp reset",
+        "\(barred) ip6 daddr \(list(MetadataService.ipv6)) reject with tcp reset",
+      ])
   }
 
   private func translation(in pool: ServicePool) -> String {
@@ -101,7 +113,7 @@ extension ServicePlan {
         "ip daddr \(input.network) goto to_task",
         "meta l4proto { icmp, ipv6-icmp } accept",
         "ip6 daddr fe80::/10 goto refuse",
-        "ip daddr \(Self.list(Separation.metadata)) goto to_metadata",
+        "ip daddr \(Self.list(MetadataService.ipv4)) goto to_metadata",
         "ip daddr @hosts goto to_host",
         "fib daddr type local goto to_host",
       ])

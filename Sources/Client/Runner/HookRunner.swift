@@ -8,6 +8,7 @@ import Workload
 final class HookRunner {
   private let loop: Loop
   var nodeCredentials: NodeCredentials?
+  var privateNetwork: PrivateNetworkShell?
   private let settings: RunnerSettings
   private let removal: AllocationRemoval
   private let report: (TaskID, HookOutcome) -> Void
@@ -46,7 +47,10 @@ final class HookRunner {
 
   func perform(_ hook: TaskHook, for id: TaskID, in task: (any DriverTask)?) {
     switch hook {
-    case .download(let artifact): queue.append(FetchRequest(id, artifact, settings))
+    case .download(let artifact):
+      var request = FetchRequest(id, artifact, settings)
+      request.barsMetadata = privateNetwork?.barsMetadata(to: artifact.job) == true
+      queue.append(request)
     case .fetchDisk(let url, let token, let nodeKey, let tasks):
       var request = FetchRequest(id, Artifact(source: url, destination: ""), settings)
       if !token.isEmpty { request.artifact.headers["X-Nomad-Token"] = token }

@@ -195,6 +195,7 @@ public final class TaskRunner {
     }
     images = ImageStore(settings, on: loop)
     privateNetwork = try PrivateNetworkShell(settings, on: loop)
+    hooks.privateNetwork = privateNetwork
     privateNetwork?.tasks = { [unowned self] in tasks.mapValues(\.processes) }
     images.garbageCollector.expected = { [unowned self] in
       Set((Array(tasks.keys) + awaitingConfig.keys).map(ContainerRequest.name))
@@ -284,6 +285,7 @@ public final class TaskRunner {
         self?.report(id, .checked(number: number, $0))
       }
       checks[checkCount] = check
+      check.barsMetadata = { [privateNetwork] in privateNetwork?.barsMetadata(to: request.job) == true }
       check.begin(in: tasks[id], lookups: checkLookups)
     case .findPorts(let id, let inGroupNetwork):
       let request = PortSearch.Request(task: id, processes: tasks[id]?.processes, inGroupNetwork: inGroupNetwork)

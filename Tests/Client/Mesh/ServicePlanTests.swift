@@ -79,6 +79,18 @@ private struct Region {
     #expect(region.follow()?.address == before[0].address)
   }
 
+  @Test(arguments: [
+    ("192.0.2.2", ["192.0.2.2"]), ("0.0.0.0", ["10.0.0.2", "192.0.2.2"]), ("10.0.0.2", ["10.0.0.2", "192.0.2.2"]),
+  ])
+  func `a public port is open only at the addresses that lead to it`(bound: String, open: [String]) throws {
+    var region = try Region()
+    region.run("web", at: "10.92.3.2", on: 1)
+    region.input.members[1].endpoints = ["10.0.0.2:4649"]
+    region.shard.allocations[0].ports = [AllocatedPort("", value: 2049, to: 80, hostIP: bound)]
+    region.follow()
+    #expect(Separation(region.plan).publicPorts.filter { $0.number == 2049 }.map(\.address).sorted() == open)
+  }
+
   @Test func `only so many addresses rest`() throws {
     var region = try Region()
     for number in 0...ServiceDirectory.restingMax { region.run("s\(number)", at: "10.92.3.2", on: 1) }

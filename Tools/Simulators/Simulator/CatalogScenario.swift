@@ -108,8 +108,10 @@ public final class CatalogScenario: Scenario {
       if let subnet = node.attribute(PrivateNetwork.Attribute.subnet) {
         expected.append("\(node.id) \(subnet) \(node.attribute(PrivateNetwork.Attribute.endpoints) ?? "")")
         for allocation in state.allocations(on: node.id) where !allocation.clientStatus.hasEnded {
-          expected.append(
-            "\(allocation.id) \(allocation.jobKey.id) \(allocation.resources()?.ports.map(\.value) ?? [])")
+          // The port is on the host's own address, so it is listed only while the task runs.
+          let isRunning = allocation.taskStates().values.contains { $0.state == .running }
+          let ports = isRunning ? allocation.resources()?.ports ?? [] : []
+          expected.append("\(allocation.id) \(allocation.jobKey.id) \(ports.map(\.value))")
         }
       }
     }
@@ -124,7 +126,7 @@ public final class CatalogScenario: Scenario {
       var found = shards.flatMap(\.hosts).map { "\($0.id) \($0.isReachable)" }
       found += shards.flatMap(\.instances).map { Self.text($0.registration, $0.host.isReachable) }
       found += follower.machine.members.map { "\($0.nodeID) \($0.subnet) \($0.endpoints.joined())" }
-      found += shards.flatMap(\.allocations).map { "\($0.id) \($0.job.id) \($0.ports.map(\.value))" }
+      found += shards.flatMap(\.allocations).map { "\($0.id) \($0.job.id) \(Set($0.ports.map(\.value)).sorted())" }
       for job in shards.flatMap(\.jobs) {
         found += job.services.map { "\(job.key.id) \($0.name) \(JobAccess.tagPrefix)\($0.callers.map(\.id).joined())" }
       }

@@ -57,6 +57,7 @@ extension TaskPreparation {
     for (name, value) in block.headers { artifact.headers[name] = replacing(value) }
     artifact.isInsecure = block.isInsecure
     artifact.owner = block.changesOwner && !task.user.isEmpty ? task.user : fileOwner
+    artifact.job = job.accessKey
     return artifact
   }
 

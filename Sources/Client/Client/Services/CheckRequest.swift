@@ -33,6 +33,8 @@ public struct CheckRequest: Hashable, Sendable {
   public var grpcService = ""
   /// The program of a script check, with its arguments.
   public var command: [String] = []
+  /// The `accessKey` of the job that asks for it.
+  public var job = JobKey()
 
   /// Only this much of a response body or of a script's output is kept.
   public static let outputBytesMax = 3 << 10

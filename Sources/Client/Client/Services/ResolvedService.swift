@@ -116,6 +116,7 @@ struct ResolvedService: Hashable, Sendable {
         check, of: self, scope: preparation.task.name, host: target.host, port: target.port,
         text: check.type == "script" ? inScript.replacing : text)
       defined.servingTask = block.task
+      defined.request.job = preparation.job.accessKey
       checks.append(defined)
     }
     if block.provider != "nomad" { consul = ConsulService(self, block, preparation, text: text) }

@@ -21,7 +21,7 @@ struct ServiceCheck: Hashable, Sendable {
   let restartLimit: Int64
   let restartsOnWarnings: Bool
   let grace: Interval
-  private(set) var request: CheckRequest
+  var request: CheckRequest
 
   var countsForHealth: Bool { onUpdate != "ignore" }
 

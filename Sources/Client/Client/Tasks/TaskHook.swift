@@ -74,6 +74,8 @@ public struct Artifact: Hashable, Sendable {
   public var isInsecure = false
   /// Empty: the agent's user.
   public var owner = ""
+  /// The `accessKey` of the job that asks for it.
+  public var job = JobKey()
 
   public init(source: String, destination: String) {
     self.source = source

@@ -3,6 +3,7 @@ import Client
 import Crypto
 import GRPC
 import HTTP
+import Mesh
 import Reactor
 import Workload
 
@@ -20,6 +21,8 @@ final class CheckContexts {
 
 /// Runs one check once.
 final class CheckProbe {
+  /// Asked only if the check leads to the metadata service.
+  var barsMetadata: () -> Bool = { false }
   private let request: CheckRequest
   private let loop: Loop
   private var completion: ((CheckOutcome) -> Void)?
@@ -82,6 +85,10 @@ final class CheckProbe {
 
   private func connect(to host: IPAddress) {
     guard completion != nil else { return }
+    if MetadataService.contains(host), barsMetadata() {
+      if let next = otherHosts.popFirst() { return connect(to: next) }
+      return end("the metadata service is closed to this job; the operator can open it with 'nomad network allow'")
+    }
     let connection = PipeEndpoint(on: loop, isTCP: true) {
       self.received($0)
     } ended: {

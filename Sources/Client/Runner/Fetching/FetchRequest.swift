@@ -18,6 +18,8 @@ struct FetchRequest {
   var nodeKey = ""
   /// Whether the source is the path of an `ImageArchive`.
   var isImageArchive = false
+  /// Whether the download must not reach the metadata service.
+  var barsMetadata = false
 
   static let variable = "NOMADD_FETCH"
 
@@ -49,6 +51,7 @@ struct FetchRequest {
     credentials = NodeCredentials(json["credentials"])
     nodeKey = text("nodeKey")
     isImageArchive = json["image"]?.bool == true
+    barsMetadata = json["barsMetadata"]?.bool == true
   }
 
   /// The command that carries out this request.
@@ -71,7 +74,7 @@ struct FetchRequest {
       "insecure": .bool(artifact.isInsecure), "downloadBytes": .integer(limits.downloadBytesMax),
       "unpackedBytes": .integer(limits.unpackedBytesMax), "unpackedFiles": .integer(limits.unpackedFilesMax),
       "disk": .array(diskTasks.map(JSONValue.string)), "credentials": credentials?.json ?? .null,
-      "nodeKey": .string(nodeKey), "image": .bool(isImageArchive),
+      "nodeKey": .string(nodeKey), "image": .bool(isImageArchive), "barsMetadata": .bool(barsMetadata),
     ]
     return json.text()
   }

@@ -2,6 +2,7 @@ import Base
 import Client
 import Descriptors
 import Glibc
+import Mesh
 import Reactor
 import Workload
 
@@ -91,14 +92,25 @@ struct Fetcher {
   }
 
   private func fetchArtifact(in stage: String) throws(TaskFailure) {
+    let group = getgid()
+    try changeGroup(to: MetadataService.barredGroup)
     if source.isGit { try clone(in: stage) }
     let result = try source.isGit ? selectSubpath() : fetchFile()
+    try changeGroup(to: group)
+    if request.barsMetadata { try FileTree.inspect(result, owner: (user: .max, group: group)) }
     let owner = try owner()
     try FileTree.inspect(result, owner: owner)
     try checkLinks(in: result)
     try directory.withParent(of: request.artifact.destination, owner: owner) { parent, name throws(TaskFailure) in
       try FileTree.move(BytePath(result), to: BytePath(name), in: parent)
     }
+  }
+
+  /// The firewall knows the connections of `curl` and `git` by their group. `EINVAL` means a user namespace without
+  /// that group, in which they cannot be told apart.
+  private func changeGroup(to group: gid_t) throws(TaskFailure) {
+    guard request.barsMetadata, setgid(group) != 0, errno != EINVAL else { return }
+    throw TaskDirectory.failure("change to the group \(group)")
   }
 
   /// Rejects symlinks in an artifact that goes into another task's directory. The container engine mounts files from

@@ -185,6 +185,86 @@ def the_author_of_a_job_opens_nothing(site):
 
 
 @STEPS.add
+def declaring_the_port_of_a_daemon_public_opens_nothing(site):
+    """One task cannot start, and one runs without mapping the port. The ports beside them are really served."""
+    first, second = site.hosts
+    public = 'host_network = "public"\nstatic = '
+    jobs = {
+        "held": on(first) + group("held", public + "2049"),
+        "idle": on(second) + group("idle", public + "2049").replace('ports = ["http"]', ""),
+        "served": on(first) + group("bridged", public + "8081\nto = 5432", BRIDGE)
+        + group("process", public + "8082", driver="raw_exec", script=f"{SERVE} -fp 8082")}
+    served = {f"{first.address}:{port}": "public" for port in (8081, 8082)}
+    site.targets |= served
+    try:
+        for name, text in jobs.items():
+            site.submit(name, text, "guests")
+        eventually(lambda: expect(sum(each["JobID"] in jobs for each in site.running()), 3), 90, 1)
+        site.check(ALLOWED, {"blog", "cron"})
+    finally:
+        for target in served:
+            del site.targets[target]
+        site.server.run(f"nomad job stop -detach -purge -namespace guests {' '.join(jobs)}")
+
+
+@STEPS.add
+def a_tenant_needs_the_operator_for_a_container_on_the_hosts_network(site):
+    def token(option):
+        output = site.server.run(f"nomad acl token create -json -policy deployer {option} 2>/dev/null")
+        return json.loads(output)["SecretID"]
+
+    def run(secret, text, status=0):
+        return site.server.run(f"NOMAD_TOKEN={secret} nomad job run -detach -namespace guests - 2>&1", status,
+                               answer=f'job "spy" {{\ndatacenters = ["nowhere"]\n{text}}}\n')
+
+    def container(mode):
+        return group("spy").replace("image =", f'network_mode = "{mode}"\nimage =')
+
+    tenant, warning = token("-namespace guests"), "outside the separation"
+    remedy = "nomad network allow -namespace guests spy jobs hosts metadata"
+    for mode in ("host", "${meta.mode}"):
+        expect_in(run(tenant, container(mode), 1), remedy)
+    expect(warning in run(tenant, container("bridge")), False)
+    expect_in(run(tenant, group("spy", driver="exec")), warning)
+    expect_in(run(token(""), container("host")), warning)
+    site.server.run(remedy)
+    expect(warning in run(tenant, container("host")), False)
+    site.server.run("nomad network revoke -namespace guests spy hosts")
+    expect_in(run(tenant, container("host"), 1), remedy)
+    site.server.run("nomad job stop -detach -purge -namespace guests spy")
+
+
+@STEPS.add
+def artifacts_and_checks_reach_the_metadata_service_only_if_their_job_may(site):
+    def fetching(name, path):
+        artifact = f'artifact {{\nsource = "http://{site.cloud.address}/{path}"\n}}\n'
+        retry = 'restart {\nattempts = 100\ndelay = "2s"\n}\n'
+        return group(name, driver="raw_exec", script="sleep 999").replace("config {", artifact + retry + "config {")
+
+    def shows(name, command, text):
+        def attempt():
+            found = site.server.api("/v1/job/fetch/allocations")
+            identifier = "".join(each["ID"] for each in found if each["TaskGroup"] == name)
+            expect_in(site.server.run(command.format(identifier)), text)
+
+        eventually(attempt, 60, 1)
+
+    site.cloud.run("mkdir local/www/cgi-bin && cd local/www/cgi-bin && cat >away && chmod +x away", answer=(
+        f"#!/bin/sh\nprintf 'HTTP/1.0 302 Found\\r\\nLocation: http://{METADATA}/\\r\\n\\r\\n'\n"))
+    check = 'check {\ntype = "http"\npath = "/"\ninterval = "1s"\ntimeout = "1s"\n}'
+    direct = fetching("direct", "index.html").replace("to = 5432", "static = 80").replace(
+        "service {", f'service {{\naddress = "{METADATA}"\n{check}')
+    site.submit("fetch", on(site.server) + direct + fetching("led", "cgi-bin/away"))
+    shows("direct", "nomad alloc exec -i=false {} stat -c %u:%g local/index.html", "0:0")
+    shows("direct", "nomad alloc checks {}", "closed to this job")
+    shows("led", "nomad alloc status {}", f"connect to {METADATA}")
+    site.server.run("nomad network allow fetch metadata")
+    shows("direct", "nomad alloc checks {}", "http ok")
+    shows("led", "nomad alloc fs {} led/local/away", PAGE)
+    site.server.run("nomad job stop -detach -purge fetch")
+
+
+@STEPS.add
 def a_service_with_a_foreign_address_leads_nowhere(site):
     stolen = {name: target.split(":") for target, name in site.targets.items()
               if name in ("db", "db-admin", "metadata", "host")}

@@ -168,6 +168,9 @@ public final class PrivateNetworkShell {
     saved.leases.begin(task.id.leaseName, with: ports)
   }
 
+  /// Whether the job's artifacts and checks must stay away from the metadata service. They must while that is unknown.
+  func barsMetadata(to job: JobKey) -> Bool { saved.directory?.opensMetadata(to: job) != true }
+
   func release(_ id: TaskID, hasFailed: Bool) {
     saved.leases.end(id.leaseName, hasFailed: hasFailed)
     // A failed start changes nothing in the catalog, and the rules would go on leading to its address.

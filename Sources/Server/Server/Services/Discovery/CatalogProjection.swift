@@ -156,6 +156,7 @@ struct CatalogProjection: Sendable {
     var row: AllocationAddresses?
     if let allocation = state.allocation(id), let node = allocation.nodeID, let subnet = subnets[NodeID(node)] {
       row = AllocationAddresses(allocation, in: subnet)
+      row?.removeUnservedPorts(of: allocation, in: subnet)
     }
     let key = row.map { CatalogStore.Key(list: .allocations, name: ScopedName($0.id, in: $0.job.namespace)) }
     if let known = exchange(&allocationKeys[id], with: key) ?? key { set(known, to: row) }

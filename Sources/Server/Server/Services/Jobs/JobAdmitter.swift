@@ -285,6 +285,9 @@ struct JobAdmitter: Sendable {
     validationResult.warnings += AmbiguousNames.warnings(for: job, in: state)
     validationResult.warnings += SeparationService.warnings(for: job, by: submitter, hasNetwork: hasNetwork, in: state)
     var errors = validationResult.errors + PublicPorts.refusals(of: job) + JobAccess.problems(in: job)
+    let onHost = HostNetworkUse(of: job, by: submitter, hasNetwork: hasNetwork, in: state)
+    validationResult.warnings += onHost.warnings
+    errors += onHost.errors
     // The default identity is accepted by the API whatever its audience, and is recognised by this suffix of its `sub`
     // claim.
     var identities = job.groups.flatMap { $0.tasks }.flatMap { $0.identities }

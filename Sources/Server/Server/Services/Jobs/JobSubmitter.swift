@@ -20,6 +20,9 @@ struct JobSubmitter: Sendable {
     caller.rights.allows(anyOf: [.readJob, .submitJob, .planJob], in: namespace)
   }
 
+  /// Whether the permission holds only in certain namespaces. No rule but `*` matches the name that is tried.
+  var isLimitedToNamespaces: Bool { !caller.may(permission, on: Caller.Target(namespace: ".")) }
+
   /// Checks the capability that `PolicyOverride` needs, although the flag has no other effect in nomadd.
   func requireOverride(in namespace: String) throws(JobRejection) {
     try require(.namespace([.sentinelOverride]), in: namespace)
@@ -29,6 +32,7 @@ struct JobSubmitter: Sendable {
   func hasSameRights(as current: Caller, about subjects: [PendingWrites.Subject]) -> Bool {
     let other = JobSubmitter(caller: current, permission: permission, author: author)
     let permissions: [Permission] = [permission, .namespace([.sentinelOverride])]
+    guard isLimitedToNamespaces == other.isLimitedToNamespaces else { return false }
     return subjects.allSatisfy { subject in
       guard case .namespace(let name) = subject else { return true }
       let target = Caller.Target(namespace: name)

@@ -109,7 +109,8 @@ extension NamespaceCapabilities {
     return "a group without a network block has the mode \"host\"; add a block with a mode that is allowed"
   }
 
-  private func refusal(ofConfig config: NameMap<DriverValue>, driver: String) -> String? {
+  /// Why the `config` of a container could give it a network that is not allowed, with a remedy; nil if it cannot.
+  func refusal(ofConfig config: NameMap<DriverValue>, driver: String) -> String? {
     // The client interpolates keys and values, so one that contains a variable can evaluate to anything.
     let isTemplate = { (text: String) in text.utf8.contains(UInt8(ascii: "{")) }
     if let key = config.names.first(where: isTemplate) {
