@@ -1,12 +1,11 @@
 extension IPAddress: CustomStringConvertible {
   /// Parses dotted IPv4 and every RFC 4291 spelling of IPv6, with an optional numeric zone (`fe80::1%2`). No brackets.
   public init?(_ text: some StringProtocol) {
-    if text.contains(":") {
-      guard let value = Self.parse6(text) else { return nil }
-      self = value
-    } else {
-      guard let value = Self.parse4(text) else { return nil }
+    if let value = Self.parse4(text) {
       self = .v4(value)
+    } else {
+      guard text.contains(":"), let value = Self.parse6(text) else { return nil }
+      self = value
     }
   }
 
@@ -37,17 +36,23 @@ extension IPAddress: CustomStringConvertible {
   }
 
   private static func parse4(_ text: some StringProtocol) -> UInt32? {
-    let parts = text.split(separator: ".", omittingEmptySubsequences: false)
-    guard parts.count == 4 else { return nil }
     var value: UInt32 = 0
-    for part in parts {
-      // One to three ASCII digits without a leading zero, which other parsers would read as octal.
-      guard (1...3).contains(part.utf8.count), part.utf8.allSatisfy({ $0 >= 48 && $0 <= 57 }),
-        let octet = UInt8(part), part.utf8.count == 1 || part.utf8.first != 48
-      else { return nil }
-      value = value << 8 | UInt32(octet)
+    var octet: UInt32?
+    var dots = 0
+    // A node parses every address of the catalog, and the generic view is many times slower.
+    for byte in String(text).utf8 {
+      if byte == UInt8(ascii: "."), dots < 3, let finished = octet.take() {
+        value = value << 8 | finished
+        dots += 1
+        continue
+      }
+      // Other parsers would read a number with a leading zero as octal.
+      guard (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte), octet != 0 else { return nil }
+      let next = (octet ?? 0) * 10 + UInt32(byte - UInt8(ascii: "0"))
+      guard next <= 255 else { return nil }
+      octet = next
     }
-    return value
+    return dots == 3 ? octet.map { value << 8 | $0 } : nil
   }
 
   private static func parse6(_ text: some StringProtocol) -> IPAddress? {
