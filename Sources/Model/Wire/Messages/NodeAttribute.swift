@@ -15,4 +15,6 @@ extension NodeAttribute {
   /// Every nomadd client has this attribute, and no Nomad client. The name `push` refers to `ServersChanged`, the first
   /// of the extensions that it announces.
   public static let nomaddMarker = NodeAttribute("nomadd.push", "1")
+  /// Marks a simulated client that may have no connection of its own, so that servers cannot call it.
+  public static let sharedConnection = NodeAttribute("nomadd.shared_connection", "1")
 }

@@ -17,7 +17,7 @@ import types
 
 import pytest
 
-from harness import Failure, eventually, expect, in_turn, marks, sandbox, side_by_side
+from harness import Failure, eventually, expect, in_turn, marks, sandbox, side_by_side, wait
 
 from .chart import draw
 from .servers import chosen_sizes
@@ -76,7 +76,8 @@ class Removals:
         due = time.monotonic()
         for each in instances:
             for resolver in self.pending:
-                expect(self.is_listed(each, resolver), True)
+                if not self.is_listed(each, resolver):
+                    raise Failure(f"DNS lacks {each}, and has {resolver.addresses(self.name(each))}")
             for queue in self.pending.values():
                 queue.append((each, time.monotonic()))
             self.site.ask(f"service/{each['ServiceName']}/{each['ID']}?namespace={each['Namespace']}", method="DELETE")
@@ -97,6 +98,9 @@ class Removals:
 def measure_fleet(programs, tools, nodes, real, rate, seconds):
     site, count = Site(programs), rate * seconds
     run = site.start_fleet(types.SimpleNamespace(bin=tools), f"-c {nodes} -allocations 10 -R 0 -followers 0").run
+    # Deployments that still end would count as the cost of the server alone.
+    wait("the fleet's deployments", lambda: all(
+        each["Status"] == "successful" for each in site.ask(f"deployments?namespace={run}")), 120, 1)
     # The services take turns, and each keeps an instance.
     services = [site.ask(f"service/{run}-{number}?namespace={run}")[1:] for number in range(min(nodes, 2 * count))]
     instances = list(itertools.chain(*zip(*services)))

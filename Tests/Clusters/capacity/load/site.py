@@ -74,6 +74,10 @@ class Site:
         host.prepare(programs)
         self.server, self.hosts, self.resolvers = host.Host("server"), [], []
         self.server.run(f"ip route add default via {sandbox.ADDRESS}; nomadd init")
+        # Each simulated client needs a connection of its own, or a server of 0.1.0 takes its instances out of DNS.
+        (self.server.config / "limits.hcl").write_text("limits {\n  rpc_max_conns_per_client = 0\n}\n")
+        self.server.kill()
+        self.server.start()
         # This waits for the root key, whose making must not be measured.
         self.server.ask("nomad var put -force root-key is=there")
         self.pid = int(self.server.run("cat /run/agent"))

@@ -70,8 +70,12 @@ final class FleetClient {
     var options = writeOptions
     options.authToken = introduction
     var body: [UInt8] = []
-    fleet.scope.node(number, id: id, secret: secret, slots: slots, version: fleet.cluster.servers[0].build)
-      .encodeRegister(options, into: &body)
+    var node = fleet.scope.node(number, id: id, secret: secret, slots: slots, version: fleet.cluster.servers[0].build)
+    // After a failure, all clients may go to one server.
+    if fleet.servers.contains(where: { $0.connectionsMax < fleet.plan.sizes.max() ?? 0 }) {
+      node.attributes.append(.sharedConnection)
+    }
+    node.encodeRegister(options, into: &body)
     fleet.perform(nil, due: loop.now) { [self] answered in
       call(.nodeRegister, body) { result in
         answered(result.mapError { BenchFailure($0.description, isFinal: $0.description.contains("max_nodes")) })

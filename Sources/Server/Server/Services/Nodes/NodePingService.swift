@@ -57,7 +57,8 @@ struct NodePingService: Service {
     var chosen = Array(suspectNodes.sorted().prefix(Self.nodesPerRound))
     next = state.forEachNode(from: next ?? NodeID(high: 0, low: 0), limit: Self.nodesPerRound) { node in
       // Nomad's clients would log an error for each ping.
-      guard node.status == Node.ready, node.runsNomadd, !chosen.contains(node.id)
+      guard node.status == Node.ready, node.runsNomadd, !chosen.contains(node.id),
+        node.attribute(NodeAttribute.sharedConnection.name) == nil
       else { return }
       if state.allocations(on: node.id).contains(where: \.takesRequests) || node.unresponsiveSince != nil {
         chosen.append(node.id)
