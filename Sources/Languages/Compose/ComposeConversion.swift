@@ -11,7 +11,7 @@ public struct ComposeHost {
     case other
   }
 
-  /// The directory that gets the new files, and in which `job run` will read them.
+  /// The directory in which the job will be parsed and its images built.
   public var directory: String
   public var environment: [String: String]
   public var entry: (String) -> Entry
@@ -60,29 +60,64 @@ public struct ComposeError: Error, Equatable, CustomStringConvertible {
   init(_ text: String, at place: ComposePlace?) { description = place.map { "\($0): \(text)" } ?? text }
 }
 
-/// A Compose application as a job file, with the files and commands that it needs.
+/// A Compose application as a job, with what must exist before it runs. The same files give the same result in every
+/// checkout.
 public struct ComposeConversion {
-  /// A file to write into the host's `directory`.
-  public struct File {
+  /// An item of the variable at `variablePath`.
+  public struct Secret: Equatable, Sendable {
     public let name: String
-    public let text: String
-    /// Whether only its owner may read it.
-    public var isSecret = false
+    public let value: String
+    /// The services that read it. Each is a group with a task, both of the service's name.
+    public let readers: [String]
   }
 
-  /// The job file comes first.
-  public let files: [File]
+  /// A dynamic host volume.
+  public struct Volume: Equatable, Sendable {
+    public let name: String
+    /// HCL, as `volume create` takes it.
+    public let specification: String
+    /// The name of an earlier volume, on whose node this one has to be.
+    public let companion: String?
+  }
+
+  /// An image to build and push.
+  public struct Build: Hashable, Sendable {
+    /// Its name in the job.
+    public let image: String
+    /// The words after `docker`, from `build` on, for the host's `directory`.
+    public let arguments: [String]
+    /// The secret build arguments, which `arguments` only names. The engine needs them in its environment.
+    public let environment: [String: String]
+  }
+
+  /// A host name that the ingress sends to a service.
+  public struct Route: Hashable, Sendable {
+    public let service: String
+    public let host: String
+  }
+
+  /// The job's name.
+  public let name: String
+  /// The job in HCL. It reads mounted files by their paths from the host's `directory`.
+  public let job: String
+  /// `nomad/jobs/NAME`.
+  public let variablePath: String
+  public let secrets: [Secret]
+  public let volumes: [Volume]
+  public let builds: [Build]
+  public let routes: [Route]
   /// What was left out or works differently, each as `compose.yaml:12, 30: sentence`.
   public let notes: [String]
-  /// Lines for a shell that start the application. They hold no secret.
-  public let commands: [String]
 
   /// Merges `paths` as `docker compose -f` does; a folder stands for the files that Compose would find in it.
-  /// `jobFile` defaults to `PROJECT.nomad.hcl`. Throws a `ComposeError`.
-  public static func convert(_ paths: [String], jobFile: String? = nil, on host: ComposeHost) throws -> Self {
+  /// `name` replaces the project's name. `hosts`, each `[SERVICE[:PORT]=]NAME`, replace the host names in the files.
+  /// Throws a `ComposeError`.
+  public static func convert(_ paths: [String], name: String? = nil, hosts: [String] = [], on host: ComposeHost) throws
+    -> Self
+  {
     var loader = ComposeLoader(host: host)
-    let project = try loader.project(paths)
-    return try ComposeConverter(project, notes: loader.notes, host: host).conversion(jobFile: jobFile)
+    let project = try loader.project(paths, named: name)
+    return try ComposeConverter(project, notes: loader.notes, host: host).conversion(hosts: hosts)
   }
 }
 

@@ -21,7 +21,7 @@ struct ComposeLoader {
     variables = ComposeVariables(host.environment)
   }
 
-  mutating func project(_ given: [String]) throws -> ComposeProject {
+  mutating func project(_ given: [String], named wanted: String?) throws -> ComposeProject {
     let paths = given.flatMap { files(at: host.absolute($0, from: host.directory)) }
     guard let first = paths.first else { throw ComposeError("Name a Compose file.", at: nil) }
     let base = first.parentFolder
@@ -32,12 +32,16 @@ struct ComposeLoader {
       try variables.expand(own, &notes)
       name = try own.string()
     }
-    name = (variables.values["COMPOSE_PROJECT_NAME"] ?? name).lowercased().filter { $0.isOfName || $0 == "-" }
+    name = wanted ?? variables.values["COMPOSE_PROJECT_NAME"] ?? name
+    name = name.lowercased().filter { $0.isOfName || $0 == "-" }
     name = name.slug.isEmpty ? "app" : String(name.drop { !$0.isAlphanumeric })
+    if let wanted, wanted != name {
+      throw ComposeError("A name has lower-case letters, digits, dashes and underscores. Try -name \(name).", at: nil)
+    }
     variables.values["COMPOSE_PROJECT_NAME"] = name
     let root = try load(paths, base: base, for: nil, depth: 0)
     if paths.count == 1, let path = override(of: first).map(host.relative) {
-      notes.add("This file was not read. To merge it, add: -from \(path)", at: ComposePlace(file: path, base: base))
+      notes.add("This file was not read. To merge it, name it too.", at: ComposePlace(file: path, base: base))
     }
     let active = variables.values["COMPOSE_PROFILES", default: ""].fields(",").map { $0.trimmed() }
     var services: [ComposeValue.Member] = []

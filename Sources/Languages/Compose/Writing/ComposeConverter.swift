@@ -1,5 +1,4 @@
 import Base
-import JSON
 import JobFile
 
 /// Makes a job of a Compose project, with one group for each service.
@@ -10,6 +9,7 @@ final class ComposeConverter {
   /// The services that the ingress replaces.
   let proxies: [ComposeService]
   var volumes: [ComposeVolume] = []
+  var routes: [ComposeConversion.Route] = []
   var secrets = ComposeSecrets()
   private var notes: ComposeNotes
 
@@ -49,7 +49,7 @@ final class ComposeConverter {
 
   func service(_ name: String) -> ComposeService? { services.first { $0.name == name } }
 
-  func conversion(jobFile: String?) throws -> ComposeConversion {
+  func conversion(hosts: [String]) throws -> ComposeConversion {
     secrets.ordinaryWords.formUnion([project.name] + services.flatMap { [$0.name, $0.repository] })
     for (name, value) in project.variables.uses { secrets.learn(name, value) }
     for (name, text) in services.flatMap({ $0.map("environment") }) { secrets.learn(name, text) }
@@ -59,35 +59,32 @@ final class ComposeConverter {
       note("By its name, \(service.name) runs once and ends. If not, give it restart: always.", at: service.value)
     }
     for service in try startOrder() { try readMounts(of: service) }
-    var commands = try services.flatMap(buildCommands).distinct
+    let builds = try services.compactMap(build).distinct
     var groups = JobText()
-    for service in services { try groups.block("group", service.name) { try writeGroup(service, to: &$0) } }
-
-    var files: [ComposeConversion.File] = []
-    if let file = secretsFile() {
-      files.append(file)
-      // The file is gone before a build could copy it into an image.
-      commands.insert("nomad var put -out none @\(file.name) && rm \(file.name)", at: 0)
+    var readers: [String: [String]] = [:]
+    for service in services {
+      var group = JobText()
+      try group.block("group", service.name) { try writeGroup(service, to: &$0) }
+      for item in secrets.read { readers[item, default: []].append(service.name) }
+      secrets.read = []
+      groups.append(group)
     }
-    for volume in volumes {
-      let file = "\(name(of: volume)).volume.hcl"
-      files.append(.init(name: file, text: try Self.formatted(specification(of: volume))))
-      commands.append("nomad volume create \(companion(of: volume).map { "-beside \(name(of: $0)) " } ?? "")\(file)")
-    }
-    let jobFile = jobFile ?? project.name + ".nomad.hcl"
-    commands.append("nomad job run " + jobFile.shellQuoted)
     noteTheRest()
 
     var job = JobText()
-    job.comment("Converted from \(project.root.place.file). The first start takes these commands:")
-    for command in commands { job.comment("  " + command) }
     job.block("job", project.name) { body in
       body.comment("Other jobs reach only a service that has the tag \"nomadd.allow=JOB\".")
       body.block("meta") { $0.set("nomadd_network", "closed") }
       body.append(groups)
     }
-    files.insert(.init(name: jobFile, text: try Self.formatted(job)), at: 0)
-    return ComposeConversion(files: files, notes: notes.lines, commands: commands)
+    return ComposeConversion(
+      name: project.name, job: try Self.formatted(job), variablePath: variablePath,
+      secrets: secrets.items.map { .init(name: $0.name, value: $0.value, readers: readers[$0.name] ?? []) },
+      volumes: try volumes.map {
+        .init(
+          name: name(of: $0), specification: try Self.formatted(specification(of: $0)),
+          companion: companion(of: $0).map(name))
+      }, builds: builds, routes: routes.distinct, notes: notes.lines)
   }
 
   private static func formatted(_ body: JobText) throws -> String {
@@ -98,18 +95,11 @@ final class ComposeConverter {
     }
   }
 
-  private func secretsFile() -> ComposeConversion.File? {
-    guard !secrets.items.isEmpty else { return nil }
-    if secrets.items.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) > Self.variableBytesMax {
-      note("The secrets exceed the 64 KiB of a variable. Move some to \(variablePath)/GROUP.", at: project.root)
-    }
-    let items = JSONObject(members: secrets.items.map { .init(name: $0.name, value: .string($0.value)) })
-    let variable: JSONValue = ["Path": .string(variablePath), "Items": .object(items)]
-    return .init(name: project.name + ".secrets.json", text: variable.text(pretty: true), isSecret: true)
-  }
-
   private func noteTheRest() {
     let root = project.root
+    if secrets.items.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) > Self.variableBytesMax {
+      note("The secrets exceed the 64 KiB of a variable. Take the passwords out of large mounted files.", at: root)
+    }
     for proxy in proxies {
       note("\(proxy.name) is left out with its settings, because the ingress takes its place.", at: proxy.value)
     }
@@ -178,9 +168,9 @@ final class ComposeConverter {
     return host.absolute(path, from: (build["context"] ?? build).place.base)
   }
 
-  private func buildCommands(of service: ComposeService) throws -> [String] {
-    guard let build = service["build"], let context = context(of: service) else { return [] }
-    var words = ["docker", "build", "-t", service.image]
+  private func build(of service: ComposeService) throws -> ComposeConversion.Build? {
+    guard let build = service["build"], let context = context(of: service) else { return nil }
+    var words = ["build", "-t", service.image]
     if let file = try build["dockerfile"]?.string() {
       words += ["-f", context.hasPrefix("/") ? host.relative(host.absolute(file, from: context)) : file]
     }
@@ -188,15 +178,15 @@ final class ComposeConverter {
     if let platform = try service["platform"]?.string() { words += ["--platform", platform] }
     // A copy, because the job does not need the secrets of a build.
     var secrets = secrets
+    var environment: [String: String] = [:]
     for (name, value) in build["args"]?.useMembers() ?? [] {
       guard let text = value.text ?? project.variables.values[name] else { continue }
       let isSecret = secrets.hiding(variable: name, text) != text
-      if isSecret { note("The build argument \(name) is not printed. Export it before you build.", at: value) }
+      if isSecret { environment[name] = text }
       words += ["--build-arg", isSecret ? name : "\(name)=\(text)"]
     }
-    let source = context.hasPrefix("/") ? host.relative(context) : secrets.hiding(context, owner: "GIT")
-    words.append(secrets.resolving(source) { name, _ in name })
-    return [words.map(\.shellQuoted).joined(separator: " "), "nomad image push " + service.image.shellQuoted]
+    words.append(context.hasPrefix("/") ? host.relative(context) : context)
+    return .init(image: service.image, arguments: words, environment: environment)
   }
 
   /// Only the image itself could tell for certain.

@@ -6,6 +6,8 @@ import Base
 /// between, a secret is a *mark*: a private-use character, which passes unchanged through all quoting.
 struct ComposeSecrets {
   private(set) var items: [(name: String, value: String)] = []
+  /// The names of the items that were asked for since the caller last emptied this.
+  var read: Set<String> = []
   /// The values that are looked for in every text, the longest first.
   private var known: [(name: String, value: String)] = []
   /// A password such as `postgres` is also the name of other things, which must not change with it.

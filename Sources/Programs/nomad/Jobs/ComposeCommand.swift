@@ -13,35 +13,36 @@ enum ComposeCommand {
     if let other = [FlagName.short, .connect, .template, .listTemplates, .tutorial].first(where: call.flags.isGiven) {
       return call.failWithUsage("-from cannot be combined with -\(other.rawValue)")
     }
+    let conversion: ComposeConversion
+    do {
+      conversion = try ComposeConversion.convert(call.flags.strings(.from), on: host(for: call))
+    } catch {
+      return call.fail("\(error)".withoutControls())
+    }
+    let file = call.arguments.first ?? conversion.name + ".nomad.hcl"
+    guard !call.system.exists(file) else { return call.fail("Nothing was written, because \(file) exists.") }
+    do throws(SystemError) {
+      try writeFile(call.system.absolute(file), Array(conversion.job.utf8), mode: 0o644)
+    } catch {
+      return call.fail("Failed to write \(file.goQuoted): \(error.text)")
+    }
+    call.console.print("Wrote \(file). Its secrets, volumes and images come from nomad deploy with the Compose file.")
+    if !conversion.notes.isEmpty {
+      let lines = conversion.notes.map { "\n  " + $0.withoutControls() }
+      call.console.print("\nWhat differs from Compose:" + lines.joined())
+    }
+    return 0
+  }
+
+  /// This machine, seen from the current directory.
+  static func host(for call: Invocation) -> ComposeHost {
     var host = ComposeHost(
       directory: call.system.currentDirectory, environment: call.system.environment(), entry: entry,
       read: { try? readFile($0) })
     host.refusalOfTag = { IngressProblem(ofTag: $0)?.description }
-    // The first of the printed commands reports an invitation that cannot be read.
+    // The first request to the cluster reports an invitation that cannot be read.
     host.namespace = call.environment("NOMAD_NAMESPACE") ?? (try? call.invitation())?.namespace ?? ""
-    let conversion: ComposeConversion
-    do {
-      conversion = try ComposeConversion.convert(call.flags.strings(.from), jobFile: call.arguments.first, on: host)
-    } catch {
-      return call.fail("\(error)".withoutControls())
-    }
-    let existing = conversion.files.map(\.name).filter(call.system.exists)
-    guard existing.isEmpty else {
-      return call.fail("Nothing was written. Move or delete these files first: \(existing.joined(separator: " "))")
-    }
-    for file in conversion.files {
-      do throws(SystemError) {
-        try writeFile(call.system.absolute(file.name), Array(file.text.utf8), mode: file.isSecret ? 0o600 : 0o644)
-      } catch {
-        return call.fail("Failed to write \(file.name.goQuoted): \(error.text)")
-      }
-      call.console.print("Wrote \(file.name)" + (file.isSecret ? ", which holds passwords. Do not commit it." : ""))
-    }
-    for (title, lines) in [("What differs from Compose", conversion.notes), ("To start it", conversion.commands)]
-    where !lines.isEmpty {
-      call.console.print("\n\(title):" + lines.map { "\n  " + $0.withoutControls() }.joined())
-    }
-    return 0
+    return host
   }
 
   /// What to say of a file that is no job, if it is a Compose file.
@@ -52,8 +53,7 @@ enum ComposeCommand {
     guard isYAML || lines.contains(where: { $0.starts(with: "services:".utf8) }),
       !lines.contains(where: { $0.starts(with: "job ".utf8) })
     else { return nil }
-    return "This looks like a Compose file, not a job file. Convert it with: nomad job init -from "
-      + (path == "-" ? "compose.yaml" : path)
+    return "This looks like a Compose file, not a job file. Run it with: nomad deploy"
   }
 
   private static func entry(at path: String) -> ComposeHost.Entry {
