@@ -14,6 +14,8 @@ public struct DryRunSnapshot<Base: SchedulerSnapshot>: SchedulerSnapshot {
   public var index: UInt64 { base.index }
   public var settings: SchedulerSettings { base.settings }
   public var fleet: Fleet { base.fleet }
+  /// Always true.
+  public var isDryRun: Bool { true }
 
   /// The substituted job for its own key, and the stored job for any other.
   public func job(_ key: JobKey) -> Job? { key == job.key ? job : base.job(key) }

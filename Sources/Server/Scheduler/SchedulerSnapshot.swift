@@ -8,6 +8,8 @@ public protocol SchedulerSnapshot {
   var settings: SchedulerSettings { get }
   /// All nodes, with their free capacity.
   var fleet: Fleet { get }
+  /// Whether the plan is only shown. It then includes the changes of groups that would have to wait.
+  var isDryRun: Bool { get }
 
   func job(_ key: JobKey) -> Job?
   /// The versions of the job that are still stored, in any order.
@@ -26,6 +28,8 @@ public protocol SchedulerSnapshot {
 }
 
 extension SchedulerSnapshot {
+  /// By default a plan is carried out.
+  public var isDryRun: Bool { false }
   /// By default there are no CSI volumes.
   public func csiOffer(_ key: ScopedName) -> CSIOffer? { CSIOffer() }
 }

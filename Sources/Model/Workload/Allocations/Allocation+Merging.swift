@@ -26,6 +26,10 @@ extension Allocation {
       new.clientStatus = old.clientStatus
       new.clientDescription = old.clientDescription
     }
+    // It ended while the plan that moves it to another deployment was on its way, so its client will not report again.
+    if new.deploymentID != old.deploymentID, old.isDone || (old.clientStatus == .failed && old.isStep) {
+      new.setHealth(old.isDone, timestamp: GoTime(new.modifyTime), at: index)
+    }
     return new
   }
 
@@ -72,6 +76,9 @@ extension Deployment {
   /// Updates the counts for one allocation. Every server does this on each write.
   public mutating func accountFor(_ new: Allocation, replacing old: Allocation?, at index: UInt64) {
     guard new.deploymentID == id, var group = groups[new.groupName] else { return }
+    defer {
+      releaseDependants(of: new.groupName, isRunning: new.clientStatus == .running, at: new.modifyTime, index: index)
+    }
     let wasInDeployment = old?.deploymentID == id
     if !wasInDeployment {
       group.placed += 1
@@ -104,6 +111,7 @@ extension Deployment {
       group.isPromoted = true
       if group.progressDeadline > .zero { group.requireProgressBy = GoTime(time + group.progressDeadline) }
       groups[name] = group
+      releaseDependants(of: name, isRunning: false, at: time, index: index)
     }
     if status == .running { statusDescription = runningDescription }
     modifyTime = time

@@ -91,11 +91,7 @@ public struct Deployment: Record, Hashable, Sendable {
   }
 
   /// Every group has its desired number of healthy allocations, and none awaits promotion.
-  public var isComplete: Bool {
-    groups.values.allSatisfy {
-      $0.healthy >= max($0.desiredTotal, $0.desiredCanaries) && ($0.desiredCanaries == 0 || $0.isPromoted)
-    }
-  }
+  public var isComplete: Bool { groups.values.allSatisfy(\.isRolledOut) }
 }
 
 extension Deployment {

@@ -27,6 +27,10 @@ public struct DeploymentGroup: Record, Hashable, Sendable {
   public var healthy = 0
   /// How many of the deployment's allocations were found unhealthy.
   public var unhealthy = 0
+  /// The dependencies that are not met yet, each as `GroupOrder.Dependency.text`. nomadd only.
+  public var waitsFor: [String] = []
+  /// Whether the group was held, and no longer is. nomadd only.
+  public var isReleased = false
 
   /// Takes `auto_revert`, `auto_promote` and `progress_deadline` from the block; all counts are 0.
   public init(_ update: UpdateStrategy) {
@@ -47,7 +51,9 @@ public struct DeploymentGroup: Record, Hashable, Sendable {
     field("PlacedCanaries", &placedCanaries)
     field("ProgressDeadline", &progressDeadline)
     field("Promoted", &isPromoted)
+    field("Released", &isReleased, .omitEmpty)
     field("RequireProgressBy", &requireProgressBy)
     field("UnhealthyAllocs", &unhealthy)
+    field("WaitsFor", &waitsFor, .omitEmpty)
   }
 }

@@ -2,7 +2,7 @@ import JSON
 import Wire
 
 extension JobDefinition {
-  private static var restartKey: String { "nomadd_restart" }
+  static var restartKey: String { "nomadd_restart" }
 
   /// The number of the version that the last rolling restart has made; nil before the first. It is kept in `meta`,
   /// because Nomad's servers store that too, and also replace every allocation when it changes.

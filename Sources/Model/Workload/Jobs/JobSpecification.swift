@@ -30,12 +30,14 @@ public final class JobSpecification: Sendable {
     let groups: [JobGroup]
     let groupNames: [String]
     let header: JobHeader
+    let order: GroupOrder
 
     init(_ definition: JobDefinition) {
       self.definition = definition
       groups = definition.groups
       groupNames = groups.map { $0.name }
       header = JobHeader(definition)
+      order = GroupOrder(["", "service"].contains(definition.typeName) ? groups : [])
     }
   }
 
@@ -84,6 +86,8 @@ public final class JobSpecification: Sendable {
   public var definition: JobDefinition { decoded.definition }
   /// In the order of the job.
   public var groups: [JobGroup] { decoded.groups }
+  /// Which groups wait for others, and which may end. Empty unless this is a service job.
+  public var order: GroupOrder { decoded.order }
 
   /// The fields that lists show and that decide how a job is scheduled.
   var header: JobHeader { decoded.header }

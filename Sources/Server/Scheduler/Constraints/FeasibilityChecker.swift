@@ -31,6 +31,9 @@ struct FeasibilityChecker {
     // microseconds.
     var constraints = job.constraints + group.constraints + group.tasks.flatMap { $0.constraints }
     constraints += NomadOnlyFeature.constraints(for: group)
+    if job.specification.order.ends(group.name) {
+      constraints.append(Constraint(left: "${attr.\(GroupOrder.attribute.name)}", operand: "is_set", right: ""))
+    }
     let all = constraints.filter { !Self.distinctOperands.contains($0.operand) }.map(Condition.init)
     conditions = all.filter { !$0.isUnique }
     uniqueConditions = all.filter(\.isUnique)

@@ -28,6 +28,7 @@ struct DeploymentPlan {
     let canaries: Int
     /// Whether allocations of an older version have to be replaced.
     let isUpdating: Bool
+    var waitsFor: [String] = []
   }
 
   /// The progress of each group, including in a newly created deployment.
@@ -48,6 +49,9 @@ struct DeploymentPlan {
       var group = DeploymentGroup(update)
       group.desiredTotal = target.total
       group.desiredCanaries = target.canaries
+      group.waitsFor = target.waitsFor
+      // A step takes as long as it needs.
+      if job.specification.order.isStep(target.group.name) { group.progressDeadline = .zero }
       if job.isRestart {
         // A restart has no new version to validate, and a revert would only stop the healthy allocations again.
         group.autoPromote = target.canaries > 0

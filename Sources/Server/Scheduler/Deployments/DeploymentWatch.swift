@@ -19,6 +19,8 @@ public struct DeploymentWatch: Sendable {
   private var evaluatedIndex: UInt64 = 0
   /// The allocations that had regressed at the last review. They hold up the rollout until they recover.
   private var regressed: Set<AllocationID> = []
+  /// How many groups had been released from waiting at the last review.
+  private var releasedCount = 0
 
   public init() {}
 
@@ -46,18 +48,22 @@ public struct DeploymentWatch: Sendable {
     let stillRegressed = Set(allocations.filter(\.hasRegressed).map(\.id))
     if actions.isEmpty, !regressed.isSubset(of: stillRegressed) { actions.append(.evaluate) }
     regressed = stillRegressed
+    let released = deployment.groups.values.count(where: \.isReleased)
+    if actions.isEmpty, released > releasedCount { actions.append(.evaluate) }
+    releasedCount = released
     return actions
   }
 
   /// When to check again if nothing happens.
   public func deadline(_ deployment: Deployment) -> WallTime? {
     guard deployment.status == .running else { return nil }
-    return deployment.groups.values.filter { !$0.isComplete && !$0.requireProgressBy.isZero }
+    return deployment.groups.values.filter { !$0.isComplete && !$0.isHeld && !$0.requireProgressBy.isZero }
       .map(\.requireProgressBy.wall).min()
   }
 
   private func failure(_ deployment: Deployment, _ unhealthy: [Allocation], at now: WallTime) -> String? {
     for allocation in unhealthy {
+      if allocation.isStep { return "Failed due to unhealthy allocations of step \(allocation.groupName.quoted)" }
       let group = deployment.groups[allocation.groupName]
       let policy = allocation.group?.reschedulePolicy.map(RescheduleRules.init)
       if group?.progressDeadline == .zero || policy?.next(after: allocation) == nil {
@@ -94,9 +100,9 @@ public struct DeploymentWatch: Sendable {
 }
 
 extension Deployment {
-  /// Every group with canaries has `auto_promote`, and all canaries are healthy.
+  /// Every group with canaries has `auto_promote`, and all canaries are healthy. Held groups get their turn later.
   var canAutoPromote: Bool {
-    let waiting = groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted }
+    let waiting = groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted && !$0.isHeld }
     return !waiting.isEmpty
       && waiting.allSatisfy {
         $0.autoPromote && $0.placedCanaries.count >= $0.desiredCanaries && $0.healthy >= $0.desiredCanaries

@@ -46,6 +46,8 @@ public enum EvaluationTriggers {
   public static func trigger(of new: Allocation, replacing old: Allocation, jobExists: Bool) -> String? {
     if !jobExists { return new.clientStatus.hasEnded ? Trigger.jobDeregister : nil }
     if old.clientStatus == .unknown, new.clientStatus != .unknown { return Trigger.reconnect }
+    // A newer version may be waiting for the end of this run, which no deployment watches any more.
+    if new.clientStatus.hasEnded, !old.clientStatus.hasEnded, new.isStep { return Trigger.deploymentWatcher }
     // The client killed the allocation on its own: no server was reachable, or a snapshot restore undid its stop.
     if new.clientStatus == .complete, !old.clientStatus.hasEnded, new.desiredStatus == .run,
       new.job?.type.runsToCompletion == false, new.group?.exitsOnItsOwn == false,

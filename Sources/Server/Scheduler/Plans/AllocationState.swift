@@ -6,7 +6,7 @@ import Workload
 enum AllocationState {
   /// No longer relevant: stopped, or finished and due to be recreated.
   case gone
-  /// A batch allocation that has completed; its name stays taken.
+  /// An allocation of a batch job, or of a group that ends, that has completed; its name stays taken.
   case done
   /// Running or pending.
   case live
@@ -53,6 +53,9 @@ struct AllocationClassifier {
   /// Allocations that have a live replacement.
   let replacedIDs: Set<AllocationID>
   let changes: VersionChanges
+  let order: GroupOrder
+  /// The allocations of a service job that have ended well. They count as the current version, whichever they ran.
+  let doneIDs: Set<AllocationID>
 
   /// Attempts due within this window are made immediately.
   static let rescheduleWindow = Interval.seconds(1)
@@ -75,11 +78,14 @@ struct AllocationClassifier {
     }
     replacedIDs = Set(allocations.filter { !$0.isTerminal }.compactMap(\.previousAllocation))
     changes = VersionChanges(to: job, from: allocations)
+    order = job.specification.order
+    doneIDs = Self.done(among: allocations, for: job, deployment)
   }
 
   var activeDeployment: Deployment? { deployment?.status.isFinal == false ? deployment : nil }
 
   func state(of allocation: Allocation) -> AllocationState {
+    if doneIDs.contains(allocation.id) { return .done }
     let status = status(allocation)
     let isUnreachable = status == nil || status == .down || status == .disconnected
     if allocation.desiredStatus != .run {
@@ -103,7 +109,8 @@ struct AllocationClassifier {
   }
 
   func runsCurrentVersion(_ allocation: Allocation) -> Bool {
-    allocation.job?.version == job.version && allocation.job?.createIndex == job.createIndex
+    (allocation.job?.version == job.version && allocation.job?.createIndex == job.createIndex)
+      || doneIDs.contains(allocation.id)
   }
 
   /// Nil unless a drain or an operator has asked for the allocation to stop.
@@ -161,15 +168,16 @@ struct AllocationClassifier {
 
   /// Whether a failed allocation must wait for its deployment to mark it for rescheduling. An allocation that was
   /// healthy in a complete deployment does not wait: it would never be marked, and no progress deadline applies.
+  /// The same holds while other groups take their turns, which a step can make arbitrarily long.
   func awaitsDeployment(_ allocation: Allocation) -> Bool {
     guard let deployment = activeDeployment, allocation.deploymentID == deployment.id else { return false }
-    return allocation.health?.isHealthy != true || !deployment.isComplete
+    return allocation.health?.isHealthy != true || !(deployment.isComplete || deployment.hasHeldGroups)
   }
 
   private func state(ofFailed allocation: Allocation) -> AllocationState {
     if allocation.nextAllocation != nil || replacedIDs.contains(allocation.id) { return .gone }
     if !runsCurrentVersion(allocation), job.type.runsToCompletion { return .gone }
-    guard let policy = allocation.group?.reschedulePolicy, policy.isEnabled else { return .failed }
+    guard let policy = allocation.group?.reschedulePolicy, policy.isEnabled, !allocation.isStep else { return .failed }
     if allocation.transition.forcesReschedule == true { return .rescheduleNow(delay: .zero) }
     if awaitsDeployment(allocation), allocation.transition.reschedules != true { return .failed }
     // The deployment failed, so its unhealthy allocations are not rescheduled.

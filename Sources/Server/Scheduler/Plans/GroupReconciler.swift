@@ -21,6 +21,11 @@ struct GroupReconciler {
 
   let group: JobGroup
   private let classifier: AllocationClassifier
+  /// Nothing is placed or replaced for the new version yet. Older allocations are still rescheduled.
+  private let isHeld: Bool
+  /// Held, and not even updated in place or scaled down.
+  private var isFrozen: Bool
+  private var isStep: Bool { classifier.order.isStep(group.name) }
   private var job: Job { classifier.job }
   /// The group's state in this version's deployment, if any.
   private var progress: DeploymentGroup? { classifier.deployment?.groups[group.name] }
@@ -31,6 +36,10 @@ struct GroupReconciler {
   /// How many allocations do not run this version yet.
   private(set) var desiredTotal = 0
   private(set) var desiredCanaries = 0
+  /// How many allocations need only an update in place, which all get at once.
+  private(set) var unchangedCount = 0
+  /// The group is held with more allocations than its count.
+  private(set) var hasSurplus = false
   /// Some allocations are still waiting to be replaced.
   private(set) var hasPendingUpdates = false
   /// This pass takes a step of a rolling update.
@@ -66,7 +75,7 @@ struct GroupReconciler {
   private var rollingInPlace: Set<AllocationID> = []
   /// Disconnected allocations that have been replaced.
   private var replaced: [Allocation] = []
-  /// The job version that replacements of older allocations run while the new version is unpromoted or has failed.
+  /// The job version that replacements of older allocations run while the new one is held, unpromoted or has failed.
   private var fallback: Job?
   /// By name, the allocations whose sticky disks go to the next allocation of that name.
   private var unclaimedDisks: [String: Allocation] = [:]
@@ -74,8 +83,10 @@ struct GroupReconciler {
   /// `isNodeFeasible`: whether the allocation's node is still feasible for the new version.
   init(
     _ group: JobGroup, _ allocations: [Allocation], _ classifier: AllocationClassifier, budget: PlacementBudget,
-    isNodeFeasible: (Allocation) -> Bool
+    isHeld: Bool, isFrozen: Bool = false, isNodeFeasible: (Allocation) -> Bool
   ) {
+    self.isHeld = isHeld || isFrozen
+    self.isFrozen = isFrozen
     self.group = group
     self.budget = budget
     self.classifier = classifier
@@ -83,22 +94,28 @@ struct GroupReconciler {
     findUnclaimedDisks(among: allocations)
     reconcileReconnected()
     stopSurplus()
-    if isVersionUnpromoted(isNodeFeasible) {
+    let isUnpromoted = isVersionUnpromoted(isNodeFeasible)
+    if isUnpromoted || self.isHeld {
       let older = allocations.filter { $0.offersFallback(for: job) }.compactMap(\.job)
       fallback = older.max { $0.version < $1.version }.flatMap { newest in
-        if updatesInPlace(newest) { return job }
+        if updatesInPlace(newest), !self.isFrozen { return job }
         return classifier.mayFallBack(to: newest, group: group.name, among: allocations) ? newest : nil
       }
     }
     desiredTotal = group.count - holders.count { classifier.runsCurrentVersion($0.allocation) || awaitsReconnect($0) }
-    let changed = reconcileHolders(isNodeFeasible)
-    replace(job.isRestart ? changed.brokenFirst : changed.failingFirst, missing: max(0, group.count - holders.count))
+    let outdated = reconcileHolders(isNodeFeasible)
+    let changed = job.isRestart ? outdated.brokenFirst : outdated.failingFirst
+    if self.isHeld || fallback != nil {
+      postpone(changed, needsCanaries: isUnpromoted, among: allocations)
+    } else {
+      replace(changed, missing: max(0, group.count - holders.count))
+    }
     deduplicateNames()
   }
 
   /// How many canaries the update requires.
   private var canaryCount: Int {
-    guard job.type == .service, let update = group.update, update.maxParallel > 0 else { return 0 }
+    guard job.type == .service, let update = group.update, update.maxParallel > 0, !isStep else { return 0 }
     return progress?.desiredCanaries ?? update.canary
   }
 
@@ -165,6 +182,7 @@ struct GroupReconciler {
   /// Canaries of other deployments are stopped. A lost canary is replaced.
   private mutating func classify(canary allocation: Allocation, _ state: AllocationState) {
     guard let deployment = classifier.activeDeployment, allocation.deploymentID == deployment.id else {
+      if case .done = state { return holders.append(NameHolder(allocation: allocation, state: state)) }
       return scaleDown(NameHolder(allocation: allocation, state: state))
     }
     switch state {
@@ -180,6 +198,7 @@ struct GroupReconciler {
       retry(allocation, delay: delay)
       requests[requests.count - 1].isCanary = true
       updates.canary += 1
+    case .done where allocation.isDone: canaries.append(allocation)
     case .gone, .done, .lostWhileStopping: break
     case .live, .failed, .rescheduleLater, .disconnected, .reconnected:
       canaries.append(allocation)
@@ -257,7 +276,10 @@ struct GroupReconciler {
       let priorities = keepPriorities()
       scaleDown(priorities.indices.filter { priorities[$0] == .leavingDuplicate || priorities[$0] == .duplicate })
     }
-    if holders.count > group.count {
+    if holders.count > group.count, isHeld {
+      isFrozen = true
+      hasSurplus = true
+    } else if holders.count > group.count {
       let priorities = keepPriorities()
       let positions = KeepPriority.allCases.flatMap { priority in
         priorities.indices.reversed().filter { priorities[$0] == priority }
@@ -334,7 +356,11 @@ struct GroupReconciler {
         } else if classifier.changes.change(of: allocation) == .rollingInPlace {
           changed.append(allocation)
           rollingInPlace.insert(allocation.id)
+        } else if isFrozen {
+          unchangedCount += 1
+          changed.append(allocation)
         } else {
+          unchangedCount += 1
           actions.append((allocation, .update))
           updates.inPlaceUpdate += 1
         }
@@ -423,6 +449,8 @@ struct GroupReconciler {
     after allocation: Allocation, _ replacementKind: PlacementRequest.ReplacementKind, tracker: RescheduleTracker? = nil
   ) {
     let isCurrent = classifier.runsCurrentVersion(allocation)
+    // A step runs neither out of turn nor in a former version.
+    if isStep, isHeld || (!isCurrent && fallback != nil) { return }
     requests.append(
       PlacementRequest(
         name: allocation.name, job: isCurrent ? job : fallback ?? job, previous: allocation,
@@ -432,21 +460,25 @@ struct GroupReconciler {
 
   // MARK: The new version
 
+  /// Leaves the outdated allocations in `changed` as they are, and places at most the new version's canaries.
+  private mutating func postpone(_ changed: [Allocation], needsCanaries: Bool, among allocations: [Allocation]) {
+    updates.ignore += changed.count
+    if !changed.isEmpty || (isHeld && holders.count < group.count) { hasPendingUpdates = true }
+    guard let fallback, !isStep else { return }
+    if fallback.version != job.version || !isHeld {
+      // The old version is kept at its count; scaling up waits for promotion.
+      let count = min(group.count, fallback.specification.group(group.name)?.count ?? 0)
+      let done = allocations.count { $0.isDone && !classifier.doneIDs.contains($0.id) && $0.standsFor(fallback) }
+      place(max(0, count - holders.count - done), of: fallback)
+    }
+    guard needsCanaries, classifier.deployment == nil || classifier.deployment?.status == .running else { return }
+    desiredCanaries = canaryCount
+    if !isHeld { placeCanaries(max(0, desiredCanaries - canaries.count), instead: changed) }
+  }
+
   /// Places the `missing` allocations, and replaces the outdated ones in `changed` as far as the update strategy
   /// allows.
   private mutating func replace(_ changed: [Allocation], missing: Int) {
-    if let fallback {
-      updates.ignore += changed.count
-      if !changed.isEmpty { hasPendingUpdates = true }
-      // The old version is kept at its count; scaling up waits for promotion.
-      let count = min(group.count, fallback.specification.group(group.name)?.count ?? 0)
-      place(max(0, count - holders.count), of: fallback)
-      if classifier.deployment == nil || classifier.deployment?.status == .running {
-        desiredCanaries = canaryCount
-        placeCanaries(max(0, desiredCanaries - canaries.count), instead: changed)
-      }
-      return
-    }
     place(missing, of: job)
     let staying = holders.filter { $0.isLive || $0.allocation.clientStatus == .failed }.map(\.allocation)
     let count = min(changed.count, classifier.updateLimit(of: group, staying, placing: requests.count))

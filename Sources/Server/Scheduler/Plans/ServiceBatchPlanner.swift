@@ -25,10 +25,17 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     let byGroup = Dictionary(grouping: allocations, by: \.groupName)
     var budget = PlacementBudget()
     lazy var updated = classifier.tallyOfUpdated(allocations, in: draft.fleet.fleet)
-    let reconcilers = allGroups(groups).map { group in
+    let isFirst = !allocations.contains { $0.job?.version == job.version && $0.job?.createIndex == job.createIndex }
+    var order = ReleaseOrder(classifier, isFirstPass: isFirst)
+    let (ordered, cyclic) = classifier.order.sorted(groups)
+    let reconcilers = allGroups(ordered + cyclic).map { group in
+      var own = byGroup[group.name] ?? []
+      let awaitsFormerRun = !isStopped && own.contains(where: order.isFinishing)
+      if awaitsFormerRun { own.removeAll(where: order.isFinishing) }
+      let isHeld = !draft.snapshot.isDryRun && (awaitsFormerRun || order.holds(group.name))
       lazy var requirements = FeasibilityChecker(group, of: job)
       // The closure tells whether an allocation's node still meets the group's constraints.
-      let reconciler = GroupReconciler(group, byGroup[group.name] ?? [], classifier, budget: budget) { allocation in
+      let reconciler = GroupReconciler(group, own, classifier, budget: budget, isHeld: isHeld) { allocation in
         // Once the work budget is exceeded the allocation keeps running, because no replacement is placed either.
         guard let slot = draft.slot(of: allocation), draft.work.admit(requirements.totalCost) else { return false }
         let lengthCost = requirements.lengthCost(at: [slot], in: draft.fleet.fleet)
@@ -39,16 +46,16 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
         return updated.keeps(allocation.id, of: group, at: slot, in: fleet, within: &draft.work) == true
       }
       budget = reconciler.budget
+      order.record(reconciler, own)
       return reconciler
     }
     draft.deploymentID = deployments.start(
       reconcilers.map {
         DeploymentPlan.GroupTarget(
           group: $0.group, total: $0.desiredTotal, canaries: $0.desiredCanaries,
-          isUpdating: $0.desiredCanaries > 0 || $0.isRolling)
+          isUpdating: $0.desiredCanaries > 0 || $0.isRolling, waitsFor: order.waitsFor($0.group.name))
       },
-      priority: evaluation.priority, at: draft.now, using: &draft.random,
-      isFirst: !allocations.contains(where: classifier.runsCurrentVersion))
+      priority: evaluation.priority, at: draft.now, using: &draft.random, isFirst: isFirst)
     // Stops come first, so that all groups can use the freed capacity.
     for reconciler in reconcilers {
       for (allocation, action) in reconciler.actions { apply(action, allocation, classifier) }

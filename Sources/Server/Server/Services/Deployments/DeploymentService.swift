@@ -15,7 +15,12 @@ enum DeploymentService {
     try change(request, "promote", .deploymentPromotion, &core, &effects) { body, deployment, change, state in
       // Every server searches these names once for each group, so repeated and unknown ones are dropped.
       let wanted = Set(body.groups)
-      let names: [String]? = body.promotesAll ? nil : deployment.groups.names.filter { wanted.contains($0) }
+      let names = body.promotesAll ? deployment.promotableGroups : deployment.groups.names.filter(wanted.contains)
+      let unpromoted = deployment.groups.filter { $0.value.desiredCanaries > 0 && !$0.value.isPromoted }
+      if let held = unpromoted.first, unpromoted.allSatisfy({ $0.value.isHeld }) {
+        throw JobRejection(
+          "task group \(held.name.quoted) has no canaries yet; it waits for \(held.value.awaitedPhrase)")
+      }
       if let text = deployment.promotionError(for: names) { throw JobRejection(text) }
       if let canary = deployment.regressedCanary(in: names, allocation: state.allocation) {
         throw JobRejection(

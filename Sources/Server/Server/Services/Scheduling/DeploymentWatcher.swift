@@ -132,7 +132,7 @@ struct DeploymentWatcher {
         .allocationTransition, TransitionUpdate(allocations.map { ($0, transition) }, [evaluation]), &effects)
     case .promote:
       var change = DeploymentChange(deployment.id)
-      change.promotedGroups = []
+      change.promotedGroups = deployment.promotableGroups ?? []
       change.time = GoTime(now)
       change.evaluation = evaluation
       core.writeInternal(.deploymentPromotion, change, &effects)
