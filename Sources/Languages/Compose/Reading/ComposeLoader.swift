@@ -170,7 +170,7 @@ struct ComposeLoader {
     variables.values = outer
     for (name, value) in service.peek("environment")?.members ?? [] {
       let text = value.elements.isEmpty ? outer[name] : try value.string()
-      all.set(name, text.map { ComposeValue(.text($0), at: value.place) })
+      all.set(name, text.map { ComposeValue(.text($0), at: value.place, sources: value.sources) })
     }
     service.set("environment", all)
   }

@@ -16,9 +16,12 @@ final class ComposeValue {
   var place: ComposePlace
   /// The YAML tag, such as `!reset`.
   var tag = ""
+  /// The variables that went into its text, or into the texts of its list, in their order.
+  var sources: [(name: String, value: String)]
   private var isUsed = false
 
-  init(_ content: Content, at place: ComposePlace) {
+  init(_ content: Content, at place: ComposePlace, sources: [(name: String, value: String)] = []) {
+    self.sources = sources
     self.content = content
     self.place = place
   }
@@ -126,7 +129,7 @@ final class ComposeValue {
     content = .map([])
     for element in elements {
       let (name, value) = try element.string().cut(at: "=")
-      set(name, ComposeValue(value.map(Content.text) ?? .null, at: element.place))
+      set(name, ComposeValue(value.map(Content.text) ?? .null, at: element.place, sources: element.sources))
     }
   }
 

@@ -10,6 +10,8 @@ struct ComposeVariables {
   init(_ values: [String: String]) { self.values = values }
 
   mutating func expand(_ value: ComposeValue, _ notes: inout ComposeNotes) throws {
+    let earlier = uses.count
+    defer { value.sources = Array(uses[earlier...]) }
     switch value.content {
     case .null: break
     case .text(let text): value.content = .text(try expand(text[...], at: value.place, &notes))
@@ -87,6 +89,7 @@ struct ComposeVariables {
       let name = String(key).trimmed()
       let rest = line[key.endIndex...].dropFirst()
       let start = rest.drop(while: \.isWhitespace)
+      let earlier = uses.count
       var value = key == line ? values[name] : String(rest)
       if !isRaw, start.first == "\"" || start.first == "'" {
         value = try expand(Self.unquote(start, &lines, at: place)[...], at: place, &notes)
@@ -96,7 +99,7 @@ struct ComposeVariables {
       }
       guard let value else { continue }
       values[name] = outer[name] ?? value
-      members.append((name, ComposeValue(.text(value), at: place)))
+      members.append((name, ComposeValue(.text(value), at: place, sources: Array(uses[earlier...]))))
     }
     return members
   }

@@ -8,6 +8,8 @@ extension ComposeConverter {
     let text: String
     var isExecutable = false
     var isSecret = false
+    /// Its name under the file's `secrets` or `configs`.
+    var name: String?
   }
 
   /// The limits for one mount, well below those for a task's templates and for a job.
@@ -15,6 +17,7 @@ extension ComposeConverter {
 
   /// Call it in the order in which the services start, because the first user of a volume fills it.
   func readMounts(of service: ComposeService) throws {
+    secrets.begin(service.name)
     let entries = service["volumes"]?.elements ?? []
     let targets = entries.map { ($0["target"]?.text ?? $0.text?.fields(":").prefix(2).last ?? "").normalizedPath }
     // Of two mounts at one path, that of the later file counts.
@@ -29,7 +32,7 @@ extension ComposeConverter {
     for kind in ["secrets", "configs"] {
       for entry in service[kind]?.elements ?? [] { try read(entry, of: kind, for: service) }
     }
-    if service.isDatabase, !service.isOneShot, service.mounts.isEmpty {
+    if service.isDatabase, !service.isStep, service.mounts.isEmpty {
       note("\(service.name) has no volume, so an update or a stop deletes its data.", at: service.value)
     }
   }
@@ -52,14 +55,14 @@ extension ComposeConverter {
     }
     for key in ["name", "external"] { declared[key]?.dismiss() }
     if declared.peek("driver")?.text == "local" { declared["driver"]?.dismiss() }
-    note("The volume is new. Data that Docker has under this name is not copied.", at: declared)
+    note("This volume is the application's own. What Docker has under its name is not copied.", at: declared)
     let volume = mount(source, named: source, at: target, isReadOnly, for: service)
     let wantsCopy = entry["volume"]?["nocopy"]?.isTrue != true && !options.contains("nocopy")
     guard wantsCopy, !isReadOnly, service.count > 0 else { return }
     if volume.isSeeded {
       // A volume that this service has already written to would not be filled.
       let seeders = services.filter { $0 !== service && $0.seeds.contains { $0.volume === volume } }
-      service.awaited += seeders.map(\.name)
+      for seeder in seeders where service.awaited[seeder.name] == nil { service.awaited[seeder.name] = .started }
     } else if lacksShell(service) {
       note("The volume does not get the image's files, because the image seems to have no shell.", at: entry)
     } else {
@@ -114,7 +117,7 @@ extension ComposeConverter {
       parameters.set("uid", Int(owner.head))
       parameters.set("gid", Int(owner.tail ?? ""))
     }
-    for mode in [volume.accessMode, "single-node-reader-only"] {
+    for mode in ["single-node-single-writer", "single-node-multi-writer", "single-node-reader-only"] {
       body.block("capability") {
         $0.set("access_mode", mode)
         $0.set("attachment_mode", "file-system")
@@ -157,7 +160,7 @@ extension ComposeConverter {
       }
     }
     let volume = mount(path, named: isOwn ? shown : path.lastComponent, at: target, isReadOnly, for: service)
-    note("\(shown) becomes the empty volume \(name(of: volume)). Copy any files to its Host Path first.", at: entry)
+    note("\(shown) is the volume \(name(of: volume)), which starts without this machine's files.", at: entry)
   }
 
   private static func belongsToSystem(_ path: String) -> Bool {
@@ -207,11 +210,12 @@ extension ComposeConverter {
     let path = try declared["file"].map { host.absolute(try $0.string(), from: $0.place.base) }
     let text = declared["content"]?.text ?? declared["environment"]?.text.flatMap { project.variables.values[$0] }
     guard var files = path.flatMap(files(at:)) ?? text.map({ [MountedFile(text: $0)] }) else {
-      return note("\(name) is left out, because its text is not here. Give it a file, and convert again.", at: declared)
+      return note("\(name) is left out, because its text is not here. Give it a file.", at: declared)
     }
     for index in files.indices where kind == "secrets" || secrets.occurs(in: files[index].text) {
       files[index].isSecret = true
     }
+    if files.count == 1 { files[0].name = name }
     let target = host.absolute(entry["target"]?.text ?? name, from: kind == "secrets" ? "/run/secrets" : "/")
     send(files, from: path ?? "", to: target, true, for: service)
   }
@@ -219,6 +223,7 @@ extension ComposeConverter {
   private func send(
     _ files: [MountedFile], from root: String, to target: String, _ isReadOnly: Bool, for service: ComposeService
   ) {
+    service.mountedTexts += files.map(\.text)
     // Nothing in secrets/ can be executed.
     let folder = files.contains(where: \.isSecret) && !files.contains(where: \.isExecutable) ? "secrets/" : "local/"
     let place = (folder + target.lastComponent).unlike(service.binds.map { $0.cut(at: ":").head })
@@ -247,7 +252,7 @@ extension ComposeConverter {
       service.templates.block("template") { template in
         template.set("destination", destination)
         template.set("perms", file.isExecutable ? "755" : nil)
-        writeContent(of: file, named: destination.lastComponent, to: &template)
+        writeContent(of: file, named: file.name ?? destination.lastComponent, to: &template)
       }
     }
   }

@@ -8,52 +8,39 @@ struct ComposePort: Hashable {
   var published: Int?
   var isPublic = true
 
-  var label: String { isPublic ? published.map { "public_\($0)" } ?? "to_\(target)" : "http" }
+  var label: String { isPublic ? published.map { "public_\($0)" } ?? "to_\(target)" : "private_\(target)" }
 }
 
 /// Ports, names and Traefik's labels.
 extension ComposeConverter {
   private static let rangeMax = 128
 
-  /// The public ports, and the private one to which the ingress sends requests if `tags` ask for that.
-  func ports(of service: ComposeService, tags: [String]) throws -> [ComposePort] {
+  /// The ports that stay published. The routes of all services must have been read.
+  func publicPorts(of service: ComposeService) -> [ComposePort] {
     var ports: [ComposePort] = []
-    var listening = (service["expose"]?.texts ?? []).compactMap { Int($0.prefix(while: \.isNumber)) }
-    let isOnHost = service["network_mode"]?.text == "host"
-    for entry in service["ports"]?.elements ?? [] {
-      // The driver publishes every port for both TCP and UDP.
-      for key in ["protocol", "mode", "name", "app_protocol"] { entry[key]?.dismiss() }
-      var parts = entry.text?.cut(at: "/").head.split(separator: ":", omittingEmptySubsequences: false) ?? []
-      let targets = try Self.range(parts.popLast().map(String.init) ?? entry["target"]?.text ?? "", entry)
-      let outer = parts.popLast().map(String.init) ?? entry["published"]?.text ?? ""
-      let published = outer.isEmpty || outer == "0" ? [] : try Self.range(outer, entry)
-      let address = entry["host_ip"]?.text ?? parts.joined(separator: ":")
-      listening.append(targets[0])
-      if !address.isEmpty, !address.isOne(of: "0.0.0.0 :: [::]") {
+    let usesIngress = services.contains { !$0.endpoints.isEmpty }
+    for binding in service.bindings where binding.isPublished {
+      let (entry, targets, published) = (binding.entry, binding.targets, binding.published)
+      let isOfIngress = published == [80] || published == [443]
+      if !binding.isUDP, let route = service.hosts.first(where: { [$0.port] == targets }) {
+        note("This port is not published, because https://\(route.name) leads to it.", at: entry)
+      } else if let address = binding.address {
         note("The port on \(address) stays private. Tasks reach it as \(service.name):\(targets[0]).", at: entry)
+      } else if isOfIngress, usesIngress {
+        note("The ingress has this port and ends TLS. \(service.name) must not redirect to HTTPS itself.", at: entry)
       } else if targets.count > Self.rangeMax {
         note("A range of more than \(Self.rangeMax) ports is left out. Use network_mode: host.", at: entry)
-      } else if !isOnHost {
+      } else if !service.isOnHost {
         let isStatic = published.count == targets.count
+        if isOfIngress { note("This port is taken where the ingress runs. Use -host NAME for HTTPS.", at: entry) }
         if !isStatic, !published.isEmpty { note("Any free port is used, not one of this range.", at: entry) }
         if isStatic, service.count > 1 { note("With this port, each instance needs a node of its own.", at: entry) }
         if service.isDatabase { note("This makes a database public. The other services need no port.", at: entry) }
         ports += targets.indices.map { ComposePort(target: targets[$0], published: isStatic ? published[$0] : nil) }
       }
     }
-    guard !tags.isEmpty else { return ports.distinct }
-    let labelled = tags.map(TraefikTags.split).first { $0.key.lowercased().hasSuffix(".server.port") }
-    let target = labelled.flatMap { Int($0.value) } ?? listening.min()
-    if target == nil { note("The port \"http\" of \(service.name) is a guess: 80.", at: service.value) }
-    return [ComposePort(target: target ?? 80, published: isOnHost ? target : nil, isPublic: false)] + ports.distinct
-  }
-
-  private static func range(_ text: String, _ entry: ComposeValue) throws -> [Int] {
-    let (head, tail) = text.cut(at: "-")
-    guard let first = UInt16(head), let last = UInt16(tail ?? head), 0 < first, first <= last else {
-      throw entry.expected("ports from 1 to 65535, as in 8080:80")
-    }
-    return Array(Int(first)...Int(last))
+    // The driver publishes every port for both TCP and UDP.
+    return ports.distinct
   }
 
   /// The name that others look up. The clients' DNS has no names with dots.
@@ -79,15 +66,46 @@ extension ComposeConverter {
 
   // MARK: The ingress
 
-  /// The Traefik labels of a service as tags for the ingress; none if it asks for no routes.
-  func tags(of service: ComposeService) -> [String] {
-    var labels = service.labels.filter { TraefikTags.isForTraefik($0.name) }
-    guard let first = labels.first, !labels.contains(where: { $0.name == "traefik.enable" && !$0.value.isTrue }) else {
-      return []
+  /// Sets a service's `endpoints`, and adds to `routes`. The `hosts` of all services must have been assigned.
+  func readRoutes(of service: ComposeService) {
+    if let port = portForLabels(of: service) { service.endpoints = [(port, tags(of: service))] }
+    for port in service.hosts.map(\.port).distinct where port != service.endpoints.first?.port {
+      let rule = Self.rule(for: service.hosts.filter { $0.port == port }.map(\.name))
+      service.endpoints.append((port, ["traefik.enable=true", "\(router(service, port)).rule=\(rule)"]))
     }
-    note(
-      "The routes need the ingress. Once for the cluster: nomad ingress init -email EMAIL -domain DOMAIN",
-      at: first.value)
+    for (key, rule) in service.endpoints.flatMap(\.tags).map(TraefikTags.split) where key.hasSuffix(".rule") {
+      routes += (RouterRule(rule)?.hosts ?? []).map { .init(service: service.name, host: $0) }
+    }
+  }
+
+  private func router(_ service: ComposeService, _ port: Int) -> String {
+    "traefik.http.routers.\(service.name.slug)-\(port)"
+  }
+
+  private static func rule(for names: [String]) -> String {
+    let any = names.map { "Host(`\($0)`)" }.joined(separator: " || ")
+    return names.count > 1 ? "(\(any))" : any
+  }
+
+  private func portForLabels(of service: ComposeService) -> Int? {
+    guard !service.traefikLabels.isEmpty else { return nil }
+    let hasLabel = service.traefikLabels.contains { $0.name.lowercased().hasSuffix(".server.port") }
+    let port = (hasLabel ? nil : service.hosts.first?.port) ?? service.labelledPort ?? 80
+    if service.labelledPort == nil, port == 80 {
+      note("The port of \(service.name) is a guess: 80.", at: service.value)
+    }
+    return port
+  }
+
+  /// The Traefik labels of a service as tags. A given host name takes the place of the first one in the rules, so that
+  /// paths and access checks apply to it too.
+  private func tags(of service: ComposeService) -> [String] {
+    var labels = service.traefikLabels
+    let site = services.filter { $0.labelledHost == service.labelledHost && (service.hosts.isEmpty || $0 === service) }
+    let names = site.flatMap { other in other.hosts.filter { $0.port == portForLabels(of: other) }.map(\.name) }
+    let routers = labels.map { $0.name.fields(".").prefix(4).joined(separator: ".") }
+      .filter { $0.hasPrefix("traefik.http.routers.") }.distinct
+    if !names.isEmpty, routers.count == 1 { labels.removeAll { $0.name.lowercased().hasSuffix(".entrypoints") } }
     // The middlewares of the proxy that is left out move to their users.
     if labels.contains(where: { $0.name.hasSuffix(".middlewares") }) {
       labels += proxies.flatMap(\.labels).filter { $0.name.hasPrefix("traefik.http.middlewares.") }
@@ -106,6 +124,10 @@ extension ComposeConverter {
         text = text.replacing("@docker", with: "")
         if text.contains("@file") { note("The ingress does not have your Traefik's files. Use labels.", at: value) }
       case "rule":
+        if !names.isEmpty {
+          let hosts = Self.rule(for: names)
+          text = service.labelledHost.map { text.replacing($0, with: hosts) } ?? "\(hosts) && (\(text))"
+        }
         if RouterRule(text)?.hosts.isEmpty != false {
           note("The ingress refuses this rule until it has a Host(`name`), in the syntax of Traefik 3.", at: value)
         }
@@ -115,6 +137,9 @@ extension ComposeConverter {
       // A refused tag stays, because it may be an access check, without which the service should have no routes.
       if let refusal = host.refusalOfTag("\(key)=\(text)") { note(refusal, at: value) }
       tags.append("\(key)=\(text)")
+    }
+    if !service.hosts.isEmpty, !names.isEmpty, !labels.contains(where: { $0.name.hasSuffix(".rule") }) {
+      tags.append("\(routers.first ?? router(service, service.hosts[0].port)).rule=\(Self.rule(for: names))")
     }
     return tags
   }

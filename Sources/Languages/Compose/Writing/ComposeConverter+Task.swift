@@ -38,7 +38,7 @@ extension ComposeConverter {
     task.set("kill_timeout", "\(grace ?? (service.isDatabase ? 30 : 10))s")
     try task.block("config") { config in
       try writeProgram(of: service, to: &config)
-      config.set("ports", list: service["network_mode"]?.text == "host" ? [] : ports.map(\.label))
+      config.set("ports", list: service.isOnHost ? [] : ports.map(\.label))
       config.set("volumes", list: service.binds, quote: JobText.quoteForDriver)
       try writeOptions(of: service, to: &config)
       let hardLimit = limit ?? max(Self.usualLimit, 2 * reserved)
@@ -93,7 +93,7 @@ extension ComposeConverter {
     config.set("force_pull", if: service["pull_policy"]?.text == "always")
     for (key, name) in [("entrypoint", "entrypoint"), ("command", "args")] {
       guard let given = service[key] else { continue }
-      let words = secrets.hiding(words: try given.words(), owner: service.name)
+      let words = secrets.hiding(words: try given.words(), owner: service.name, from: given)
       if given.text != nil, words.contains(where: { $0.isOne(of: "&& || | ; >") }) {
         note("No shell reads this line, so its operators are plain arguments. Use sh -c.", at: given)
       }
@@ -134,7 +134,7 @@ extension ComposeConverter {
     }
     config.set("ulimit", map: limits)
     let labels = service.labels.filter { !TraefikTags.isForTraefik($0.name) }
-      .map { ($0.name, secrets.hiding(variable: $0.name, $0.value.text ?? "")) }
+      .map { ($0.name, secrets.hiding(variable: $0.name, $0.value.text ?? "", from: $0.value)) }
     config.set("labels", map: labels, quote: quoteForDriver)
     for (target, bytes) in service.tmpfs {
       config.block("mount") { mount in

@@ -28,7 +28,6 @@ final class ComposeConverter {
     "platform": "Each node pulls the image for its own processor.",
     "volumes_from": "Name the volumes in this service too.",
     "deploy.placement": "Give the group a constraint block.",
-    "deploy.update_config": "Give the group an update block.",
   ]
 
   init(_ project: ComposeProject, notes: ComposeNotes, host: ComposeHost) throws {
@@ -54,21 +53,14 @@ final class ComposeConverter {
     for (name, value) in project.variables.uses { secrets.learn(name, value) }
     for (name, text) in services.flatMap({ $0.map("environment") }) { secrets.learn(name, text) }
     for service in services { try readDependencies(of: service) }
-    for service in services where !service.isOneShot && service.seemsOneShot {
-      service.isOneShot = true
-      note("By its name, \(service.name) runs once and ends. If not, give it restart: always.", at: service.value)
-    }
+    try ComposeRouting(services: services).assign(hosts)
+    for service in services { readRoutes(of: service) }
+    for service in services { service.ports = publicPorts(of: service) }
     for service in try startOrder() { try readMounts(of: service) }
+    ComposeRelease.chooseCanaries(among: services)
     let builds = try services.compactMap(build).distinct
     var groups = JobText()
-    var readers: [String: [String]] = [:]
-    for service in services {
-      var group = JobText()
-      try group.block("group", service.name) { try writeGroup(service, to: &$0) }
-      for item in secrets.read { readers[item, default: []].append(service.name) }
-      secrets.read = []
-      groups.append(group)
-    }
+    for service in services { try groups.block("group", service.name) { try writeGroup(service, to: &$0) } }
     noteTheRest()
 
     var job = JobText()
@@ -79,7 +71,7 @@ final class ComposeConverter {
     }
     return ComposeConversion(
       name: project.name, job: try Self.formatted(job), variablePath: variablePath,
-      secrets: secrets.items.map { .init(name: $0.name, value: $0.value, readers: readers[$0.name] ?? []) },
+      secrets: secrets.items.map { .init(name: $0.name, value: $0.value, readers: $0.readers.sorted()) },
       volumes: try volumes.map {
         .init(
           name: name(of: $0), specification: try Self.formatted(specification(of: $0)),
@@ -136,11 +128,16 @@ final class ComposeConverter {
         if isOptional { continue }
         throw ComposeError("There is no service \(name) in the active profiles.", at: link.place)
       }
-      if condition == "service_completed_successfully" { other.isOneShot = true }
-      if condition == "service_healthy", other.check.isEmpty {
-        note("This waits only for the start of \(name). An image's HEALTHCHECK is not read; add a check.", at: link)
+      guard other.count > 0, service.awaited[name] == nil else { continue }
+      switch condition {
+      case "service_completed_successfully":
+        other.isStep = true
+        service.awaited[name] = .completed
+      case "service_healthy": service.awaited[name] = .healthy
+      // Many applications crash until their database is up, which here would fail the release.
+      case nil, "service_started": service.awaited[name] = other.isDatabase ? .healthy : .started
+      default: throw link.expected("service_started, service_healthy or service_completed_successfully")
       }
-      if other.count > 0 { service.awaited.append(name) }
     }
   }
 
@@ -150,7 +147,7 @@ final class ComposeConverter {
     var rest = services
     while let first = rest.first {
       let names = Set(rest.map(\.name))
-      guard let next = rest.firstIndex(where: { names.isDisjoint(with: $0.awaited) }) else {
+      guard let next = rest.firstIndex(where: { names.isDisjoint(with: $0.awaited.keys) }) else {
         throw ComposeError("The dependencies of \(first.name) form a cycle.", at: first.value.place)
       }
       order.append(rest.remove(at: next))
@@ -181,7 +178,7 @@ final class ComposeConverter {
     var environment: [String: String] = [:]
     for (name, value) in build["args"]?.useMembers() ?? [] {
       guard let text = value.text ?? project.variables.values[name] else { continue }
-      let isSecret = secrets.hiding(variable: name, text) != text
+      let isSecret = secrets.hiding(variable: name, text, from: value) != text
       if isSecret { environment[name] = text }
       words += ["--build-arg", isSecret ? name : "\(name)=\(text)"]
     }

@@ -2,12 +2,13 @@ import Base
 
 /// Finds passwords, and keeps them as the items of the job's variable.
 ///
-/// Calling order: `learn` for every variable, `hiding` for each text, and `resolving` once that text is quoted. In
-/// between, a secret is a *mark*: a private-use character, which passes unchanged through all quoting.
+/// Calling order: `learn` for every variable, `begin` for a service, `hiding` for each of its texts, and `resolving`
+/// once that text is quoted. In between, a secret is a *mark*: a private-use character, which all quoting leaves alone.
 struct ComposeSecrets {
-  private(set) var items: [(name: String, value: String)] = []
-  /// The names of the items that were asked for since the caller last emptied this.
-  var read: Set<String> = []
+  private(set) var items: [(name: String, value: String, source: String, readers: Set<String>)] = []
+  private var service = ""
+  /// The variables that went into the current text, and have not been found in it yet.
+  private var sources: [(name: String, value: String)] = []
   /// The values that are looked for in every text, the longest first.
   private var known: [(name: String, value: String)] = []
   /// A password such as `postgres` is also the name of other things, which must not change with it.
@@ -26,12 +27,21 @@ struct ComposeSecrets {
     known.sort { $0.value.count > $1.value.count }
   }
 
-  /// Stores a value, once however often it is used, and returns its position in `items`.
-  mutating func store(_ value: String, as wanted: String) -> Int {
-    if let index = items.firstIndex(where: { $0.value == value }) { return index }
-    var name = (known.first { $0.value == value }?.name ?? wanted).nameParts.joined(separator: "_").uppercased()
-    if !JobText.isIdentifier(name) { name = "SECRET_" + name }
-    items.append((name.unlike(items.map(\.name), separator: "_"), value))
+  /// Names the service that reads what is stored from now on.
+  mutating func begin(_ service: String) { self.service = service }
+
+  /// Stores a value under the name of its source, and returns its position in `items`. Equal values from different
+  /// sources stay apart, so that each can change alone.
+  mutating func store(_ value: String, as source: String) -> Int {
+    if let index = items.firstIndex(where: { $0.source == source && $0.value == value }) {
+      items[index].readers.insert(service)
+      return index
+    }
+    let taken = items.map(\.name)
+    let names = [source, service + "_" + source].map { $0.nameParts.joined(separator: "_").uppercased() }
+      .map { JobText.isIdentifier($0) ? $0 : "SECRET_" + $0 }
+    let name = taken.contains(names[0]) ? names[1].unlike(taken, separator: "_") : names[0]
+    items.append((name, value, source, [service]))
     return items.count - 1
   }
 
@@ -51,20 +61,22 @@ struct ComposeSecrets {
   }
 
   /// Hides the whole value if the name says that it is secret, and otherwise the secrets in it.
-  mutating func hiding(variable name: String, _ value: String) -> String {
-    SecretNames.isSecret(name, value) ? hide(value, as: name) : hiding(value, owner: name)
+  mutating func hiding(variable name: String, _ value: String, from origin: ComposeValue) -> String {
+    sources = origin.sources
+    return SecretNames.isSecret(name, value) ? hide(value, as: name) : hiding(value, owner: name)
   }
 
-  /// Hides the secrets in the words of a command. One without a known name is named after `owner`.
-  mutating func hiding(words: [String], owner: String) -> [String] {
-    zip([""] + words, words).map { before, word in
+  /// Hides the secrets in the words of a command. One that comes from no variable is named after `owner`.
+  mutating func hiding(words: [String], owner: String, from origin: ComposeValue?) -> [String] {
+    sources = origin?.sources ?? []
+    return zip([""] + words, words).map { before, word in
       guard isSecret(word, afterOption: before) else { return hiding(word, owner: owner) }
       return hide(word, as: owner + "_PASSWORD")
     }
   }
 
   /// Hides known values, and those in `//user:VALUE@`, `password=VALUE` and `--password VALUE`.
-  mutating func hiding(_ text: String, owner: String) -> String {
+  private mutating func hiding(_ text: String, owner: String) -> String {
     var result = ""
     var rest = text[...]
     while !rest.isEmpty {
@@ -81,7 +93,8 @@ struct ComposeSecrets {
 
   /// Stores a value, and returns its mark.
   private mutating func hide(_ value: String, as name: String) -> String {
-    Unicode.Scalar(Self.firstMark + UInt32(store(value, as: name))).map(String.init) ?? ""
+    let source = sources.firstIndex { $0.value == value }.map { sources.remove(at: $0).name }
+    return Unicode.Scalar(Self.firstMark + UInt32(store(value, as: source ?? name))).map(String.init) ?? ""
   }
 
   // MARK: Recognising a secret at the beginning of a text

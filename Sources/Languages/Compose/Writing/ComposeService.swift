@@ -1,17 +1,31 @@
 import Base
+import IngressRecords
 
 /// A service of a Compose file, and what has been decided about it.
 final class ComposeService {
+  enum Condition: String { case started, healthy, completed }
+
   let name: String
   let value: ComposeValue
   let image: String
   let count: Int
   /// The command of its health check; empty if it has none.
   let check: [String]
-  /// Whether it runs to its end, as a migration does.
-  var isOneShot = false
-  /// The names of the services that it waits for.
-  var awaited: [String] = []
+  let bindings: [ComposeBinding]
+  /// Whether another service waits for its successful end, as for a migration.
+  var isStep = false
+  /// By name, the services that it waits for.
+  var awaited: [String: Condition] = [:]
+  /// The names from `-host` or `x-host`, with the container's ports.
+  var hosts: [(name: String, port: Int)] = []
+  /// The container's ports to which the ingress sends requests, each with the tags that ask for that.
+  var endpoints: [(port: Int, tags: [String])] = []
+  /// Its public ports.
+  var ports: [ComposePort] = []
+  /// The port to which the application's own web server passes requests.
+  var backendPort: Int?
+  var hasCanary = false
+  var mountedTexts: [String] = []
   var mounts: [(volume: ComposeVolume, target: String, isReadOnly: Bool)] = []
   /// The volumes that get their first content from its image.
   var seeds: [(volume: ComposeVolume, path: String)] = []
@@ -29,6 +43,9 @@ final class ComposeService {
     self.value = value
     image = try value["image"]?.string() ?? "\(project.slug)-\(name.slug):1"
     count = try (value["deploy"]?["replicas"] ?? value["scale"])?.integer() ?? 1
+    bindings = try ["ports", "expose"].flatMap { key in
+      try (value[key]?.elements ?? []).map { try ComposeBinding($0, isPublished: key == "ports") }
+    }
     let test = value["healthcheck"]?["test"]
     let words = try test?.text.map { ["CMD-SHELL", $0] } ?? test?.words() ?? []
     switch value["healthcheck"]?["disable"]?.isTrue == true ? nil : words.first {
@@ -66,11 +83,36 @@ final class ComposeService {
     }
   }
 
-  /// Compose cannot say that a service ends, unless another waits for that. Its name usually does.
-  var seemsOneShot: Bool {
-    let names = "migrate migration migrations migrator init seed seeder setup createbuckets flyway liquibase"
-    return name.nameParts.contains { $0.isOne(of: names) } && check.isEmpty && value["ports"] == nil
-      && value["expose"] == nil && value["restart"]?.text?.isOne(of: "always unless-stopped") != true
+  var isOnHost: Bool { value["network_mode"]?.text == "host" }
+
+  /// `restart`, or its counterpart under `deploy`; nil if the file has neither.
+  var restart: (mode: String, limit: Int?)? {
+    let policy = value["deploy"]?["restart_policy"]
+    guard let given = value["restart"] ?? policy else { return nil }
+    let (mode, limit) = (policy?["condition"]?.text ?? given.text ?? "any").cut(at: ":")
+    return (mode, limit.flatMap { UInt16($0) }.map { Int($0) })
+  }
+
+  var neverRestarts: Bool { restart?.mode.isOne(of: "no none false") == true }
+
+  /// Empty unless it asks Traefik for routes.
+  var traefikLabels: [ComposeValue.Member] {
+    let all = labels.filter { TraefikTags.isForTraefik($0.name) }
+    return all.contains { $0.name == "traefik.enable" && !$0.value.isTrue } ? [] : all
+  }
+
+  /// The port to which Traefik would send requests; nil if only the image could tell.
+  var labelledPort: Int? {
+    let label = traefikLabels.first { $0.name.lowercased().hasSuffix(".server.port") }
+    return label.flatMap { Int($0.value.text ?? "") } ?? bindings.map { $0.targets[0] }.min()
+  }
+
+  /// The first `Host(…)` in its rules, as it is written.
+  var labelledHost: String? {
+    for rule in traefikLabels.filter({ $0.name.hasSuffix(".rule") }).compactMap(\.value.text) {
+      if let start = rule.firstRange(of: "Host(") { return rule[start.lowerBound...].prefix { $0 != ")" } + ")" }
+    }
+    return nil
   }
 }
 

@@ -1,0 +1,110 @@
+import Base
+
+/// How a service is restarted and replaced.
+struct ComposeRelease {
+  let service: ComposeService
+
+  /// A crashing instance fails after about half a minute, and its release with it.
+  private static let attempts = 5, delaySeconds = 4
+  /// The time for a new instance to become healthy, unless its check asks for more. It includes fetching the image.
+  private static let deadlineSecondsMin = 300
+
+  /// Decides which services get a canary. Their mounts, ports and routes must have been read.
+  ///
+  /// Only what answers requests gains from one; a second worker or scheduler would do its work twice.
+  static func chooseCanaries(among services: [ComposeService]) {
+    let running = services.filter { !$0.isStep && !$0.isDatabase && $0.count > 0 }
+    var pairs: [(front: ComposeService, backend: ComposeService)] = []
+    for front in running where !front.endpoints.isEmpty || !front.ports.isEmpty {
+      for backend in running where backend !== front {
+        let port = front.forwardedPort(to: backend)
+        backend.backendPort = backend.backendPort ?? port
+        let isOwnServer = backend["build"] != nil && backend["expose"] != nil && front.awaited[backend.name] != nil
+        if port != nil || isOwnServer { pairs.append((front, backend)) }
+      }
+    }
+    for service in services where !service.isStep && service.count > 0 {
+      guard !service.isOnHost, service.ports.allSatisfy({ $0.published == nil }) else { continue }
+      let fronts = pairs.filter { $0.backend === service }.map(\.front)
+      let partners = fronts + pairs.filter { $0.front === service }.map(\.backend)
+      // What a web server shares with its backend are files to serve. Any other volume may hold a database.
+      let written = service.mounts.filter { !$0.isReadOnly }.map(\.volume)
+      let isShared = written.allSatisfy { volume in partners.contains { $0.mounts.contains { $0.volume === volume } } }
+      let isSafe = (!service.endpoints.isEmpty || !fronts.isEmpty) && (isShared || service.count > 1)
+      service.hasCanary = service["deploy"]?["update_config"]?["order"].map { $0.text == "start-first" } ?? isSafe
+      for volume in written where service.hasCanary { volume.writers += 1 }
+    }
+  }
+
+  /// The group's meta for its order among the others.
+  var meta: [(name: String, text: String)] {
+    let after = service.awaited.map { "\($0):\($1.rawValue)" }.sorted().joined(separator: ",")
+    return (after.isEmpty ? [] : [("nomadd_after", after)]) + (mayEnd ? [("nomadd_ends", "true")] : [])
+  }
+
+  /// Whether exit code 0 is the service's end. For a server it is a failure, which must not pass for a good release.
+  private var mayEnd: Bool {
+    if service.isStep { return true }
+    guard service.endpoints.isEmpty, service.backendPort == nil else { return false }
+    if service.neverRestarts { return true }
+    let serves = !service.bindings.isEmpty || !service.check.isEmpty
+    return !serves && service.restart?.mode.isOne(of: "always unless-stopped any") != true
+  }
+
+  func write(to group: inout JobText) throws {
+    let policy = service["deploy"]?["restart_policy"]
+    let isTriedOnce = service.neverRestarts || (service.isStep && service.restart == nil)
+    let limit = try policy?["max_attempts"]?.integer() ?? service.restart?.limit
+    let attempts = isTriedOnce ? 0 : min(limit ?? Self.attempts, 1000)
+    let delay = min(try policy?["delay"]?.seconds() ?? Self.delaySeconds, 3600)
+    group.block("restart") {
+      $0.set("mode", "fail")
+      $0.set("attempts", attempts)
+      $0.set("delay", "\(delay)s")
+      // A step has no deadline, so its attempts must run out however long each takes.
+      $0.set("interval", "\((attempts + 1) * (delay + (service.isStep ? 86400 : 20)))s")
+    }
+    if !service.isStep {
+      group.block("reschedule") {
+        $0.set("delay", "5s")
+        $0.set("max_delay", "1m")
+      }
+    }
+    group.comment("The first instance that fails brings the former version back.")
+    try group.block("update") {
+      $0.set("auto_revert", if: true)
+      $0.set("progress_deadline", "0s")
+      $0.set("healthy_deadline", try deadlineSeconds().map { "\($0)s" })
+      $0.set("canary", service.hasCanary ? 1 : nil)
+      $0.set("auto_promote", if: service.hasCanary)
+    }
+  }
+
+  /// A minute more than Compose waits before it calls a new container unhealthy, and at most a day.
+  private func deadlineSeconds() throws -> Int? {
+    guard let check = service["healthcheck"], !service.isStep else { return nil }
+    // A new instance is checked often in any case.
+    check["start_interval"]?.dismiss()
+    let interval = min(try check["interval"]?.seconds() ?? 30, 86400)
+    let retries = try check["retries"]?.integer() ?? 3
+    let start = try check["start_period"]?.seconds() ?? 0
+    return min(max(Self.deadlineSecondsMin, 60 + start + retries * interval), 86400)
+  }
+}
+
+extension ComposeService {
+  /// The port to which this web server's mounted configuration passes requests, as in `fastcgi_pass php:9000;`.
+  fileprivate func forwardedPort(to backend: ComposeService) -> Int? {
+    let directives = "proxy_pass fastcgi_pass uwsgi_pass grpc_pass server reverse_proxy php_fastcgi proxypass"
+    var ports: Set<UInt16> = []
+    for line in mountedTexts.flatMap({ $0.split(whereSeparator: \.isNewline) }) where line.contains(":") {
+      let words = line.prefix { $0 != "#" }.split { !$0.isOfName && !"-.:".contains($0) }
+      guard words.contains(where: { $0.hasPrefix(backend.name + ":") }) else { continue }
+      for word in words.drop(while: { !$0.lowercased().isOne(of: directives) }) {
+        let (name, port) = String(word).cut(at: ":")
+        if name == backend.name, let port = UInt16(port ?? ""), port > 0 { ports.insert(port) }
+      }
+    }
+    return ports.min().map { Int($0) }
+  }
+}

@@ -1,0 +1,95 @@
+import Base
+
+/// Gives the host names of `-host` and `x-host` to services and ports.
+struct ComposeRouting {
+  let services: [ComposeService]
+  private typealias Choice = (service: ComposeService, port: Int)
+
+  /// The usual ports of TLS, SSH, mail, DNS, databases and brokers, to which no plain HTTP is sent unless asked for.
+  private static let otherProtocols: Set = [
+    21, 22, 25, 53, 110, 143, 389, 443, 465, 587, 636, 993, 995, 1025, 1883, 2222, 3306, 5432, 5672, 6379, 8443, 9443,
+    11211, 27017,
+  ]
+
+  /// Sets each service's `hosts`. Any `options`, each `[SERVICE[:PORT]=]NAME`, replace all names of `x-host`.
+  func assign(_ options: [String]) throws {
+    var wanted: [(choice: Choice, name: String)] = []
+    for service in services {
+      for entry in service["x-host"]?.elements ?? [] where entry.text != "" {
+        let (name, port) = try entry.string().cut(at: ":")
+        let choice = try choose(among: [service], port: port, at: entry.place) { "x-host: \(name):\($1)" }
+        wanted.append((choice, try Self.hostName(name, at: entry.place)))
+      }
+    }
+    let inFile = wanted.map(\.choice)
+    if !options.isEmpty { wanted = try options.map { try read($0, inFile: inFile) } }
+    var taken: Set<String> = []
+    for (choice, name) in wanted {
+      guard taken.insert(name).inserted else { throw ComposeError("Give the host name \(name) only once.", at: nil) }
+      choice.service.hosts.append((name, choice.port))
+    }
+  }
+
+  private func read(_ option: String, inFile: [Choice]) throws -> (choice: Choice, name: String) {
+    let (head, tail) = option.cut(at: "=")
+    let name = try Self.hostName(tail ?? head, at: nil)
+    let target = tail == nil ? nil : head.cut(at: ":")
+    let named = services.filter { target == nil ? !$0.isStep && $0.count > 0 : $0.name == target?.head }
+    guard !named.isEmpty else {
+      let all = services.map(\.name).joined(separator: ", ")
+      throw ComposeError("-host \(option) names no service. There are: \(all).", at: nil)
+    }
+    let known = inFile.filter { choice in named.contains { $0 === choice.service } }
+    return (
+      try choose(among: named, port: target?.tail, preferring: known, at: nil) { "-host \($0):\($1)=\(name)" }, name
+    )
+  }
+
+  /// The one obvious choice. Otherwise the error lists all, as `spell` writes a service and a port.
+  private func choose(
+    among services: [ComposeService], port: String?, preferring known: [Choice] = [], at place: ComposePlace?,
+    spell: (String, String) -> String
+  ) throws -> Choice {
+    if let port {
+      guard let number = UInt16(port), number > 0 else {
+        throw ComposeError("Expected a port from 1 to 65535, as in \(spell(services[0].name, "8080")).", at: place)
+      }
+      return (services[0], Int(number))
+    }
+    let choices = known.isEmpty ? Self.likeliest(among: services) : known
+    let spelled = choices.map { spell($0.service.name, "\($0.port)") }.distinct
+    if spelled.count == 1 { return choices[0] }
+    let offers = spelled.isEmpty ? [spell(services.count == 1 ? services[0].name : "SERVICE", "PORT")] : spelled
+    throw ComposeError("Say which port of a container serves HTTP: \(offers.joined(separator: ", or "))", at: place)
+  }
+
+  private static func likeliest(among services: [ComposeService]) -> [Choice] {
+    let labelled = services.filter { !$0.traefikLabels.isEmpty }
+    if !labelled.isEmpty {
+      // Services that divide one name by paths are renamed together, so any of them will do.
+      let isOneSite = Set(labelled.map(\.labelledHost)).count == 1
+      return labelled.prefix(isOneSite ? 1 : labelled.count).map { ($0, $0.labelledPort ?? 80) }
+    }
+    var all = services.flatMap { service in service.bindings.map { (service: service, binding: $0) } }
+      .filter { !$0.service.isDatabase && !$0.binding.isUDP && !otherProtocols.contains($0.binding.targets[0]) }
+    func prefer(_ isBetter: (ComposeService, ComposeBinding) -> Bool) {
+      let better = all.filter { isBetter($0.service, $0.binding) }
+      if !better.isEmpty { all = better }
+    }
+    prefer { $1.isPublished }
+    prefer { $1.published == [80] }
+    let needed = Set(all.flatMap(\.service.awaited.keys))
+    prefer { service, _ in !needed.contains(service.name) }
+    // Between services a port proves nothing: the one on 80 may be a tool for the database's administrator.
+    if Set(all.map(\.service.name)).count == 1 { prefer { [80, 3000, 8000, 8080].contains($1.targets[0]) } }
+    return all.map { ($0.service, $0.binding.targets[0]) }
+  }
+
+  private static func hostName(_ text: String, at place: ComposePlace?) throws -> String {
+    let labels = text.split(separator: ".", omittingEmptySubsequences: false)
+    guard labels.allSatisfy({ !$0.isEmpty && $0.allSatisfy { $0.isAlphanumeric || $0 == "-" } }) else {
+      throw ComposeError("Expected a host name such as shop.example.com, not \"\(text)\".", at: place)
+    }
+    return text.lowercased()
+  }
+}
