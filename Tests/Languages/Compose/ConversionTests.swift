@@ -5,11 +5,13 @@ import JobFile
 import Testing
 
 /// Converts `/shop/compose.yaml`, and parses the job file as `job run` would.
-private struct Converted {
+struct Converted {
   let result: ComposeConversion
   let job: JSONObject
 
-  init(_ yaml: String, _ others: [String: String] = [:], namespace: String = "") throws {
+  init(
+    _ yaml: String, _ others: [String: String] = [:], namespace: String = "", name: String? = nil, hosts: [String] = []
+  ) throws {
     let files = Dictionary(
       uniqueKeysWithValues: others.map { ("/shop/" + $0, Array($1.utf8)) } + [("/shop/compose.yaml", Array(yaml.utf8))])
     @Sendable func absolute(_ path: String) -> String { path.hasPrefix("/") ? path : "/shop/" + path }
@@ -22,8 +24,8 @@ private struct Converted {
     }
     var host = ComposeHost(directory: "/shop", environment: [:], entry: entry) { files[$0] }
     host.namespace = namespace
-    result = try .convert(["."], on: host)
-    var request = JobFileRequest(name: "job", bytes: Array(result.files[0].text.utf8), random: RandomSource(seed: 1))
+    result = try .convert(["."], name: name, hosts: hosts, on: host)
+    var request = JobFileRequest(name: "job", bytes: Array(result.job.utf8), random: RandomSource(seed: 1))
     request.files = JobFileSystem(
       currentDirectory: "/shop", homeDirectory: "/",
       read: { files[absolute($0)].map { .success($0) } ?? .failure(.missing) }, list: { below(absolute($0)) })
@@ -34,7 +36,12 @@ private struct Converted {
     try self.init("services:\n  web:\n    image: a\n    \(service)\n", others)
   }
 
-  var text: String { result.files[0].text }
+  var text: String { result.job }
+  var groups: [JSONValue] { job["TaskGroups"]?.array ?? [] }
+  var tags: [String] {
+    let services: [JSONValue] = groups.flatMap { $0["Services"]?.array ?? [] }
+    return services.flatMap { $0["Tags"]?.array ?? [] }.compactMap(\.string)
+  }
   var task: JSONValue? { job["TaskGroups"]?.array?.first?["Tasks"]?.array?.first }
 }
 
@@ -71,21 +78,39 @@ private struct Converted {
     "healthcheck: {test: 'mysqladmin -p${PW}'}", "entrypoint: [login, $PW]", "labels: {a.token: hunter2}",
     "volumes: ['./.env:/app/.env']",
   ])
-  func `a password is only in the file for secrets`(service: String) throws {
+  func `a password is only among the secrets`(service: String) throws {
     let result = try Converted(service: service, [".env": "PW=hunter2"]).result
-    #expect(result.files.filter { $0.text.contains("hunter2") }.map(\.isSecret) == [true])
-    #expect(!(result.notes + result.commands).joined().contains("hunter2"))
+    #expect(result.secrets.filter { $0.value.contains("hunter2") }.map(\.readers) == [["web"]])
+    #expect(!(result.notes + [result.job]).joined().contains("hunter2"))
   }
 
-  @Test func `a build prints its commands without secrets`() throws {
-    let commands = try Converted("services: {web: {build: {args: [A=b c, NPM_TOKEN=hunter2]}}}").result.commands
-    #expect(commands[0] == "docker build -t shop-web:1 --build-arg 'A=b c' --build-arg NPM_TOKEN .")
-    #expect(commands[1] == "nomad image push shop-web:1")
+  @Test func `a secret is named after its source, whatever others have its value`() throws {
+    let converted = try Converted(
+      """
+      services:
+        web: {image: a, environment: ['URL=pg://u:${DB_PW}@db', MAIL_PASSWORD=change-me, TOKEN=a], command: $A_KEY $B_KEY}
+        db: {image: a, environment: {PASSWORD: $DB_PW, TOKEN: b}}
+      """, [".env": "A_KEY=change-me\nB_KEY=change-me\nDB_PW=change-me"])
+    #expect(converted.result.secrets.map(\.name) == ["DB_PW", "MAIL_PASSWORD", "TOKEN", "A_KEY", "B_KEY", "DB_TOKEN"])
+    #expect(converted.result.secrets.prefix(2).map(\.readers) == [["db", "web"], ["web"]])
+  }
+
+  @Test func `a build has its secrets only in its environment`() throws {
+    let build = try Converted("services: {web: {build: {args: [A=b c, TOKEN=hunter2]}}}").result.builds.first
+    #expect(build?.arguments == ["build", "-t", "shop-web:1", "--build-arg", "A=b c", "--build-arg", "TOKEN", "."])
+    #expect(build?.environment == ["TOKEN": "hunter2"])
+  }
+
+  @Test func `a copy under another name has its own volumes`() throws {
+    let yaml = "name: own\nservices: {db: {image: a, volumes: ['db_data:/d']}}\nvolumes: {db_data: {name: fixed}}"
+    #expect(try Converted(yaml).result.volumes.map(\.name) == ["own-db-data"])
+    #expect(try Converted(yaml, name: "staging").result.volumes.map(\.name) == ["staging-db-data"])
+    #expect(throws: ComposeError.self) { try Converted(yaml, name: "o.wn") }
   }
 
   @Test func `a user who is named like the password stays`() throws {
     let converted = try Converted(service: "environment: {PW: postgres, URL: 'postgres://postgres:postgres@db'}")
-    #expect(converted.task?["Env"]?["URL"] == "postgres://postgres:${secret.job.PW}@db")
+    #expect(converted.task?["Env"]?["URL"] == "postgres://postgres:${secret.job.URL_PASSWORD}@db")
   }
 
   @Test func `a check leaves a password to its shell`() throws {
@@ -102,12 +127,13 @@ private struct Converted {
   func `what is left out is named with its line`(service: String, note: String) throws {
     let converted = try Converted(service: service)
     #expect(converted.result.notes.map { $0.hasPrefix("compose.yaml:4: " + note) } == [true])
-    #expect(try converted.text == Converted(service: "").text)
+    #expect(try converted.task == Converted(service: "").task)
   }
 
   @Test(arguments: [
     "ports: ['9-1']", "mem_limit: 99999999999t", "stop_grace_period: soon", "user: ${A:?}", "user: ${A", "a: b: c",
     "extends: web", "depends_on: [db]", "volumes: ['a:/a']", "env_file: none", "command: a 'b", "a: &a [*a]",
+    "x-host: a.example.com", "x-host: 'a`b:80'", "x-host: 'a:0'",
   ])
   func `a mistake is refused with its line`(service: String) {
     let error = #expect(throws: ComposeError.self) { try Converted(service: service) }
@@ -129,6 +155,6 @@ private struct Converted {
     let templates = converted.task?["Templates"]?.array ?? []
     #expect(templates.map { $0["EmbeddedTmpl"]?.string } == ["{{ ${a}"])
     #expect(templates.first?["DestPath"] == "local/docker-entrypoint-initdb.d/1.sql")
-    #expect(converted.result.commands.contains("nomad volume create -beside shop-data shop-new.volume.hcl"))
+    #expect(converted.result.volumes.map(\.companion) == [nil, "shop-data"])
   }
 }

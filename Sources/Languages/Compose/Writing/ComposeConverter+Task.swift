@@ -136,6 +136,7 @@ extension ComposeConverter {
     let labels = service.labels.filter { !TraefikTags.isForTraefik($0.name) }
       .map { ($0.name, secrets.hiding(variable: $0.name, $0.value.text ?? "", from: $0.value)) }
     config.set("labels", map: labels, quote: quoteForDriver)
+    config.block("healthchecks") { $0.set("disable", if: service.disablesCheck) }
     for (target, bytes) in service.tmpfs {
       config.block("mount") { mount in
         mount.set("type", "tmpfs")

@@ -36,10 +36,11 @@ struct ComposeRelease {
     }
   }
 
-  /// The group's meta for its order among the others.
+  /// The group's meta for its order among the others, and for what a new instance has to prove.
   var meta: [(name: String, text: String)] {
     let after = service.awaited.map { "\($0):\($1.rawValue)" }.sorted().joined(separator: ",")
-    return (after.isEmpty ? [] : [("nomadd_after", after)]) + (mayEnd ? [("nomadd_ends", "true")] : [])
+    let all = [("nomadd_after", after), ("nomadd_ends", mayEnd ? "true" : ""), ("nomadd_ready", "true")]
+    return all.filter { !$0.1.isEmpty }
   }
 
   /// Whether exit code 0 is the service's end. For a server it is a failure, which must not pass for a good release.

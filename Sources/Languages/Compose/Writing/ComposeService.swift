@@ -11,6 +11,8 @@ final class ComposeService {
   let count: Int
   /// The command of its health check; empty if it has none.
   let check: [String]
+  /// Whether the image's own check is turned off.
+  let disablesCheck: Bool
   let bindings: [ComposeBinding]
   /// Whether another service waits for its successful end, as for a migration.
   var isStep = false
@@ -48,8 +50,9 @@ final class ComposeService {
     }
     let test = value["healthcheck"]?["test"]
     let words = try test?.text.map { ["CMD-SHELL", $0] } ?? test?.words() ?? []
-    switch value["healthcheck"]?["disable"]?.isTrue == true ? nil : words.first {
-    case nil, "NONE": check = []
+    disablesCheck = value["healthcheck"]?["disable"]?.isTrue == true || words.first == "NONE"
+    switch disablesCheck ? nil : words.first {
+    case nil: check = []
     case "CMD": check = Array(words.dropFirst())
     case "CMD-SHELL": check = ["/bin/sh", "-c"] + words.dropFirst()
     default: throw (test ?? value).expected("CMD, CMD-SHELL or NONE first")
