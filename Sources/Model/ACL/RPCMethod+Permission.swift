@@ -91,7 +91,7 @@ extension RPCMethod {
       .anyOf([.namespace([.readScalingPolicy]), .allOf([.namespace([.listJobs]), .namespace([.readJob])])])
 
     // Pushed images.
-    case .nomaddPushImage, .nomaddUploadImage: .namespace([.submitJob, .registerJob])
+    case .nomaddPushImage, .nomaddUploadImage, .nomaddResolveImage: .namespace([.submitJob, .registerJob])
     case .nomaddListImages: .namespace([.readJob, .submitJob, .registerJob])
     case .nomaddDeleteImage: .namespace([.submitJob])
     case .nomaddReadImage: .node

@@ -68,6 +68,7 @@ extension RPCMethod {
     case .csiVolumeUnpublish: ["namespace": "Namespace", "volume": "VolumeID", "node": "Claim.NodeID"]
     case .nomaddChangeVolume:
       ["namespace": "Namespace", "volume": "VolumeID", "operation": "Action", "node": "NodeID", "name": "Name"]
+    case .nomaddResolveImage: ["namespace": "Namespace", "image": "Image"]
     case .nomaddPushImage, .nomaddDeleteImage: ["namespace": "Namespace", "image": "Name"]
     case .volumeClaimDelete: ["namespace": "Namespace", "claim": "ClaimID"]
     case .operatorRaftRemovePeerByAddress, .operatorRaftRemovePeerByID, .operatorTransferLeadershipToPeer:

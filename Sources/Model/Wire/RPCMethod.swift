@@ -263,6 +263,7 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case nomaddReadImage = "Nomadd.ReadImage"
   case nomaddListImages = "Nomadd.ListImages"
   case nomaddDeleteImage = "Nomadd.DeleteImage"
+  case nomaddResolveImage = "Nomadd.ResolveImage"
   case imageWork = "Image.Work"
   case clientImageWork = "ClientImage.Work"
   /// A nomadd extension: every `NodeCall` that has no method of its own.

@@ -9,6 +9,7 @@ enum ImageRoutes {
     Route(.get, "/v1/images", rpc(.nomaddListImages, list), "Lists pushed images."),
     Route(.write, "/v1/images", rpc(.nomaddPushImage, push), "Begins or finishes a push; says what is missing."),
     Route(.write, "/v1/images/chunk", rpc(.nomaddUploadImage, upload), "Uploads a part of a layer."),
+    Route(.write, "/v1/images/resolve", rpc(.nomaddResolveImage, resolve), "Finds the digest of a registry's image."),
     Route(.delete, "/v1/image/*id", rpc(.nomaddDeleteImage, delete), "Deletes an image's name."),
   ]
 
@@ -35,6 +36,10 @@ enum ImageRoutes {
     body.chunk.offset = try request.value("offset", status: 400) ?? 0
     body.chunk.data = request.http.body
     return try request.write(.nothing(.none), body)
+  }
+
+  private static func resolve(_ request: APIRequest) throws(APIFailure) -> RouteAction {
+    try request.write(.whole(ImageFetchProgress.shape, .none), request.posted(TaskImage.self))
   }
 
   private static func delete(_ request: APIRequest) throws(APIFailure) -> RouteAction {

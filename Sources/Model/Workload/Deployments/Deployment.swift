@@ -82,6 +82,9 @@ public struct Deployment: Record, Hashable, Sendable {
     !status.isFinal && groups.values.contains { $0.desiredCanaries > 0 && !$0.isPromoted }
   }
 
+  /// The description of the `running` status while nodes fetch images, before any allocation changes.
+  public static let preparingDescription = "Deployment is fetching images"
+
   /// The description of the `running` status.
   public var runningDescription: String {
     let waiting = groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted }
@@ -99,6 +102,8 @@ extension Deployment {
   public enum FailureCode: String, CaseIterable, Sendable {
     case markedByOperator = "Deployment marked as failed"
     case progressDeadline = "Failed due to progress deadline"
+    /// An image, a secret or a volume is missing. A colon and the reason follow.
+    case preparation = "Failed before anything was stopped"
   }
 
   /// Classifies `statusDescription`, since Nomad's record has no field for the cause. Nil for any other description.

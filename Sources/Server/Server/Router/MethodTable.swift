@@ -302,6 +302,8 @@ extension RPCMethod {
     case .nomaddListImages: .leader { server, request, _ in server.images.list(request, &server.core) }
     case .nomaddDeleteImage:
       .leader { server, request, effects in try server.images.delete(request, &server.core, &effects) }
+    case .nomaddResolveImage:
+      .leader { server, request, effects in try ImageResolution.begin(request, &server.core, &effects) }
     case .clientImageWork: .client(as: .imageWork)
 
     // MARK: Other calls to nodes

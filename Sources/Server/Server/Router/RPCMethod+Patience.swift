@@ -14,7 +14,7 @@ extension RPCMethod {
       .clientImageWork, .clientHostCall:
       NodeCallHeader.patienceMax
     case .hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete, .nomaddConfigureBackups: .seconds(100)
-    case .nomaddPushImage, .nomaddUploadImage, .nomaddReadImage: .seconds(100)
+    case .nomaddPushImage, .nomaddUploadImage, .nomaddReadImage, .nomaddResolveImage: .seconds(100)
     case .csiVolumeCreate, .csiVolumeRegister, .csiVolumeDelete, .csiVolumeClaim, .csiVolumeUnpublish: .seconds(130)
     default: .zero
     }
