@@ -12,7 +12,7 @@ enum ImageCommands {
         words: ["image", "push"], synopsis: "Send a local container image to the cluster", usage: "[options] <image>",
         help: "Sends the layers that the cluster lacks, from the local Docker or Podman. The next 'nomad job run'\n"
           + "in the namespace uses the image by this name. After an interruption, repeat the command." + own,
-        options: [Option(.input, .string, "<path>", "Read an archive of 'docker save' instead.")]
+        options: [Option(.input, .string, "<path>", "Read an archive of 'docker save' instead; - is standard input.")]
       ) { withName($0, "Error pushing", push) },
       Subcommand(
         words: ["image", "list"], synopsis: "List pushed images", usage: "[options]",
@@ -63,6 +63,7 @@ enum ImageCommands {
   }
 
   private static func archive(of name: String, _ call: Invocation) throws -> Spool {
+    if call.flags.string(.input) == "-" { return try LocalEngine.archiveFromStandardInput(call) }
     if call.flags.isGiven(.input) {
       do { return try openSpool(call.system.absolute(call.flags.string(.input))) } catch {
         throw ClientError(text: error.text)

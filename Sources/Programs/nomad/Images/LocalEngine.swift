@@ -14,6 +14,14 @@ struct LocalEngine {
       .map { LocalEngine(program: $0, call: call) }
   }
 
+  /// Takes the output of a `docker save` that runs elsewhere. It may be larger than the memory.
+  static func archiveFromStandardInput(_ call: Invocation) throws -> Spool {
+    guard !isTerminal(0) else { throw ClientError(text: "-input - reads a pipe, as from 'docker save IMAGE |'") }
+    let (code, output) = try LocalEngine(program: "cat", call: call).run(["cat"], isQuiet: false)
+    guard code == 0 else { throw ClientError(text: "the archive could not be stored; if the disk is full, set TMPDIR") }
+    return output
+  }
+
   /// Those of the canonical names that the engine has; none if it does not answer in time.
   func images(among names: [String], withinSeconds limit: Int) -> [String] {
     let format = "{{range .RepoTags}}{{println .}}{{end}}"
