@@ -15,6 +15,7 @@ package struct APIClient {
   package var transport: Transport
   package var timeouts = RequestTimeouts()
   package var tls: CommandTLS
+  package var tunnel: (any Tunnel)?
 
   package init(address: Address, token: String = "", transport: @escaping Transport, tls: CommandTLS = CommandTLS()) {
     self.address = address
@@ -28,6 +29,13 @@ package struct APIClient {
     var client = self
     client.timeouts = RequestTimeouts(connect: 2, read: 2)
     return client
+  }
+
+  /// A client with short timeouts and no credentials, which reaches another address in the way of this one.
+  package func probe(at address: Address) -> APIClient {
+    var client = APIClient(address: address, transport: transport, tls: tls)
+    client.tunnel = tunnel
+    return client.withShortTimeouts
   }
 
   package func get(_ path: String, _ query: [Parameter] = []) throws(ClientError) -> JSONValue {
@@ -90,7 +98,8 @@ package struct APIClient {
       return try transport(request, sink)
     } catch {
       let verb = method.prefix(1) + method.dropFirst().lowercased()
-      throw ClientError(text: "\(verb) \"\(address.text)\(request.target)\": \(error.text)", code: error.code)
+      let way = tunnel.map { " through " + $0.name } ?? ""
+      throw ClientError(text: "\(verb) \"\(address.text)\(request.target)\"\(way): \(error.text)", code: error.code)
     }
   }
 
@@ -109,6 +118,7 @@ package struct APIClient {
     var request = OutgoingRequest(method: method, address: address, target: target, headers: headers, body: body)
     request.timeouts = timeouts
     request.tls = tls
+    request.tunnel = tunnel
     if !token.isEmpty { request.headers.append(HTTPHeader("X-Nomad-Token", token)) }
     let basic = address.userInfo ?? credentials
     if !basic.isEmpty {

@@ -17,8 +17,11 @@ package final class AgentConnection {
       throw TransportError(text: "unsupported protocol scheme \"\(address.scheme)\"")
     }
     tls = address.scheme == "https" ? try request.tls.makeSession(with: address) : nil
-    descriptor =
-      address.isSocket ? try connect(toSocket: address.host) : try connect(address, within: timeouts.connect * 1000)
+    if let tunnel = request.tunnel {
+      descriptor = try tunnel.connect(to: address, withinSeconds: timeouts.connect)
+    } else {
+      descriptor = try dial(address, withinSeconds: timeouts.connect)
+    }
     if let tls {
       setReadTimeout(toSeconds: timeouts.connect)
       // Empty input makes the session send its ClientHello. `peer` is set when the handshake is complete.
@@ -91,6 +94,11 @@ package final class AgentConnection {
     var limit = timeval(tv_sec: Int(seconds), tv_usec: 0)
     unsafe setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
   }
+}
+
+/// Returns a blocking socket that is connected to the address. The caller closes it.
+package func dial(_ address: Address, withinSeconds seconds: Int32) throws(TransportError) -> Int32 {
+  address.isSocket ? try connect(toSocket: address.host) : try connect(address, within: seconds * 1000)
 }
 
 private func connect(_ address: Address, within milliseconds: Int32) throws(TransportError) -> Int32 {

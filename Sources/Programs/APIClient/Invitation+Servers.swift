@@ -21,7 +21,7 @@ extension Invitation {
     var reachable: String?
     for url in [address] + fallbacks {
       guard let candidate = try? Address(url) else { continue }
-      let probe = APIClient(address: candidate, transport: client.transport, tls: client.tls).withShortTimeouts
+      let probe = client.probe(at: candidate)
       // The command's own request reports the failure if no server answers.
       guard let leader = try? probe.get("/v1/status/leader", [("stale", "")]) else { continue }
       if leader.string?.isEmpty == false { return moved(to: url) }

@@ -1,6 +1,5 @@
 import Base
 import Crypto
-import Flags
 import HTTP
 
 /// Everything that a person or a CI system needs to use a cluster, as one string: `ni1.` and base64url of a JSON object
@@ -21,6 +20,8 @@ package struct Invitation: Equatable {
   package var fallbacks: [String]
   /// The servers' HTTP port, with which further URLs follow from their Raft addresses; nil if the URLs are fixed.
   package var serverPort: UInt16?
+  /// The `ssh://` address of the host through which the URLs are reached; empty for direct connections.
+  package var ssh = ""
 
   /// The environment variable from which every command reads an invitation.
   package static let variable = "NOMAD_INVITATION"
@@ -39,15 +40,21 @@ package struct Invitation: Equatable {
     self.serverPort = serverPort
   }
 
-  /// The encoded invitation. Treat it like a password.
-  package var text: String {
-    let object: JSONValue = [
+  /// Where it leads, for messages.
+  package var route: String { ssh.isEmpty ? address : "\(address) through \(ssh)" }
+
+  package var json: JSONValue {
+    [
       "address": .string(address), "token": .string(token), "server_name": .string(serverName),
       "namespace": .string(namespace), "ca": .array(authorities.map { .string(Base64.encodeForURL($0.der)) }),
       "fallbacks": .array(fallbacks.map(JSONValue.string)), "server_port": .string(serverPort?.description ?? ""),
-      "auth_method": .string(authMethod),
+      "auth_method": .string(authMethod), "ssh": .string(ssh),
     ]
-    var bytes = Array(object.text().utf8)
+  }
+
+  /// The encoded invitation. Treat it like a password.
+  package var text: String {
+    var bytes = Array(json.text().utf8)
     let checksum = CRC32.checksum(bytes.bytes)
     bytes.append(bigEndian: checksum)
     return Self.prefix + Base64.encodeForURL(bytes)
@@ -58,11 +65,9 @@ package struct Invitation: Equatable {
     ["NOMAD_ADDR": address, "NOMAD_TOKEN": token, "NOMAD_TLS_SERVER_NAME": serverName, "NOMAD_NAMESPACE": namespace]
   }
 
-  /// Where `nomad acl accept` stores the invitation; nil for a user without a home.
+  /// The file of the saved cluster that commands use, if there is one.
   package static func file(in environment: (String) -> String?) -> String? {
-    let directory = SetUpFiles.directory(
-      isRoot: false, configHome: environment("XDG_CONFIG_HOME"), home: environment("HOME"))
-    return directory.map { $0 + "/invitation" }
+    SavedClusters(environment).flatMap { $0.chosen.map($0.file) }
   }
 }
 
@@ -81,20 +86,27 @@ extension Invitation {
     // The last four bytes are the CRC-32.
     let content = Array(bytes.dropLast(4))
     guard CRC32.checksum(content.bytes) == bytes.bytes.uint32(at: content.count),
-      let object = try? JSONValue(parsing: content), !object.text("address").isEmpty,
-      !object.text("token").isEmpty || !object.text("auth_method").isEmpty
+      let object = try? JSONValue(parsing: content), let invitation = Invitation(json: object),
+      !invitation.token.isEmpty || !invitation.authMethod.isEmpty
     else { throw damaged }
+    self = invitation
+  }
+
+  /// The reverse of `json`; nil if a value is not valid.
+  package init?(json object: JSONValue) {
+    guard !object.text("address").isEmpty else { return nil }
     self.init(
       address: object.text("address"), token: object.text("token"), serverName: object.text("server_name"),
       namespace: object.text("namespace"), fallbacks: object.texts("fallbacks"),
       serverPort: UInt16(object.text("server_port")))
     authMethod = object.text("auth_method")
+    ssh = object.text("ssh")
     // Allow only printable ASCII, because these values go into request headers and into messages.
-    let texts = fallbacks + [authMethod] + variables.values
-    guard texts.allSatisfy({ $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }) else { throw damaged }
+    let texts = fallbacks + [authMethod, ssh] + variables.values
+    guard texts.allSatisfy({ $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7F } }) else { return nil }
     for encoded in object.texts("ca") {
       guard let der = try? Base64.decodeFromURL(encoded.utf8), let certificate = try? Certificate(der: der) else {
-        throw damaged
+        return nil
       }
       authorities.append(certificate)
     }

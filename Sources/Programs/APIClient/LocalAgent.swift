@@ -13,15 +13,16 @@ package func namesAddress(_ words: [String], _ environment: (String) -> String?)
   words.contains { $0.hasPrefix("-address") || $0.hasPrefix("--address") } || environment("NOMAD_ADDR") ?? "" != ""
 }
 
-/// Default environment variables for the CLI: the invitation that the user has accepted, or else the variables that
+/// Default environment variables for the CLI: the saved cluster that the user has chosen, or else the variables that
 /// `nomadd env` would print for the default configuration directory, as far as its files are readable.
 ///
 /// The result is empty if an address is given, so that the token never goes to another agent.
-package func variablesOfLocalAgent(for words: [String]) -> [String: String] {
-  guard !namesAddress(words, environment), environment(Invitation.variable) ?? "" == "" else { return [:] }
-  if let file = Invitation.file(in: environment), fileExists(file) {
+package func variablesOfLocalAgent(_ environment: (String) -> String?) -> [String: String] {
+  guard !namesAddress([], environment), environment(Invitation.variable) ?? "" == "" else { return [:] }
+  if let saved = SavedClusters(environment), let name = saved.chosen {
+    let content = saved.content(of: name)
     // A file that cannot be read is reported as a damaged invitation, so that no other cluster is used in its place.
-    return [Invitation.variable: String(decoding: (try? readFile(file)) ?? [], as: UTF8.self) + "\n"]
+    return content.hasPrefix("ssh://") ? ["NOMAD_ADDR": content] : [Invitation.variable: content + "\n"]
   }
   guard
     let directory = SetUpFiles.directory(

@@ -32,6 +32,7 @@ package struct OutgoingRequest {
   package var upload: Spool?
   package var timeouts = RequestTimeouts()
   package var tls = CommandTLS()
+  package var tunnel: (any Tunnel)?
 
   package init(method: String, address: Address, target: String, headers: [HTTPHeader] = [], body: [UInt8]? = nil) {
     self.method = method

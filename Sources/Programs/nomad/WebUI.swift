@@ -1,4 +1,5 @@
 import Flags
+import Glibc
 import HTTP
 
 /// `nomad ui`, and the links to the web UI that other commands print.
@@ -6,7 +7,8 @@ enum WebUI {
   static func make() -> Subcommand {
     Subcommand(
       words: ["ui"], synopsis: "Open the web UI", usage: "[options] [<identifier>]",
-      help: "Opens the web UI, optionally at a job, allocation or node.",
+      help: "Opens the web UI, optionally at a job, allocation or node. Through SSH, it signs you in and serves "
+        + "the UI on this machine until it is interrupted.",
       options: [
         Option(.showURL, help: "Print the URL instead of opening it."),
         Option(.authenticate, help: "Exchange the token for a one-time token in the URL."),
@@ -34,7 +36,8 @@ enum WebUI {
     guard !client.address.isSocket else {
       return call.fail("A browser cannot open \(client.address.text); set NOMAD_ADDR or -address to an HTTP address.")
     }
-    if call.flags.bool(.authenticate) {
+    let session = call.system.ssh.session
+    if call.flags.ifGiven(.authenticate, call.flags.bool) ?? (session != nil && !client.token.isEmpty) {
       do throws(ClientError) {
         let token = try client.json(client.put("/v1/acl/token/onetime")).as(OneTimeTokenReplyView.self).oneTimeToken
         query = [("ott", token.oneTimeSecretID)]
@@ -42,25 +45,41 @@ enum WebUI {
         return call.fail("Could not get one-time token: \(error.text)")
       }
     }
+    if let session {
+      return serve(client.request("GET", path.isEmpty ? "/ui/" : path, query).target, client, session, call)
+    }
     let url = client.address.text + client.request("GET", path, query).target
     guard call.flags.bool(.showURL) else {
       call.console.print("Opening URL \((client.address.text + client.request("GET", path, []).target).goQuoted)")
-      return query.isEmpty ? open(url, call) : open(secret: url, call)
+      let remedy = "run 'nomad ui -authenticate -show-url', and paste the link into the browser."
+      return query.isEmpty ? open(url, call) : open(secret: url, call, remedy: remedy)
     }
     call.console.print("URL for web UI: " + url)
     return 0
   }
 
+  private static func serve(_ target: String, _ client: APIClient, _ session: SSHSession, _ call: Invocation) -> Int32 {
+    let gateway: BrowserGateway
+    do throws(ClientError) { gateway = try BrowserGateway() } catch { return call.fail(error.text) }
+    // The link is of no use once this command has ended, so it is also printed for a browser that does not open.
+    call.console.print("URL for web UI: " + gateway.url + target)
+    if !call.flags.bool(.showURL) { _ = open(secret: gateway.url + target, call, remedy: "open the link above.") }
+    call.console.print("It works through \(session.name) until you press Ctrl-C.")
+    exitQuietlyOnInterrupt()
+    // An xdg-open that still runs would otherwise get this signal in place of the command.
+    signal(SIGHUP, SIG_DFL)
+    gateway.serve(client, through: session, call.console)
+    return call.fail("The web UI is no longer served; run 'nomad ui' again.")
+  }
+
   /// Opens a URL that holds a secret. Any local user can read the browser's arguments, so the browser gets a private
   /// file that redirects to the URL. The CLI cannot tell when the browser has read the file, so the file stays until
   /// the next run replaces it.
-  private static func open(secret url: String, _ call: Invocation) -> Int32 {
-    let remedy = "run 'nomad ui -authenticate -show-url', and paste the link into the browser."
-    // The file goes into the CLI's configuration directory, where a saved invitation is also kept.
-    guard let invitation = Invitation.file(in: call.environment), let slash = invitation.lastIndex(of: "/") else {
+  private static func open(secret url: String, _ call: Invocation, remedy: String) -> Int32 {
+    guard let directory = SavedClusters(call.environment)?.directory else {
       return call.fail("This user has no home directory for the sign-in file; \(remedy)")
     }
-    let file = invitation[...slash] + "sign-in.html"
+    let file = directory + "/sign-in.html"
     let target = url.replacing("&", with: "&amp;").replacing("\"", with: "&quot;")
     let page = """
       <!doctype html>
@@ -70,12 +89,12 @@ enum WebUI {
       <a href="\(target)">Sign in</a>
 
       """
-    makeDirectories(above: String(file))
-    do throws(SystemError) { try writeFile(String(file), Array(page.utf8)) } catch {
+    makeDirectories(above: file)
+    do throws(SystemError) { try writeFile(file, Array(page.utf8)) } catch {
       return call.fail("Could not write the sign-in file: \(error.text); \(remedy)")
     }
     call.console.printHint("A browser in a sandbox (Snap, Flatpak) may not read \(file). If so, \(remedy)")
-    return open(String(file), call)
+    return open(file, call)
   }
 
   private static func open(_ url: String, _ call: Invocation) -> Int32 {
@@ -98,7 +117,7 @@ extension Invocation {
   /// Prints a link to the matching UI page, if the agent has the UI and CLI hints enabled.
   func printUILink(_ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false) {
     if ["0", "f", "false"].contains(environment("NOMAD_CLI_SHOW_HINTS")?.lowercased() ?? "") { return }
-    guard !client.address.isSocket else { return }
+    guard !client.address.isSocket, client.tunnel == nil else { return }
     var agent = client
     agent.namespace = ""
     // The command already succeeded, so a failed request only drops the hint.

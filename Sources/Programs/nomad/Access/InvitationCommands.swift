@@ -16,7 +16,9 @@ enum InvitationCommands {
           Option(.policy, .strings, "<name>", "viewer, deployer, admin or one of your own. May be repeated."),
           Option(.ttl, .string, "<duration>", "Let the token expire after this time."),
           Option(.global, help: "Create a token that is valid in all regions."),
-          Option(.url, .strings, "<url>", "A server's URL. May be repeated. Default: the advertised addresses."),
+          Option(
+            .url, .strings, "<url>",
+            "A server's URL, or ssh://user@host to go through. May be repeated. Default: the advertised addresses."),
           Option(.authMethod, .string, "<name>", "Instead of a policy and a name: everybody logs in by this method."),
           TokenCommands.force,
         ]
@@ -41,16 +43,20 @@ enum InvitationCommands {
         usage: "[options] [<invitation>]",
         help: "Verifies an invitation, and saves it in ~/.config/nomadd for all later commands. It is the argument, "
           + "standard input for -, or else \(Invitation.variable). With that variable set, commands need no 'accept'.",
-        options: [Option(.forget, help: "Remove the saved invitation.")], usesAPI: false
+        options: [
+          Option(.name, .string, "<name>", "Save it under this name, beside other clusters."),
+          Option(.address, .string, "<url>", "Reach its servers through ssh://user@host. Overrides NOMAD_ADDR."),
+          ClusterCommands.force, Option(.forget, help: "Remove the saved invitation."),
+        ], usesAPI: false
       ) { call in
         guard call.arguments.count <= (call.flags.bool(.forget) ? 0 : 1) else {
           return call.failWithUsage("This command takes one invitation, or -forget")
         }
-        guard let file = Invitation.file(in: call.environment) else {
-          return call.fail("This user has no home directory. Set \(Invitation.variable) to the invitation instead.")
-        }
-        do { return try call.flags.bool(.forget) ? forget(file, call) : accept(into: file, call) } catch {
-          return call.fail((error as? ClientError)?.text ?? (error as? SystemError)?.text ?? "\(error)")
+        return ClusterCommands.withSaved(call) { saved in
+          let name = call.flags.ifGiven(.name, call.flags.string) ?? SavedClusters.defaultName
+          guard call.flags.bool(.forget) else { return try accept(as: name, into: saved, call) }
+          try ClusterCommands.remove(name, from: saved, call)
+          return 0
         }
       },
     ]
@@ -73,7 +79,7 @@ enum InvitationCommands {
     invitation.namespace = namespace ?? ""
     let note = """
       This invitation gives \(call.arguments[0].quoted) the policy \(policies.joined(separator: " and ")) at \
-      \(invitation.address). Pass it on like a password.
+      \(invitation.route). Pass it on like a password.
       A person runs 'nomad acl accept -' and pastes it. For CI, put it into the variable \(Invitation.variable).
       To end it: nomad acl token delete \(createdToken.accessorID)
 
@@ -92,7 +98,7 @@ enum InvitationCommands {
     try warnOfUnreachableURLs(of: invitation, call, client)
     invitation.authMethod = try LoginCommand.method(named: call.flags.string(.authMethod), client).name
     let note = """
-      This invitation leads to \(invitation.address). It holds no token, so everybody can get the same one.
+      This invitation leads to \(invitation.route). It holds no token, so everybody can get the same one.
       A person runs 'nomad acl accept -', pastes it, and runs 'nomad login'.
 
       """
@@ -122,12 +128,19 @@ enum InvitationCommands {
           + "server of \(client.region.quoted), or leave out -region and NOMAD_REGION.")
     }
     let advertised = "\(client.address.scheme)://\(agent.advertiseAddrs.http)"
-    let given = call.flags.strings(.url).filter { !$0.isEmpty }
+    let given = call.flags.strings(.url).filter { !$0.isEmpty && !SSHDestination.isNamed(by: $0) }
+    let ways = call.flags.strings(.url).filter(SSHDestination.isNamed)
+    guard ways.count <= 1 else { throw ClientError(text: "An invitation can have only one ssh:// address.") }
     var urls: [String] = []
     for url in given.isEmpty ? [isLocal(client.address) ? advertised : client.address.text] : given {
       urls.append(try checked(url, call, client))
     }
     var invitation = Invitation(address: urls[0], token: "", fallbacks: Array(urls.dropFirst()))
+    if let way = ways.first {
+      invitation.ssh = try SSHDestination(way).text
+    } else if client.tunnel != nil, given.isEmpty {
+      call.console.printHint("A recipient who also needs SSH adds -address ssh://USER@HOST to 'nomad acl accept'.")
+    }
     if given.isEmpty {
       invitation.serverPort = try address(advertised).port
       invitation.add(peers: try client.sendRequest("GET", "/v1/status/peers", failing: "Error listing the servers"))
@@ -167,8 +180,7 @@ enum InvitationCommands {
     of invitation: Invitation, _ call: Invocation, _ client: APIClient
   ) throws(ClientError) {
     for url in call.flags.isGiven(.url) ? [invitation.address] + invitation.fallbacks : [] {
-      var probe = APIClient(address: try address(url), transport: client.transport).withShortTimeouts
-      probe.tls = client.tls
+      var probe = client.probe(at: try address(url))
       probe.tls.serverName = invitation.serverName
       do throws(ClientError) { _ = try probe.get("/v1/status/leader", [("stale", "")]) } catch {
         call.console.printHint(
@@ -190,7 +202,7 @@ enum InvitationCommands {
 
   // MARK: Accepting
 
-  private static func accept(into file: String, _ call: Invocation) throws -> Int32 {
+  private static func accept(as name: String, into saved: SavedClusters, _ call: Invocation) throws -> Int32 {
     var text = call.arguments.first ?? call.system.environment()[Invitation.variable] ?? ""
     if text == "-" {
       // On a terminal, read only the pasted line instead of waiting for EOF.
@@ -205,6 +217,30 @@ enum InvitationCommands {
     do throws(ClientError) { invitation = try Invitation(text) } catch {
       return call.fail("Error reading the invitation: \(error.text)")
     }
+    // The environment of the call also has the address of the cluster that is chosen now.
+    let way = call.flags.ifGiven(.address, call.flags.string) ?? call.system.environment()["NOMAD_ADDR"] ?? ""
+    if call.flags.isGiven(.address) || SSHDestination.isNamed(by: way) { invitation.ssh = try SSHDestination(way).text }
+    try ClusterCommands.claim(name, in: saved, call, otherwise: "-name NAME") { content in
+      guard let old = try? Invitation(content) else { return false }
+      guard invitation.token.isEmpty else { return old.token == invitation.token }
+      return old.authMethod == invitation.authMethod && old.authorities == invitation.authorities
+        && (old.fallbacks + [old.address]).contains(invitation.address)
+    }
+    var client = try client(for: invitation, call)
+    client.tunnel = try call.logIn(to: invitation.ssh, isBare: true)
+    client.timeouts.connect = 5
+    if !invitation.fallbacks.isEmpty { invitation = invitation.locatingServer(like: client) }
+    client.address = try address(invitation.address)
+    let outcome = try verify(invitation, client)
+    try saved.save(invitation.text, as: name)
+    call.console.print(outcome)
+    call.console.print("The invitation is kept in \(saved.file(of: name)); 'nomad cluster remove \(name)' removes it.")
+    ClusterCommands.warnOfOverrides(call)
+    return 0
+  }
+
+  /// A client for an invitation that is not yet saved.
+  static func client(for invitation: Invitation, _ call: Invocation) throws -> APIClient {
     var client = APIClient(address: try address(invitation.address), transport: call.transport)
     client.token = invitation.token
     // Only the client certificate and its key come from the environment. The invitation supplies the rest.
@@ -213,36 +249,18 @@ enum InvitationCommands {
     }
     client.tls.authorities = invitation.authorities.isEmpty ? nil : invitation.authorities
     client.tls.serverName = invitation.serverName
-    if !invitation.fallbacks.isEmpty { invitation = invitation.locatingServer(like: client) }
-    client.address = try address(invitation.address)
-    let outcome = try verify(invitation, client)
-    makeDirectories(above: file)
-    try writeFile(file, Array((invitation.text + "\n").utf8))
-    call.console.print("\(outcome)\nThe invitation is kept in \(file); 'nomad acl accept -forget' removes it.")
-    let variables = call.system.environment()
-    for name in ["NOMAD_ADDR", "NOMAD_TOKEN", "NOMAD_CACERT", "NOMAD_CAPATH", "NOMAD_TLS_SERVER_NAME"]
-    where variables[name]?.isEmpty == false {
-      call.console.printHint("\(name) is set, and overrides the invitation; unset it.")
-    }
-    return 0
+    return client
   }
 
   /// Tries the invitation's token or finds its auth method, and returns what to tell the user.
   private static func verify(_ invitation: Invitation, _ client: APIClient) throws(ClientError) -> String {
     if invitation.token.isEmpty {
       let method = try LoginCommand.method(named: invitation.authMethod, client)
-      return "nomad now uses \(invitation.address). Run 'nomad login' to log in by \(method.name.quoted)."
+      return "nomad now uses \(invitation.route). Run 'nomad login' to log in by \(method.name.quoted)."
     }
     let failure = "The invitation does not work, and was not kept"
     let token = try client.sendRequest("GET", "/v1/acl/token/self", failing: failure).as(ACLTokenView.self)
     let policies = token.policies.joined(separator: " and ")
-    return "nomad now uses \(invitation.address) as \(token.name.quoted), with the policy \(policies.quoted)."
-  }
-
-  private static func forget(_ file: String, _ call: Invocation) throws -> Int32 {
-    guard fileExists(file) else { return call.fail("No invitation is kept in \(file).") }
-    try removeFile(file)
-    call.console.print("The invitation is removed. Its token stays valid until it is deleted or expires.")
-    return 0
+    return "nomad now uses \(invitation.route) as \(token.name.quoted), with the policy \(policies.quoted)."
   }
 }

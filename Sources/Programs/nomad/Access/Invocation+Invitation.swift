@@ -3,10 +3,11 @@ import Glibc
 import HTTP
 
 extension Invocation {
-  /// Whether the command line or the environment says which agent to use.
+  var namesURL: Bool { command.words == ["operator", "api"] && arguments.contains { $0.contains("://") } }
+
+  /// Whether the command line or the environment says which agent to use. An `ssh://` address is only a way.
   var namesAgent: Bool {
-    let namesURL = command.words == ["operator", "api"] && arguments.contains { $0.contains("://") }
-    return namesURL || !flags.string(.address).isEmpty || environment("NOMAD_ADDR") ?? "" != ""
+    namesURL || sshAddress == nil && (!flags.string(.address).isEmpty || environment("NOMAD_ADDR") ?? "" != "")
   }
 
   /// The invitation that this command uses. There is none once an address is named, so that its token never goes to
@@ -25,9 +26,10 @@ extension Invocation {
   func locateServer(of invitation: Invitation, like client: APIClient) throws(Address.Failure) -> Address {
     var current = invitation.fallbacks.isEmpty ? invitation : invitation.locatingServer(like: client)
     let address = try Address(current.address)
-    guard let file = Invitation.file(in: environment), (try? readFile(file)) == Array((invitation.text + "\n").utf8)
+    guard let file = Invitation.file(in: environment),
+      (try? Invitation(String(decoding: readFile(file), as: UTF8.self))) == invitation
     else { return address }
-    let probe = APIClient(address: address, transport: transport, tls: client.tls).withShortTimeouts
+    let probe = client.probe(at: address)
     if current.serverPort != nil, let peers = try? probe.get("/v1/status/peers", [("stale", "")]) {
       current.add(peers: peers)
     }

@@ -326,8 +326,8 @@ struct NodeClient {
     }
     let address = (info.tlsEnabled ? "https://" : "http://") + info.httpAddr
     var client = server
-    // Never downgrade from HTTPS to HTTP, or from a Unix socket to the network.
-    if let parsed = try? Address(address), info.status != "down", !server.address.isSocket,
+    // Never downgrade from HTTPS to HTTP, or from a Unix socket or SSH to the network.
+    if let parsed = try? Address(address), info.status != "down", !server.address.isSocket, server.tunnel == nil,
       parsed.scheme == "https" || server.address.scheme != "https"
     {
       client.address = parsed

@@ -9,9 +9,11 @@ final class FailureAdvisor {
   private var wasAnswered = false
   /// Whether the last response was a denial.
   private var wasDenied = false
+  private var hadToken = false
   private var firstFailure: (request: OutgoingRequest, error: TransportError)?
   /// The address that rejected plain HTTP because it requires HTTPS.
   private var httpsAddress: Address?
+  private var tunnel: (any Tunnel)?
   private var noLeaderRequest: OutgoingRequest?
   /// The request whose argument matched no name and was then rejected as an ID prefix.
   private var invalidIDRequest: OutgoingRequest?
@@ -25,10 +27,12 @@ final class FailureAdvisor {
 
   /// Sends the request, and records any failure for `advice`.
   func exchange(_ request: OutgoingRequest, _ sink: (([UInt8]) -> Void)?) throws(TransportError) -> HTTPResponse {
+    tunnel = request.tunnel
     do throws(TransportError) {
       let response = try transport(request, sink)
       wasAnswered = true
       wasDenied = response.status == 403
+      hadToken = request.headers.contains { $0.name == "X-Nomad-Token" }
       guard response.status >= 400 else { return response }
       switch ClientError(response).code {
       case .httpsRequired: httpsAddress = request.address
@@ -57,6 +61,9 @@ final class FailureAdvisor {
     if invalidIDRequest?.target.hasPrefix("/v1/deployment") == true {
       return "This is not a deployment ID. 'nomad job deployments JOB' lists those of a job."
     }
+    if let tunnel, httpsAddress != nil || wasDenied && !hadToken {
+      return "The user of \(tunnel.name) has no access to the cluster. Use root on a server, or an invitation."
+    }
     if httpsAddress?.text == Address.default, Self.isSetUpForRoot {
       return
         "This host's agent was set up by root. Use sudo, or an invitation from 'sudo nomad acl invite' on a server."
@@ -69,6 +76,13 @@ final class FailureAdvisor {
     if usesInvitation, case .untrusted = error.tls {
       return "The invitation's CA is not that of \(address.authority), as after 'nomadd rotate-ca'. Ask for a new one."
     }
+    if let tunnel, error.code.isUnreachable {
+      return "SSH works, but from \(tunnel.name) no agent answers at \(address.authority); check that it runs."
+    }
+    if usesInvitation, error.code.isUnreachable {
+      return "No server of the invitation answers. From outside their network, go through SSH: "
+        + "nomad acl accept -address ssh://USER@HOST -"
+    }
     // A user who names a CA expects TLS. Advising plain HTTP would send the token to any program on that port.
     if error.tls == .notTLS, request.tls.authorities != nil {
       return "\(address.authority) answers without TLS, although a CA is set for it. Send it no token: check which "
@@ -78,7 +92,7 @@ final class FailureAdvisor {
   }
 
   /// Whether root would have found the local agent's address and credentials, and this user is not root.
-  private static var isSetUpForRoot: Bool {
+  static var isSetUpForRoot: Bool {
     guard geteuid() != 0, let directory = SetUpFiles.directory(isRoot: true, configHome: nil, home: nil) else {
       return false
     }
@@ -90,6 +104,7 @@ final class FailureAdvisor {
   private func adviceOnQuorum(_ failed: OutgoingRequest) -> String {
     var client = APIClient(address: failed.address, transport: transport)
     client.tls = failed.tls
+    client.tunnel = failed.tunnel
     client.token = failed.headers.first { $0.name == "X-Nomad-Token" }?.value ?? ""
     let parameters = failed.target.drop { $0 != "?" }.dropFirst().split(separator: "&")
     client.region = parameters.first { $0.hasPrefix("region=") }.map { String($0.dropFirst("region=".count)) } ?? ""
@@ -147,6 +162,6 @@ final class FailureAdvisor {
         + "the address of one, such as http://10.0.0.1:4646."
     }
     return "No agent answers at \(address.authority); check that it runs, that no firewall is in the way, and "
-      + "\(setting)."
+      + "\(setting). From outside its network, use ssh://USER@HOST."
   }
 }

@@ -57,6 +57,9 @@ struct Completion {
 
   private func values(of option: Option, _ prefix: String, _ command: Subcommand, _ words: [String]) -> [String] {
     if case .choice(let choices) = option.kind { return choices.filter { $0.hasPrefix(prefix) } }
+    if option.name == FlagName.cluster.rawValue {
+      return SavedClusters(dispatcher.environment)?.names.filter { $0.hasPrefix(prefix) } ?? []
+    }
     let name = String(option.value.dropFirst().dropLast())
     if name == "path" { return files(prefix) }
     return Self.contexts[name, default: []].flatMap { search($0, prefix, command, words) }
@@ -66,6 +69,8 @@ struct Completion {
   private func search(_ context: String, _ prefix: String, _ command: Subcommand, _ words: [String]) -> [String] {
     // The `<node>` of `server force-leave` is a server, and the search finds only client nodes.
     guard command.name != "server force-leave", let flags = try? command.flags(words) else { return [] }
+    // The environment is already that of the chosen cluster, whose names would be the wrong ones.
+    guard !flags.isGiven(.cluster) else { return [] }
     let call = Invocation(
       command: command, console: Console(isLive: false), environment: dispatcher.environment,
       transport: dispatcher.transport, flags: flags, system: dispatcher.system, typed: "")

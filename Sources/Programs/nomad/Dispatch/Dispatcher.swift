@@ -6,7 +6,7 @@ import HTTP
 struct Dispatcher {
   let commands: [Subcommand]
   let console: Console
-  let environment: (String) -> String?
+  var environment: (String) -> String?
   var transport: Transport
   var system = LocalSystem.real
 
@@ -17,6 +17,7 @@ struct Dispatcher {
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
       + ImageCommands.all + NetworkCommands.all
       + TLSCommands.all + InvitationCommands.all + LoginCommand.all + IngressCommands.all
+      + ClusterCommands.all + [RelayCommand.make()]
       + TokenCommands.all + PolicyCommands.all + RoleCommands.all + AuthMethodCommands.all + BindingRuleCommands.all
   }
 
@@ -37,7 +38,7 @@ struct Dispatcher {
     var observed = self
     observed.transport = { request, sink throws(TransportError) in try advisor.exchange(request, sink) }
     let code = observed.dispatch(arguments)
-    if code != 0, let advice = advisor.advice { console.printHint(advice) }
+    if code != 0, let advice = system.ssh.advice ?? advisor.advice { console.printHint(advice) }
     return console.hasLostOutput ? command(for: arguments)?.errorCode ?? 1 : code
   }
 
@@ -211,6 +212,7 @@ struct Dispatcher {
     "config": "Interact with configurations", "ingress": "Serve applications over HTTPS",
     "tls": "Create a CA and certificates", "tls ca": "Manage certificate authorities",
     "tls cert": "Manage certificates", "network": "Decide what tasks may connect to",
+    "cluster": "Save clusters by name, and choose one",
     "operator gossip": "Manages gossip encryption keys",
     "operator gossip keyring": "Manages gossip encryption keys",
     "operator scheduler": "Provides access to the scheduler configuration",

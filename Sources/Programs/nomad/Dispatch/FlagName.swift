@@ -14,6 +14,7 @@ enum FlagName: String, CustomStringConvertible {
   case authenticate
   case authMethod = "auth-method"
   case backoff
+  case bare
   case batchSize = "batch-size"
   case batchWait = "batch-wait"
   case beside
@@ -33,6 +34,7 @@ enum FlagName: String, CustomStringConvertible {
   case client
   case clientCert = "client-cert"
   case clientKey = "client-key"
+  case cluster
   case commonName = "common-name"
   case config
   case connect

@@ -45,9 +45,17 @@ struct Invocation {
 
   /// Returns a client for the agent named by options and environment, or `nil` after printing an error.
   func client() -> APIClient? {
-    let invitation: Invitation?
+    var invitation: Invitation?
     do throws(ClientError) { invitation = try self.invitation() } catch {
       console.error("Error reading \(Invitation.variable), or the invitation that was accepted: \(error.text)")
+      return nil
+    }
+    let session: SSHSession?
+    do throws(ClientError) {
+      session = try logIn(to: namesURL ? "" : sshAddress ?? invitation?.ssh ?? "", isBare: invitation != nil)
+      if let session, invitation == nil { invitation = try access(of: session) }
+    } catch {
+      console.error(error.text)
       return nil
     }
     func setting(_ option: FlagName, _ variable: String) -> String {
@@ -63,6 +71,7 @@ struct Invocation {
     do throws(Address.Failure) {
       var client = APIClient(address: try Address(url.isEmpty ? Address.default : url), transport: transport)
       client.tls = tls
+      client.tunnel = session
       if let invitation { client.address = try locateServer(of: invitation, like: client) }
       client.region = setting(.region, "NOMAD_REGION")
       client.namespace = setting(.namespace, "NOMAD_NAMESPACE")

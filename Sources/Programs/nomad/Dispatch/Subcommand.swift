@@ -89,7 +89,10 @@ struct Subcommand {
 
   /// Options of every command that talks to the API.
   private static let generalOptions: [Option] = [
-    Option(.address, .string, "<url>", "Address of the agent. Overrides NOMAD_ADDR. Default: \(Address.default)"),
+    Option(
+      .address, .string, "<url>",
+      "Address of the agent, or ssh://user@host. Overrides NOMAD_ADDR. Default: \(Address.default)"),
+    Option(.cluster, .string, "<name>", "Saved cluster to use. Overrides NOMAD_CLUSTER, NOMAD_ADDR and NOMAD_TOKEN."),
     Option(.region, .string, "<region>", "Region to forward the request to. Overrides NOMAD_REGION."),
     Option(.namespace, .string, "<namespace>", "Namespace to use, or * for all. Overrides NOMAD_NAMESPACE."),
     Option(.token, .string, "<secret>", "Token to authenticate with. Overrides NOMAD_TOKEN."),

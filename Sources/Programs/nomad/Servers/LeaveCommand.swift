@@ -22,7 +22,7 @@ enum LeaveCommand {
     guard let client = call.client() else { return 1 }
     let isForced = call.flags.bool(.force)
     return call.attempt("Error leaving") {
-      guard try call.invitation() == nil else {
+      guard try call.invitation() == nil, call.system.ssh.session?.greeting.isInvited != true else {
         return call.fail("An invitation leads to any of the servers. Run this command on the server that is to leave.")
       }
       let agent = try client.get("/v1/agent/self", as: AgentView.self)

@@ -36,12 +36,11 @@ enum QuorumReportLookup {
   /// with the defaults 4646 and 4647. The token is not sent, because another program may listen there.
   private static func report(of server: MemberView, like first: APIClient) -> QuorumReportView? {
     let host = server.address
-    var tls = first.tls
-    tls.serverName = PeerIdentity.Role.server.name(in: server.tags.region)
+    var first = first
+    first.tls.serverName = PeerIdentity.Role.server.name(in: server.tags.region)
     guard let port = UInt16(server.tags.port), port > 1, !first.address.isSocket,
       let address = try? Address("\(first.address.scheme)://\(host.contains(":") ? "[\(host)]" : host):\(port - 1)"),
-      let report = try? APIClient(address: address, transport: first.transport, tls: tls).withShortTimeouts.get(
-        path, as: QuorumReportView.self)
+      let report = try? first.probe(at: address).get(path, as: QuorumReportView.self)
     else { return nil }
     // The port may belong to an agent of another cluster.
     let id = server.tags.id

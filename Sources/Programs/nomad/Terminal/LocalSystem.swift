@@ -20,6 +20,7 @@ struct LocalSystem {
   var start: ([String]) throws(SystemError) -> any RunningProgram
   /// Like `start`, for a program that must outlive neither its deadline nor the CLI.
   var startWatched: ([String]) throws(SystemError) -> any StoppableProgram
+  let ssh = SSHLogin()
 
   static var real: LocalSystem {
     LocalSystem(

@@ -128,7 +128,7 @@ private struct ProgramWatchdog {
 }
 
 /// All processes below this one, whichever process group or session they have moved to.
-private enum Descendants {
+enum Descendants {
   static func adoptOrphans() throws(SystemError) {
     guard fileExists("/proc/self/stat") else { throw SystemError(text: "cannot watch the command; mount /proc") }
     guard becomeSubreaper() else { throw SystemError(text: "prctl: \(systemMessage(errno))") }

@@ -99,7 +99,7 @@ struct TargetCluster {
 
   private static func makeClient(_ overrides: [String: String]) throws -> APIClient {
     let namesAgent = overrides["NOMAD_ADDR"] ?? environment("NOMAD_ADDR") ?? "" != ""
-    let local = namesAgent ? [:] : variablesOfLocalAgent(for: [])
+    let local = namesAgent ? [:] : variablesOfLocalAgent(environment)
     do {
       let text = local[Invitation.variable] ?? environment(Invitation.variable) ?? ""
       let invitation = namesAgent || text.isEmpty ? nil : try Invitation(text)
