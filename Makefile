@@ -121,7 +121,7 @@ install: ## Install programs, manual pages, systemd unit, system user, examples 
 	done
 	install -m 644 deploy/nomadd.sysusers $(DESTDIR)$(PREFIX)/lib/sysusers.d/nomadd.conf
 	install -m 644 deploy/nomadd.tmpfiles $(DESTDIR)$(PREFIX)/lib/tmpfiles.d/nomadd.conf
-	cp -R deploy/examples deploy/monitoring docs $(DESTDIR)$(PREFIX)/share/doc/nomadd/
+	cp -R deploy/examples deploy/monitoring deploy/github-actions.yml docs $(DESTDIR)$(PREFIX)/share/doc/nomadd/
 	install -m 644 README.md CHANGELOG.md LICENSE SECURITY.md $(DESTDIR)$(PREFIX)/share/doc/nomadd
 	scripts/manual.sh $(DIST) $(DESTDIR)$(PREFIX)/share/man/man1
 	install -m 644 deploy/completion/nomad.bash $(DESTDIR)$(PREFIX)/share/bash-completion/completions/nomad

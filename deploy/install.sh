@@ -4,6 +4,7 @@
 #   sh install.sh
 #   sh install.sh init --bootstrap-expect 3
 #   sh install.sh join TOKEN
+#   sh install.sh cli [FOLDER]    # only the command nomad, by default into ~/.local/bin
 #
 # NOMADD_SOURCE  A URL or a folder with the files of a release. Default: where this script was published.
 # NOMADD_FORMAT  deb, rpm or archive. Default: what the host's package manager takes, or else the archive.
@@ -29,8 +30,7 @@ quietly() {
   refuse "the installation is incomplete, because $1 has failed as shown above."
 }
 
-examine_host() {
-  [ "$(id -u)" = 0 ] || refuse "only root can install nomadd; run this script with sudo."
+examine_system() {
   machine=$(uname -m)
   case $(uname -s)-$machine in
   Linux-x86_64) architecture=amd64 ;;
@@ -42,6 +42,10 @@ examine_host() {
     refuse "this host has ${glibc:-no glibc}, and nomadd needs glibc 2.34, as in RHEL 9, Ubuntu 22.04 or Debian 12."
   fi
   has openssl || refuse "install openssl, which checks the signature, and run this script again."
+}
+
+examine_host() {
+  [ "$(id -u)" = 0 ] || refuse "only root can install nomadd; run this script with sudo."
   has systemd-sysusers || refuse "this host has no systemd; unpack the archive and run its programs by other means."
   for folder in /usr/bin /usr/local/bin; do
     if [ -e $folder/nomad ] && [ ! -e $folder/nomadd ]; then
@@ -117,20 +121,40 @@ install_archive() {
   quietly /usr/local/lib/nomadd/package-hook installed
 }
 
+install_cli() {
+  format=cli pattern="nomad-cli-\([0-9.]*\)-linux-$architecture\.tar\.gz" installed=
+  [ ! -e "$1/nomadd" ] || refuse "$1 has all of nomadd; upgrade it by running this script without arguments."
+  if [ -e "$1/nomad" ]; then
+    installed=$("$1/nomad" -version | sed -n '1s/^nomadd \([0-9.]*\).*/\1/p')
+    [ -n "$installed" ] || refuse "$1/nomad is another program, probably HashiCorp's; name another folder after cli."
+  fi
+  fetch_package
+  quietly tar -xzf "$work/$file" -C "$work"
+  quietly install -D "$work/${file%.tar.gz}/nomad" "$1/nomad.new"
+  quietly mv "$1/nomad.new" "$1/nomad"
+  echo "nomadd: the signature is good; $1/nomad is now version $version."
+  [ "$(command -v nomad)" = "$1/nomad" ] || echo "nomadd: put $1 at the front of your PATH."
+}
+
 is_running() { systemctl is-active --quiet nomadd.service 2>/dev/null; }
 
 main() {
   [ -n "$public_key" ] || refuse "this copy of install.sh has no key; use the one that comes with a release."
   case ${1:-init} in
-  init | join) ;;
-  *) refuse "usage: install.sh [init OPTION... | join TOKEN OPTION...]" ;;
+  init | join | cli) ;;
+  *) refuse "usage: install.sh [init OPTION... | join TOKEN OPTION... | cli [FOLDER]]" ;;
   esac
   origin=${NOMADD_SOURCE:-$published_at}
   PATH=$PATH:/usr/sbin:/sbin
   umask 022
-  examine_host
+  examine_system
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
+  if [ "${1:-}" = cli ]; then
+    install_cli "${2:-$HOME/.local/bin}"
+    return
+  fi
+  examine_host
   fetch_package
 
   was_running=

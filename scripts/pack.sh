@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# pack.sh PROGRAMS FOLDER [deb] [rpm] [archive] packs the programs that portable.sh has made, by default in all formats.
+# pack.sh PROGRAMS FOLDER [deb] [rpm] [archive] [cli] packs the programs of portable.sh, by default in all formats.
 # VERSION replaces the version of the sources, and QUICK=1 compresses quickly; both are for tests.
 set -euo pipefail
 umask 022
@@ -8,7 +8,7 @@ programs=$(realpath "$1")
 mkdir -p "$2"
 folder=$(realpath "$2")
 shift 2
-[ $# -gt 0 ] || set -- deb rpm archive
+[ $# -gt 0 ] || set -- deb rpm archive cli
 cd "$(dirname "$0")/.."
 
 version=${VERSION:-$(scripts/release.sh version)}
@@ -57,8 +57,20 @@ archive() {
   find "$tree" -type f -printf '%P\n' | sort >"$work/files"
   mv "$work/files" "$tree/lib/nomadd"
   install -m 644 deploy/package/ARCHIVE.md "$tree/README.md"
+  compress "$tree" "$name"
+}
+
+# The command alone, for laptops and CI.
+cli() {
+  install -D "$programs/nomad" "$work/cli/nomad"
+  cp -R LICENSE "$programs/libraries.txt" "$programs/licenses" "$work/cli"
+  compress "$work/cli" "nomad-cli-$version-linux-$architecture"
+}
+
+# Packs the directory $1 as the archive $2, whose top directory has the same name.
+compress() {
   tar --create --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
-    --transform="s|^\.|$name|" --directory="$tree" . | gzip -n -$level >"$folder/$name.tar.gz"
+    --transform="s|^\.|$2|" --directory="$1" . | gzip -n -$level >"$folder/$2.tar.gz"
 }
 
 for format in "$@"; do "$format"; done

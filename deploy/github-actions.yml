@@ -1,0 +1,48 @@
+# Deploys each push to main. Copy this to .github/workflows/deploy.yml in your application's repository, and give the
+# repository these settings, which docs/guide/remote.md shows how to get:
+#
+#   secret    NOMAD_INVITATION  from: nomad acl invite -policy deployer -url ssh://ci@HOST github
+#   secret    SSH_KEY           a private key with which that user logs in to HOST
+#   variable  SSH_KNOWN_HOSTS   HOST's name and public key, as a line of known_hosts
+#   variable  NOMADD_SOURCE     the URL of a release of nomadd
+name: Deploy
+
+on:
+  push:
+    branches: [main]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+# A second push waits for the release of the first.
+concurrency: deploy
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  deploy:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+      - name: Install the nomad command
+        env:
+          NOMADD_SOURCE: ${{ vars.NOMADD_SOURCE }}
+        run: |
+          curl --fail --silent --show-error --location "${NOMADD_SOURCE:?set this variable}/install.sh" | sh -s cli
+          echo "$HOME/.local/bin" >>"$GITHUB_PATH"
+      - name: Deploy
+        env:
+          NOMAD_INVITATION: ${{ secrets.NOMAD_INVITATION }}
+          SSH_KEY: ${{ secrets.SSH_KEY }}
+          SSH_KNOWN_HOSTS: ${{ vars.SSH_KNOWN_HOSTS }}
+        run: |
+          : "${NOMAD_INVITATION:?set this secret}" "${SSH_KEY:?set this secret}" "${SSH_KNOWN_HOSTS:?set this variable}"
+          mkdir -p ~/.ssh
+          printenv SSH_KNOWN_HOSTS >>~/.ssh/known_hosts
+          eval "$(ssh-agent -s)"
+          trap 'kill "$SSH_AGENT_PID"' EXIT
+          printenv SSH_KEY | ssh-add -q -
+          nomad deploy
