@@ -79,6 +79,7 @@ enum FlagName: String, CustomStringConvertible {
   case group
   case hcl
   case hcl2Strict = "hcl2-strict"
+  case host
   case httpPort = "http-port"
   case httpsPort = "https-port"
   case i

@@ -15,7 +15,9 @@ enum ComposeCommand {
     }
     let conversion: ComposeConversion
     do {
-      conversion = try ComposeConversion.convert(call.flags.strings(.from), on: host(for: call))
+      conversion = try ComposeConversion.convert(
+        call.flags.strings(.from), name: call.flags.isGiven(.name) ? call.flags.string(.name) : nil,
+        hosts: call.flags.strings(.host), on: host(for: call))
     } catch {
       return call.fail("\(error)".withoutControls())
     }

@@ -14,6 +14,8 @@ enum ExampleCommands {
         Option(.listTemplates, help: "List the available templates."),
         Option(.tutorial, help: "Write the tutorial's files: PostgreSQL, and an application behind HTTPS."),
         Option(.from, .strings, "<path>", "Convert a Compose file. Repeat it to merge several."),
+        Option(.name, .string, "<name>", "With -from, the application's name."),
+        Option(.host, .strings, "[<service>[:<port>]=]<name>", "With -from, serve this host name. Repeatable."),
       ], run: job)
     return [
       job, job.alias("init"),
@@ -50,6 +52,9 @@ enum ExampleCommands {
 
   private static func job(_ call: inout Invocation) -> Int32 {
     if call.flags.isGiven(.from) { return ComposeCommand.run(call) }
+    if call.flags.isGiven(.name) || call.flags.isGiven(.host) {
+      return call.failWithUsage("-name and -host need -from")
+    }
     if call.flags.bool(.tutorial) { return tutorial(call) }
     guard let client = call.client() else { return 1 }
     let name = call.arguments.first ?? "example.nomad.hcl"
