@@ -40,6 +40,7 @@ nav:
       - docs/guide/tasks.md
       - docs/guide/compose.md
       - docs/guide/recipes.md
+      - docs/guide/exec.md
       - docs/guide/database.md
       - docs/guide/volumes.md
       - docs/guide/csi.md

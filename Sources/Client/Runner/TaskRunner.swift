@@ -137,6 +137,7 @@ public final class TaskRunner {
   private var checks: [Int: CheckProbe] = [:]
   private var checkCount = 0
   let pauses = TaskPauses()
+  let copies = TaskCopies()
   /// The `raw_exec` tasks, which mount no volume.
   private var unconfined: Set<TaskID> = []
   private let networks: GroupNetworks
@@ -169,7 +170,9 @@ public final class TaskRunner {
   ) throws(TaskFailure) {
     self.loop = loop
     self.settings = settings
+    let report = copies.filtering(report)
     self.report = report
+    PinnedMounts.releaseCopies(in: settings.allocations)
     checkLookups = CheckLookups { name, completion in loop.resolve(name, completion: completion) }
     records = AllocationRecords(settings.allocationRecords, on: loop)
     try records.requireCurrentFormat()
@@ -250,7 +253,7 @@ public final class TaskRunner {
       do throws(TaskFailure) {
         try settings.restrictions.check(specification)
         try CSICalls.prepare(specification, in: settings.csiDirectory)
-        let directory = TaskDirectory(settings.allocations, specification.id)
+        let directory = TaskDirectory(settings.allocations, specification.directoryOwner)
         if settings.confinesTasks { try directory.mountSecrets(megabytes: specification.secretsMB) }
         if settings.confinesTasks, specification.files.contains(where: { $0.path == TaskSpecification.vaultTokenPath })
         {
@@ -487,6 +490,7 @@ public final class TaskRunner {
     do throws(TaskFailure) { _ = try TaskDirectory(settings.allocations, id).path("") } catch {
       return report(id, .failed(error))
     }
+    let serveAPI = given.copy == nil ? serveAPI : nil
     let closeSocket = serveAPI?(id, Result(catching: TaskDirectory(settings.allocations, id).listenForAPI))
     let finish = { [unowned self] (outcome: TaskReport) in
       switch outcome {
@@ -497,11 +501,11 @@ public final class TaskRunner {
         cores.remove(id)
         dns.remove(id)
         let hasFailed = if case .failed = outcome { true } else { false }
-        privateNetwork?.release(id, hasFailed: hasFailed)
+        privateNetwork?.release(id, hasFailed: hasFailed || given.copy != nil)
         if DriverCapabilities(of: given.driver).fileSystem == .host { unconfinedTaskEnded(id) }
       case .started, .recovered:
         cores.update()
-        privateNetwork?.handleRunning(given, processes: tasks[id]?.processes)
+        if given.copy == nil { privateNetwork?.handleRunning(given, processes: tasks[id]?.processes) }
       case .paused(let isFrozen): if pauses.explains(id, isFrozen: isFrozen) { return }
       case .network, .message, .hook, .checked, .openPorts, .consulStatuses, .notWritten: break
       }

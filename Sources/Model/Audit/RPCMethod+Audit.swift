@@ -117,8 +117,9 @@ extension AuditEntry {
       let values = body.values(at: path)
       setObjectField(label, values: values.isEmpty && path == "Namespace" ? ["default"] : values)
     }
-    // An action runs the command that its job defines, whatever else the request names.
-    if method == .allocationsExec, object["job_action"] == nil, let word = body.values(at: "Cmd").first?.string {
+    // A job's action runs the command that the job defines, whatever else the request names.
+    let runsCommand = object["job_action"].map { BuiltInAction(name: $0.string ?? "")?.isCopy == true } ?? true
+    if method == .allocationsExec, runsCommand, let word = body.values(at: "Cmd").first?.string {
       // Arguments can be passwords, even when they were joined to the program's name, or a URL took its place.
       setObjectField("program", String(word.prefix(256).prefix { !$0.isWhitespace && $0 != "=" && $0 != ":" }))
     }

@@ -10,6 +10,9 @@ import Workload
 /// The entry point of the subprocess that the agent starts to run a program in a container.
 public func runContainerRelay(arguments: ArraySlice<String>) -> Int32 { ContainerRelay.run(Array(arguments)) }
 
+/// The entry point of the subprocess that carries one connection of `nomad port-forward`.
+public func runPortRelay(arguments: ArraySlice<String>) -> Int32 { PortRelay.run(Array(arguments)) }
+
 /// Configures the client's container engine, its bridge networks and its connection to Consul.
 extension AgentShell {
   func configureEngineAndNetworks(_ settings: inout RunnerSettings) throws(TaskFailure) {

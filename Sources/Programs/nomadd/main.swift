@@ -21,6 +21,7 @@ if words.first == "task-fetcher" { exit(runTaskFetcher()) }
 if words.first == "task-archiver" { exit(runTaskArchiver(arguments: words.dropFirst())) }
 if words.first == "task-disk-mover" { exit(runDiskMover(arguments: words.dropFirst())) }
 if words.first == "volume-worker" { exit(runVolumeWorker(arguments: words.dropFirst())) }
+if words.first == "task-port-relay" { exit(runPortRelay(arguments: words.dropFirst())) }
 if words.first == "task-input-guard" { exit(runInputGuard(arguments: words.dropFirst())) }
 // `runSetUp` returns nil unless the arguments name a setup command, such as `init` or `join`. `_exit` skips the exit
 // handlers, which would free OpenSSL's state while another thread may still use it. The agent has no buffered output to

@@ -9,6 +9,12 @@ public enum NetworkNamespace {
     guard code == 0 else { throw LoopError(code, "cannot create the network namespace \(path)") }
   }
 
+  /// Moves the calling thread into the namespace at the path, for good. It is meant for a helper process.
+  public static func enter(_ path: String) throws(LoopError) {
+    let code = unsafe csystem_network_enter(path)
+    guard code == 0 else { throw LoopError(code, "cannot enter the network namespace \(path)") }
+  }
+
   /// Unmounts the namespace and deletes its file. Errors are ignored.
   public static func release(_ path: String) { unsafe csystem_network_release(path) }
 

@@ -11,10 +11,10 @@ import Workload
   private static let allocation = AllocationID(TestAllocation.id)
 
   /// A client with a single running task.
-  private static func world() throws -> (World, FakeServer, AllocationID) {
+  private static func world(_ given: TestAllocation = TestAllocation()) throws -> (World, FakeServer, AllocationID) {
     let world = World(World.configuration([1]))
     let server = world.addServer(1, list: [1])
-    server.allocations = [TestAllocation()]
+    server.allocations = [given]
     server.allocationIndex = 10
     world.run(.seconds(5))
     let id = try #require(allocation)
@@ -108,6 +108,26 @@ import Workload
     server.close(handle, at: world.now)
     world.run(.seconds(1))
     #expect(Self.directives(world).last == .close(reader))
+  }
+
+  @Test(arguments: [("docker", "its allocation was stopped"), ("raw_exec", "it is not a container")])
+  func `only a container is copied, and only until its allocation is stopped`(driver: String, reason: String) throws {
+    var allocation = TestAllocation()
+    allocation.tasks = [("main", [("Driver", .text(driver))])]
+    let (world, server, _) = try Self.world(allocation)
+    let handle = try #require(server.openStream(.allocationsExec, at: world.now))
+    world.run(.seconds(1))
+    server.send(
+      handle, ["AllocID": .text(allocation.id), "Task": "main", "Action": "nomadd exec -new", "Cmd": .list(["cat"])],
+      at: world.now)
+    world.run(.seconds(3))
+    #expect(Self.directives(world).count == (driver == "docker" ? 1 : 0))
+    server.allocations?[0].desiredStatus = "stop"
+    server.allocations?[0].index = 20
+    server.allocationIndex = 20
+    // The fake server answers only a new poll.
+    world.run(.minutes(7))
+    #expect(String(decoding: server.streamBytes, as: UTF8.self).contains(reason))
   }
 
   @Test func `a server can send no more input than a program reads`() throws {

@@ -87,6 +87,7 @@ extension AuditEntry {
   }
 
   @Test func `an action is not recorded with a program that the caller has made up`() {
+    #expect(entry(.allocationsExec, ["Action": "nomadd exec -new", "Cmd": ["ls"]]).object["program"] == "ls")
     #expect(entry(.allocationsExec, ["Action": "wipe", "Cmd": ["ls"]]).object["program"] == nil)
   }
 

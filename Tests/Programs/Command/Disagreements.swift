@@ -8,6 +8,7 @@ enum Disagreements {
     ("an unknown command is named", [655]), ("an address needs no scheme", [684, 685]),
     ("the command that it prints works in a shell", [202]),
     ("templates may have brackets after a function", [194]),
+    ("the only main task of a group is taken without asking", [312, 338]),
   ]
 
   static let byNumber: [Int: String] = Dictionary(

@@ -15,6 +15,8 @@ final class ScriptedAgent {
   var refusesFilters = false
   /// What a WebSocket sends before it is closed.
   var messages: [String] = []
+  /// The path and query of the last WebSocket.
+  private(set) var upgraded = ""
   /// The requests that change something, with their bodies.
   private(set) var writes: [(target: String, body: JSONValue)] = []
   private(set) var output = ""
@@ -29,7 +31,8 @@ final class ScriptedAgent {
     var system = LocalSystem.real
     system.standardInput = { Array(input.utf8) }
     system.terminalSize = { typed == nil ? nil : TerminalSize(rows: 40, columns: 200) }
-    system.runWebSocket = { [messages] _, _, handle in
+    system.runWebSocket = { [self] request, _, handle in
+      upgraded = request.target
       for message in messages where handle(.message(Array(message.utf8))) == nil { return }
       _ = handle(.closed(reason: ""))
     }

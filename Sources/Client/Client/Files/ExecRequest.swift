@@ -3,12 +3,22 @@ import Wire
 
 /// An additional program to run inside a task.
 public struct ExecRequest: Hashable, Sendable {
-  /// The running task inside which the program starts.
+  /// What is at the other end of the stream.
+  public enum Target: Hashable, Sendable {
+    /// The command, inside the running task.
+    case task
+    /// The command, in a new container.
+    indirect case copy(TaskSpecification)
+    /// A TCP port of the first of these tasks that listens on it. A trial does not connect.
+    case port(UInt16, isTrial: Bool, tasks: [String])
+  }
+
   public var task: TaskID
-  /// The program and its arguments; not empty.
+  /// The program and its arguments; empty only for a port.
   public var command: [String]
   /// Whether the program gets a pseudo-terminal.
   public var hasTerminal: Bool
+  public var target = Target.task
 }
 
 /// What a user sends to a program.
@@ -26,6 +36,13 @@ public struct ExecInput: Record, Hashable, Sendable {
 
   /// No input.
   public init() {}
+
+  /// Adds what was sent after this.
+  public mutating func append(_ later: ExecInput) {
+    data += later.data
+    isEnd = isEnd || later.isEnd
+    if later.rows > 0 { (rows, columns) = (later.rows, later.columns) }
+  }
 
   public mutating func declare(_ field: inout Fields) {
     field.group("Stdin") { stdin in

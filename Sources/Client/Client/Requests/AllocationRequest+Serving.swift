@@ -111,8 +111,24 @@ extension AllocationRequest {
     guard let run = machine.tasks.first(where: { $0.task.name == task }) else {
       throw FileFailure(500, "task not found")
     }
+    let id = TaskID(allocation: machine.id, task: task)
+    var request = ExecRequest(task: id, command: command, hasTerminal: hasTerminal)
+    switch BuiltInAction(name: action) {
+    case nil: break
+    case .copy(let keepsEntrypoint):
+      let copy = TaskCopy(original: id, command: command, hasTerminal: hasTerminal, keepsEntrypoint: keepsEntrypoint)
+      request.target = .copy(try copy.specification(of: run, in: machine, on: core.allocations.host))
+      return request
+    case .forward(let port, let isTrial):
+      // A task without isolation needs another permission, which was checked only for the task that is named.
+      let others = machine.group.tasks.filter {
+        $0.name != task && DriverCapabilities(of: $0.driver).fileSystem != .host
+      }
+      request.target = .port(port, isTrial: isTrial, tasks: [task] + others.map(\.name))
+      request.hasTerminal = false
+    }
     guard run.phase == .running else { throw FileFailure(404, "task \"\(task)\" is not running.") }
-    return ExecRequest(task: TaskID(allocation: machine.id, task: task), command: command, hasTerminal: hasTerminal)
+    return request
   }
 
   private func checkLog(of machine: AllocationMachine) throws(FileFailure) {
@@ -144,7 +160,9 @@ extension AllocationRequest {
 
   /// What to run in the task: the caller's command, or that of an action.
   func command(in machine: AllocationMachine) throws(FileFailure) -> [String] {
-    if action.isEmpty {
+    let builtIn = BuiltInAction(name: action)
+    if case .forward = builtIn { return [] }
+    if action.isEmpty || builtIn != nil {
       if command.isEmpty { throw FileFailure(400, "command is not present") }
       return command
     }

@@ -37,13 +37,14 @@ struct ServedStreams: Sendable {
     var taskEndedAt: Instant?
 
     var endsWithTask: Bool { method == .fileSystemLogs && request.follows && request.endsWithTask }
+    var runsCopy: Bool { method == .allocationsExec && BuiltInAction(name: request.action)?.isCopy == true }
 
     /// The input that counts for backpressure. An incomplete message does not, because only more input completes it.
     var waitingInput: Int { stage == .checking ? bytes.count : stage == .serving ? unread : 0 }
   }
 
   private var readers: [Reader] = []
-  /// When the tokens of the open streams are validated again, and the tasks of followed logs are looked at.
+  /// When the tokens of the open streams are validated again, and the tasks of followed logs and copies are looked at.
   private(set) var checkAt: Instant?
 
   private static let checkInterval = Interval.seconds(1)
@@ -164,7 +165,9 @@ struct ServedStreams: Sendable {
     guard let position = position(of: id), case let reader = readers[position],
       reader.stage == .checking || reader.stage == .serving
     else { return }
-    if core.configuration.acl.isEnabled || !core.audits.isEmpty || reader.endsWithTask, checkAt == nil {
+    if core.configuration.acl.isEnabled || !core.audits.isEmpty || reader.endsWithTask || reader.runsCopy,
+      checkAt == nil
+    {
       checkAt = core.now + Self.checkInterval
     }
     switch access.check(reader.method, reader.request, &core, &effects) {
@@ -177,6 +180,10 @@ struct ServedStreams: Sendable {
       takeInput(position, &core, &effects)
       recordRead(0, by: id, &core, &effects)
     case .allowed where reader.endsWithTask: endWithTask(position, &core)
+    case _ where reader.runsCopy && reader.stage == .serving:
+      let machine = AllocationID(reader.request.allocation).flatMap { core.allocations.machines[$0] }
+      guard let reason = TaskCopy.obstacle(in: machine, on: core.allocations.host) else { return }
+      interrupt(id, 500, "the copy was ended, because \(reason)", &core, &effects)
     case .allowed, .pending: break
     }
   }

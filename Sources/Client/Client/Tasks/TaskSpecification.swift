@@ -36,6 +36,8 @@ public struct TaskSpecification: Hashable, Sendable {
   }
 
   public var id: TaskID
+  /// Nil unless this is the container of a `job exec -new`.
+  public var copy: TaskCopy?
   /// The task's restart count, which identifies this run.
   public var run: UInt64 = 0
   /// The driver's name as in the job, such as `docker`.

@@ -8,6 +8,8 @@ import HTTP
 ///
 /// No engine ends such a program when its connection closes. So the relay kills it, with its children, as soon as
 /// nobody reads the relay's standard error any more. That also happens when the agent is killed.
+///
+/// Without a command, the program is the container's own: the relay starts the container, and removes it at the end.
 public struct ContainerRelay {
   private let socket: String
   private let hasTerminal: Bool
@@ -28,7 +30,7 @@ public struct ContainerRelay {
     // Closing the terminal sends SIGHUP.
     signal(SIGHUP, SIG_IGN)
     do throws(HTTPRequestFailure) {
-      guard arguments.count > 3 else {
+      guard arguments.count >= 3 else {
         throw HTTPRequestFailure(status: 0, text: "\(subcommand) is for internal use only")
       }
       return try ContainerRelay(socket: arguments[0], hasTerminal: arguments[2] == "true")
@@ -44,12 +46,22 @@ public struct ContainerRelay {
       "AttachStdin": true, "AttachStdout": true, "AttachStderr": true, "Tty": .bool(hasTerminal),
       "Cmd": .array(words.map(JSONValue.string)),
     ]
-    let path = "/exec/" + (try sendRequest("POST", "/containers/\(container)/exec", body)?["Id"]?.string ?? "")
+    let ownsContainer = words.isEmpty
+    var path = "/containers/\(container)"
+    if !ownsContainer { path = "/exec/" + (try sendRequest("POST", path + "/exec", body)?["Id"]?.string ?? "") }
+    // If this fails, the agent removes the container.
+    defer { if ownsContainer { _ = try? sendRequest("DELETE", path + "?force=1&v=1") } }
+    func end() throws(HTTPRequestFailure) {
+      if ownsContainer { _ = try sendRequest("POST", path + "/kill") } else { try kill(path, in: container) }
+    }
     guard !Self.isAbandoned(within: 0) else { return Self.cannotRunExitCode }
     let filters = #"{"container":["\#(container)"],"event":["create"]}"#
     let events = try send("GET", "/events?filters=\(filters.percentEncoded())", .none, headers: [])
     let upgrade = [HTTPHeader("Connection", "Upgrade"), HTTPHeader("Upgrade", "tcp")]
-    let stream = try send("POST", path + "/start", ["Detach": false, "Tty": .bool(hasTerminal)], headers: upgrade)
+    let stream =
+      ownsContainer
+      ? try send("POST", path + "/attach?stream=1&stdin=1&stdout=1&stderr=1", .none, headers: upgrade)
+      : try send("POST", path + "/start", ["Detach": false, "Tty": .bool(hasTerminal)], headers: upgrade)
     var head: [UInt8] = []
     while !head.suffix(4).elementsEqual("\r\n\r\n".utf8), head.count < Self.chunkBytes,
       let byte = Self.read(stream, 1).first
@@ -60,6 +72,7 @@ public struct ContainerRelay {
     guard status.contains(" 101") || status.contains(" 200") else {
       throw HTTPRequestFailure(status: 0, text: "the engine failed to start the command: \(status)")
     }
+    if ownsContainer { _ = try sendRequest("POST", path + "/start") }
     var isInputOpen = true
     let isOutputWhole = relay(stream, path, isInputOpen: &isInputOpen)
     // The engine turns a closed connection into the end of the input, which a program that could not be killed must
@@ -68,9 +81,10 @@ public struct ContainerRelay {
     var eventParser: HTTPClient? = HTTPClient()
     var pause: Int32 = 0
     while !Self.isAbandoned(within: pause) {
-      let state = try sendRequest("GET", path + "/json")
+      let description = try sendRequest("GET", path + "/json")
+      let state = ownsContainer ? description?["State"] : description
       guard isOutputWhole, !Self.isCut(events, &eventParser) else {
-        if state?["Running"]?.bool == true { try kill(path, in: container) }
+        if state?["Running"]?.bool == true { try end() }
         throw HTTPRequestFailure(status: 0, text: "the connection to the engine broke, so the output may be incomplete")
       }
       if state?["Running"]?.bool != true {
@@ -78,7 +92,7 @@ public struct ContainerRelay {
       }
       pause = Self.inspectionMilliseconds
     }
-    try kill(path, in: container)
+    try end()
     return 128 + SIGKILL
   }
 

@@ -60,6 +60,7 @@ struct ContainerRequest {
     body.add("WorkingDir", config.texts["work_dir"])
     body.add("Tty", config.flags.contains("tty"))
     body.add("OpenStdin", config.flags.contains("interactive"))
+    body.add("StdinOnce", specification.copy != nil)
     // An engine that passes labels on as `name=value` would replace the label by which leftover containers are found.
     for name in config.labels.names where name.utf8.starts(with: "\(Self.label)=".utf8) {
       throw TaskFailure(.driver, "the label \(name.quoted) is reserved; rename it")

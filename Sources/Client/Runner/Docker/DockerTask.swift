@@ -73,10 +73,10 @@ final class DockerTask: DriverTask {
     self.report = report
     allocations = settings.allocations
     trustedPorts = settings.trustedPorts
-    directory = TaskDirectory(settings.allocations, specification.id)
+    directory = TaskDirectory(settings.allocations, specification.directoryOwner)
     // Mount sources are protected against symlink swaps, unless volumes are enabled and a job may mount anything.
     let needsPinning = specification.hasExposedPaths && !settings.docker.allowsVolumes
-    pins = PinnedMounts(settings.allocations, specification.id, pins: needsPinning)
+    pins = PinnedMounts(settings.allocations, specification.id, owner: directory.id, pins: needsPinning)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     machine = ContainerMachine(
       specification, wantsProcess: getuid() != 0, keepsExited: !settings.docker.removesExitedContainers)
@@ -93,7 +93,11 @@ final class DockerTask: DriverTask {
     step { $0.recover(exit: record.exit, id: record.container, standbyExit: record.standbyExit) }
   }
 
-  func stop(signal: String, within limit: Interval) { step { $0.stop(signal: signal, within: limit, at: now) } }
+  func stop(signal: String, within limit: Interval) {
+    step { $0.stop(signal: signal, within: limit, at: now) }
+    if isLeftToRelay { step { $0.handleStartRefused(TaskFailure(.driver, "the session has ended")) } }
+  }
+
   func signal(_ name: String) { step { $0.signal(name) } }
 
   func check(_ words: [String], completion: @escaping (CheckOutcome) -> Void) -> () -> Void {
@@ -103,11 +107,14 @@ final class DockerTask: DriverTask {
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
     ProcessCommand(
       program: "/proc/\(getpid())/exe",
-      arguments: [ContainerRelay.subcommand, settings.socket, machine.container, "\(hasTerminal)"] + words,
+      arguments: [ContainerRelay.subcommand, settings.socket, machine.container, "\(hasTerminal)"]
+        + (isLeftToRelay ? [] : words),
       directory: "/", environment: [:], isRelay: true)
   }
 
-  var processes: TaskProcesses? { machine.isRunning ? .inGroup(machine.container, first: machine.process) : nil }
+  var processes: TaskProcesses? {
+    machine.isRunning || isLeftToRelay ? .inGroup(machine.container, first: machine.process) : nil
+  }
 
   /// The engine completes the removal even after the agent has exited.
   func kill() {
@@ -133,6 +140,8 @@ final class DockerTask: DriverTask {
   // MARK: Directives
 
   private var now: Instant { loop.moment.instant }
+  /// The container of a copy is started and awaited by its `ContainerRelay`.
+  private var isLeftToRelay: Bool { specification.copy != nil && machine.isStarting }
   private var profile: EngineProfile { machine.engine }
 
   /// Feeds an input to the state machine and performs its directives. A reentrant call leaves its directives to the
@@ -281,6 +290,7 @@ final class DockerTask: DriverTask {
       } catch {
         machine.handleFailure(error)
       }
+    case .start where isLeftToRelay: report(.started)
     case .start:
       record.save(container: machine.container)
       if profile.logWriter == .daemon { outages.begin() }
@@ -379,12 +389,12 @@ final class DockerTask: DriverTask {
     }
     try settings.requireOperatorOptIn(to: specification.mounts)
     try directory.build(specification.files)
-    let config = try DockerConfig(of: specification)
+    var config = try DockerConfig(of: specification)
     try config.requireOperatorOptIn(of: settings, in: directory, of: specification.id.allocation)
     guard !directory.task.unicodeScalars.contains(":") else {
       throw TaskFailure(.driver, "the engine cannot mount \(directory.task), which has a colon; rename the task")
     }
-    try record.reserve()
+    if let copy = specification.copy { config.adapt(to: copy) } else { try record.reserve() }
     let paths = config.securityOptions.compactMap(DockerConfig.profilePath)
     guard let path = paths.first else { return findImage(config, seccomp: nil) }
     guard paths.count == 1 else {
@@ -475,7 +485,7 @@ final class DockerTask: DriverTask {
       try request.rejectSeparatorsInMounts(in: pinned)
       let complete = addDirectOutput(to: try pins.provide(request.tmpfsMounts, in: pinned), of: request, image: image)
       let volumes = ImageVolume.all(
-        image.volumes, missingIn: complete, of: specification.id, isPodman: request.isPodman)
+        image.volumes, missingIn: complete, of: directory.id, isPodman: request.isPodman)
       images.garbageCollector.adopt(volumes: volumes.map(\.name))
       volumeWarning = volumes.warning
       return volumes.mounted(in: complete)

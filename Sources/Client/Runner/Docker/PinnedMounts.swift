@@ -22,11 +22,11 @@ final class PinnedMounts {
   /// The number of sources is limited, because each is opened on the event loop.
   static let sourcesMax = 256
 
-  /// Without the argument `pins`, sources are only checked.
-  init(_ allocations: String, _ id: TaskID, pins: Bool) {
+  /// Without the argument `pins`, sources are only checked. `owner` is the task with the directory, if that is another.
+  init(_ allocations: String, _ id: TaskID, owner: TaskID? = nil, pins: Bool) {
     // This private directory keeps local users out, because a mount shows the permissions of its source.
     parent = "\(allocations)/\(Self.prefix)\(id.task.fields(separatedBy: "/").joined(separator: "_"))-\(id.allocation)"
-    directory = TaskDirectory(allocations, id)
+    directory = TaskDirectory(allocations, owner ?? id)
     self.isPinningEnabled = pins
   }
 
@@ -269,6 +269,13 @@ final class PinnedMounts {
 
   static func releaseAll(of id: AllocationID, in allocations: String) {
     for name in FileTree.names(in: allocations, startingWith: prefix) where name.hasSuffix("\(id)") {
+      release("\(allocations)/\(name)")
+    }
+  }
+
+  /// No copy of a task outlives the agent that made it.
+  static func releaseCopies(in allocations: String) {
+    for name in FileTree.names(in: allocations, startingWith: prefix) where name.contains(TaskCopies.infix) {
       release("\(allocations)/\(name)")
     }
   }

@@ -27,6 +27,8 @@ public final class AllocationFiles {
   /// The last sample of each queried allocation, so that the next reply covers the time since.
   private var usages: [AllocationID: [String: TaskUsage]] = [:]
   private var sessions: [FileReaderID: ExecSession] = [:]
+  /// The copy of each `job exec -new`, and the input that came before it was ready.
+  private var copies: [FileReaderID: (task: TaskID, input: ExecInput)] = [:]
   private let settings: RunnerSettings
   private var sessionCount = 0
   private var snapshots: [FileReaderID: DiskSnapshot] = [:]
@@ -79,7 +81,8 @@ public final class AllocationFiles {
         heartbeatAt: loop.now + Self.heartbeatInterval)
       readNext(id)
     case .execute(let id, let request): execute(request, for: id)
-    case .input(let id, let input): sessions[id]?.take(input)
+    case .input(let id, let input):
+      if let session = sessions[id] { session.take(input) } else { copies[id]?.input.append(input) }
     case .resume(let id):
       sessions[id]?.resume()
       readers[id]?.isPaused = false
@@ -90,13 +93,40 @@ public final class AllocationFiles {
       snapshots.removeValue(forKey: id)?.close()
       readers.removeValue(forKey: id)?.timer?.cancel()
       sessions.removeValue(forKey: id)?.closeWithChildren()
+      if let copy = copies.removeValue(forKey: id)?.task, runner.copies.contains(copy) {
+        runner.perform(.stop(copy, signal: "", within: .zero))
+      }
     }
+  }
+
+  /// Has the runner make the container, and then serves the request as one for that task.
+  private func prepare(_ copy: TaskSpecification, _ request: ExecRequest, for id: FileReaderID) throws(TaskFailure) {
+    var copy = copy
+    copy.id = try runner.copies.add(of: request.task, at: loop.wall) { [weak self] report in
+      guard let self, let (task, input) = copies[id] else { return }
+      if case .failed(let failure) = report { receiver.endFile(id, FileFailure(500, failure.text)) }
+      guard report == .started else { return }
+      var request = request
+      request.task = task
+      request.target = .task
+      execute(request, for: id)
+      sessions[id]?.take(input)
+    }
+    copies[id] = (copy.id, ExecInput())
+    runner.perform(.start(copy))
   }
 
   private func execute(_ request: ExecRequest, for id: FileReaderID) {
     sessionCount += 1
     do throws(TaskFailure) {
-      let command = try runner.command(for: request)
+      let command: ProcessCommand
+      switch request.target {
+      case .task: command = try runner.command(for: request)
+      case .copy(let copy): return try prepare(copy, request, for: id)
+      case .port(let port, let isTrial, let names):
+        let tasks = names.compactMap { runner.processes(of: TaskID(allocation: request.task.allocation, task: $0)) }
+        command = PortRelay.command(port: port, isTrial: isTrial, tasks: tasks)
+      }
       let record = "\(settings.records)/exec.\(sessionCount)\(command.isRelay ? ".relay" : "")"
       let session = try ExecSession(
         command, hasTerminal: request.hasTerminal, record: record, settings.supervisor, on: loop
@@ -107,7 +137,7 @@ public final class AllocationFiles {
         self?.receiver.endFile(id, $0)
       }
       session.consumed = { [weak self] in self?.receiver.recordRead($0, by: id) }
-      session.task = request.task
+      if case .port = request.target { session.announcesOutputEnd = true } else { session.task = request.task }
       sessions[id] = session
     } catch {
       receiver.endFile(id, FileFailure(500, error.text))
@@ -122,6 +152,7 @@ public final class AllocationFiles {
     readers = [:]
     for session in sessions.values { session.closeAtShutdown() }
     sessions = [:]
+    copies = [:]
   }
 
   private func snapshot(_ allocation: AllocationID, _ tasks: [String], for id: FileReaderID) {

@@ -13,6 +13,9 @@ final class ExecSession {
   var consumed: (Int) -> Void = { _ in }
   /// The task of an `alloc exec`.
   var task: TaskID?
+  /// Whether the end of standard output is still to be sent as soon as it comes, for a half-closed connection.
+  var announcesOutputEnd = false
+  private var hasOutputEnded = false
   private let loop: Loop
   private let record: String
   private let send: ([UInt8]) -> Bool
@@ -250,6 +253,10 @@ final class ExecSession {
     if chunks == Self.chunksPerTurnMax { return pollSoon() }
     if let exitCode { return exit(exitCode) }
     if hasExited { return finish(FileFailure(500, "exit code unknown")) }
+    if announcesOutputEnd, hasOutputEnded {
+      announcesOutputEnd = false
+      isPaused = !send(Array(#"{"stdout":{"close":true}}"#.utf8))
+    }
     delay = madeProgress ? Self.pollDelayMin : min(delay + delay, Self.pollDelayMax)
     schedule()
   }
@@ -333,6 +340,7 @@ final class ExecSession {
     guard descriptor >= 0 else { return false }
     var buffer = [UInt8](repeating: 0, count: Self.chunkBytes)
     let count = unsafe buffer.withUnsafeMutableBytes { unsafe read(descriptor, $0.baseAddress, $0.count) }
+    if count == 0, descriptor == main { hasOutputEnded = true }
     guard count > 0 else { return false }
     let data = Base64.encode(Array(buffer[..<count]).bytes)
     isPaused = !send(Array("{\"\(name)\":{\"data\":\"\(data)\"}}".utf8)) || isPaused

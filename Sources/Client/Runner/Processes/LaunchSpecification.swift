@@ -26,8 +26,8 @@ struct ProcessCommand {
   var network = ""
   /// The file to which runc writes the task's PID; empty if the program itself is the task.
   var pidFile = ""
-  /// Whether the program is a `ContainerRelay`, which ends when its streams are closed. Killing the relay would leave
-  /// the command in the container running.
+  /// Whether the program is a `ContainerRelay` or a `PortRelay`, which ends when its streams are closed. Killing the
+  /// former would leave the command in the container running.
   var isRelay = false
 }
 

@@ -177,6 +177,10 @@ public final class VolumeWorkers {
           }
         }, completion: completion)
     case .backup, .restore, .measure, .send, .receive:
+      // The leader stops the tasks that write, but it does not know of their copies.
+      if order.verb == .send, runner.copies.count(in: writers(order.volume.path)) > 0 {
+        return completion(.failure(.refused("a 'nomad job exec -new' uses the volume; end it, and try again")))
+      }
       links[id]?.cancel()
       do {
         links[id] = try VolumeWorkerLink(order, command: [program, VolumeWorker.subcommand, directory], on: loop) {

@@ -131,6 +131,7 @@ package final class ExecMessageView: ObjectView {
 
 package final class ExecOutputView: ObjectView {
   package var data: String? { json["data"]?.string }
+  package var close: Bool { json.flag("close") }
 }
 
 package final class ExecResultView: ObjectView {

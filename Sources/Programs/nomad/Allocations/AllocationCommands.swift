@@ -283,10 +283,10 @@ enum AllocationLookup {
     return false
   }
 
-  /// The only task of an allocation. If there are several tasks, prints their names and returns `nil`.
+  /// The only main task of an allocation. If there are several, prints the names of all tasks and returns `nil`.
   static func onlyTask(_ allocation: AllocationView, prefix: String = "", _ call: Invocation) -> String? {
     let names = tasks(allocation).map { $0.name }
-    if names.count == 1 { return names[0] }
+    if let main = tasks(allocation).onlyMain { return main.name }
     let id = IDShortener(isVerbose: call.flags.bool(.verbose))
     let list = names.map { "  * \($0)\n" }.joined()
     call.console.error(

@@ -35,13 +35,13 @@ enum AllocationExecCommand {
     return execute(Array(command), in: allocation, path, [], client, call)
   }
 
-  /// Runs a program in a task of an allocation, and returns its exit code.
+  /// Runs a program in a task of an allocation, and returns its exit code. With `task`, a list's stub is enough.
   static func execute(
-    _ command: [String], in allocation: AllocationView, _ path: String, _ parameters: [Parameter], _ client: APIClient,
-    _ call: Invocation
+    _ command: [String], in allocation: AllocationView, task known: String? = nil, _ path: String,
+    _ parameters: [Parameter], _ client: APIClient, _ call: Invocation
   ) -> Int32 {
-    var task = call.flags.string(.task)
-    guard AllocationLookup.checkTaskExists(task, allocation, call) else { return 1 }
+    var task = known ?? call.flags.string(.task)
+    guard known != nil || AllocationLookup.checkTaskExists(task, allocation, call) else { return 1 }
     if task.isEmpty {
       guard let only = AllocationLookup.onlyTask(allocation, call) else { return 1 }
       task = only

@@ -125,12 +125,14 @@ enum FlagName: String, CustomStringConvertible {
   case name
   case nameConstraint = "name-constraint"
   case namespace
+  case new
   case noColor = "no-color"
   case node
   case noDeadline = "no-deadline"
   case nodeID = "node-id"
   case nodeName = "node-name"
   case nodePool = "node-pool"
+  case noEntrypoint = "no-entrypoint"
   case noMerge = "no-merge"
   case noShutdownDelay = "no-shutdown-delay"
   case now

@@ -20,6 +20,7 @@ enum JobCommands {
       action, action.alias("action"), run, run.alias("run", isHidden: false), plan, plan.alias("plan"), status, stop,
       stop.alias("stop", isHidden: false), inspect, inspect.alias("inspect"), validate, validate.alias("validate"),
       JobHistoryCommand.make(), JobRestartCommand.make(), JobLogsCommand.make(),
+      JobExecCommand.make(), PortForwardCommand.make(),
     ] + JobChangeCommands.all + JobListCommands.all + JobVersionCommands.all + ScalingCommands.all + ExampleCommands.all
   }
 }
