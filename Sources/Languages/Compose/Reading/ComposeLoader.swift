@@ -21,14 +21,19 @@ struct ComposeLoader {
     variables = ComposeVariables(host.environment)
   }
 
-  mutating func project(_ given: [String], named wanted: String?) throws -> ComposeProject {
+  mutating func outline(_ given: [String], named wanted: String?) throws -> ComposeOutline {
     let paths = given.flatMap { files(at: host.absolute($0, from: host.directory)) }
     guard let first = paths.first else { throw ComposeError("Name a Compose file.", at: nil) }
     let base = first.parentFolder
     try addVariables(from: base + "/.env")
     var name = base.lastComponent
+    var isNamed = wanted != nil || variables.values["COMPOSE_PROJECT_NAME"] != nil
+    var services: Set<String> = []
     for path in paths {
-      guard let own = try parse(path, base: base, for: nil)["name"] else { continue }
+      let root = try parse(path, base: base, for: nil)
+      services.formUnion(root["services"]?.members.map(\.name) ?? [])
+      guard let own = root["name"] else { continue }
+      isNamed = true
       try variables.expand(own, &notes)
       name = try own.string()
     }
@@ -38,6 +43,14 @@ struct ComposeLoader {
     if let wanted, wanted != name {
       throw ComposeError("A name has lower-case letters, digits, dashes and underscores. Try -name \(name).", at: nil)
     }
+    return ComposeOutline(name: name, isNamed: isNamed, services: services)
+  }
+
+  mutating func project(_ given: [String], named wanted: String?) throws -> ComposeProject {
+    let name = try outline(given, named: wanted).name
+    let paths = given.flatMap { files(at: host.absolute($0, from: host.directory)) }
+    let first = paths[0]
+    let base = first.parentFolder
     variables.values["COMPOSE_PROJECT_NAME"] = name
     let root = try load(paths, base: base, for: nil, depth: 0)
     if paths.count == 1, let path = override(of: first).map(host.relative) {
@@ -60,7 +73,7 @@ struct ComposeLoader {
 
   private func files(at path: String) -> [String] {
     guard case .folder(let names) = host.entry(path) else { return [path] }
-    let usual = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"]
+    let usual = ComposeOutline.usualFiles
     let main = path + "/" + (usual.first(where: names.contains) ?? usual[0])
     return [main, override(of: main)].compactMap { $0 }
   }
@@ -170,6 +183,7 @@ struct ComposeLoader {
     variables.values = outer
     for (name, value) in service.peek("environment")?.members ?? [] {
       let text = value.elements.isEmpty ? outer[name] : try value.string()
+      if value.elements.isEmpty { variables.passed.append((name, text ?? "")) }
       all.set(name, text.map { ComposeValue(.text($0), at: value.place, sources: value.sources) })
     }
     service.set("environment", all)

@@ -5,6 +5,8 @@ struct ComposeVariables {
   var values: [String: String]
   /// What each reference has become, since the name of a variable can show that it holds a secret.
   private(set) var uses: [(name: String, value: String)] = []
+  /// The variables that a service's `environment` names without a value.
+  var passed: [(name: String, value: String)] = []
   private static let depthMax = 32
 
   init(_ values: [String: String]) { self.values = values }

@@ -19,10 +19,13 @@ package enum SubmissionField: String, BodyField {
   case variables = "Variables"
 }
 
-/// The parts of a stored job or task group that the CLI changes before it sends the job back.
+/// The parts of a stored job, group or task that the CLI changes before it sends the job back.
 package enum JobEditField: String, BodyField {
   case constraints = "Constraints"
+  case config = "Config"
+  case meta = "Meta"
   case stop = "Stop"
+  case tasks = "Tasks"
   case taskGroups = "TaskGroups"
   case update = "Update"
 }

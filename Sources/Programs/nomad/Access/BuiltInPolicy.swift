@@ -43,9 +43,9 @@ struct BuiltInPolicy: Equatable {
     // This is `policy = "write"` without `csi-write-volume`, with which a volume could name anybody's storage.
     let deploying = [
       "submit-job", "dispatch-job", "scale-job", "submit-recommendation", "read-logs", "read-fs", "alloc-exec",
-      "alloc-lifecycle", "host-volume-create", "csi-mount-volume",
+      "alloc-lifecycle", "host-volume-create", "host-volume-delete", "csi-mount-volume",
     ]
-    let volumes = isEverywhere ? ["host-volume-write", "csi-write-volume"] : ["host-volume-delete"]
+    let volumes = isEverywhere ? ["host-volume-write", "csi-write-volume"] : []
     let extras: [String] =
       switch kind {
       case .viewer: ["read-logs"]

@@ -165,7 +165,7 @@ struct Dispatcher {
   // MARK: Help
 
   var mainHelp: String {
-    let common = ["run", "stop", "status", "alloc", "job", "node", "agent"]
+    let common = ["deploy", "run", "stop", "status", "alloc", "job", "node", "agent"]
     func lines(_ names: [String]) -> String {
       let width = names.map(\.count).max() ?? 0
       return names.map { name in

@@ -166,6 +166,7 @@ enum FlagName: String, CustomStringConvertible {
   case priority
   case province
   case prune
+  case pull
   case purge
   case quiet
   case quota

@@ -10,7 +10,7 @@ struct Invocation {
   let environment: (String) -> String?
   let transport: Transport
   let flags: CommandFlags
-  let system: LocalSystem
+  var system: LocalSystem
   /// The whole command line.
   let typed: String
   /// Set by `job run`, for the monitor of its deployment.

@@ -45,11 +45,20 @@ enum ImageCommands {
 
   private static func push(_ name: String, _ client: APIClient, _ call: Invocation) throws {
     let known = try images(client)
+    let digest = try send(archive(of: name, call), as: name, known: known, client, call)
+    let isSame = known.contains { $0.name == name && $0.isCurrent && $0.blobs.first?.digest == digest }
+    call.console.print(isSame ? "    It is the same build as before." : "    'nomad job run' releases it.")
+  }
+
+  /// Pushes an archive of `docker save`, and returns the image's digest. `known` has the namespace's images.
+  static func send(_ archive: Spool, as name: String, known: [ImageView], _ client: APIClient, _ call: Invocation)
+    throws -> String
+  {
     let sizes = Dictionary(known.filter(\.isPushed).flatMap(\.blobs)) { first, _ in first }
     var client = client
     client.timeouts.read = 300
     var push = ImagePush(
-      saved: try SavedImage(archive(of: name, call), name: name, sizes: sizes), client: client, call: call)
+      saved: try SavedImage(archive, name: name, sizes: sizes), client: client, call: call)
     let outcome = try push.run()
     let digest = push.saved.image.reference.digest
     let nodes = outcome.holders.count == 1 ? "1 node" : "\(outcome.holders.count) nodes"
@@ -58,8 +67,7 @@ enum ImageCommands {
     if outcome.holders.count == 1, !outcome.failure.isEmpty {
       call.console.error("Warning: there is no second copy yet: \(outcome.failure.withoutControls())")
     }
-    let isSame = known.contains { $0.name == name && $0.isCurrent && $0.blobs.first?.digest == digest }
-    call.console.print(isSame ? "    It is the same build as before." : "    'nomad job run' releases it.")
+    return digest
   }
 
   private static func archive(of name: String, _ call: Invocation) throws -> Spool {
@@ -116,7 +124,7 @@ enum ImageCommands {
         + "The next 'nomad job run' looks for this name in a registry.")
   }
 
-  private static func images(_ client: APIClient) throws -> [ImageView] {
+  static func images(_ client: APIClient) throws -> [ImageView] {
     let response = try client.sendUnchecked("GET", "/v1/images")
     guard response.status != 200 else { return try client.json(response).views("Images") }
     // An agent of Nomad lacks the path, and its leader the method.

@@ -16,16 +16,24 @@ struct ImageView: APIView {
   var jobs: [String] { json.texts("Jobs") }
 }
 
-/// The reply of `PUT /v1/images`.
+/// The reply of `PUT /v1/images` and `PUT /v1/images/resolve`.
 struct ImageProgressView: APIView {
   let json: JSONValue
 
   var isBusy: Bool { json.flag("Busy") }
+  var digest: String { json.text("Digest") }
   var holders: [String] { json.texts("Holders") }
   var failure: String { json.text("Failure") }
   var missing: [(blob: Int, offset: Int)] {
     json.rows("Missing").map { (Int($0.integer("Blob")), Int($0.integer("Offset"))) }
   }
+}
+
+/// The fields of `PUT /v1/images/resolve`.
+enum ImageLookupField: String, BodyField {
+  case image = "Image"
+  case username = "Username"
+  case password = "Password"
 }
 
 /// The fields of `PUT /v1/images`, and of its blobs.

@@ -1,5 +1,4 @@
 import Base
-import Glibc
 import Workload
 
 /// Docker or Podman on the user's machine. Its own command knows its contexts, sockets and virtual machines.
@@ -27,33 +26,16 @@ struct LocalEngine {
     let format = "{{range .RepoTags}}{{println .}}{{end}}"
     let words = ["timeout", "\(limit)", program, "image", "inspect", "--format", format] + names
     // The exit code is 1 if any name is unknown.
-    let output = (try? run(words, isQuiet: true).output.chunk(at: 0)) ?? []
+    let output = (try? call.capture(words, isQuiet: true).output.chunk(at: 0)) ?? []
     let found = output.split(separator: 0x0A).map { ImageReference.canonical(String(decoding: $0, as: UTF8.self)) }
     return names.filter(found.contains)
   }
 
   func save(_ name: String) throws -> Spool {
-    let (code, output) = try run([program, "save", name], isQuiet: false)
-    guard code == 0 else { throw ClientError(text: "'\(program) save \(name)' has failed; is the image built here?") }
-    return output
-  }
-
-  /// The output goes to a file without a name, so that an interruption leaves nothing behind.
-  private func run(_ words: [String], isQuiet: Bool) throws -> (code: Int32, output: Spool) {
-    // /tmp is often in memory.
-    let folder = call.environment("TMPDIR") ?? (fileExists("/var/tmp") ? "/var/tmp" : "/tmp")
-    var template = Array("\(folder)/nomad-image-XXXXXX".utf8CString)
-    let descriptor = unsafe mkstemp(&template)
-    guard descriptor >= 0 else { throw ClientError(text: "\(folder): \(systemMessage(errno)); set TMPDIR") }
-    defer { close(descriptor) }
-    unsafe unlink(template)
-    let path = "/proc/self/fd/\(descriptor)"
-    let script = "exec \"$@\" >\(path)" + (isQuiet ? " </dev/null 2>/dev/null" : "")
-    do throws(SystemError) {
-      let child = try call.system.start(["sh", "-c", script, "sh"] + words)
-      return (child.wait(milliseconds: .max) ?? 1, try openSpool(path))
-    } catch {
-      throw ClientError(text: error.text)
+    let run = try call.capture([program, "save", name])
+    guard run.code == 0 else {
+      throw ClientError(text: "'\(program) save \(name)' has failed; is the image built here?")
     }
+    return run.output
   }
 }

@@ -8,14 +8,16 @@ enum JobChangeCommands {
     let detach = JobCommands.detach
     let verbose = JobCommands.verbose
     let yes = Option(.yes, help: "Do not ask for confirmation.")
+    let revert = Subcommand(
+      words: ["job", "revert"], synopsis: "Revert to a prior version of the job",
+      usage: "[options] <job> [<version|tag>]",
+      help: "Resubmits an earlier version of a job as a new one: by default, the former healthy release.",
+      options: [
+        detach, Option(.skipCanary, help: "Replace instances without canaries. Needs the right to submit jobs."),
+        verbose,
+      ], run: revert)
     return [
-      Subcommand(
-        words: ["job", "revert"], synopsis: "Revert to a prior version of the job",
-        usage: "[options] <job> <version|tag>", help: "Reverts a job by resubmitting an earlier version as a new one.",
-        options: [
-          detach, Option(.skipCanary, help: "Replace instances without canaries. Needs the right to submit jobs."),
-          verbose,
-        ], run: revert),
+      revert, revert.alias("rollback"), revert.alias("job", "rollback"),
       Subcommand(
         words: ["job", "scale"], synopsis: "Change the count of a Nomad job group",
         usage: "[options] <job> [<group>] <count>", help: "Changes the count of a task group.",
@@ -60,23 +62,37 @@ enum JobChangeCommands {
   }
 
   private static func revert(_ call: inout Invocation) -> Int32 {
-    guard call.arguments.count == 2 else {
-      return call.failWithUsage("This command takes two arguments: <job> <version|tag>")
+    guard (1...2).contains(call.arguments.count) else {
+      return call.failWithUsage("This command takes one or two arguments: <job> [<version|tag>]")
     }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error retrieving job versions") {
-      var number = Int64(call.arguments[1])
-      if number == nil { number = try taggedVersion(call.arguments[1], of: call.arguments[0], client) }
+      let number = try call.arguments.dropFirst().first.map {
+        try Int64($0) ?? taggedVersion($0, of: call.arguments[0], client)
+      }
       guard let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-      let version = number ?? 0
+      let version = try number ?? formerRelease(of: match, call)
       ImpactWarnings(match.client, call).warn { check throws(ClientError) in
         try check.warningsForReverting(match.path, to: version)
       }
       if call.flags.bool(.skipCanary) { return try revertWithoutCanaries(match, to: version, call) }
       let body: RequestBody<RevertField> = [.jobID: .string(match.id), .jobVersion: .integer(version)]
       let answer = try match.client.json(match.client.put(match.path + "/revert", [], body)).as(WriteReplyView.self)
-      return finish(answer.evalID, client, call)
+      guard number == nil, !answer.evalID.isEmpty, !call.flags.bool(.detach) else {
+        return finish(answer.evalID, client, call)
+      }
+      return ReleaseMonitor.follow(job: match.id, evaluation: answer.evalID, match.client, call)
     }
+  }
+
+  private static func formerRelease(of match: JobLookup.Match, _ call: Invocation) throws -> Int64 {
+    let versions = try match.client.get(match.path + "/versions", as: JobVersionsView.self).versions
+    guard let former = FormerRelease.find(among: versions) else {
+      throw ClientError(text: "\(match.id) has no former healthy release; choose a version from 'nomad job history'")
+    }
+    let commit = FormerRelease.commit(of: former, match).map { ", commit \($0.prefix(8))" } ?? ""
+    call.console.print("==> Reverting \(match.id) to version \(former.version)\(commit)")
+    return former.version
   }
 
   /// The revert endpoint cannot skip canaries, so the version is registered again without them. The stored job source

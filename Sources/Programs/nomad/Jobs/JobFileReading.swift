@@ -42,13 +42,13 @@ struct SubmittedJob {
     Option(.vaultNamespace, .string, "<name>", "", use: .ignored("each client's vault.namespace is used instead")),
   ]
 
-  /// Reads the file that the first argument names. Returns `nil` after printing an error.
-  static func read(_ call: Invocation) -> SubmittedJob? {
+  /// Reads `path`, or the file that the first argument names. Returns `nil` after printing an error.
+  static func read(_ call: Invocation, path: String? = nil) -> SubmittedJob? {
     func refuse(_ text: String) -> SubmittedJob? {
       call.console.error("Error getting job struct: \(text)")
       return nil
     }
-    let path = call.arguments.first ?? ""
+    let path = path ?? call.arguments.first ?? ""
     let bytes: [UInt8]
     if path == "-" {
       bytes = call.system.standardInput()

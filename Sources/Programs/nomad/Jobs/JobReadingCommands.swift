@@ -158,7 +158,7 @@ enum JobHistoryCommand {
     return call.attempt("Error retrieving job versions") {
       let answer = try match.client.get(match.path + "/versions", query, as: JobVersionsView.self)
       let versions = answer.versions
-      var texts = versions.enumerated().map { text($0.element, answer.diffs, $0.offset, call) }
+      var texts = versions.enumerated().map { text($0.element, answer.diffs, $0.offset, match, call) }
       var shown = versions
       if let word = flags.ifGiven(.version, flags.string) {
         guard let number = UInt64(word) else {
@@ -176,7 +176,9 @@ enum JobHistoryCommand {
     }
   }
 
-  private static func text(_ version: JobView, _ differences: [DiffView], _ position: Int, _ call: Invocation)
+  private static func text(
+    _ version: JobView, _ differences: [DiffView], _ position: Int, _ match: JobLookup.Match, _ call: Invocation
+  )
     -> String
   {
     var pairs = [
@@ -186,6 +188,7 @@ enum JobHistoryCommand {
     let accessor = version.nomadTokenID
     let author = [version.submittedBy, accessor.isEmpty ? "" : "(token \(accessor.prefix(8)))"]
     if author != ["", ""] { pairs.append(("Submitted By", author.filter { !$0.isEmpty }.joined(separator: " "))) }
+    if let commit = FormerRelease.commit(of: version, match) { pairs.append(("Commit", commit)) }
     if let tag = version.versionTag, !tag.isNull {
       pairs += [("Tag Name", tag.name), ("Tag Description", tag.description)]
     }

@@ -54,7 +54,7 @@ enum VolumeCommands {
       }
       let file = try SpecificationFile.content(bytes, name: call.arguments[0], call, guessesJSON: true)
       guard file.text("type") == "host" else { return call.fail("The type of a volume must be \"host\" or \"csi\"") }
-      wanted = try fields(of: file.without("type"), names: volumeFields)
+      wanted = try hostVolume(file)
     } catch {
       return call.fail("Error decoding the volume definition: \(error.text)")
     }
@@ -94,23 +94,23 @@ enum VolumeCommands {
       let waits = isNew && !call.flags.bool(.detach)
       let verb = (waits ? "==> " : "") + (answer.existed ? "Kept the existing" : isNew ? "Created" : "Registered")
       call.console.print("\(verb) host volume \(volume.name) with ID \(volume.id)")
-      if waits { try waitUntilReady(volume, from: client.index(response), client, call) }
+      guard waits else { return 0 }
+      func log(_ text: String) { call.console.print("==> \(Timestamp(nanoseconds: call.system.now()).text): \(text)") }
+      log("Monitoring volume \"\(IDShortener(isVerbose: call.flags.bool(.verbose))(volume.id))\"...")
+      try waitUntilReady(volume, from: client.index(response), client)
+      log("Volume \(volume.name.goQuoted) ready")
       return 0
     }
   }
 
-  private static func waitUntilReady(
-    _ volume: VolumeView, from first: UInt64, _ client: APIClient, _ call: Invocation
-  ) throws(ClientError) {
-    func log(_ text: String) { call.console.print("==> \(Timestamp(nanoseconds: call.system.now()).text): \(text)") }
-    log("Monitoring volume \"\(IDShortener(isVerbose: call.flags.bool(.verbose))(volume.id))\"...")
+  static func waitUntilReady(_ volume: VolumeView, from first: UInt64, _ client: APIClient) throws(ClientError) {
     // A volume that is already ready will not change again. Index 1 makes the blocking query return at once.
     var index = volume.state == "ready" ? 1 : first
     while true {
       let query = [("index", "\(max(1, index))"), ("namespace", volume.namespace), ("wait", "5000ms")]
       let answer = try client.getIndexed(VolumeKind.host.path(volume.id), query)
       switch VolumeView(json: answer.value).state {
-      case "ready": return log("Volume \(volume.name.goQuoted) ready")
+      case "ready": return
       case "pending": index = answer.index
       case let state: throw ClientError(text: "its state is \(state.goQuoted)")
       }
@@ -197,6 +197,11 @@ enum VolumeCommands {
     }
 
     """
+
+  /// The request for the host volume that a file describes.
+  static func hostVolume(_ file: JSONValue) throws(SpecificationFile.Failure) -> RequestBody<VolumeField> {
+    try fields(of: file.without("type"), names: volumeFields)
+  }
 
   /// Maps HCL keys to API field names.
   private static let volumeFields: [String: VolumeField] = [

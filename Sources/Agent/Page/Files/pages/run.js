@@ -95,12 +95,24 @@ const changedCounts = diff => (diff?.TaskGroups ?? []).filter(group => group.Typ
   (group.Fields ?? []).filter(each => each.Name === 'Count' && each.Type === 'Edited')
     .map(each => ({...each, group: group.Name})));
 
+/** Gives each task whose image was not edited the build that it runs, which the file alone does not name. */
+function keepBuilds(job, running) {
+  for (const group of job.TaskGroups ?? []) for (const task of group.Tasks ?? []) {
+    const old = running.TaskGroups.find(each => each.Name === group.Name)?.Tasks.find(each => each.Name === task.Name);
+    const image = old?.Config?.image, build = old?.Meta?.nomadd_image;
+    if (typeof image !== 'string' || image.split('@')[0] !== task.Config?.image) continue;
+    task.Config.image = image;
+    if (build) task.Meta = {nomadd_image: build, ...task.Meta};
+  }
+}
+
 const plan = draft => attempt(draft, async () => {
   const {text, variables, namespace} = draft;
   const job = await parse(draft);
   job.Namespace ||= namespace;
   job.ID ||= job.Name;
   if (!job.ID) throw new Error('The job has no ID.');
+  if (draft.job?.ID === job.ID && !isJSON(draft)) keepBuilds(job, draft.job);
   const planned = () => post(within(job, path`job/${job.ID}/plan`), {Job: job, Diff: true});
   let result = await planned();
   const counts = changedCounts(result.Diff);

@@ -1,0 +1,36 @@
+/// What tells one application from another. It can be read in a checkout that lacks the variables.
+public struct ComposeOutline {
+  /// A reference to a variable.
+  public struct Variable {
+    public let name: String
+    /// What the reference has become, possibly by its default.
+    public let value: String
+    public let isSet: Bool
+
+    /// Whether the name says that the value is a password.
+    public var isSecret: Bool { SecretNames.isSecret(name, value) }
+  }
+
+  /// The project's name.
+  public let name: String
+  /// False if the name is only that of the folder.
+  public let isNamed: Bool
+  /// The services of all profiles, without those of included files.
+  public let services: Set<String>
+
+  /// The files that Compose looks for in a folder, in its order.
+  public static let usualFiles = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"]
+
+  /// Takes the arguments of `ComposeConversion.convert`. Throws a `ComposeError`.
+  public static func read(_ paths: [String], name: String?, on host: ComposeHost) throws -> Self {
+    var loader = ComposeLoader(host: host)
+    return try loader.outline(paths, named: name)
+  }
+
+  /// The variables that the files refer to. Throws a `ComposeError`.
+  public static func variables(_ paths: [String], name: String, on host: ComposeHost) throws -> [Variable] {
+    var loader = ComposeLoader(host: host)
+    let all = try loader.project(paths, named: name).variables
+    return (all.uses + all.passed).map { Variable(name: $0.name, value: $0.value, isSet: all.values[$0.name] != nil) }
+  }
+}

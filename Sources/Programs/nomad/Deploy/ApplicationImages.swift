@@ -1,0 +1,157 @@
+import Base
+import Glibc
+import HTTP
+import Workload
+
+/// An image that is built from the checkout.
+struct ImageBuild {
+  let image: String
+  /// The words after `docker`, from `build` on.
+  let arguments: [String]
+  /// The secret build arguments, which would be visible to all users in `arguments`.
+  var environment: [String: String] = [:]
+
+  /// Builds the image, and pushes it unless the cluster has that build. Returns its digest.
+  func run(as name: String, known: [ImageView], _ client: APIClient, _ call: Invocation) throws -> String {
+    guard let engine = LocalEngine.installed(call).first else {
+      throw ClientError(
+        text: "\(image) has to be built, which needs docker or podman; install one, or build on a host: "
+          + "git archive HEAD | ssh HOST nomad deploy -")
+    }
+    call.console.print("==> Building \(image)")
+    for (key, value) in environment { unsafe setenv(key, value, 1) }
+    let words = [engine.program, "build"] + (call.flags.bool(.pull) ? ["--pull"] : [])
+    // A quiet build prints the image's ID, or all of its output if it fails.
+    let start = call.flags.bool(.verbose) ? ["sh", "-c", "exec \"$@\" >&2", "sh"] + words : words + ["--quiet"]
+    let build = try call.capture(start + arguments.dropFirst())
+    guard build.code == 0 else { throw ClientError(text: "the build of \(image) has failed, so nothing was released") }
+    let id = try build.lines.last.map { String($0.trimmingPrefix("sha256:")) }
+    let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }
+    if let id, latest?.blobs.first?.digest == id { return id }
+    return try ImageCommands.send(engine.save(image), as: name, known: known, client, call)
+  }
+}
+
+/// Writes into a job which build of each image it runs, so that no restart changes that.
+struct ApplicationImages {
+  /// Those of the registries' images, by their names in the file.
+  private(set) var digests: [String: String] = [:]
+  /// The values for `ImageReference.metaKey`, by canonical name.
+  private var builds: [String: String] = [:]
+  /// The rows of the plan.
+  private(set) var changes: [[String]] = []
+
+  /// Asks for the digests that are not known yet, and then builds. A dry run builds nothing.
+  init(for application: Application, _ call: Invocation) throws {
+    let client = application.client
+    let tasks = application.submitted.view.taskGroups.flatMap(\.tasks)
+    let running = application.current?.taskGroups.flatMap(\.tasks) ?? []
+    // Nomad's agents have no pushed images, which matters only if there is one to push.
+    let pushed: [ImageView] =
+      application.builds.isEmpty
+      ? try client.getIfPresent("/v1/images", as: JSONValue.self)?.views("Images") ?? []
+      : try ImageCommands.images(client)
+    let own =
+      pushed.filter(\.isCurrent).map(\.name) + application.builds.compactMap { ImageReference.canonical($0.image) }
+    var seen: Set<String> = []
+    for task in tasks {
+      guard let image = task.image, let name = ImageReference.canonical(image), !own.contains(name),
+        seen.insert(image).inserted
+      else { continue }
+      let pinned = running.compactMap(\.image).first { $0.hasPrefix(image + "@") }
+      let former = pinned.map { String($0.dropFirst(image.count + 1)) } ?? application.inputs.digests[image]
+      let wantsLatest = call.flags.bool(.pull) || task.config.flag("force_pull")
+      let digest = try (wantsLatest ? nil : former) ?? Self.resolve(image, of: task, client, call)
+      digests[image] = digest
+      guard digest != former else { continue }
+      let short = digest.trimmingPrefix("sha256:").prefix(12)
+      let text =
+        digest.isEmpty ? "not pinned: no node knows its digest" : "\(former == nil ? "pinned" : "upgraded") to \(short)"
+      changes.append(["image", image, text])
+    }
+    for build in application.builds {
+      guard let name = ImageReference.canonical(build.image) else {
+        throw ClientError(text: "\(build.image) cannot be the name of a build; use one such as myapp:1")
+      }
+      let former = running.map(\.pushedBuild).first { $0.hasPrefix(name + "@") }
+      if call.flags.bool(.dryRun) {
+        builds[name] = former
+        changes.append(["image", name, "not built in a dry run; a new build replaces those who run it"])
+        continue
+      }
+      let digest = try build.run(as: name, known: pushed, client, call)
+      let text = ImageReference(namespace: client.namespace, name: name, digest: digest).text
+      builds[name] = text
+      guard text != former else { continue }
+      let earlier = application.versions.first { $0.taskGroups.flatMap(\.tasks).map(\.pushedBuild).contains(text) }
+      let returning = earlier.map { "the build of version \($0.version) returns" }
+      changes.append(["image", name, returning ?? "new build \(digest.prefix(12))"])
+    }
+  }
+
+  /// Has a node ask the registry, since it has the logins, and this machine may have no engine. Empty if the image has
+  /// no digest, or the cluster cannot tell.
+  private static func resolve(_ image: String, of task: TaskView, _ client: APIClient, _ call: Invocation) throws
+    -> String
+  {
+    let login = task.config["auth"].map { $0.array?.first ?? $0 } ?? .null
+    // Only the running task can fill in such a login.
+    guard !login.text().contains("${") else { return "" }
+    call.console.print("==> Looking up \(image)")
+    let body: RequestBody<ImageLookupField> = [
+      .image: .string(String(image.trimmingPrefix("docker://"))), .username: .string(login.text("username")),
+      .password: .string(login.text("password")),
+    ]
+    var client = client
+    client.timeouts.read = 300
+    while true {
+      let response = try client.sendUnchecked("PUT", "/v1/images/resolve", body: body.bytes)
+      if response.status == 404 { return "" }
+      guard response.status == 200 else { throw ImageCommands.error(response) }
+      let progress = try client.json(response).as(ImageProgressView.self)
+      guard progress.failure.isEmpty else {
+        throw ClientError(text: "nothing was released; check the name of \(image), and the login: \(progress.failure)")
+      }
+      if !progress.isBusy { return progress.digest }
+    }
+  }
+
+  func pinned(_ job: JobView) -> JSONObject {
+    var result = RequestBody<JobEditField>(editing: job.json)
+    result[.taskGroups] = .array(
+      job.taskGroups.map { group in
+        var edited = RequestBody<JobEditField>(editing: group.json)
+        edited[.tasks] = .array(group.tasks.map(pinned))
+        return edited.json
+      })
+    return result.json.object ?? JSONObject()
+  }
+
+  private func pinned(_ task: TaskView) -> JSONValue {
+    guard let image = task.image else { return task.json }
+    var edited = RequestBody<JobEditField>(editing: task.json)
+    func set(_ key: String, in field: JobEditField, to text: String) {
+      var object = edited[field]?.object ?? JSONObject()
+      object[key] = .string(text)
+      edited[field] = .object(object)
+    }
+    if let digest = digests[image], !digest.isEmpty { set("image", in: .config, to: image + "@" + digest) }
+    // The servers would take the last push, which may be somebody else's.
+    if let name = ImageReference.canonical(image), let build = builds[name] {
+      set(ImageReference.metaKey, in: .meta, to: build)
+    }
+    return edited.json
+  }
+}
+
+extension TaskView {
+  /// Nil unless the task is a container whose image is pulled or pushed.
+  var image: String? {
+    guard ["docker", "podman"].contains(driver), config.text("load").isEmpty else { return nil }
+    return config["image"]?.string.flatMap {
+      $0.hasPrefix("oci-archive:") || $0.hasPrefix("docker-archive:") ? nil : $0
+    }
+  }
+
+  fileprivate var pushedBuild: String { json["Meta"]?.text(ImageReference.metaKey) ?? "" }
+}

@@ -1,0 +1,127 @@
+import Base
+import HTTP
+
+/// A variable that is written only if nobody else has since it was read.
+struct GuardedVariable {
+  let path: String
+  private(set) var items: [String: String] = [:]
+  /// "0" if the variable does not exist.
+  private var index = "0"
+
+  init(path: String) { self.path = path }
+
+  init(reading path: String, _ client: APIClient) throws {
+    self.path = path
+    guard let stored = try client.getIfPresent("/v1/var/" + path, as: VariableView.self) else { return }
+    items = stored.items.json.textsByName
+    index = stored.modifyIndex
+  }
+
+  var exists: Bool { index != "0" }
+
+  /// Returns false, and writes nothing, if the variable has been changed by somebody else.
+  mutating func write(_ wanted: [String: String], _ client: APIClient) throws -> Bool {
+    guard wanted != items else { return true }
+    let body: RequestBody<VariableField> = [.path: .string(path), .items: JSONValue(textsByName: wanted)]
+    let response = try client.sendUnchecked("PUT", "/v1/var/" + path, [("cas", index)], body: body.bytes)
+    if response.status == 409 { return false }
+    guard response.status == 200 else { throw ClientError(text: "cannot write \(path): \(ClientError(response).text)") }
+    index = try client.json(response).as(VariableView.self).modifyIndex
+    items = wanted
+    return true
+  }
+}
+
+/// What `nomad deploy` remembers of an application, so that every checkout releases the same one. It is a variable: the
+/// job's `meta` would show secrets, restart every group when it changes, and be gone while the data is still there.
+struct ApplicationRecord {
+  /// What the last release was made from.
+  struct Inputs {
+    /// The Compose files, or the job file.
+    var paths: [String] = []
+    /// The values of `-host`.
+    var hosts: [String] = []
+    /// The texts of the files that are not usually committed, such as `.env`, by their paths in the checkout.
+    var privateFiles: [String: String] = [:]
+    /// The names of the variables that were set.
+    var variables: [String] = []
+    /// See `Checkout.repository`.
+    var repository = ""
+    /// By image.
+    var digests: [String: String] = [:]
+    /// The hashes of the notes that were shown.
+    var notes: [String] = []
+  }
+
+  var inputs = Inputs()
+  /// The names of the volumes that any release has mounted.
+  var volumes: [String] = []
+  /// For each item of the job's variable, the hash of the value that the files had for it.
+  var secretOrigins: [String: String] = [:]
+  private(set) var variable: GuardedVariable
+
+  private static let prefix = "nomadd-deploy/"
+
+  init(of job: String, _ client: APIClient) throws {
+    // A job's ID may have characters that a path may not.
+    let name = job.percentEncoded().replacing(".", with: "%2E").replacing("%", with: "~")
+    let stored = try GuardedVariable(reading: Self.prefix + name, client)
+    func list(_ key: String) -> [String] { stored.items[key, default: ""].split(separator: "\n").map(String.init) }
+    func map(_ prefix: String) -> [String: String] {
+      var result: [String: String] = [:]
+      for (key, text) in stored.items where key.hasPrefix(prefix) { result[String(key.trimmingPrefix(prefix))] = text }
+      return result
+    }
+    variable = stored
+    inputs = Inputs(
+      paths: list("paths"), hosts: list("hosts"), privateFiles: map("file:"), variables: list("variables"),
+      repository: stored.items["repository", default: ""], digests: map("image:"), notes: list("notes"))
+    volumes = list("volumes")
+    secretOrigins = map("secret:")
+  }
+
+  /// Returns false if somebody else has written the record since it was read.
+  mutating func write(_ client: APIClient) throws -> Bool {
+    let lists = [
+      "paths": inputs.paths, "hosts": inputs.hosts, "variables": inputs.variables, "notes": inputs.notes,
+      "volumes": volumes,
+    ]
+    var items = lists.mapValues { $0.joined(separator: "\n") }
+    items["repository"] = inputs.repository
+    for (prefix, map) in [("file:", inputs.privateFiles), ("image:", inputs.digests), ("secret:", secretOrigins)] {
+      for (key, text) in map { items[prefix + key] = text }
+    }
+    return try variable.write(items, client)
+  }
+}
+
+extension ClientError {
+  static let overtaken = ClientError(
+    text: "somebody else has changed the application meanwhile, and that change goes on; then repeat the command")
+}
+
+extension APIClient {
+  /// Nil for the status 404.
+  func getIfPresent<View: APIView>(_ path: String, _ query: [Parameter] = [], as type: View.Type) throws -> View? {
+    let response = try sendUnchecked("GET", path, query)
+    if response.status == 404 { return nil }
+    guard response.status == 200 else { throw ClientError(response) }
+    return try json(response).as(type)
+  }
+
+  /// The namespace's jobs in full, except one and those that other jobs have launched.
+  func jobs(otherThan id: String) throws -> [JobView] {
+    try list("/v1/jobs", of: JobView.self).filter { $0.id != id && $0.parentID.isEmpty }
+      .compactMap { try getIfPresent("/v1/job/" + $0.id.percentEncoded(), as: JobView.self) }
+  }
+}
+
+extension JSONValue {
+  fileprivate init(textsByName texts: [String: String]) {
+    self = .object(JSONObject(members: texts.map { .init(name: $0.key, value: .string($0.value)) }).sorted)
+  }
+
+  fileprivate var textsByName: [String: String] {
+    Dictionary((object?.members ?? []).map { ($0.name, $0.value.string ?? "") }) { first, _ in first }
+  }
+}

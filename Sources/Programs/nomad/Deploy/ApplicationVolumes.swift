@@ -1,0 +1,138 @@
+import Base
+import HTTP
+
+/// Makes the host volumes that a job mounts and the cluster lacks. It never makes a second one of a name.
+struct ApplicationVolumes {
+  private let client: APIClient
+  /// The namespace's dynamic host volumes.
+  private(set) var existing: [VolumeView]
+  private var specifications: [String: RequestBody<VolumeField>] = [:]
+  private var missing: [String] = []
+  /// The existing volumes that lack a capability, each with it added.
+  private var widened: [RequestBody<VolumeField>] = []
+  /// The rows of the plan.
+  private(set) var changes: [[String]] = []
+
+  init(_ client: APIClient) throws {
+    self.client = client
+    existing = try VolumeKind.host.list(client)
+  }
+
+  var namespace: String { client.namespace.isEmpty ? "default" : client.namespace }
+
+  private func exists(_ name: String) -> Bool { existing.contains { $0.name == name } }
+
+  /// A converted volume's name, which is without `NAMESPACE--` if `job init -from` of 0.1.0 has made it so.
+  func name(for converted: String, mountedBy job: JobView?) -> String {
+    let bare = String(converted.trimmingPrefix(namespace + "--"))
+    return job?.hostVolumes.contains(bare) == true || (exists(bare) && !exists(converted)) ? bare : converted
+  }
+
+  /// Takes a file of `volume create`. Those of CSI volumes are left to that command.
+  mutating func describe(_ bytes: [UInt8], file: String, _ call: Invocation) throws {
+    do throws(SpecificationFile.Failure) {
+      let content = try SpecificationFile.content(bytes, name: file, call, guessesJSON: true)
+      guard content.text("type") == "host" else { return }
+      specifications[content.text("name")] = try VolumeCommands.hostVolume(content)
+    } catch {
+      throw ClientError(text: "\(file): \(error.text)")
+    }
+  }
+
+  /// Finds out what `provide` has to do.
+  mutating func plan(for job: JobView, replacing current: JobView?, hasRun: Bool) throws {
+    missing = job.hostVolumes.filter { !exists($0) }
+    if !missing.isEmpty {
+      // A volume may also stand in a client's configuration.
+      for stub in try client.list("/v1/nodes", of: NodeView.self) {
+        let offered = try client.get("/v1/node/" + stub.id, as: NodeView.self).hostVolumes
+        missing.removeAll { offered[$0]?.json.text("ID") == "" }
+      }
+    }
+    if hasRun, let lost = current?.hostVolumes.first(where: missing.contains) {
+      throw ClientError(
+        text: "the volume \(lost) is gone, and a new one would be empty; bring it back with 'nomad volume restore', or "
+          + "begin anew after 'nomad job remove \(job.id)'")
+    }
+    changes = missing.map { ["volume", $0, "new"] }
+    for name in current?.hostVolumes ?? [] where !job.hostVolumes.contains(name) {
+      changes.append(["volume", name, "no longer mounted; its data stays"])
+    }
+    for stub in existing where job.hostVolumes.contains(stub.name) {
+      guard let wanted = specifications[stub.name].map({ VolumeView(json: $0.json) }) else { continue }
+      let volume = try client.get(VolumeKind.host.path(stub.id), as: VolumeView.self)
+      let lacking = wanted.requestedCapabilities.filter {
+        !volume.requestedCapabilities.map(\.accessMode).contains($0.accessMode)
+      }
+      guard !lacking.isEmpty else { continue }
+      var body = RequestBody<VolumeField>(editing: volume.json.without("Allocations", "HostPath", "State"))
+      body[.requestedCapabilities] = (volume.requestedCapabilities + lacking).json
+      widened.append(body)
+      changes.append(["volume", stub.name, "gets " + lacking.map(\.accessMode).joined(separator: ", ")])
+    }
+  }
+
+  /// Returns once the new volumes are ready.
+  mutating func provide(for job: JobView, _ call: Invocation) throws {
+    for body in widened { _ = try create(body, call) }
+    for name in missing {
+      var body = specifications[name] ?? Self.plainVolume(name, for: job)
+      if let node = body[.nodeID]?.string {
+        guard let id = NodeLookup.fullID(node, client, call) else { throw ClientError(text: "\(name) has no node") }
+        body[.nodeID] = .string(id)
+      } else {
+        let companions = Self.companions(of: name, in: job)
+        body[.nodeID] = existing.first { companions.contains($0.name) }.map { .string($0.nodeID) }
+      }
+      existing.append(try create(body, call))
+    }
+  }
+
+  private func create(_ volume: RequestBody<VolumeField>, _ call: Invocation) throws -> VolumeView {
+    do throws(ClientError) {
+      let body: RequestBody<VolumeRequestField> = [.volume: volume.json]
+      let response = try client.put("/v1/volume/host/create", [], body)
+      let made = try client.json(response).as(VolumeReplyView.self).volume
+      try VolumeCommands.waitUntilReady(made, from: client.index(response), client)
+      return made
+    } catch {
+      throw ClientError(text: "the volume \(VolumeView(json: volume.json).name) cannot be made: \(error.text)")
+    }
+  }
+
+  /// The volumes that have to be on one node with this one, because a chain of groups mounts them together.
+  static func companions(of name: String, in job: JobView) -> Set<String> {
+    var names: Set = [name]
+    let sets = job.taskGroups.map(\.hostVolumes)
+    while let more = sets.first(where: { !names.isDisjoint(with: $0) && !names.isSuperset(of: $0) }) {
+      names.formUnion(more)
+    }
+    return names
+  }
+
+  /// A directory that any user of a container can write to, on a node where its groups may run.
+  private static func plainVolume(_ name: String, for job: JobView) -> RequestBody<VolumeField> {
+    let companions = companions(of: name, in: job)
+    let groups = job.taskGroups.filter { !companions.isDisjoint(with: $0.hostVolumes) }
+    let constraints = job.constraints + groups.flatMap { $0.constraints + $0.tasks.flatMap(\.constraints) }
+    let capabilities = ["writer", "single-writer", "multi-writer", "reader-only"].map {
+      RequestBody<VolumeField>([.accessMode: .string("single-node-" + $0), .attachmentMode: "file-system"]).json
+    }
+    return [
+      .name: .string(name), .pluginID: "mkdir", .parameters: ["mode": "0777"], .nodePool: .string(job.nodePool),
+      .requestedCapabilities: .array(capabilities),
+      .constraints: constraints.filter { !$0.operand.hasPrefix("distinct_") }.json,
+    ]
+  }
+}
+
+extension TaskGroupView {
+  /// The names of the host volumes, without those of which each allocation has its own.
+  fileprivate var hostVolumes: [String] {
+    volumes.map(\.value).filter { $0.type != "csi" && !$0.perAlloc }.map(\.source)
+  }
+}
+
+extension JobView {
+  var hostVolumes: [String] { Set(taskGroups.flatMap(\.hostVolumes)).sorted() }
+}

@@ -1,0 +1,99 @@
+import Base
+import Glibc
+import HTTP
+
+/// The folder from which an application is deployed.
+struct Checkout {
+  private(set) var directory: String
+  /// The files that the command line names, from `directory`.
+  private(set) var paths: [String] = []
+  /// Empty outside Git.
+  private(set) var commit = ""
+  /// The remote's `owner/name` and the folder in it, which are the same in every clone. Empty if unknown.
+  private(set) var repository = ""
+  /// Where an archive was unpacked.
+  private var temporary: String?
+  private let call: Invocation
+
+  init(_ call: Invocation) throws {
+    self.call = call
+    directory = call.system.currentDirectory
+    do {
+      if call.arguments.first == "-" { try unpack() }
+      try locate(call.arguments.drop { $0 == "-" })
+    } catch {
+      close()
+      throw error
+    }
+    if temporary == nil { try askGit() }
+  }
+
+  /// Whether the folder's name was chosen by a person.
+  var hasName: Bool { directory != temporary.map { $0 + "/files" } }
+  var names: [String] { listDirectory(directory).map(\.normalizedPath).sorted() }
+
+  /// The command, as if it ran in this folder.
+  var invocation: Invocation {
+    var moved = call
+    moved.system.currentDirectory = directory
+    return moved
+  }
+
+  /// Removes an unpacked archive.
+  func close() {
+    guard let temporary, (try? call.capture(["rm", "-rf", temporary]).code) != 0 else { return }
+    call.console.error("Warning: \(temporary) could not be removed.")
+  }
+
+  private mutating func locate(_ arguments: ArraySlice<String>) throws {
+    let all = arguments.map { invocation.system.absolute($0).normalizedPath }
+    for (typed, path) in zip(arguments, all) where !fileExists(path) {
+      throw ClientError(text: "\(typed) does not exist" + (typed.hasPrefix("-") ? "; options go before files" : ""))
+    }
+    guard let first = all.first else { return }
+    let isFolder = fileExists(first + "/.")
+    directory = isFolder ? first : (first + "/..").normalizedPath
+    paths = all.dropFirst(isFolder ? 1 : 0).map { String($0.trimmingPrefix(directory + "/")) }
+  }
+
+  private mutating func unpack() throws {
+    let remedy = "send one, as in: git archive HEAD | nomad deploy -"
+    let bytes = isTerminal(0) ? [] : call.system.standardInput()
+    // tar accepts an archive that a lost connection has cut off between two files. gzip has a check of its own.
+    guard bytes.starts(with: [0x1F, 0x8B]) || bytes.suffix(1024).count(where: { $0 == 0 }) == 1024 else {
+      throw ClientError(text: "standard input is no complete tar archive; \(remedy)")
+    }
+    let root = call.temporaryFolder + "/nomad-deploy-" + randomBytes(8).hexadecimal
+    directory = root + "/files"
+    guard unsafe mkdir(root, 0o700) == 0, unsafe mkdir(directory, 0o755) == 0 else {
+      throw ClientError(text: "\(root): \(systemMessage(errno)); set TMPDIR")
+    }
+    temporary = root
+    do { try writeFile(root + "/archive", bytes) } catch { throw ClientError(text: error.text) }
+    // The modes become those of a clone, so that both give the same image.
+    let words = ["tar", "-xf", root + "/archive", "--no-same-owner", "--no-same-permissions", "-C", directory]
+    guard try call.capture(words).code == 0 else { throw ClientError(text: "tar cannot unpack the archive; \(remedy)") }
+    commit = Self.commit(inArchive: bytes)
+    if let only = names.first, names.count == 1, fileExists("\(directory)/\(only)/.") { directory += "/" + only }
+  }
+
+  /// `git archive` begins with a global pax header, whose comment is the commit.
+  static func commit(inArchive bytes: [UInt8]) -> String {
+    let record = String(decoding: bytes.dropFirst(512).prefix(100), as: UTF8.self).drop(while: \.isNumber)
+    guard bytes.starts(with: "pax_global_header".utf8), record.hasPrefix(" comment=") else { return "" }
+    return String(record.trimmingPrefix(" comment=").prefix(while: \.isHexDigit))
+  }
+
+  private mutating func askGit() throws {
+    let script = """
+      git describe --always --dirty --abbrev=40 --exclude='*' && git config remote.origin.url &&
+      git rev-parse --show-prefix
+      """
+    let lines = try invocation.capture(["sh", "-c", script], isQuiet: true).lines
+    commit = lines.first ?? ""
+    guard lines.count > 1 else { return }
+    // The rest of the address differs between SSH and HTTPS, and may hold a token.
+    let name = lines[1].lowercased().split { "/:@".contains($0) }.suffix(2).joined(separator: "/")
+    repository = ([String(name.dropLast(name.hasSuffix(".git") ? 4 : 0))] + lines.dropFirst(2)).joined(separator: "/")
+  }
+}

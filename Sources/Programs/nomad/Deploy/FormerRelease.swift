@@ -1,0 +1,29 @@
+import HTTP
+
+/// `nomad job revert` without a version.
+enum FormerRelease {
+  /// The latest version that has been healthy, and differs from the current one by more than scaling or a restart.
+  /// `versions` has the current one first.
+  static func find(among versions: [JobView]) -> JobView? {
+    guard let current = versions.first.map(content) else { return nil }
+    return versions.first { version in
+      // Only a deployment marks a version as stable.
+      let isJudged = version.type == "service" && version.taskGroups.contains { $0.update.maxParallel ?? 0 > 0 }
+      return (version.stable || !isJudged) && !version.stop && content(of: version) != current
+    }
+  }
+
+  private static func content(of job: JobView) -> [JSONValue] {
+    let meta = job.json["Meta"]?.without("nomadd_restart").object ?? JSONObject()
+    let rest = job.json.without(
+      "Meta", "Version", "Stable", "Stop", "Status", "StatusDescription", "SubmitTime", "SubmittedBy", "NomadTokenID",
+      "VersionTag", "ModifyIndex", "JobModifyIndex", "TaskGroups.Count")
+    return [JSONValue.object(meta).sorted, rest.sorted]
+  }
+
+  /// The commit that `nomad deploy` has recorded. It only adorns other output, so a failure to read it is no error.
+  static func commit(of version: JobView, _ match: JobLookup.Match) -> String? {
+    let query = [("version", "\(version.version)")]
+    return (try? match.client.get(match.path + "/submission", query, as: SubmissionView.self))?.commit
+  }
+}

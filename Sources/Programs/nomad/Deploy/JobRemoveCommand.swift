@@ -1,0 +1,80 @@
+import Base
+import Flags
+import HTTP
+
+/// `nomad job remove`. The record goes last, so that the command can be repeated until nothing is left.
+enum JobRemoveCommand {
+  private static let stopSecondsMax = 300
+
+  static func make() -> Subcommand {
+    Subcommand(
+      words: ["job", "remove"], synopsis: "Remove an application, and ask about its data", usage: "[options] <job>",
+      help: "Stops and purges a job. Its volumes and secrets are deleted only if you answer the question\n"
+        + "with the job's name. Volumes that other jobs mount stay. Not in HashiCorp's Nomad CLI."
+    ) { call in
+      guard call.arguments.count == 1, let name = call.arguments.first, !name.isEmpty else {
+        return call.failWithUsage("This command takes one argument: <job>")
+      }
+      guard let client = call.client() else { return 1 }
+      guard client.namespace != "*" else { return call.failWithUsage("Name one namespace with -namespace") }
+      return call.attempt("Error removing \(name)") {
+        try remove(name, client, call)
+        return 0
+      }
+    }
+  }
+
+  private static func remove(_ name: String, _ client: APIClient, _ call: Invocation) throws {
+    let path = "/v1/job/" + name.percentEncoded()
+    let job = try client.getIfPresent(path, as: JobView.self)
+    var record = try ApplicationRecord(of: name, client)
+    guard job?.id == name || record.variable.exists else {
+      throw ClientError(text: "there is no such application; 'nomad job status' lists the full names")
+    }
+    record.volumes = Set(record.volumes + (job?.hostVolumes ?? [])).sorted()
+    let shared = try client.jobs(otherThan: name).flatMap(\.hostVolumes)
+    let volumes = try VolumeKind.host.list(client).filter {
+      record.volumes.contains($0.name) && !shared.contains($0.name)
+    }
+    let own = "nomad/jobs/" + name
+    let variables = try client.list("/v1/vars", [("prefix", own)], of: VariableView.self).map(\.path)
+      .filter { $0 == own || $0.hasPrefix(own + "/") }
+    let data = volumes.map { "the volume \($0.name)" }.sorted() + variables.map { "the secrets in \($0)" }
+    let deletesData = try data.isEmpty || ask(about: data, of: name, call)
+
+    guard try record.write(client) else { throw ClientError.overtaken }
+    if job != nil {
+      try client.delete(path, [("purge", "true")])
+      call.console.print("Removed the job \(name).")
+    }
+    guard deletesData else {
+      return call.console.print("Its data stays for the next 'nomad deploy'. To delete it, repeat this command.")
+    }
+    for volume in volumes {
+      try awaitRelease(of: volume, client, call)
+      try client.delete(VolumeKind.host.path(volume.id), [])
+      call.console.print("Deleted the volume \(volume.name).")
+    }
+    // A database is of no use without its password, so the secrets outlast the volumes.
+    for variable in variables + [record.variable.path] { try client.delete("/v1/var/" + variable, []) }
+    if !variables.isEmpty { call.console.print("Deleted its secrets.") }
+  }
+
+  private static func ask(about data: [String], of name: String, _ call: Invocation) throws -> Bool {
+    call.console.print("The data of \(name):" + data.map { "\n    " + $0 }.joined())
+    call.console.print("Type \(name) to delete it too, or press Enter to remove only the job:", terminator: " ")
+    let answer = call.console.input()?.trimmed() ?? ""
+    if call.system.terminalSize() == nil { call.console.print("") }
+    guard answer.isEmpty || answer == name else { throw ClientError(text: "that is not its name; nothing was changed") }
+    return answer == name
+  }
+
+  private static func awaitRelease(of volume: VolumeView, _ client: APIClient, _ call: Invocation) throws {
+    for _ in 0..<Self.stopSecondsMax * 2 {
+      let users = try client.get(VolumeKind.host.path(volume.id), as: VolumeView.self).allocations
+      guard users.contains(where: { ["pending", "running"].contains($0.clientStatus) }) else { return }
+      call.system.pause(500)
+    }
+    throw ClientError(text: "a task still uses \(volume.name); see 'nomad status', and repeat the command")
+  }
+}
