@@ -45,7 +45,7 @@ extension JobView {
 
 extension OverviewView {
   var showsIngress: Bool {
-    jobs.contains { !$0.urls.isEmpty } || (diagnostics ?? []).contains(where: \.isAboutIngress)
+    jobs.contains { !($0.urls + $0.requestedURLs).isEmpty } || (diagnostics ?? []).contains(where: \.isAboutIngress)
   }
 }
 

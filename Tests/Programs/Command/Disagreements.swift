@@ -7,8 +7,8 @@ enum Disagreements {
     ("it follows a drain with one query at a time, where Nomad keeps two waiting", [712, 719]),
     ("an unknown command is named", [655]), ("an address needs no scheme", [684, 685]),
     ("the command that it prints works in a shell", [202]),
-    ("templates may have brackets after a function", [194]),
     ("the only main task of a group is taken without asking", [312, 338]),
+    ("templates may have brackets after a function", [194]), ("a revert needs no version", [555]),
   ]
 
   static let byNumber: [Int: String] = Dictionary(

@@ -27,7 +27,11 @@ package final class OverviewJobView: ObjectView {
   package var type: String { json.text("Type") }
   package var state: String { json.text("State") }
   package var running: Int64 { json.integer("Running") }
+  package var id: String { json.text("ID") }
+  package var namespace: String { json.text("Namespace") }
   package var urls: [String] { json.texts("URLs") }
+  /// Also those whose certificate is still to come.
+  package var requestedURLs: [String] { json.rows("Names").map { $0.text("URL") }.filter { !$0.isEmpty } }
 }
 
 /// A problem that needs an operator's attention.

@@ -1,6 +1,7 @@
 import Base
 import Compose
 import HTTP
+import IngressRecords
 import JobFile
 import Workload
 
@@ -69,8 +70,17 @@ struct Application {
     var application = try Application(named: submitted.id, checkout, own)
     application.inputs.paths = paths
     application.submitted = submitted
+    try application.keepGenerations()
     try application.readNeighbors(checkout)
     return application
+  }
+
+  /// A job file from `job init -from` names each secret's first item, which a release may have superseded.
+  private mutating func keepGenerations() throws {
+    guard let current, !record.secretOrigins.isEmpty else { return }
+    let text = ApplicationSecrets(origins: record.secretOrigins).following(current.json.text()).applied(
+      to: submitted.view.json.text())
+    submitted.job = try JSONValue(parsing: Array(text.utf8)).object ?? submitted.job
   }
 
   /// Reads the volume files and the Dockerfile beside a job file.

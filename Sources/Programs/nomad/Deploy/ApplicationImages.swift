@@ -106,7 +106,7 @@ struct ApplicationImages {
     client.timeouts.read = 300
     while true {
       let response = try client.sendUnchecked("PUT", "/v1/images/resolve", body: body.bytes)
-      if response.status == 404 { return "" }
+      if ImageCommands.isUnsupported(response) { return "" }
       guard response.status == 200 else { throw ImageCommands.error(response) }
       let progress = try client.json(response).as(ImageProgressView.self)
       guard progress.failure.isEmpty else {

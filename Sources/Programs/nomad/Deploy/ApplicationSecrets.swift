@@ -51,6 +51,16 @@ struct ApplicationSecrets {
     }
   }
 
+  /// Chooses the later generations that this job reads.
+  func following(_ running: String) -> Self {
+    var result = self
+    for item in origins.keys where Self.isRead(item, by: running) {
+      let name = String(item[..<(item.ranges(of: "__").last?.lowerBound ?? item.endIndex)])
+      if Self.generation(of: item, for: name) != nil { result.chosen[name] = item }
+    }
+    return result
+  }
+
   /// The converted job, reading the chosen items.
   func applied(to job: String) -> String {
     var job = job

@@ -54,6 +54,11 @@ struct ApplicationVolumes {
         text: "the volume \(lost) is gone, and a new one would be empty; bring it back with 'nomad volume restore', or "
           + "begin anew after 'nomad job remove \(job.id)'")
     }
+    for name in missing {
+      let twins = [namespace + "--" + name, String(name.trimmingPrefix(namespace + "--"))]
+      guard let twin = current?.hostVolumes.first(where: { twins.contains($0) && exists($0) }) else { continue }
+      throw ClientError(text: "\(name) would be a new, empty volume; to keep the data, write source = \(twin.quoted)")
+    }
     changes = missing.map { ["volume", $0, "new"] }
     for name in current?.hostVolumes ?? [] where !job.hostVolumes.contains(name) {
       changes.append(["volume", name, "no longer mounted; its data stays"])

@@ -1,9 +1,8 @@
 import Base
-import Compose
 import Flags
 import HTTP
 import Ingress
-import Workload
+import IngressRecords
 
 /// `nomad deploy`. Until it registers the job, it only adds what no running version reads, and from then on the servers
 /// do the work. So it can be interrupted and repeated anywhere.
@@ -94,6 +93,7 @@ struct DeployCommand {
 
   private mutating func release() throws -> Int32 {
     try requireTurn()
+    if isChanged { try OrderSupport.require(for: job, client) }
     let former = application.record.inputs
     // The record comes first, so that nothing exists of which it does not know.
     if !hasRun { application.record.inputs = application.inputs }
@@ -169,11 +169,11 @@ struct DeployCommand {
   private func printAddresses(_ earlier: JobRoutes?) throws -> Int32 {
     var urls: [String] = []
     if !job.routeTags.isEmpty {
-      // A namespace's token learns of the ingress only through a job that it routes.
-      if let routes = earlier ?? JobRoutes(job, client) {
+      if let routes = earlier ?? awaitIngress() {
         if isChanged || !routes.warnings.isEmpty, case let code = routes.confirm(call), code != 0 { return code }
-        let overview = try client.get("/v1/overview", as: OverviewView.self)
-        urls = overview.jobs.first { $0.id == application.name }?.urls ?? []
+        let overview = try client.getIfPresent("/v1/overview", as: OverviewView.self)
+        let own = overview?.jobs.first { $0.id == application.name && $0.namespace == application.volumes.namespace }
+        urls = Set(own?.requestedURLs ?? []).sorted()
       } else if application.isCompose {
         let name = job.routeTags.flatMap(TraefikTags.hostNames).first ?? "example.com"
         call.console.error(
@@ -182,8 +182,20 @@ struct DeployCommand {
         return 2
       }
     }
-    for url in urls + (try publishedPorts()) { call.console.print(url.withoutControls()) }
+    for url in try publishedPorts() + urls { call.console.print(url.withoutControls()) }
     return 0
+  }
+
+  /// A namespace's token learns of the ingress only from the report on one of its jobs, which takes some seconds.
+  private func awaitIngress() -> JobRoutes? {
+    guard application.isCompose, isChanged, ImpactWarnings(client, call).hasLimitedToken() else {
+      return JobRoutes(job, client)
+    }
+    for _ in 0..<15 {
+      if let routes = JobRoutes(job, client) { return routes }
+      call.system.pause(1000)
+    }
+    return nil
   }
 
   /// A line for each static port.

@@ -14,16 +14,20 @@ enum FormerRelease {
   }
 
   private static func content(of job: JobView) -> [JSONValue] {
-    let meta = job.json["Meta"]?.without("nomadd_restart").object ?? JSONObject()
+    let metas = ([job.json] + job.taskGroups.map(\.json)).map { block in
+      JSONValue.object(block["Meta"]?.without("nomadd_restart").object ?? JSONObject()).sorted
+    }
     let rest = job.json.without(
       "Meta", "Version", "Stable", "Stop", "Status", "StatusDescription", "SubmitTime", "SubmittedBy", "NomadTokenID",
-      "VersionTag", "ModifyIndex", "JobModifyIndex", "TaskGroups.Count")
-    return [JSONValue.object(meta).sorted, rest.sorted]
+      "VersionTag", "ModifyIndex", "JobModifyIndex", "TaskGroups.Count", "TaskGroups.Meta")
+    return metas + [rest.sorted]
   }
 
   /// The commit that `nomad deploy` has recorded. It only adorns other output, so a failure to read it is no error.
   static func commit(of version: JobView, _ match: JobLookup.Match) -> String? {
     let query = [("version", "\(version.version)")]
-    return (try? match.client.get(match.path + "/submission", query, as: SubmissionView.self))?.commit
+    var client = match.client
+    client.timeouts = ImpactWarnings.timeouts
+    return (try? client.get(match.path + "/submission", query, as: SubmissionView.self))?.commit
   }
 }

@@ -127,9 +127,13 @@ enum ImageCommands {
   static func images(_ client: APIClient) throws -> [ImageView] {
     let response = try client.sendUnchecked("GET", "/v1/images")
     guard response.status != 200 else { return try client.json(response).views("Images") }
-    // An agent of Nomad lacks the path, and its leader the method.
-    guard response.status == 404 || error(response).text.contains("Nomadd.") else { throw error(response) }
+    guard isUnsupported(response) else { throw error(response) }
     throw ClientError(text: "this agent or its leader runs Nomad; pushed images need nomadd on all servers")
+  }
+
+  /// Whether the agent lacks the path, or its leader the method, as those of Nomad and of older versions do.
+  static func isUnsupported(_ response: HTTPResponse) -> Bool {
+    response.status == 404 || (response.status == 500 && error(response).text.contains("Nomadd."))
   }
 
   /// The servers' refusals are whole sentences, to which a status adds nothing.

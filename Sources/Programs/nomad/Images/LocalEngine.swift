@@ -16,9 +16,11 @@ struct LocalEngine {
   /// Takes the output of a `docker save` that runs elsewhere. It may be larger than the memory.
   static func archiveFromStandardInput(_ call: Invocation) throws -> Spool {
     guard !isTerminal(0) else { throw ClientError(text: "-input - reads a pipe, as from 'docker save IMAGE |'") }
-    let (code, output) = try LocalEngine(program: "cat", call: call).run(["cat"], isQuiet: false)
-    guard code == 0 else { throw ClientError(text: "the archive could not be stored; if the disk is full, set TMPDIR") }
-    return output
+    let run = try call.capture(["cat"])
+    guard run.code == 0 else {
+      throw ClientError(text: "the archive could not be stored; if the disk is full, set TMPDIR")
+    }
+    return run.output
   }
 
   /// Those of the canonical names that the engine has; none if it does not answer in time.

@@ -44,6 +44,7 @@ enum ComposeCommand {
     host.refusalOfTag = { IngressProblem(ofTag: $0)?.description }
     // The first request to the cluster reports an invitation that cannot be read.
     host.namespace = call.environment("NOMAD_NAMESPACE") ?? (try? call.invitation())?.namespace ?? ""
+    if host.namespace.isEmpty { host.namespace = "default" }
     return host
   }
 

@@ -55,6 +55,7 @@ enum JobRunCommand {
     let former = try? reader.get(path, as: JobView.self)
     let routes = JobRoutes(submitted.view, replacing: call.flags.bool(.detach) ? nil : former, client)
     do throws(ClientError) {
+      try OrderSupport.require(for: submitted.view, client)
       let answer = try client.json(client.put("/v1/jobs", [], body)).as(WriteReplyView.self)
       let warnings = JobWarnings.merging(routes?.warnings ?? [], into: answer.warnings)
       RegistrationOutput.printWarnings(warnings, about: submitted, call)

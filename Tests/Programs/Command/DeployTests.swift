@@ -1,0 +1,119 @@
+import Foundation
+import HTTP
+import Testing
+
+@testable import nomad
+
+@Suite struct DeployTests {
+  /// One release of a job that reads `KEY`.
+  private func release(_ value: String, after last: ApplicationSecrets, items: [String: String]? = nil)
+    -> ApplicationSecrets
+  {
+    var next = ApplicationSecrets(items: items ?? last.items, origins: last.origins)
+    next.choose("KEY", value: value, running: last.applied(to: "${secret.job.KEY}"))
+    return next
+  }
+
+  @Test func `a changed secret leaves the former version its value, until no version reads that`() {
+    var second = release("b", after: release("a", after: ApplicationSecrets()))
+    #expect(
+      second.applied(to: "${secret.job.KEY} {{ .KEY }} {{ .KEYS }}") == "${secret.job.KEY__2} {{ .KEY__2 }} {{ .KEYS }}"
+    )
+    #expect(release("b", after: second).changes.isEmpty)
+    #expect(release("a", after: second).chosen == ["KEY": "KEY"])
+    #expect(ApplicationSecrets(origins: second.origins).following("{{ .KEY__2 }}").chosen == second.chosen)
+    second.prune(keeping: "${secret.job.KEY}")
+    #expect(second.items == ["KEY": "a", "KEY__2": "b"])
+    second.prune(keeping: "")
+    #expect(second.items == ["KEY__2": "b"])
+  }
+
+  @Test(arguments: [true, false]) func `a value that was set in the cluster stays until the file changes`(
+    isAdopted: Bool
+  ) {
+    let first = isAdopted ? ApplicationSecrets() : release("a", after: ApplicationSecrets())
+    let second = release("a", after: first, items: ["KEY": "rotated"])
+    #expect(second.items == ["KEY": "rotated"] && second.changes.count == 1)
+    #expect(release("b", after: second).items["KEY__2"] == "b")
+  }
+
+  @Test func `the former release is neither a failed one, a restart nor a scaling`() {
+    func version(_ number: Int64, _ image: JSONValue, stable: Bool = true, meta: JSONValue = nil) -> JobView {
+      let group: JSONValue = ["Count": .integer(number), "Meta": meta, "Update": ["MaxParallel": 1], "Tasks": [image]]
+      return JobView(json: [
+        "Version": .integer(number), "Type": "service", "Stable": .bool(stable), "TaskGroups": [group],
+      ])
+    }
+    let later = [version(3, "b", meta: ["nomadd_restart": "3"]), version(2, "c", stable: false), version(1, "b")]
+    #expect(FormerRelease.find(among: later) == nil)
+    #expect(FormerRelease.find(among: later + [version(0, "a")])?.version == 0)
+  }
+
+  private static let file = """
+    services:
+      db: {image: "pg:1", restart: always, volumes: ["data:/data"], environment: {PASSWORD: "${TEST_PASSWORD}"}}
+    volumes: {data: {}}
+    """
+
+  /// Deploys `file` from a folder `shop`, to a cluster that has its volume under the name that 0.1.0 gave it.
+  private func deploy(
+    _ answers: [String: JSONValue] = [:], settings: String? = "TEST_PASSWORD=hunter2", options: String = ""
+  ) throws -> ScriptedAgent {
+    let root = NSTemporaryDirectory() + "/deploy-\(UUID().uuidString)"
+    try FileManager.default.createDirectory(atPath: root + "/shop", withIntermediateDirectories: true)
+    defer { try? FileManager.default.removeItem(atPath: root) }
+    try Self.file.write(toFile: root + "/shop/compose.yaml", atomically: true, encoding: .utf8)
+    try settings?.write(toFile: root + "/shop/.env", atomically: true, encoding: .utf8)
+    let agent = ScriptedAgent(answers)
+    agent.respond = { request in
+      func reply(_ status: Int, _ text: String) -> HTTPResponse {
+        HTTPResponse(status: status, headers: [], body: Array(text.utf8))
+      }
+      if request.target.hasPrefix("/v1/volumes") { return reply(200, #"[{"ID":"1","Name":"shop-data"}]"#) }
+      let isUnknown = request.method == "GET" && request.target.hasPrefix("/v1/var/") && answers[request.target] == nil
+      return isUnknown ? reply(404, "") : request.target.contains("cas=") ? reply(409, "{}") : nil
+    }
+    agent.run("deploy \(options) \(root)/shop")
+    return agent
+  }
+
+  @Test func `a volume of 0.1.0 is kept, and a dry run only looks up images`() throws {
+    let agent = try deploy(options: "-dry-run")
+    #expect(agent.errors == "" && agent.output.contains(" shop-data ") && !agent.output.contains("default--"))
+    #expect(agent.writes.map(\.target) == ["/v1/images/resolve"])
+  }
+
+  @Test func `a checkout without its variables blanks no secret`() throws {
+    let agent = try deploy(["/v1/var/nomad/jobs/shop": ["Items": ["TEST_PASSWORD": "hunter2"]]], settings: nil)
+    #expect(agent.errors.contains("had TEST_PASSWORD, which is not set here") && agent.writes.isEmpty)
+  }
+
+  @Test(arguments: [("store", "db", "-name store"), ("shop", "wiki", "seems to be another application")])
+  func `a folder's name neither copies nor replaces an application`(job: String, group: String, error: String) throws {
+    let summary = JSONValue.object(JSONObject(members: [.init(name: group, value: ["Running": 1])]))
+    let agent = try deploy(["/v1/jobs": [["ID": .string(job), "Type": "service", "JobSummary": ["Summary": summary]]]])
+    #expect(agent.errors.contains(error) && agent.writes.isEmpty, "\(agent.errors)")
+  }
+
+  @Test(arguments: [("running", "still being released"), ("successful", "somebody else has changed")])
+  func `the second of two deploys registers nothing`(status: String, error: String) throws {
+    let agent = try deploy([
+      "/v1/job/shop/versions": ["Versions": [["Stable": true]]], "/v1/job/shop/deployment": ["Status": .string(status)],
+    ])
+    #expect(agent.errors.contains(error), "\(agent.errors)")
+    #expect(agent.writes.allSatisfy { $0.target == "/v1/images/resolve" })
+  }
+
+  @Test func `an archive that was cut off is refused`() {
+    let agent = ScriptedAgent([:])
+    #expect(agent.run("deploy -", input: "compose.yaml") == 1 && agent.errors.contains("no complete tar archive"))
+  }
+
+  @Test func `a job with steps is kept from servers that would ignore them`() {
+    let agent = ScriptedAgent([:])
+    agent.respond = { $0.target == "/v1/images/resolve" ? HTTPResponse(status: 404) : nil }
+    let job = #"{"ID":"a","TaskGroups":[{"Name":"a","Meta":{"nomadd_ends":"true"}}]}"#
+    #expect(agent.run("job run -detach -json -", input: job) == 1)
+    #expect(agent.errors.contains("needs nomadd_ends") && agent.writes.isEmpty)
+  }
+}
