@@ -32,6 +32,7 @@ nav:
       - docs/guide/install.md
       - Tutorial: docs/guide/tutorial.md
       - docs/guide/remote.md
+      - docs/guide/deploy.md
       - docs/guide/images.md
       - docs/guide/known-issues.md
       - CHANGELOG.md

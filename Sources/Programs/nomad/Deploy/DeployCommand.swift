@@ -28,6 +28,7 @@ struct DeployCommand {
         Option(.name, .string, "<name>", "The application's name. Another name makes a separate copy."),
         Option(.pull, help: "Upgrade to the images that the tags mean now."),
         Option(.dryRun, help: "Stop after the plan, and build nothing."),
+        Option(.detach, help: "Do not wait for the outcome of the release."),
         Option(.force, help: "Replace a release that is still in progress."),
         Option(.verbose, help: "Show the output of builds, all notes, and each changed field."),
       ] + SubmittedJob.options.filter { [FlagName.var, .varFile, .hcl2Strict].map(\.rawValue).contains($0.name) }
@@ -115,8 +116,9 @@ struct DeployCommand {
       let warnings = JobWarnings.merging(routes?.warnings ?? [], into: reply.warnings)
       RegistrationOutput.printWarnings(warnings, about: application.isCompose ? nil : application.submitted, call)
     }
-    guard job.periodic.isNull, !job.isParameterized else {
-      return RegistrationOutput.finish(reply, of: job, verb: "registration", client, call)
+    guard !call.flags.bool(.detach) else {
+      call.console.print("The servers release it; see 'nomad job status \(application.name)'.")
+      return 0
     }
     let code = ReleaseMonitor.follow(job: application.name, evaluation: reply.evalID, client, call)
     guard code != 0 else { return try printAddresses(routes) }

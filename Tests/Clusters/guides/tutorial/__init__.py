@@ -69,13 +69,13 @@ def overview(host):
 def first_answer(reader):
     output = reader.follow("Create the cluster", "Let requests in", "Run the application")
     expect(re.findall(r".*Warning.*", output), [])
-    expect(len(reader.commands), 12)
+    expect(len(reader.commands), 11)
     short_form = re.findall(r"^    (host\d# .*)", (sandbox.ROOT / "README.md").read_text(), re.M)
     expect(short_form, [command for command in reader.commands if "apt install" not in command])
     expect(len(eventually(Visitor(reader.hosts).visit)), 1)
     eventually(lambda: expect(overview(reader.hosts[0])["Verdicts"], []))
     expect("is not persistent" in str(reader.hosts[0].api("/v1/job/shop/allocations")), False)
-    reader.passed("After twelve commands, all hosts answer with the same trusted certificate")
+    reader.passed("After eleven commands, all hosts answer with the same trusted certificate")
     return re.search(r"https://\S+ott=\S+", output)[0]
 
 

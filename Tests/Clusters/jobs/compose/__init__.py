@@ -1,4 +1,4 @@
-"""The applications in this folder run under the real Compose, then as `job init -from` converts them, and answer alike.
+"""The applications in this folder run under the real Compose, then under `nomad deploy`, and answer alike.
 
 Each counts visitors in its database, from 41 on. All their passwords begin with `hunter2`.
 """
@@ -32,14 +32,10 @@ def compare(host, options, name, port=8080, preparation=""):
     def run(command, status=0):
         return host.run(f"cd {name}\n{command}", status)
 
-    expect_in(run("nomad job run compose.yaml", 1), "nomad job init -from compose.yaml")
-    output = run("nomad job init -from .")
-    expect("hunter2" in output + run("cat *.hcl"), False)
-    expect(run("stat -c %a *.secrets.json"), "600\n")
-    expect_in(run("nomad job init -from .", 1), "Nothing was written")
-    commands = [line.strip() for line in output.partition("To start it:")[2].splitlines()]
-    run("\n".join(line for line in commands if line.startswith("docker")))
-
+    expect_in(run("nomad job run compose.yaml", 1), "nomad deploy")
+    if (host.root / name / "Dockerfile").exists():
+        # Compose itself would need buildx.
+        run(f"docker build -t $(../docker-compose config --images | grep -m 1 ^{name}) .")
     run("../docker-compose up --detach")
     expected = answers(host, port)
     expect_in(expected[1], "visitor 42")
@@ -48,13 +44,13 @@ def compare(host, options, name, port=8080, preparation=""):
     host.run("nomadd init --client")
     host.await_cluster([host], [host])
     run(preparation)
-    # The only host has built the image, so it needs no push.
-    run("\n".join(line for line in commands if not line.startswith(("docker", "nomad image"))))
+    expect("hunter2" in run("nomad deploy") + run(f"nomad job inspect {name}"), False)
     expect(answers(host, port), expected)
     return expected[0]
 
 
 @marks.docker
+@marks.nightly
 @marks.peers("compose", "redis")
 @marks.lasts(2)
 def test_compose_with_redis(package, options):
@@ -63,7 +59,7 @@ def test_compose_with_redis(package, options):
     sandbox.shell(f"chown -R 1000 {toolbox.root}/home/app && chmod 750 {toolbox.root}/home/app")
     host = make_host([toolbox])
     expect_in(compare(host, options, "counter"), "1000 750\nfrom the image\nran\nhunter2")
-    expect_in(host.run("nomad volume create -beside none counter/counter-data.volume.hcl", 1), "0 volumes are named")
+    expect_in(host.run("nomad volume init && nomad volume create -beside none volume.hcl", 1), "0 volumes are named")
 
 
 @marks.docker
@@ -74,7 +70,7 @@ def test_compose_with_a_build_and_a_migration(package, options):
     host = make_host(world.images(options)[:2])
     expect_in(compare(host, options, "shop"), "Welcome, visitor 41 1 999")
     (host.root / "shop/migrations/1.sql").write_text("no such statement;")
-    expect_in(host.run("cd shop && nomad job run *.nomad.hcl", 1), "the former one runs again")
+    expect_in(host.run("cd shop && nomad deploy", 1), "migrate")
     expect_in(answers(host, 8080)[0], "visitor 43")
 
 

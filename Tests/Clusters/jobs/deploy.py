@@ -1,0 +1,162 @@
+"""Two weeks of an application, as a namespace's deployer: docs/guide/deploy.md. Each step builds on the one before."""
+import re
+
+from harness import eventually, expect, expect_in, marks, sandbox
+from harness.steps import Steps, in_turn
+from jobs.compose import make_host
+from network.private.stable import nginx_image
+
+FILES = {
+    "compose.yaml": """
+x-quick: &quick {stop_signal: SIGKILL}
+services:
+  front:
+    <<: *quick
+    image: nginx:1
+    command: nginx -e stderr -c /etc/nginx/nginx.conf
+    ports: ["${PORT:-8080}:80"]
+    volumes: ["./nginx.conf:/etc/nginx/nginx.conf:ro", "uploads:/uploads:ro"]
+    depends_on: [web, db]
+  web:
+    <<: *quick
+    build: .
+    command: sh /start
+    environment: {SECRET_KEY: "${SECRET_KEY}"}
+    volumes: ["uploads:/uploads:nocopy"]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+  migrate:
+    build: .
+    command: sh /migrate
+    volumes: ["data:/data:nocopy"]
+  db:
+    <<: *quick
+    image: 127.0.0.1:5000/store
+    restart: always
+    command: sh -c 'cat /origin >/data/origin; exec busybox httpd -f -h /data'
+    volumes: ["data:/data:nocopy"]
+volumes: {data: {}, uploads: {}}
+""",
+    "nginx.conf": """daemon off; master_process off; user root; pid /tmp/pid; events {}
+http { access_log off; server { location / { proxy_pass http://web:8000; } location /db/ { proxy_pass http://db/; } } }
+""",
+    "Dockerfile": "FROM scratch\nCOPY root /\n",
+    "root/start": "echo $(cat /edition) $SECRET_KEY >/index.html; exec httpd -f -p 8000 -h /\n",
+    "root/migrate": "echo migrating to $(cat /edition); ! grep -q broken /edition && cat /edition >>/data/log\n",
+    "root/edition": "one\n",
+    ".env": "SECRET_KEY=hunter2-a\n",
+    ".gitignore": ".env\n",
+}
+# The engine speaks plain HTTP only on its own host's loopback. Each signal publishes the second edition.
+REGISTRY = """import pathlib, signal, registry
+served = registry.Registry(pathlib.Path.cwd())
+signal.signal(signal.SIGUSR1, lambda *_: served.editions.update(store=2))
+while True:
+    signal.pause()
+"""
+STEPS = Steps()
+
+
+class Site:
+    def __init__(self):
+        self.host = host = make_host([nginx_image()])
+        (host.root / "shop/root/bin").mkdir(parents=True)
+        for name, text in FILES.items():
+            (host.root / "shop" / name).write_text(text)
+        (host.root / "serve.py").write_text(REGISTRY)
+        host.run(f"""cp /bin/busybox shop/root/bin
+            for name in sh cat grep httpd; do ln -s busybox shop/root/bin/$name; done
+            mkdir -p bin && cp -a shop/root image && cp {sandbox.ROOT}/Tests/Clusters/jobs/engines/registry.py .
+            python3 serve.py </dev/null >registry.log 2>&1 & echo $! >registry.pid
+            git init -q shop && nomadd init --client""")
+        host.await_cluster([host], [host])
+        self.invitation = re.search(r"ni1\.\S+", host.ask("nomad acl invite -policy deployer -namespace default ci"))[0]
+
+    def run(self, command, status=0):
+        output = self.host.run(f"cd shop; export NOMAD_INVITATION={self.invitation}\n{command}", status)
+        print(f"$ {command}\n{output}")
+        expect("hunter2" in output, False)
+        return output
+
+    def commit(self, edition, secret):
+        return self.run(f"""echo {edition} >root/edition && echo SECRET_KEY=hunter2-{secret} >.env && git add .
+            git -c user.name=a -c user.email=a@example.com commit -qm {edition} && git rev-parse HEAD""").strip()
+
+    def serves(self, text, port=8080):
+        """The build and its secret, the database's image, and the migrations that have run."""
+        urls = " ".join(f"http://{self.host.address}:{port}/{path}" for path in ("", "db/origin", "db/log"))
+        eventually(lambda: expect(" ".join(sandbox.shell(f"curl -fsS -m 9 --noproxy '*' {urls}").split()), text), 20, 1)
+
+    def instances(self, *groups):
+        return {each["ID"] for each in self.host.api("/v1/job/shop/allocations") if each["TaskGroup"] in groups}
+
+    def volumes(self):
+        return sorted(each["Name"].removeprefix("default--") for each in self.host.api("/v1/volumes?type=host"))
+
+
+@STEPS.add
+def the_owner_starts_it_with_one_command(site):
+    site.commit("one", "a")
+    expect_in(site.run("nomad deploy -dry-run"), "default--shop-data")
+    expect(site.volumes(), [])
+    expect_in(site.run("unset NOMAD_INVITATION; nomad deploy"), "migrating to one", "port 8080")
+    site.serves("one hunter2-a store 1 one")
+
+
+@STEPS.add
+def a_fresh_clone_makes_nothing_twice(site):
+    site.run("kill -USR1 $(cat ../registry.pid); git clone -q . ../clone")
+    before = site.instances("front", "web", "migrate", "db")
+    expect_in(site.run("nomad deploy ../clone", 1), "-name shop")
+    expect_in(site.run("nomad deploy -name shop ../clone"), ".env is not here", "nothing has changed")
+    expect(site.instances("front", "web", "migrate", "db"), before)
+    expect(site.volumes(), ["shop-data", "shop-uploads"])
+
+
+@STEPS.add
+def a_release_replaces_only_what_has_changed(site):
+    before, commit = site.instances("front", "db"), site.commit("two", "b")
+    site.run("git archive --add-file=.env HEAD | nomad deploy -name shop -")
+    site.serves("two hunter2-b store 1 one two")
+    expect(site.instances("front", "db"), before)
+    expect_in(site.run("nomad job history shop"), commit)
+
+
+@STEPS.add
+def a_broken_release_costs_nothing(site):
+    before = site.instances("front", "web", "db")
+    site.commit("broken", "c")
+    expect_in(site.run("nomad deploy", 1), "migrating to broken")
+    site.serves("two hunter2-b store 1 one two")
+    expect_in(site.run("git reset -q --hard HEAD~ && rm .env && nomad deploy"), "nothing has changed")
+    expect(site.instances("front", "web", "db"), before)
+
+
+@STEPS.add
+def a_revert_brings_back_the_build_and_its_secret(site):
+    expect_in(site.run("nomad job revert shop"), "to version 0")
+    site.serves("one hunter2-a store 1 one two")
+    expect_in(site.run("nomad deploy -dry-run -pull"), "upgraded to")
+
+
+@STEPS.add
+def a_copy_has_its_own_data(site):
+    command = "PORT=8081 SECRET_KEY=other nomad deploy -name staging -host web:8000=staging.example.com"
+    expect_in(site.run("unset NOMAD_INVITATION; " + command, 2), "nomad ingress init")
+    site.serves("two other store 2 two", 8081)
+    expect_in(site.run("nomad deploy -name staging", 1), "had SECRET_KEY")
+
+
+@STEPS.add
+def data_goes_only_after_its_question(site):
+    expect_in(site.run("echo yes | nomad job remove staging", 1), "default--staging-data", "nothing was changed")
+    site.run("nomad job remove staging </dev/null")
+    expect(len(site.volumes()), 4)
+    site.run("echo staging | nomad job remove staging")
+    expect(site.volumes(), ["shop-data", "shop-uploads"])
+    expect("staging" in site.run("nomad job status; nomad var list"), False)
+
+
+@marks.docker
+@marks.lasts(3)
+def test_deploy(package):
+    in_turn(STEPS, Site())
