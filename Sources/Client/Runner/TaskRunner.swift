@@ -279,20 +279,13 @@ public final class TaskRunner {
     case .disconnect(let id): networks.disconnect(id)
     case .announce(let wanted): consul?.announce(wanted)
     case .check(let id, let number, let request):
-      if pauses.postpones(for: id, { [weak self] in self?.perform(directive) }) { return }
-      checkCount += 1
-      let check = CheckProbe(request, on: loop, contexts: checkContexts) {
-        [weak self, checkCount, pauseCount = pauses.count] in
-        self?.checks[checkCount] = nil
-        if let self, pauses.hasPaused(id, since: pauseCount) { return perform(directive) }
-        self?.report(id, .checked(number: number, $0))
-      }
-      checks[checkCount] = check
-      check.barsMetadata = { [privateNetwork] in privateNetwork?.barsMetadata(to: request.job) == true }
-      check.begin(in: tasks[id], lookups: checkLookups)
+      run(request, in: id) { [weak self] in self?.report(id, .checked(number: number, $0)) }
     case .findPorts(let id, let inGroupNetwork):
-      let request = PortSearch.Request(task: id, processes: tasks[id]?.processes, inGroupNetwork: inGroupNetwork)
-      portSearch.add(request, on: loop, report: report)
+      let request = PortSearch.Request(processes: tasks[id]?.processes, inGroupNetwork: inGroupNetwork)
+      portSearch.add(request, on: loop) { [report] in report(id, .openPorts($0.ports)) }
+    case .probeReadiness(let id, let inGroupNetwork, let check):
+      let request = PortSearch.Request(processes: tasks[id]?.processes, inGroupNetwork: inGroupNetwork)
+      portSearch.add(request, on: loop) { [weak self] in self?.addImageCheck(check, of: id, to: $0) }
     case .write(let id, let file):
       do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {
         report(id, .notWritten(error))
@@ -324,6 +317,35 @@ public final class TaskRunner {
       removal.remove(id, isUnclaimed: unclaimed.remove(id) != nil) { [unowned self] in
         for directive in removing.removeValue(forKey: id) ?? [] { perform(directive) }
       }
+    }
+  }
+
+  /// Runs a check, and again if a backup has paused the task meanwhile.
+  private func run(_ request: CheckRequest, in id: TaskID, completion: @escaping (CheckOutcome) -> Void) {
+    if pauses.postpones(for: id, { [weak self] in self?.run(request, in: id, completion: completion) }) { return }
+    checkCount += 1
+    let check = CheckProbe(request, on: loop, contexts: checkContexts) {
+      [weak self, checkCount, pauseCount = pauses.count] in
+      self?.checks[checkCount] = nil
+      if let self, pauses.hasPaused(id, since: pauseCount) { return run(request, in: id, completion: completion) }
+      completion($0)
+    }
+    checks[checkCount] = check
+    check.barsMetadata = { [privateNetwork] in privateNetwork?.barsMetadata(to: request.job) == true }
+    check.begin(in: tasks[id], lookups: checkLookups)
+  }
+
+  private func addImageCheck(_ request: CheckRequest, of id: TaskID, to finding: ReadinessFinding) {
+    let finish = { [report] (outcome: CheckOutcome?) in
+      var finding = finding
+      finding.imageCheck = outcome
+      report(id, .probed(finding))
+    }
+    guard let container = tasks[id] as? DockerTask else { return finish(nil) }
+    container.inspect { [weak self] result in
+      if let failure = result.failure { return finish(.failed(failure.text)) }
+      guard let check = request.runningHealthCheck(of: result.json) else { return finish(nil) }
+      self?.run(check, in: id, completion: finish)
     }
   }
 
@@ -507,7 +529,7 @@ public final class TaskRunner {
         cores.update()
         if given.copy == nil { privateNetwork?.handleRunning(given, processes: tasks[id]?.processes) }
       case .paused(let isFrozen): if pauses.explains(id, isFrozen: isFrozen) { return }
-      case .network, .message, .hook, .checked, .openPorts, .consulStatuses, .notWritten: break
+      case .network, .message, .hook, .checked, .openPorts, .probed, .consulStatuses, .notWritten: break
       }
       report(id, outcome)
     }

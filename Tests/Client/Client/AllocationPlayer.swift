@@ -88,7 +88,7 @@ struct AllocationPlayer {
       case .check(_, let number, let request): "check \(number) \(request.address)"
       case .write(_, let file): "write \(file.path) \(String(decoding: file.bytes, as: UTF8.self))"
       case .hook(_, let hook): String("\(hook)".prefix { $0 != "(" })
-      case .findPorts: nil
+      case .findPorts, .probeReadiness: nil
       case .moveData: "move"
       case .removeDirectory: "remove"
       }

@@ -36,6 +36,9 @@ extension Simulation {
     case .findPorts(let task, _):
       id = task
       report = .openPorts(nil)
+    case .probeReadiness(let task, _, _):
+      id = task
+      report = .probed(ReadinessFinding())
     case .signal, .write, .moveData, .removeDirectory: return
     }
     // A fixed delay keeps the reports of a task in order.

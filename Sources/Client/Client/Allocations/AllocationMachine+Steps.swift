@@ -19,6 +19,7 @@ extension AllocationMachine {
     services.takeConsulResults(at: now)
     advanceRestarts(context, at: now, into: &out)
     offerServices(at: now.instant, into: &out)
+    ReadinessWatch.advance(in: &self, at: now, into: &out)
     reportConsulProblem(at: now)
     cancelFetches(into: &out)
     advanceRestartTurn(at: now)

@@ -236,6 +236,7 @@ struct AllocationMachine: Sendable {
   mutating func handle(_ report: TaskReport, of name: String, at now: Moment, _ effects: inout Effects) {
     if case .checked(let number, let outcome) = report { return finishCheck(number, outcome, at: now) }
     if case .openPorts(let ports) = report { return services.ports.take(ports, of: name) }
+    if case .probed(let finding) = report { return services.readiness.take(finding, of: name, at: now.instant) }
     if case .network(let report) = report { return handle(network: report, of: name, at: now) }
     if case .consulStatuses(let statuses) = report {
       services.consul.statuses = statuses
@@ -253,7 +254,7 @@ struct AllocationMachine: Sendable {
     switch wasKilledByReboot(report, tasks[index]) ? .lost : report {
     case .hook: break
     case .message(let text, let details): tasks[index].addEvent(TaskEventType.driver, text, details, at: now)
-    case .checked, .openPorts, .consulStatuses, .network: break
+    case .checked, .openPorts, .probed, .consulStatuses, .network: break
     case .notWritten(let failure): tasks[index].fail("Template failed: \(failure.text)", at: now)
     case .paused(let isPaused):
       tasks[index].isPaused = isPaused

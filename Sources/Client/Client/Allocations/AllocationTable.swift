@@ -216,7 +216,7 @@ struct AllocationTable: Sendable {
   /// handled together. Returns false for other kinds.
   mutating func deferAdvancing(after report: TaskReport, of id: AllocationID, at now: Instant) -> Bool {
     switch report {
-    case .checked, .openPorts, .consulStatuses: checks.wake(id, at: now)
+    case .checked, .openPorts, .probed, .consulStatuses: checks.wake(id, at: now)
     case .hook(.calledConsul): advancesAt = now
     case .hook(.answered), .hook(.readFromConsul), .hook(.synchronised), .hook(.calledVault), .hook(.rendered):
       advancesAt = now

@@ -11,7 +11,8 @@ enum PeerSubject: Hashable {
   case node(String)
   /// The token for that disk, after a transfer has failed.
   case migrateToken
-  /// The job's other allocations, which take turns to restart after a template has changed.
+  /// The job's other allocations, which take turns to restart after a template has changed, and show a new one
+  /// where it must listen.
   case siblings(JobKey)
 }
 
@@ -20,7 +21,7 @@ extension AllocationMachine {
     if case .locating(let node) = disk.phase { return .node(node) }
     if disk.phase == .renewingToken { return .migrateToken }
     if disk.phase == .awaitingEnd { return allocation.previousAllocation.map { .allocation($0) } }
-    return restartTurn.isWaiting ? .siblings(job.specification.key) : nil
+    return restartTurn.isWaiting || services.readiness.wantsSiblings ? .siblings(job.specification.key) : nil
   }
 }
 
@@ -105,7 +106,12 @@ struct PeerQueries: Sendable {
         entries[id]?.query.answered(index: reply.meta.index, nextAt: now.instant + Self.spacing)
         if case .siblings = subject {
           let siblings = reply.allocations.map(RestartTurn.Sibling.init)
-          for id in waiters { core.allocations.change(id) { $0.handle(siblings: siblings, at: now) } }
+          for id in waiters {
+            core.allocations.change(id) {
+              $0.handle(siblings: siblings, at: now)
+              $0.services.readiness.take(siblings: reply.allocations, of: $0.allocation)
+            }
+          }
         } else {
           let needsHTTPS = core.configuration.node.isTLSEnabled && core.configuration.rpc.tls?.isUpgrading != true
           core.allocations.change(id) { machine in
@@ -126,6 +132,7 @@ struct PeerQueries: Sendable {
     for id in waiters where RPCErrorCode(parsing: failure) == .permissionDenied {
       core.allocations.change(id) {
         if case .waiting(let task, _, _) = $0.restartTurn { $0.restartTurn = .granted(task: task) }
+        $0.services.readiness.take(siblings: [], of: $0.allocation)
       }
     }
   }

@@ -21,6 +21,7 @@ struct AllocationServices: Sendable {
   var nextNumber = 0
   var consul = AllocationConsul()
   var ports = PortWatch()
+  var readiness = ReadinessWatch()
   /// While true, a service is registered only after its checks have passed, since other allocations serve meanwhile.
   /// This period is called probation.
   var awaitsPassingChecks = true
@@ -49,11 +50,15 @@ struct AllocationServices: Sendable {
   /// The services that belong in the catalog now.
   var listed: [ResolvedService] {
     let offered = offered.filter {
-      !ports.awaited.contains($0.id) && !isWithdrawn($0) && !$0.checks.contains { isAwaitedAfterRestart($0.id) }
+      !awaitsPort($0) && !isWithdrawn($0) && !$0.checks.contains { isAwaitedAfterRestart($0.id) }
     }
     guard awaitsPassingChecks else { return offered }
     let awaited = Set(checks.lazy.filter { $0.check.countsForHealth && !$0.hasPassed }.map(\.check.id))
     return offered.filter { !$0.checks.contains { awaited.contains($0.id) } }
+  }
+
+  private func awaitsPort(_ service: ResolvedService) -> Bool {
+    ports.awaited.contains(service.id) || (readiness.withholdsServices && !service.socketPorts.isEmpty)
   }
 
   /// A failing service with the Consul provider gets no traffic, as in Consul. With `provider = "nomad"` it stays
@@ -70,7 +75,7 @@ struct AllocationServices: Sendable {
     for run in checks where run.check.request.kind == .script { outcomes[run.check.id] = run.outcome }
     return offered.compactMap { service in
       // Consul itself keeps traffic from a service whose checks have not passed.
-      if service.checks.isEmpty, ports.awaited.contains(service.id) { return nil }
+      if service.checks.isEmpty, awaitsPort(service) { return nil }
       var result = service.consul
       result?.isWatched = isAwaited || service.checks.contains { $0.restartLimit > 0 || isAwaitedAfterRestart($0.id) }
       result?.lastRunNumber = nextNumber
@@ -298,8 +303,8 @@ extension AllocationMachine {
 
   /// When the next check is due to start, provided that its job is below the limit on running checks.
   var nextCheckAt: Instant? {
-    hasEnded
-      ? nil : services.checks.reduce(services.ports.deadline) { earliest($0, $1.isRunByClient ? $1.nextAt : nil) }
+    let probe = earliest(services.ports.deadline, services.readiness.deadline)
+    return hasEnded ? nil : services.checks.reduce(probe) { earliest($0, $1.isRunByClient ? $1.nextAt : nil) }
   }
 
   mutating func finishCheck(_ number: Int, _ outcome: CheckOutcome, at now: Moment) {

@@ -62,11 +62,12 @@ struct HealthWatch: Hashable, Sendable {
     let exclusion = mustGetTraffic ? services.exclusion?.text : nil
     // In every `health_check` mode, a version that Consul does not list must not replace a listed version.
     let problem = usesChecks ? services.problem ?? services.recoveryProblem ?? exclusion : services.registrationProblem
-    if isUp, problem == nil { healthySince = healthySince ?? now } else { healthySince = nil }
+    healthySince = isUp && problem == nil && services.readiness.problem == nil ? healthySince ?? now : nil
     awaitsPort = now < failsAt && services.awaitingPorts.contains(where: \.checks.isEmpty)
     if let healthySince, now >= healthySince + minHealthyTime, !awaitsPort { return .healthy }
     guard now >= failsAt else { return nil }
     let deadline = "healthy_deadline of \(GoDuration.text(limit))"
+    if isUp, let problem = services.readiness.problem { return .unhealthy("Not ready by \(deadline): \(problem)") }
     if isUp, let problem { return .unhealthy("Services not healthy by \(deadline): \(problem)") }
     return .unhealthy(
       isUp

@@ -25,7 +25,7 @@ struct ResolvedService: Hashable, Sendable {
   private(set) var consul: ConsulService?
 
   /// A service with this tag is registered before its port is open.
-  private static let earlyTag = "nomadd.register=early"
+  static let earlyTag = "nomadd.register=early"
 
   /// Creates a placeholder with only an ID, to deregister a service that the client does not know.
   init(stray id: String, of allocation: Allocation) {

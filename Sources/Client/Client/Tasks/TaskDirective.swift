@@ -37,6 +37,8 @@ public enum TaskDirective: Hashable, Sendable {
   case check(TaskID, number: Int, CheckRequest)
   /// Looks for the open ports in a running task's network namespace: `.openPorts`.
   case findPorts(TaskID, inGroupNetwork: Bool)
+  /// Looks for a running task's ports, and runs its image's `HEALTHCHECK` as the command of the request: `.probed`.
+  case probeReadiness(TaskID, inGroupNetwork: Bool, CheckRequest)
   /// Replaces a file of a running task. Only a failure is reported: `.notWritten`.
   case write(TaskID, TaskSpecification.File)
   indirect case hook(TaskID, TaskHook)
@@ -65,6 +67,7 @@ public enum TaskReport: Hashable, Sendable {
   case checked(number: Int, CheckOutcome)
   /// The TCP and UDP ports on which something listens; nil if that cannot be found out.
   case openPorts(Set<UInt16>?)
+  case probed(ReadinessFinding)
   /// Consul's status for each service of the allocation, by service ID.
   case consulStatuses([String: ConsulStatus])
   case notWritten(TaskFailure)

@@ -8,50 +8,50 @@ import Reactor
 /// port proxy before the task listens.
 final class PortSearch {
   struct Request: Sendable {
-    let task: TaskID
     let processes: TaskProcesses?
     let inGroupNetwork: Bool
   }
 
   /// The requests that arrive during a search share the next one.
-  private var waiting: [Request] = []
+  private var waiting: [(request: Request, report: (ReadinessFinding) -> Void)] = []
   private var isSearching = false
 
-  /// `report` must be the same for all requests.
-  func add(_ request: Request, on loop: Loop, report: @escaping (TaskID, TaskReport) -> Void) {
-    waiting.append(request)
-    search(on: loop, report)
+  func add(_ request: Request, on loop: Loop, report: @escaping (ReadinessFinding) -> Void) {
+    waiting.append((request, report))
+    search(on: loop)
   }
 
-  private func search(on loop: Loop, _ report: @escaping (TaskID, TaskReport) -> Void) {
+  private func search(on loop: Loop) {
     guard !isSearching, !waiting.isEmpty else { return }
-    let requests = waiting
+    let requests = waiting.map { $0.request }
+    let reports = waiting.map { $0.report }
     waiting = []
     isSearching = true
     loop.submitWork(in: .disk) {
       Self.answer(requests)
     } completion: { [weak self] answers in
       guard let self else { return }
-      for (request, ports) in zip(requests, answers) { report(request.task, .openPorts(ports)) }
+      for (report, finding) in zip(reports, answers) { report(finding) }
       isSearching = false
-      search(on: loop, report)
+      search(on: loop)
     }
   }
 
-  private static func answer(_ requests: [Request]) -> [Set<UInt16>?] {
+  private static func answer(_ requests: [Request]) -> [ReadinessFinding] {
     lazy var onHost = ports(of: "self")
     lazy var usages = TaskUsage.measure(requests.map { ("", $0.processes) })
-    var answers: [Set<UInt16>?] = []
+    var answers: [ReadinessFinding] = []
     for (position, request) in requests.enumerated() {
       switch request.processes {
-      case nil: answers.append([])
-      case .below where !request.inGroupNetwork: answers.append(onHost)
+      case nil: answers.append(ReadinessFinding(ports: []))
+      case .below where !request.inGroupNetwork: answers.append(onHost ?? ReadinessFinding())
       case .below:
         // The first of these processes may be a runtime, which stays in the host's namespace.
         let inner = usages[position].processes.first { namespace(of: "\($0.id)") != namespace(of: "self") }
-        answers.append(inner.flatMap { ports(of: "\($0.id)") } ?? [])
+        answers.append(inner.flatMap { ports(of: "\($0.id)") } ?? ReadinessFinding(ports: []))
       case .inGroup(_, let first):
-        answers.append((first ?? usages[position].processes.first?.id).flatMap { ports(of: "\($0)") })
+        let process = first ?? usages[position].processes.first?.id
+        answers.append(process.flatMap { ports(of: "\($0)") } ?? ReadinessFinding())
       }
     }
     return answers
@@ -63,8 +63,9 @@ final class PortSearch {
   }
 
   /// Nil if the process cannot be seen.
-  private static func ports(of process: String) -> Set<UInt16>? {
+  private static func ports(of process: String) -> ReadinessFinding? {
     var ports: Set<UInt16>?
+    var reachable: Set<UInt16> = []
     // The states are those of a listening TCP socket and of an unconnected UDP socket.
     for (table, state) in [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"), ("udp6", "07")] {
       guard let bytes = FileBytes.readAll("/proc/\(process)/net/\(table)") else { continue }
@@ -72,10 +73,23 @@ final class PortSearch {
       let open = bytes.split(separator: UInt8(ascii: "\n")).compactMap { line -> UInt16? in
         let columns = line.split(separator: UInt8(ascii: " "), maxSplits: 4)
         guard columns.count > 3, columns[3].elementsEqual(state.utf8) else { return nil }
-        return UInt16(String(decoding: columns[1].suffix(4), as: UTF8.self), radix: 16)
+        let port = UInt16(String(decoding: columns[1].suffix(4), as: UTF8.self), radix: 16)
+        if let port, !isLoopback(String(decoding: columns[1].dropLast(5), as: UTF8.self)) { reachable.insert(port) }
+        return port
       }
       ports = Set(open).union(ports ?? [])
     }
-    return ports
+    guard let ports else { return nil }
+    var finding = ReadinessFinding(ports: ports)
+    finding.loopbackPorts = ports.subtracting(reachable)
+    // An agent that may not look at the namespace must reckon with the ports of other programs.
+    finding.isOnHost = namespace(of: process).map { $0 == namespace(of: "self") } ?? true
+    return finding
+  }
+
+  /// Takes 32-bit words in little-endian order: 127.0.0.0/8, also mapped to IPv6, or ::1.
+  private static func isLoopback(_ address: String) -> Bool {
+    let isIPv4 = address.utf8.count == 8 || address.hasPrefix("0000000000000000FFFF0000")
+    return isIPv4 ? address.hasSuffix("7F") : address == "00000000000000000000000001000000"
   }
 }

@@ -27,6 +27,23 @@ extension ExecSession {
   }
 }
 
+extension CheckRequest {
+  /// This script check with the `HEALTHCHECK` of an inspected container; nil if it has none. The engine's own verdict
+  /// would come only after the check's interval, and from Podman without systemd never.
+  func runningHealthCheck(of container: JSONValue?) -> CheckRequest? {
+    let config = container?["Config"]
+    let test = config?["Healthcheck"]?["Test"]?.array?.compactMap(\.string) ?? []
+    guard test.count > 1, ["CMD", "CMD-SHELL"].contains(test[0]) else { return nil }
+    let shell = config?["Shell"]?.array?.compactMap(\.string) ?? ["/bin/sh", "-c"]
+    var request = self
+    request.command = (test[0] == "CMD" ? [] : shell) + test.dropFirst()
+    if let timeout = config?["Healthcheck"]?["Timeout"]?.integer, timeout > 0 {
+      request.timeout = min(.nanoseconds(timeout), .minutes(5))
+    }
+    return request
+  }
+}
+
 extension DockerEngine {
   /// While a script runs, a file with this prefix and the ID of its exec holds the ID of its container.
   private static let scriptPrefix = "script."

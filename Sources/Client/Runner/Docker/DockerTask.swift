@@ -104,6 +104,10 @@ final class DockerTask: DriverTask {
     engine.check(words, in: machine.container, records: recordDirectory, completion: completion)
   }
 
+  func inspect(completion: @escaping (Result<HTTPResponse, HTTPRequestFailure>) -> Void) {
+    engine.sendRequest("GET", "/containers/\(machine.container)/json", completion: completion)
+  }
+
   func command(_ words: [String], hasTerminal: Bool) throws(TaskFailure) -> ProcessCommand {
     ProcessCommand(
       program: "/proc/\(getpid())/exe",
@@ -296,7 +300,7 @@ final class DockerTask: DriverTask {
       if profile.logWriter == .daemon { outages.begin() }
       standby.watch(specification.id)
       startContainer(then: finish)
-    case .inspect, .reinspect: engine.sendRequest("GET", path + "/json", completion: finish)
+    case .inspect, .reinspect: inspect(completion: finish)
     case .wait: wait = engine.sendRequest("POST", path + "/wait?condition=not-running", within: nil, completion: finish)
     case .remove: engine.remove(container: machine.container, completion: finish)
     case .stop(let seconds):

@@ -47,6 +47,8 @@ public enum TaskEventType {
   public static let killed = "Killed"
   /// The task has exited; the details have its exit code.
   public static let terminated = "Terminated"
+  /// A new task without a check does not listen yet, or fails its image's `HEALTHCHECK`. Only nomadd writes it.
+  public static let notReady = "Not Ready"
   /// The allocation has not become healthy.
   public static let allocUnhealthy = "Alloc Unhealthy"
   /// The driver could not start the task.

@@ -1,0 +1,104 @@
+import Base
+import Workload
+
+/// What `ReadinessWatch` requires of the tasks of one allocation.
+struct ReadinessRule {
+  /// Whether the group asks that all its new instances are judged, as converted Compose files do.
+  let isRequested: Bool
+  /// The services that name a port of the allocation.
+  private let services: [ResolvedService]
+  /// A proxy of Consul Connect reaches its task on loopback.
+  private let hasProxy: Bool
+
+  private static let metaKey = "nomadd_ready"
+  /// From here on, Linux gives ports to sockets that ask for none, so they differ with each start.
+  private static let ephemeralMin: UInt16 = 32768
+
+  /// Nil if the group has a check of its own, has turned checks off, or has nothing to look at.
+  init?(for machine: AllocationMachine) {
+    let defined = machine.services.defined
+    guard !defined.contains(where: { $0.checks.contains(where: \.countsForHealth) }), let update = machine.group.update,
+      !["manual", "task_states"].contains(update.healthCheck), !machine.job.type.runsToCompletion,
+      !machine.allocation.isStep
+    else { return nil }
+    isRequested = machine.group.meta[Self.metaKey] == "true"
+    guard isRequested || update.canary > 0 else { return nil }
+    // Peers may listen only once they have found each other.
+    let peers = machine.serviceNamesInTemplates
+    guard !defined.contains(where: { peers.contains($0.name) || $0.tags.contains(ResolvedService.earlyTag) })
+    else { return nil }
+    services = defined.filter { !$0.socketPorts.isEmpty }
+    hasProxy = machine.group.services.contains { $0.has(\.connect) }
+    if services.isEmpty, machine.tasks.allSatisfy({ DriverCapabilities(of: $0.task.driver).runsOnHost }) { return nil }
+  }
+
+  func record(of finding: ReadinessFinding) -> ReadinessRecord {
+    let reachable = (finding.ports ?? []).subtracting(finding.isOnHost || hasProxy ? [] : finding.loopbackPorts)
+    let own = reachable.filter { port in
+      (!finding.isOnHost && port < Self.ephemeralMin) || services.contains { $0.socketPorts.contains(port) }
+    }
+    return ReadinessRecord(ports: own, passesImageCheck: finding.imageCheck.map { $0.problem == nil })
+  }
+
+  /// Why the allocation is not ready; nil if it is. `findings` and the predecessors' records are by task.
+  func problem(
+    _ findings: [String: ReadinessFinding], after former: [String: ReadinessRecord], in machine: AllocationMachine
+  ) -> String? {
+    let main = machine.tasks.filter { $0.kind == .main }.map(\.task)
+    for task in main {
+      guard let problem = findings[task.name]?.imageCheck?.problem,
+        mustPassImageCheck(task, after: former[task.name], in: machine)
+      else { continue }
+      return "the HEALTHCHECK of its image fails: \(problem)"
+    }
+    // The kernel does not list the sockets of a sandboxing runtime.
+    guard findings.values.allSatisfy({ $0.ports != nil }), main.allSatisfy({ $0.config["runtime"] == nil })
+    else { return nil }
+    let open = Set(findings.values.flatMap { record(of: $0).ports })
+    func absence(of ports: Set<UInt16>, where reason: String) -> String {
+      let isLocal = findings.values.contains { !$0.loopbackPorts.isDisjoint(with: ports) }
+      let remark = isLocal ? " (only on localhost; bind 0.0.0.0)" : open.min().map { " (but on \($0))" } ?? ""
+      return "it does not listen on port \(ports.min() ?? 0), where \(reason)\(remark)"
+    }
+    if let service = services.first(where: { $0.isRouted && open.isDisjoint(with: $0.socketPorts) }) {
+      return absence(of: service.socketPorts, where: "it is routed")
+    }
+    // A job may move its server to any port that it names.
+    let mapped = machine.group.networks.flatMap { $0.reservedPorts + $0.dynamicPorts }.map { UInt16(clamping: $0.to) }
+    let named = Set(services.flatMap(\.socketPorts))
+    guard open.isDisjoint(with: named.union(mapped)) else { return nil }
+    for task in main {
+      guard let finding = findings[task.name], record(of: finding).passesImageCheck != true,
+        let before = former[task.name]?.ports, !before.isEmpty
+      else { continue }
+      let wanted = finding.isOnHost ? named : before
+      guard !wanted.isEmpty, open.isDisjoint(with: wanted) else { continue }
+      return absence(of: wanted, where: finding.isOnHost ? "its service is" : "its predecessor did")
+    }
+    return nil
+  }
+
+  /// An image's check is written for the image's own command and port. It fails for good in a worker that shares the
+  /// image of a web server, and in many jobs from Nomad, which ignores it.
+  private func mustPassImageCheck(_ task: JobTask, after former: ReadinessRecord?, in machine: AllocationMachine)
+    -> Bool
+  {
+    let order = machine.job.specification.order
+    let awaited = GroupOrder.Dependency(group: machine.group.name, condition: .healthy)
+    if machine.job.groups.contains(where: { order.dependencies(of: $0.name).contains(awaited) }) { return true }
+    if let passed = former?.passesImageCheck { return passed }
+    guard isRequested || former != nil else { return false }
+    return services.contains(where: \.isRouted)
+      || ["entrypoint", "command", "args"].allSatisfy { task.config[$0] == nil }
+  }
+}
+
+extension ResolvedService {
+  /// Whether its tags have Traefik send requests to its port.
+  fileprivate var isRouted: Bool {
+    let labels = tags.map { $0.lowercased() }.filter { $0.hasPrefix("traefik.") }
+    let ports = labels.compactMap { $0.firstRange(of: ".server.port=") == nil ? nil : $0.split(separator: "=").last }
+    return !labels.isEmpty && !labels.contains("traefik.enable=false")
+      && ports.allSatisfy { UInt16($0).map(socketPorts.contains) ?? false }
+  }
+}
