@@ -35,7 +35,7 @@ extension APIRequest {
       "Reports the impact of a rolling restart (nomadd only)."),
     Route(
       .write, "/v1/job/*id/rolling-restart", .rpc(.nomaddRestartJob, restart),
-      "Replaces its allocations in a deployment (nomadd only)."),
+      "Replaces its allocations, or each `group`'s, in a deployment (nomadd only)."),
     Route(.write, "/v1/job/*id/stable", .rpc(.jobStable, markStable), "Marks a version as stable, or not."),
     Route(
       [.write, .delete], "/v1/job/*id/versions/:name/tag", .rpc(.jobTagVersion, tag),
@@ -50,6 +50,7 @@ extension APIRequest {
   private var jobQuery: JobQuery {
     var request = JobQuery(id)
     request.includesEarlier = Bool(word: text("all")) ?? false
+    request.groups = query.all("group")
     return request
   }
 

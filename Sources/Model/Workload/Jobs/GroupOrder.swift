@@ -199,7 +199,7 @@ extension Allocation {
     if name != groupName { group.meta[JobDefinition.restartKey] = "" }
     var definition = version.specification.definition
     definition.groups = [group]
-    definition.lastRestart = nil
+    definition.setRestartMark(nil, in: \.meta)
     return definition
   }
 }

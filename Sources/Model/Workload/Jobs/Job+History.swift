@@ -26,7 +26,7 @@ extension Job {
   /// The specification without what scaling, restarting and tagging change; nil if it cannot be encoded.
   private var withoutCounts: JobSpecification? {
     var copy = untagged.definition
-    copy.lastRestart = nil
+    copy.copyRestartMarks(from: nil)
     copy.changeEach(\.groups) { group in group[json: \.count] = .integer(0) }
     return (try? Job(copy))?.specification
   }

@@ -30,6 +30,7 @@ public final class JobSpecification: Sendable {
     let groups: [JobGroup]
     let groupNames: [String]
     let header: JobHeader
+    let restartVersions: [UInt64]
     let order: GroupOrder
 
     init(_ definition: JobDefinition) {
@@ -37,6 +38,7 @@ public final class JobSpecification: Sendable {
       groups = definition.groups
       groupNames = groups.map { $0.name }
       header = JobHeader(definition)
+      restartVersions = definition.restartVersions
       order = GroupOrder(["", "service"].contains(definition.typeName) ? groups : [])
     }
   }
@@ -66,6 +68,8 @@ public final class JobSpecification: Sendable {
     self.key = key
     cache = Mutex(definition.map(Decoded.init))
   }
+
+  var restartVersions: [UInt64] { decoded.restartVersions }
 
   private var decoded: Decoded {
     if let known = cache.withLock({ $0 }) { return known }

@@ -57,6 +57,8 @@ public struct JobQuery: Record, Sendable {
   public var includesEarlier = false
   /// For `Job.GetJobSubmission`.
   public var version: UInt64 = 0
+  /// For a rolling restart: the names of the groups; empty for all.
+  public var groups: [String] = []
 
   public init() {}
   public init(_ id: String) { jobID = id }
@@ -64,6 +66,7 @@ public struct JobQuery: Record, Sendable {
   public mutating func declare(_ field: inout Fields) {
     field("All", &includesEarlier)
     field(.jobID, &jobID)
+    field("NomaddGroups", &groups, .sparse)
     field("Version", &version, .sparse)
   }
 }

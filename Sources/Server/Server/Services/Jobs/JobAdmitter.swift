@@ -166,8 +166,10 @@ struct JobAdmitter: Sendable {
   mutating func restart(_ request: JobRequest<JobQuery>) throws(JobRejection) -> Result {
     guard let job = state.job(request.key) else { throw JobRejection("job not found", status: 404) }
     var restarted = job.definition
-    // Changing this field makes the scheduler replace every allocation.
-    restarted.lastRestart = String(job.version &+ 1)
+    if let unknown = request.body.groups.first(where: { !job.runs(group: $0) }) {
+      throw JobRejection("The job runs no group \(unknown.quoted).", status: 400)
+    }
+    restarted.markRestart(of: Set(request.body.groups), as: job.version &+ 1)
     return .draft(try draft(restarted, isCopy: true))
   }
 
@@ -234,7 +236,7 @@ struct JobAdmitter: Sendable {
     let stored = state.job(job.key)?.definition
     StoredJob.setServerFields(of: &job, like: stored)
     // Otherwise running an unchanged file after a rolling restart would replace every allocation once more.
-    job.lastRestart = stored?.lastRestart
+    job.copyRestartMarks(from: stored)
     do {
       for line in try ImageCatalog.pinImages(of: &job, in: state) { warnings += (warnings.isEmpty ? "" : "\n") + line }
     } catch {

@@ -9,10 +9,13 @@ struct RestartPlan: Record, Sendable {
   var refusal = ""
   /// Warnings about the requests and the data that the restart may lose.
   var warnings: [String] = []
+  /// The groups that were asked for. Agents of 0.1.0 leave them out, and would restart all.
+  var groups: [String] = []
 
   private static let warningsMax = 20
 
   mutating func declare(_ field: inout Fields) {
+    field("Groups", &groups, .sparse)
     field("Refusal", &refusal)
     field("Warnings", &warnings, .neverNil)
   }
@@ -23,7 +26,7 @@ struct RestartPlan: Record, Sendable {
     let state = query.state
     let isLong = query.isLong(listing: state.workCounts.allocations)
     return PreparedRead(.job(key), index: max(1, state.index(ofJob: key)), isLong: isLong) {
-      EncodedFields(reply: .plan, state.job(key).map { plan(for: $0, in: state) })
+      EncodedFields(reply: .plan, state.job(key).map { plan(for: $0, groups: request.groups, in: state) })
     }
   }
 
@@ -59,15 +62,15 @@ struct RestartPlan: Record, Sendable {
       + "\(older.version). Revert the job, or run a corrected one."
   }
 
-  private static func plan(for job: Job, in state: StateStore) -> RestartPlan {
-    if let refusal = refusal(of: job.key, in: state) { return RestartPlan(refusal: refusal) }
+  private static func plan(for job: Job, groups: [String], in state: StateStore) -> RestartPlan {
+    if let refusal = refusal(of: job.key, in: state) { return RestartPlan(refusal: refusal, groups: groups) }
     let running = Dictionary(grouping: state.allocations(of: job.key).filter(\.isRunning), by: \.groupName)
     var volumeCounts: [String: Int] = [:]
     for volume in state.hostVolumes where volume.config.namespace == job.key.namespace {
       volumeCounts[volume.config.name, default: 0] += 1
     }
     var warnings: [String] = []
-    for group in job.groups {
+    for group in job.groups where groups.isEmpty || groups.contains(group.name) {
       guard let allocations = running[group.name] else { continue }
       let nodes = allocations.lazy.compactMap { $0.nodeID.flatMap { state.node(NodeID($0)) } }
       if let closed = nodes.first(where: { $0.eligibility == Node.ineligible }), job.type == .service {
@@ -84,7 +87,7 @@ struct RestartPlan: Record, Sendable {
             + "block lacks sticky = true.")
       }
     }
-    return RestartPlan(warnings: Array(warnings.prefix(warningsMax)))
+    return RestartPlan(warnings: Array(warnings.prefix(warningsMax)), groups: groups)
   }
 
   /// A canary runs alongside the old allocations, so it can reuse neither their static ports nor their sticky disks.
