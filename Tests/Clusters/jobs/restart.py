@@ -99,6 +99,36 @@ def single(options, node):
 
 
 @SIDE_BY_SIDE.add
+def one_secret(options, node):
+    """A changed item restarts only its readers, and one that breaks them is explained and leaves them serving"""
+    def group(item):
+        secret = 'secret "s" {\nprovider = "nomad"\npath = "nomad/jobs/mail"\n}\nenv {\nWORD = "${secret.s.%s}"' % item
+        text = job_file("mail", "echo got $WORD; test $WORD = bad && exit 7; exec sleep 999", canaries=1,
+                        group="restart { attempts = 0 }").replace("env {", secret).replace('"app"', f'"{item}"')
+        return text[text.index("group"):text.rindex("}")].replace('"1s"', '"3s"\nprogress_deadline = "0s"')
+
+    def instances():
+        return {each["TaskGroup"]: each["ID"] for each in running(node, "mail") if each["DesiredStatus"] == "run"}
+
+    def command(line, status=0):
+        return node.run(options.cli, line.split(), status=status)
+
+    command("var put nomad/jobs/mail web=one db=two")
+    text = 'job "mail" {\n%s%s}' % (group("web"), group("db"))
+    run(node, text)
+    ends(node, "mail", 0)
+    before = instances()
+    expect_in(command("var set nomad/jobs/mail web=bad", 1), "| got bad", "exited with code 7). Now web runs version 0")
+    expect_in(command("var set nomad/jobs/mail web=new"), "Restarting web of mail", "Version 2 is running")
+    expect_in(command(f"alloc logs {instances()['web']}"), "got new")
+    expect_in(command("var set nomad/jobs/mail web=new"), "No instance of mail needs a restart")
+    run(node, text)
+    expect((node.ask("job/mail")["Version"], instances()["db"]), (2, before["db"]))
+    expect_in(command("var put -force nomad/jobs/mail web=new db=three"), "restart -rolling -group=db mail")
+    expect_in(restart(options, node, "-group=none", "mail", status=1), 'runs no group "none"')
+
+
+@SIDE_BY_SIDE.add
 def warnings(options, node):
     """It warns of a check that does not count, of a delay that only a sidecar has, and of a canary's static port"""
     checked = CHECKED % ("warned", 'provider = "nomad"')

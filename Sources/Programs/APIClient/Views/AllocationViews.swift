@@ -63,6 +63,8 @@ package final class TaskEventView: ObjectView {
   package var time: Timestamp { json.unixTime("Time") }
   package var displayMessage: String { json.text("DisplayMessage") }
   package var restartReason: String { json.text("RestartReason") }
+  package var exitCode: Int64 { json.integer("ExitCode") }
+  package var isOutOfMemory: Bool { json["Details"]?.text("oom_killed") == "true" }
 }
 
 package final class FailingCheckView: ObjectView {

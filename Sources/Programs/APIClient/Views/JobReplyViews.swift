@@ -15,6 +15,7 @@ package final class ValidationView: ObjectView {
 }
 
 package final class RollingRestartPreviewView: ObjectView {
+  package var groups: [String] { json.texts("Groups") }
   package var warnings: [String] { json.texts("Warnings") }
 }
 

@@ -72,6 +72,16 @@ package final class TaskView: ObjectView {
   package var constraints: [ConstraintView] { json.views("Constraints") }
   package var volumeMounts: [VolumeMountView] { json.views("VolumeMounts") }
   package var actions: [TaskActionView] { json.views("Actions") }
+  package var secrets: [SecretBlockView] { json.views("Secrets") }
+  package var templateTexts: [String] { json.rows("Templates").map { $0.text("EmbeddedTmpl") } }
+}
+
+package final class SecretBlockView: ObjectView {
+  package var name: String { json.text("Name") }
+  package var provider: String { json.text("Provider") }
+  package var path: String { json.text("Path") }
+  /// Empty for the job's own.
+  package var namespace: String { json["Config"]?.text("namespace") ?? "" }
 }
 
 package final class TaskActionView: ObjectView {

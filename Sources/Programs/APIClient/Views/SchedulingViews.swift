@@ -93,6 +93,8 @@ package final class DeploymentStateView: ObjectView {
   package var unhealthyAllocs: Int64 { json.integer("UnhealthyAllocs") }
   package var progressDeadline: Int64 { json.integer("ProgressDeadline") }
   package var requireProgressBy: Timestamp? { json.timestamp("RequireProgressBy") }
+  /// What a held group waits for, such as `db:healthy`; empty for any other group.
+  package var awaited: String { (json["WaitsFor"]?.array ?? []).compactMap(\.string).joined(separator: ", ") }
 }
 
 package final class SchedulerReplyView: ObjectView {

@@ -27,22 +27,29 @@ struct DeploymentMonitor {
     do throws(ClientError) {
       var index = isStandalone ? try client.getIndexed(path(originalID)).index : 0
       var currentID = originalID
+      var output = ReleaseOutput(reader, call.console)
+      var failure: (deployment: DeploymentView, cause: String)?
+      // The success of a rollback must not be the last word.
+      defer {
+        if let (failed, cause) = failure, let state = state(of: failed) {
+          call.console.error(state.verdict(on: failed.jobVersion, cause: cause))
+        }
+      }
       while true {
         let (reply, next) = try client.getIndexed(path(currentID), query(index))
         call.pushAdvice?.look()
-        if call.pushAdvice != nil, next == index { continue }
         let deployment = DeploymentView(json: reply)
         index = next
         try print(deployment)
         switch deployment.status {
         case "successful" where currentID == originalID: return .successful
-        // Any other deployment is the rollback, whose success must not be the last word.
+        // Any other deployment is the rollback.
         case "successful":
-          if DiagnosticReport.print(job: deployment.jobID, in: deployment.namespace, client, call) != nil {
-            call.console.error("The new version has failed, and the former one runs again.")
-          }
+          _ = DiagnosticReport.print(job: deployment.jobID, in: deployment.namespace, client, call)
           return .unsuccessful
         case "failed":
+          printFailures(of: deployment, to: &output)
+          failure = failure ?? state(of: deployment).map { (deployment, $0.cause(of: deployment)) }
           guard deployment.taskGroups.contains(where: { $0.value.autoRevert }) else {
             return .unsuccessful
           }
@@ -56,7 +63,12 @@ struct DeploymentMonitor {
           currentID = latest
           if !isStandalone { index = 0 }
         case "cancelled", "blocked": return .unsuccessful
-        default: break
+        default:
+          // Neither a crash nor a failed pull changes the deployment.
+          repeat {
+            printFailures(of: deployment, to: &output)
+            call.pushAdvice?.look()
+          } while !isStandalone && staysUnchanged(currentID, at: index)
         }
       }
     } catch {
@@ -65,13 +77,29 @@ struct DeploymentMonitor {
     }
   }
 
+  // The reads below only add to Nomad's output. If one fails, that of the deployment reports the reason.
+  private var reader: APIClient { ImpactWarnings(client, call).client }
+
+  private func staysUnchanged(_ id: String, at index: UInt64) -> Bool {
+    index > 0 && (try? reader.getIndexed(path(id), query(index) + [("wait", "2s")]))?.index == index
+  }
+
+  private func printFailures(of deployment: DeploymentView, to output: inout ReleaseOutput) {
+    let all = try? reader.list("/v1/deployment/allocations/" + deployment.id.percentEncoded(), of: AllocationView.self)
+    output.printFailures(among: (all ?? []).filter { $0.createIndex >= deployment.createIndex })
+  }
+
+  private func state(of deployment: DeploymentView) -> ReleaseState? {
+    var reader = reader
+    reader.namespace = deployment.namespace
+    return (try? ReleaseState(of: deployment.jobID, reader)).flatMap { $0.job.id == deployment.jobID ? $0 : nil }
+  }
+
   private func path(_ id: String) -> String { "/v1/deployment/\(id.percentEncoded())" }
 
   private func query(_ index: UInt64) -> [Parameter] {
-    // A failed pull does not change the deployment.
-    let wait = isStandalone ? max(100, call.flags.duration(.wait).nanoseconds / 1_000_000) : 2000
-    let polls = isStandalone || call.pushAdvice != nil
-    return [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + (polls ? [("wait", "\(wait)ms")] : [])
+    let wait = isStandalone ? [("wait", "\(max(100, call.flags.duration(.wait).nanoseconds / 1_000_000))ms")] : []
+    return [("stale", "")] + (index > 0 ? [("index", "\(index)")] : []) + wait
   }
 
   private func print(_ deployment: DeploymentView) throws(ClientError) {

@@ -2,10 +2,31 @@ import Flags
 import HTTP
 
 /// `nomad job restart -rolling`.
-enum RollingRestart {
+struct RollingRestart {
+  let job: String
+  /// Empty for all.
+  let groups: [String]
+  let client: APIClient
+
+  private var path: String { "/v1/job/\(job.percentEncoded())/rolling-restart" }
+  private var query: [Parameter] { groups.map { ("group", $0) } }
+
+  /// Call it before `begin`: it throws if the agents would restart more than `groups`.
+  func warnings() throws(ClientError) -> [String] {
+    let plan = try client.get(path, query, as: RollingRestartPreviewView.self)
+    guard plan.groups == groups else {
+      throw ClientError(text: "these agents cannot restart single groups; upgrade them, or restart the whole job")
+    }
+    return plan.warnings.map { $0.withoutControls() }
+  }
+
+  func begin() throws(ClientError) -> WriteReplyView {
+    try client.json(client.put(path, query)).as(WriteReplyView.self)
+  }
+
   /// The options that apply only to a restart that the CLI drives itself.
   private static let incompatibleFlags = [
-    FlagName.allTasks, .batchSize, .batchWait, .group, .task, .noShutdownDelay, .onError, .reschedule,
+    FlagName.allTasks, .batchSize, .batchWait, .task, .noShutdownDelay, .onError, .reschedule,
   ]
 
   static func run(_ call: Invocation) -> Int32 {
@@ -14,13 +35,11 @@ enum RollingRestart {
         "The -\(option) option cannot be used with -rolling, which follows the job's update block")
     }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    let path = match.path + "/rolling-restart"
+    let restart = RollingRestart(job: match.id, groups: call.flags.strings(.group), client: match.client)
     do throws(ClientError) {
-      let warnings = try match.client.get(path, as: RollingRestartPreviewView.self).warnings.map {
-        $0.withoutControls()
-      }
+      let warnings = try restart.warnings()
       guard ImpactWarnings(match.client, call).confirm({ _ in warnings }) else { return 1 }
-      let reply = try match.client.json(match.client.put(path)).as(WriteReplyView.self)
+      let reply = try restart.begin()
       call.console.print("The servers are restarting the job, and continue if this command ends.")
       guard call.flags.bool(.detach) else { return follow(reply, match, call) }
       call.console.print("Evaluation ID: \(reply.evalID)")

@@ -302,7 +302,7 @@ struct ImpactWarnings {
     guard !lost.isEmpty else { return [] }
     return [
       "This replaces the whole variable, and deletes \(Self.joinNames(lost, "and")) from it. To change single items, "
-        + "run 'nomad var get PATH | nomad var put - KEY=VALUE'."
+        + "run 'nomad var set PATH KEY=VALUE'."
     ]
   }
 

@@ -33,7 +33,7 @@ enum VariableCommands {
       Subcommand(
         words: ["var", "purge"], synopsis: "Purge a variable", usage: "[options] <path>",
         help: "Permanently deletes a variable.", options: [index], run: purge),
-      VariableLockCommand.make(),
+      VariableSetCommand.make(), VariableLockCommand.make(),
     ]
   }
 
@@ -56,7 +56,7 @@ enum VariableCommands {
     return nil
   }
 
-  private static func path(_ name: String) -> String { "/v1/var/" + name.percentEncoded(isPath: true) }
+  static func path(_ name: String) -> String { "/v1/var/" + name.percentEncoded(isPath: true) }
 
   // MARK: Read
 
@@ -222,21 +222,40 @@ enum VariableCommands {
       }
       guard isConfirmed else { return 1 }
     }
+    // The variable may be new, and a token may be allowed only to write it.
+    let reader = ImpactWarnings(client, call).client
+    let mayExist = call.flags.bool(.force) || variable.index > 0
+    let former = mayExist ? try? reader.get(path(variable.path), as: VariableView.self) : nil
     return call.attempt("Error creating variable") {
       let query = call.flags.bool(.force) ? [] : [("cas", "\(variable.index)")]
       let body = variable.body.bytes
       let response = try client.sendUnchecked("PUT", path(variable.path), query, body: body)
       if response.status == 409 {
-        return conflict(variable.index, try client.json(response).as(VariableView.self), call)
+        let code = conflict(variable.index, try client.json(response).as(VariableView.self), call)
+        call.console.printHint(
+          "-force replaces all items. To keep the others: nomad var set \(variable.path) KEY=VALUE")
+        return code
       }
       guard response.status == 200 else { throw ClientError(response) }
       let stored = try client.json(response).as(VariableView.self)
+      if let former { adviseRestart(from: former, to: stored, reader, call) }
       // The items are secrets, so they appear on a screen only on request.
       let isOnScreen = call.system.terminalSize() != nil || call.console.reachesTerminal(.output)
       guard isOnScreen, !call.flags.isGiven(.out) else { return print(stored, format, call) }
       let verb = stored.createIndex == stored.modifyIndex ? "Created" : "Updated"
       call.console.print("\(verb) variable \(variable.path.goQuoted) with modify index \(stored.modifyIndex)")
       return 0
+    }
+  }
+
+  private static func adviseRestart(
+    from old: VariableView, to new: VariableView, _ client: APIClient, _ call: Invocation
+  ) {
+    let changed = old.items.filter { new.items[$0.name] != nil && new.items[$0.name] != $0.value }.map { $0.name }
+    // Advice is optional, and a token for variables need not read jobs.
+    guard !changed.isEmpty, let readers = try? VariableReader.all(of: new, items: changed, client) else { return }
+    for reader in readers where !reader.groupsWithSecrets.isEmpty {
+      call.console.printHint("Running tasks keep the old values until: \(reader.restartCommand(in: new.namespace))")
     }
   }
 
@@ -276,11 +295,11 @@ enum VariableCommands {
 }
 
 /// A variable assembled from arguments and files.
-private struct VariableInput {
+struct VariableInput {
   var path = ""
   var namespace = ""
   var index: Int64 = 0
-  private var items = JSONObject()
+  var items = JSONObject()
   private(set) var isFromFile = false
 
   init() {}
