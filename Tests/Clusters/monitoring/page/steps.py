@@ -147,7 +147,7 @@ def secrets(browser, cluster, folder):
     ash.ask("var/shop/d", {"Items": {"a": "b"}}, "PUT")
     run(ash, job_file("app").replace("env {", TEMPLATE))
     browser.go("variables/var/shop/d@default")
-    browser.sees("No template of a job names this path")
+    browser.sees("No job names this path")
     browser.go("variables/var/shop/db@default")
     browser.sees("app", scope="section[aria-label='Read by']")
     browser.click("Edit")
@@ -165,6 +165,25 @@ def secrets(browser, cluster, folder):
     browser.sees("EMPTY", scope="table")
     expect(ash.ask("var/shop/db")["Items"],
            {"password": "correct horse", "HOST": "a#b", "KEY": "x\ny # z", "EMPTY": "", "RAW": "a\\n"})
+
+
+@CHECKS.add
+def secret_blocks(browser, cluster, folder):
+    """A job with a secret block is a reader, and saving an item that it reads restarts it"""
+    ash = cluster.ash
+    ash.ask("var/nomad/jobs/mailer", {"Items": {"WORD": "old"}}, "PUT")
+    secret = 'secret "s" {\nprovider = "nomad"\npath = "nomad/jobs/mailer"\n}\nenv {\nWORD = "${secret.s.WORD}"'
+    run(ash, job_file("mailer", memory=32).replace("env {", secret))
+    wait("the release", lambda: ash.ask("job/mailer")["Stable"])
+    browser.go("variables/var/nomad/jobs/mailer@default")
+    browser.sees("mailer", scope="section[aria-label='Read by']")
+    browser.click("Edit")
+    browser.click("Paste a .env")
+    browser.fill("Lines of a .env file, which replace items of the same key", "WORD=new")
+    browser.sees("Saving restarts app of mailer", scope="dialog")
+    browser.click("Save")
+    wait("the restart", lambda: [each["JobVersion"] for each in running(ash, "mailer")] == [1])
+    ash.ask("job/mailer?purge=true", None, "DELETE")
 
 
 @CHECKS.add

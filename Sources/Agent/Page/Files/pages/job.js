@@ -23,7 +23,7 @@ import {anchor, button, code, command, download, empty, facts, filterChoice, gua
 const read = (job, rest, parameters, stamp = jobStamp(job)) =>
   load(within(job, path`job/${job.ID}` + rest, parameters), stamp);
 const isParent = job => Boolean(job.Periodic || job.ParameterizedJob) && !job.Dispatched;
-const isRestart = job => job.Meta?.nomadd_restart === String(job.Version);
+const isRestart = job => [job, ...job.TaskGroups ?? []].some(each => each.Meta?.nomadd_restart === String(job.Version));
 const runsOf = job => (jobRow(job)?.Runs ?? []).map(run => ({...run, ID: run.JobID, Namespace: job.Namespace}));
 
 const STATUS_TONES = {

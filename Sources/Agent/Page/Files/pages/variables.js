@@ -1,8 +1,8 @@
 // The variables pages. A value enters the DOM only when the user reveals it, and never appears in the CLI command.
-import {call, load, remove, within} from '../core/api.js';
+import {call, load, post, remove, within} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {plural} from '../core/format.js';
-import {go, joined, link, qualified, variableLink} from '../core/router.js';
+import {go, joined, link, path, qualified, variableLink} from '../core/router.js';
 import {capability, has, visible} from '../core/session.js';
 import {change, keep, state} from '../core/store.js';
 import {nomad, operand} from '../parts/actions.js';
@@ -48,7 +48,32 @@ function itemFields(values) {
   ];
 }
 
+/** The keys of the stored items that the form changes, and of those that it removes. */
+function differences(old, values) {
+  // A pasted line that is still incomplete counts as a change, and is refused when saving.
+  const pasted = (values.pasted ?? '').split('\n').flatMap(line => {
+    try { return parseEnvironment(line); } catch { return [[line.split('=')[0].trim(), null]]; }
+  });
+  const now = new Map([...values.items.map(item => [item.key, item.value]), ...pasted]);
+  const keys = Object.keys(old.Items ?? {}).filter(key => now.get(key) !== old.Items[key]);
+  return {changed: keys.filter(key => now.has(key)), removed: keys.filter(key => !now.has(key))};
+}
+
+/** Returns what has gone wrong, or ''. */
+async function restart({job, groups}) {
+  const query = new URLSearchParams(groups.map(name => ['group', name]));
+  const address = `${within(job, path`job/${job.ID}/rolling-restart`)}&${query}`;
+  try {
+    if (!(await call(address)).Groups?.length) throw new Error('These servers cannot restart single groups.');
+    await post(address);
+    return '';
+  } catch (error) {
+    return `${job.ID} keeps the old values until you restart it: ${error.message}`;
+  }
+}
+
 function save(old) {
+  let restarts = [];
   const index = old?.ModifyIndex ?? 0, items = Object.entries(old?.Items ?? {'': ''});
   const Namespace = old?.Namespace ?? proposedNamespace('variables-write');
   return {
@@ -56,7 +81,7 @@ function save(old) {
     done: 'The variable is saved.', asks: !old,
     needs: capability({Namespace: old?.Namespace ?? '*'}, 'variables-write'),
     values: {Path: old?.Path, Namespace, items: items.map(([key, value]) => ({key, value, isHidden: Boolean(old)}))},
-    warnings: old && (() => ofSaving(old)),
+    warnings: old && (values => ofSaving(old, differences(old, values), found => { restarts = found; })),
     fields: values => [
       !old && field('Path', values, 'Path', {required: true, autofocus: true, placeholder: 'nomad/jobs/web'}),
       !old && field('Namespace', values, 'Namespace', {required: true}),
@@ -69,6 +94,8 @@ function save(old) {
       if (new Map(typed).size < typed.length) throw new Error('Two items have the same key.');
       const Items = Object.fromEntries([...typed, ...parseEnvironment(values.pasted ?? '')]);
       await call(endpoint(values, {cas: index}), {method: 'PUT', body: {Items}}).catch(explained(!old));
+      const failures = (await Promise.all(restarts.map(restart))).filter(Boolean);
+      if (failures.length) throw new Error(`The variable is saved, but ${failures.join(' ')}`);
       go(variableLink(values), Boolean(old));
     },
   };
@@ -126,7 +153,7 @@ export function variable(...names) {
       ]},
     ], {key: ([key]) => key, none: 'No items'})),
     found && has(capability(found, 'read-job')) && section('Read by', null,
-      users(jobsOfVariable(found, state.overview.Index), 'No template of a job names this path')),
+      users(jobsOfVariable(found, state.overview.Index), 'No job names this path')),
     command(nomad({Namespace}, 'var get', operand(Path))),
   ];
 }

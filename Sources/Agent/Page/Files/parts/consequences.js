@@ -26,12 +26,19 @@ export function jobsWhere(thing, test, stamp) {
 export const jobsOfVolume = (volume, stamp) =>
   jobsWhere(volume, `any g.Volumes as _, v { v.Source == ${literal(volume.Name.replace(/\[\d+\]$/, ''))} }`, stamp);
 
-/** Loads the jobs whose templates contain a variable's literal path, optionally only with `change_mode` = `mode`. */
-export function jobsOfVariable(variable, stamp, mode) {
-  const named = `x.EmbeddedTmpl matches ${literal(`["\`]${variable.Path}["\`@]`)}`;
-  const test = mode ? `${named} and x.ChangeMode == "${mode}"` : named;
-  return jobsWhere(variable, `any g.Tasks as t { any t.Templates as x { ${test} } }`, stamp);
-}
+const namesInTemplate = variable => `x.EmbeddedTmpl matches ${literal(`["\`]${variable.Path}["\`@]`)}`;
+const hasSecret = variable => `any t.Secrets as s { s.Provider == "nomad" and s.Path == ${literal(variable.Path)} }`;
+const jobsWithTask = (thing, test, stamp) => jobsWhere(thing, `any g.Tasks as t { ${test} }`, stamp);
+
+/** Loads the jobs whose templates or `secret` blocks contain a variable's literal path. */
+export const jobsOfVariable = (variable, stamp) =>
+  jobsWithTask(variable, `(any t.Templates as x { ${namesInTemplate(variable)} }) or (${hasSecret(variable)})`, stamp);
+
+/** The groups of a job that read one of these items through a `secret` block, which only a new instance evaluates. */
+const groupsReading = (job, variable, keys) => job.TaskGroups.filter(group => group.Count > 0 &&
+  group.Tasks.flatMap(task => task.Secrets ?? []).some(({Name, Provider, Path}) => Provider === 'nomad' &&
+    Path === variable.Path && keys.some(key => JSON.stringify(group).includes(`\${secret.${Name}.${key}}`))))
+  .map(group => group.Name);
 
 const ids = jobs => listed(jobs.map(job => job.ID));
 const nodeName = ({NodeID}) => nodeRow(NodeID)?.Name ?? `node ${short(NodeID)}`;
@@ -146,11 +153,28 @@ export const ofDeleting = volume => foresee([jobsOfVolume(volume), allVolumes()]
     : [`It is named by the job${jobs.length > 1 ? 's' : ''} ${ids(jobs)}. What needs it ${next}.`];
 });
 
-export const ofSaving = variable => foresee([jobsOfVariable(variable, '', 'restart')], jobs => !jobs.length ? []
-  : [`Saving restarts the tasks of ${ids(jobs)} whose templates show a changed item.`]);
+/** Also gives `take` the restarts, as `{job, groups}`, by which the `changed` items reach `secret` blocks. */
+export const ofSaving = (variable, {changed, removed}, take) => foresee([
+  jobsWithTask(variable, `any t.Templates as x { ${namesInTemplate(variable)} and x.ChangeMode == "restart" }`),
+  jobsWithTask(variable, hasSecret(variable)),
+], (templated, stubs) => {
+  const loads = ending => stubs.map(job => load(within(job, path`job/${job.ID}` + ending), jobStamp(job)));
+  return foresee(loads(''), (...jobs) => foresee(loads('/allocations'), (...allocations) => {
+    const restarts = jobs.map((job, index) => ({job, groups: groupsReading(job, variable, changed)
+      .filter(name => allocations[index].some(each => each.TaskGroup === name && isLive(each)))}))
+      .filter(({job, groups}) => groups.length && !job.Type.endsWith('batch'));
+    const deprived = jobs.filter(job => groupsReading(job, variable, removed).length);
+    take(restarts);
+    return [
+      templated.length && `Saving restarts the tasks of ${ids(templated)} whose templates show a changed item.`,
+      ...restarts.map(({job, groups}) => `Saving restarts ${listed(groups)} of ${job.ID}, as in a release.`),
+      deprived.length && `New instances of ${ids(deprived)} cannot start without the removed items.`,
+    ].filter(Boolean);
+  }));
+});
 
 export const ofPurging = variable => foresee([jobsOfVariable(variable)], jobs => !jobs.length ? []
-  : [`Templates of ${ids(jobs)} read it. Their tasks cannot start without it.`]);
+  : [`Tasks of ${ids(jobs)} read it, and cannot start without it.`]);
 
 export const ofScaling = (group, count) => group.Count > 1 || count <= 1 ? [] : Object.values(group.Volumes ?? {})
   .filter(each => !each.ReadOnly && !each.PerAlloc && ['', 'single-node-writer'].includes(each.AccessMode ?? ''))
