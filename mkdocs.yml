@@ -38,6 +38,7 @@ nav:
       - CHANGELOG.md
   - Run applications:
       - docs/guide/jobs.md
+      - docs/guide/releases.md
       - docs/guide/tasks.md
       - docs/guide/compose.md
       - docs/guide/recipes.md
