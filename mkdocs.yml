@@ -40,6 +40,7 @@ nav:
       - docs/guide/jobs.md
       - docs/guide/releases.md
       - docs/guide/tasks.md
+      - docs/guide/order.md
       - docs/guide/compose.md
       - docs/guide/recipes.md
       - docs/guide/exec.md

@@ -108,7 +108,7 @@ struct DeploymentDiagnostics {
     }
     if !observed.hasFailingCanary, let diagnostic = canary(deployment) { return diagnostic }
     guard !isExplained, let blockingAllocation = observed.blockingAllocation, isOverdue(blockingAllocation) else {
-      return nil
+      return isExplained ? nil : heldGroups(of: deployment)
     }
     // A client sets deployment health only once, so the deployment will fail. That matters only if the job then
     // reverts.
@@ -137,15 +137,32 @@ struct DeploymentDiagnostics {
     return diagnostic
   }
 
+  /// The notice that groups wait for their turn; nil if none does.
+  private func heldGroups(of deployment: Deployment) -> Diagnostic? {
+    let held = deployment.groups.filter { $0.value.isHeld }
+    guard !held.isEmpty else { return nil }
+    var diagnostic = makeDiagnostic(
+      deployment, .deploymentWaiting, .notice, "Version \(deployment.jobVersion) is released group by group.")
+    diagnostic.cause = held.prefix(5).map { "Group \($0.name) waits for \($0.value.awaitedPhrase)." }.joined(
+      separator: " ")
+    diagnostic.remedy = "The release continues by itself."
+    if let step = observed.formerStep {
+      diagnostic.cause += " The step \(step.groupName) of an earlier version is left to finish first."
+      diagnostic.remedy = "If that step hangs, end it: \(diagnostic.command("alloc stop", "\(step.id)".shortID))"
+    }
+    diagnostic.actions = [diagnostic.deploymentAction(.fail, "Fail")]
+    return diagnostic
+  }
+
   private func isOverdue(_ allocation: Allocation) -> Bool {
-    if allocation.isTerminal { return false }
+    if allocation.isTerminal || (allocation.isStep && allocation.clientStatus == .running) { return false }
     let needed = allocation.group?.update?.minHealthyTime ?? .zero
     return allocation.health?.isHealthy == false || now - allocation.deployedAt > needed + Self.gracePeriod
   }
 
   /// The notice that healthy canaries are waiting for manual promotion; nil if none are.
   private func canary(_ deployment: Deployment) -> Diagnostic? {
-    let waiting = deployment.groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted }
+    let waiting = deployment.groups.values.filter { $0.desiredCanaries > 0 && !$0.isPromoted && !$0.isHeld }
     guard !waiting.allSatisfy(\.autoPromote), waiting.allSatisfy({ $0.healthy >= $0.desiredCanaries }) else {
       return nil
     }

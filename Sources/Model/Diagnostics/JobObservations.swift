@@ -13,6 +13,8 @@ final class JobObservations {
     /// With one task, an allocation's status is that of its task.
     var hasOneTask = false
     var running = 0, starting = 0, complete = 0
+    /// How many instances of a service job have ended well, and are therefore not wanted any more.
+    var done = 0
     /// The number of non-terminal allocations with a failing task.
     var crashing = 0
     /// The allocations that run, but whose checks fail or whose services Consul refuses: the newest, and how many.
@@ -85,6 +87,8 @@ final class JobObservations {
   private(set) var deployments: [Deployment] = []
   /// The allocation that best shows why `watchedDeployment` has not succeeded.
   private(set) var blockingAllocation: Allocation?
+  /// A step of an earlier version that is left to finish.
+  private(set) var formerStep: Allocation?
   /// The newest blocked evaluation with placement failures.
   private var blockedEvaluation: Evaluation?
   /// The newest evaluation with the status `complete`.
@@ -130,7 +134,7 @@ final class JobObservations {
   var hasRecovered: Bool {
     unplaced == nil && groups.contains { $0.healthyAtCurrentVersion > 0 }
       && groups.allSatisfy {
-        $0.healthyAtCurrentVersion == $0.live && $0.healthyAtCurrentVersion >= $0.count ?? 0
+        $0.healthyAtCurrentVersion == $0.live && $0.healthyAtCurrentVersion + $0.done >= $0.count ?? 0
           && $0.unreplacedFailures == nil
       }
   }
@@ -242,9 +246,17 @@ final class JobObservations {
     }
     if let watchedID, allocation.deploymentID == watchedID, allocation.isUnfitCanary { hasFailingCanary = true }
     if isLive {
+      if status == .running, allocation.isStep, !isCurrent(allocation) { formerStep = allocation }
       if status != .unknown { count(allocation, isHealthUnknown: isHealthUnknown, in: &groups[position]) }
       if status == .unknown, allocation.nextAllocation == nil {
         groups[position].unknown = (allocation, (groups[position].unknown?.count ?? 0) + 1)
+      }
+    } else if allocation.isDone {
+      if job.details.map({ allocation.standsFor($0.job) }) ?? true,
+        groups[position].done < groups[position].count ?? .max
+      {
+        groups[position].done += 1
+        groups[position].complete += 1
       }
     } else if status == .complete, allocation.desiredStatus == .run, isCurrent(allocation),
       !allocation.wasStoppedByDeadline
@@ -376,7 +388,7 @@ final class JobObservations {
     for group in groups {
       row.running += group.running
       row.starting += group.starting
-      row.complete += job.type.runsToCompletion ? group.complete : 0
+      row.complete += job.type.runsToCompletion ? group.complete : job.isStopped ? 0 : group.done
       row.failing +=
         job.isStopped ? 0 : group.crashing + (group.notServing?.count ?? 0) + (group.unreplacedFailures?.count ?? 0)
       row.failing += job.isStopped || job.type.runsToCompletion ? 0 : group.disconnectedInstances
@@ -385,6 +397,7 @@ final class JobObservations {
     let present = row.running + row.starting + row.complete + row.failing + row.unplaced
     let counts = groups.compactMap(\.count)
     row.wanted = job.isStopped ? 0 : counts.isEmpty ? present : counts.reduce(0, &+)
+    if !job.type.runsToCompletion { row.wanted -= row.complete }
     row.state = state(of: row)
     if job.isParent { addRuns(to: &row) }
     return row
@@ -392,13 +405,15 @@ final class JobObservations {
 
   private func state(of row: Overview.JobRow) -> Overview.JobRow.State {
     if job.isStopped { return .stopped }
-    if row.failing + row.unplaced > 0 { return row.running + row.complete > 0 ? .degraded : .failing }
+    let working = row.running + (job.type.runsToCompletion ? row.complete : 0)
+    if row.failing + row.unplaced > 0 { return working > 0 ? .degraded : .failing }
     if withoutInstancesSince != nil { return .failing }
     if isOnUnresponsiveNode, !job.type.runsToCompletion { return .degraded }
     if let deployment, !deployment.status.isFinal { return .deploying }
     if row.starting > 0 { return .starting }
     if row.running > 0 { return deployment?.status == .failed && !hasRecovered ? .degraded : .running }
     if job.type.runsToCompletion, row.complete > 0 || (lastCompleted != nil && nextAttempt == nil) { return .complete }
+    if row.wanted == 0, row.complete > 0 { return .complete }
     return row.wanted == 0 && lastCompleted != nil && !job.type.runsEverywhere ? .stopped : .starting
   }
 

@@ -79,7 +79,7 @@ struct RecentActivity {
         name, "\(taskProblem.predicate(isOngoing: false)) on \(alloc.nodeName)", at: taskProblem.lastAt, .error)
     }
     guard alloc.clientStatus == .complete, alloc.nextAllocation == nil else { return nil }
-    let hasFinished = type.runsToCompletion && alloc.desiredStatus == .run
+    let hasFinished = alloc.isDone || (type.runsToCompletion && alloc.desiredStatus == .run)
     return Entry(name, "\(hasFinished ? "finished" : "stopped") on \(alloc.nodeName)", at: alloc.modifyTime)
   }
 

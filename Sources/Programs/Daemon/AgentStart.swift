@@ -442,7 +442,7 @@ struct AgentStart {
   private var nodeAttributes: [NodeAttribute] {
     var list = [
       NodeAttribute("cpu.arch", NomadVersion.architecture), NodeAttribute("kernel.name", "linux"),
-      NodeAttribute("nomad.version", NomadVersion.client),
+      NodeAttribute("nomad.version", NomadVersion.client), GroupOrder.attribute,
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
       NodeAttribute(PushedImage.attribute, NomadVersion.architecture),
     ]

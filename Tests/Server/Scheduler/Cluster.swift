@@ -167,13 +167,13 @@ final class Cluster: SchedulerSnapshot {
   }
 
   /// A client reports an allocation's status.
-  func report(_ id: AllocationID, _ status: ClientStatus, isHealthy: Bool? = nil) {
+  func report(_ id: AllocationID, _ status: ClientStatus, isHealthy: Bool? = nil, description: String = "") {
     guard let old = allocations[id] else { return }
     commit()
     reports[id] = status
     var news = old
     news.clientStatus = status
-    news.clientDescription = ""
+    news.clientDescription = description
     var task = TaskState(status == .running ? .running : status == .pending ? .pending : .dead)
     task.startedAt = old.taskStates()["t"]?.startedAt ?? GoTime(now)
     if status.hasEnded { task.finishedAt = GoTime(now) }
@@ -336,7 +336,7 @@ extension Cluster {
   }
 
   func promote(_ deployment: Deployment) {
-    change(deployment.id) { $0.promote(nil, at: now, index: index) }
+    change(deployment.id) { $0.promote(deployment.promotableGroups, at: now, index: index) }
     for id in deployment.groups.values.flatMap(\.placedCanaries) { change(id) { $0.health?.isCanary = false } }
   }
 

@@ -61,7 +61,9 @@ extension AllocationMachine {
 
   /// Whether lost tasks may restart only after a server has answered. Batch work may have completed unrecorded, and
   /// with `stop_on_client_after` a replacement may be running elsewhere.
-  private var needsServers: Bool { job.type.runsToCompletion || group.disconnect?.stopOnClientAfter != nil }
+  private var needsServers: Bool {
+    job.type.runsToCompletion || allocation.isStep || group.disconnect?.stopOnClientAfter != nil
+  }
 
   /// Whether lost tasks may restart now. Those of system jobs belong on every node, so they skip `resumeDelay`.
   func mayResume(_ context: Context) -> Bool {

@@ -33,7 +33,7 @@ extension AllocationMachine {
     if context.isHostShuttingDown { return .hostShutdown }
     if context.hasServerAnswered { return nil }
     if context.isIdentityUnconfirmed { return .unconfirmedIdentity }
-    return recovery == .afterReboot && job.type.runsToCompletion ? .unconfirmedWork : nil
+    return recovery == .afterReboot && (job.type.runsToCompletion || allocation.isStep) ? .unconfirmedWork : nil
   }
 
   /// Updates what follows from the host and the time.
@@ -280,7 +280,7 @@ extension AllocationMachine {
         task.driver = tasks[index].task.driver
         task.setLogLimits(of: tasks[index].task)
         task.run = tasks[index].state.restarts
-        task.runsOnce = !tasks[index].repeats(in: job.type)
+        task.runsOnce = !tasks[index].repeats(in: job.type) || allocation.isStep
         task.network = networkOfRecoveredTasks
         out.append(.recover(task))
       }
@@ -293,7 +293,7 @@ extension AllocationMachine {
     var result = try TaskPreparation(self, run.task, host, meter).specification(
       rendered: run.rendered, written: run.written)
     result.run = run.state.restarts
-    result.runsOnce = !run.repeats(in: job.type)
+    result.runsOnce = !run.repeats(in: job.type) || allocation.isStep
     result.wantsAddress = services.defined.contains { $0.owner.task == run.task.name }
     return result
   }

@@ -150,7 +150,12 @@ struct AllocationMachine: Sendable {
 
   /// Whether the allocation has completed its work or has failed, and must never run again.
   var isFinished: Bool {
-    hasEnded && !isInterrupted && !belongsToOriginalNode && (job.type.runsToCompletion || status.0 == .failed)
+    hasEnded && !isInterrupted && !belongsToOriginalNode && (job.type.runsToCompletion || isDone || status.0 == .failed)
+  }
+
+  /// Whether a group that may end has done so by itself. Once the servers have recorded the end, their word holds.
+  private var isDone: Bool {
+    allocation.clientStatus.hasEnded ? allocation.isDone : allocation.mayEnd && !isInterrupted && tasks.areDone
   }
 
   var deadline: Instant? {
@@ -169,7 +174,7 @@ struct AllocationMachine: Sendable {
     if tasks.contains(where: \.hasFailed) { return (.failed, "Failed tasks") }
     if tasks.contains(where: { $0.state.state == .running }) { return (.running, runningDescription) }
     if tasks.contains(where: { $0.state.state == .pending }) { return (.pending, "No tasks have started") }
-    return (.complete, "All tasks have completed")
+    return (.complete, isDone ? Allocation.doneDescription : "All tasks have completed")
   }
 
   func report(nodeID: String) -> AllocationReport {
@@ -310,9 +315,12 @@ struct AllocationMachine: Sendable {
       return tasks[index].restart(after: .seconds(4), reason: "The container engine has stopped", at: now)
     }
     let run = tasks[index]
-    let policy = RestartTracker.policy(of: run.task, in: group, job.type)
+    var policy = RestartTracker.policy(of: run.task, in: group, job.type)
+    // A step has no deadline, so endless attempts would keep its release open forever.
+    if allocation.isStep { policy.mode = "fail" }
+    let isRepeated = allocation.mayEnd ? run.isSidecar : run.repeats(in: job.type)
     let decision = tasks[index].tracker.next(
-      ending, policy, isRepeated: run.repeats(in: job.type), at: now.instant, using: &effects.random)
+      ending, policy, isRepeated: isRepeated, at: now.instant, using: &effects.random)
     switch decision {
     case .restart(let delay, let reason): tasks[index].restart(after: delay, reason: reason, at: now)
     case .done: tasks[index].end(at: now)

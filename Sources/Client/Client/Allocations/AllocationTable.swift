@@ -157,7 +157,8 @@ struct AllocationTable: Sendable {
       // A report would overwrite the final states of the allocation's tasks, so it is only sent if the servers have
       // lost those.
       guard !fresh.clientStatus.hasEnded else { return }
-      let report = AllocationReport(ending: fresh, as: finalStatus ?? .complete, nodeID: host.nodeID, at: now.wall)
+      var report = AllocationReport(ending: fresh, as: finalStatus ?? .complete, nodeID: host.nodeID, at: now.wall)
+      if finalStatus == .complete, fresh.mayEnd { report.description = Allocation.doneDescription }
       refused[fresh.id] = (version, report)
       unreported.insert(fresh.id)
       return

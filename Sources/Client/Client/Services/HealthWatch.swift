@@ -12,6 +12,10 @@ struct HealthWatch: Hashable, Sendable {
   private let limit: Interval
   private let failsAt: Instant
   private let usesChecks: Bool
+  /// Exit code 0 is the allocation's end, and counts as health. For a step nothing else does.
+  private var mayEnd = false, isStep = false
+  /// Only the end of the tasks is awaited, for as long as that takes.
+  private var awaitsEnd = false
   /// When all tasks became healthy.
   private var healthySince: Instant?
   /// A service is not registered yet because its port is not open. That delays health, but never denies it.
@@ -29,6 +33,8 @@ struct HealthWatch: Hashable, Sendable {
     }
     guard rule.check != "manual" else { return nil }
     usesChecks = rule.check != "task_states"
+    mayEnd = allocation.mayEnd
+    isStep = allocation.isStep
     minHealthyTime = rule.minHealthyTime
     limit = rule.limit > .zero ? rule.limit : .minutes(5)
     failsAt = now + limit
@@ -46,13 +52,21 @@ struct HealthWatch: Hashable, Sendable {
     !type.runsToCompletion && allocation.health?.isHealthy == nil && !allocation.isTerminal
   }
 
-  var deadline: Instant? { earliest(failsAt, awaitsPort ? nil : healthySince.map { $0 + minHealthyTime }) }
+  var deadline: Instant? {
+    awaitsEnd ? nil : earliest(failsAt, awaitsPort ? nil : healthySince.map { $0 + minHealthyTime })
+  }
 
   /// Returns nil while health is undecided. A task's restart begins `min_healthy_time` anew.
   mutating func decide(_ tasks: [TaskRun], _ services: AllocationServices, at now: Instant) -> Decision? {
     let watched = tasks.filter { $0.kind != .poststop }
     if watched.contains(where: \.hasFailed) { return .unhealthy("Unhealthy because of failed task") }
-    let mayExit = { (task: TaskRun) in task.kind != .main && !task.isSidecar }
+    if mayEnd {
+      if tasks.areDone { return .healthy }
+      let main = watched.filter { $0.kind == .main }
+      awaitsEnd = isStep ? main.contains { !$0.state.startedAt.isZero } : main.allSatisfy(\.isDead)
+      if awaitsEnd { return tasks.allSatisfy(\.isDead) ? .unhealthy("Unhealthy because of dead task") : nil }
+    }
+    let mayExit = { [mayEnd] (task: TaskRun) in task.kind == .main ? mayEnd : !task.isSidecar }
     if watched.contains(where: { $0.isDead && !mayExit($0) }) {
       return .unhealthy("Unhealthy because of dead task")
     }

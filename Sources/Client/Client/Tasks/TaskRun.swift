@@ -220,3 +220,8 @@ extension TaskExit {
     return details
   }
 }
+
+extension [TaskRun] {
+  /// Whether all tasks have ended, none by a failure or in the middle of a restart.
+  var areDone: Bool { allSatisfy { $0.isDead && !$0.hasFailed && !$0.isRestartWanted } }
+}

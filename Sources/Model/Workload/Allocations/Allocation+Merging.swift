@@ -27,9 +27,7 @@ extension Allocation {
       new.clientDescription = old.clientDescription
     }
     // It ended while the plan that moves it to another deployment was on its way, so its client will not report again.
-    if new.deploymentID != old.deploymentID, old.isDone || (old.clientStatus == .failed && old.isStep) {
-      new.setHealth(old.isDone, timestamp: GoTime(new.modifyTime), at: index)
-    }
+    if new.deploymentID != old.deploymentID { new.deriveHealthFromEnd(at: index) }
     return new
   }
 
@@ -56,10 +54,17 @@ extension Allocation {
     failingChecks = report.failingChecks
     modifyTime = report.modifyTime
     modifyIndex = index
+    defer { deriveHealthFromEnd(at: index) }
     guard let reported = report.health, let isHealthy = reported.isHealthy, isHealthy != health?.isHealthy else {
       return
     }
     setHealth(isHealthy, timestamp: reported.timestamp, at: index)
+  }
+
+  /// No deadline watches a step, so its end must decide its health even if no client reports that.
+  private mutating func deriveHealthFromEnd(at index: UInt64) {
+    guard health?.isHealthy == nil, isDone || (clientStatus == .failed && isStep) else { return }
+    setHealth(isDone, timestamp: GoTime(modifyTime), at: index)
   }
 
   /// Records the allocation's deployment health and the log index of the change. The canary flag is preserved.

@@ -2,7 +2,7 @@ import Base
 import Wire
 
 /// The order in which a release changes the groups of a service job, and which of them may end
-/// (docs/guide/releases.md). Both are read from the groups' `meta`.
+/// (docs/guide/order.md). Both are read from the groups' `meta`.
 public struct GroupOrder: Sendable {
   /// The state that a group's new version must reach.
   public enum Condition: String, CaseIterable, Sendable {
@@ -201,5 +201,14 @@ extension Allocation {
     definition.groups = [group]
     definition.setRestartMark(nil, in: \.meta)
     return definition
+  }
+}
+
+extension [Allocation] {
+  /// For each name, the newest allocation that is done and stands for `version`, in the order of their IDs.
+  public func standing(for version: Job) -> [Allocation] {
+    let named = filter { $0.isDone && $0.standsFor(version) }.map { ($0.name, $0) }
+    let newest = Dictionary(named) { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) ? $1 : $0 }
+    return newest.values.sorted { $0.id < $1.id }
   }
 }

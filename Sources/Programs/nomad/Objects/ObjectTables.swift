@@ -104,6 +104,8 @@ func deploymentText(_ deployment: DeploymentView, for console: Console, id: IDSh
   if hasCanaries { header.append("Canaries") }
   header += ["Placed", "Healthy", "Unhealthy"]
   if hasDeadline { header.append("Progress Deadline") }
+  let hasHeld = groups.contains { !$0.value.awaited.isEmpty }
+  if hasHeld { header.append("Waits For") }
   let rows = groups.map { member in
     let group = member.value
     let canaries = group.desiredCanaries
@@ -114,6 +116,7 @@ func deploymentText(_ deployment: DeploymentView, for console: Console, id: IDSh
     if hasCanaries { row.append(canaries > 0 ? "\(canaries)" : "N/A") }
     row += [group.placedAllocs, group.healthyAllocs, group.unhealthyAllocs].map { "\($0)" }
     if hasDeadline { row.append(group.requireProgressBy?.text ?? "N/A") }
+    if hasHeld { row.append(group.awaited.isEmpty ? "N/A" : group.awaited) }
     return row
   }
   return keyValues(pairs) + "\n\n\(console.styled("Deployed", .bold))\n" + table([header] + rows)

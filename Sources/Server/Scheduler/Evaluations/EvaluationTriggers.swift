@@ -50,7 +50,7 @@ public enum EvaluationTriggers {
     if new.clientStatus.hasEnded, !old.clientStatus.hasEnded, new.isStep { return Trigger.deploymentWatcher }
     // The client killed the allocation on its own: no server was reachable, or a snapshot restore undid its stop.
     if new.clientStatus == .complete, !old.clientStatus.hasEnded, new.desiredStatus == .run,
-      new.job?.type.runsToCompletion == false, new.group?.exitsOnItsOwn == false,
+      new.job?.type.runsToCompletion == false, new.group?.exitsOnItsOwn == false, !new.isDone,
       new.taskStates().values.contains(where: { $0.decodedEvents().contains { $0.type == TaskEventType.killing } })
     {
       return Trigger.nodeUpdate

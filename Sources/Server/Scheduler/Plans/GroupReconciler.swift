@@ -468,7 +468,7 @@ struct GroupReconciler {
     if fallback.version != job.version || !isHeld {
       // The old version is kept at its count; scaling up waits for promotion.
       let count = min(group.count, fallback.specification.group(group.name)?.count ?? 0)
-      let done = allocations.count { $0.isDone && !classifier.doneIDs.contains($0.id) && $0.standsFor(fallback) }
+      let done = allocations.standing(for: fallback).count { !classifier.doneIDs.contains($0.id) }
       place(max(0, count - holders.count - done), of: fallback)
     }
     guard needsCanaries, classifier.deployment == nil || classifier.deployment?.status == .running else { return }

@@ -323,9 +323,11 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     return (choice, eviction.victims)
   }
 
-  /// The node that has the previous allocation's data.
+  /// The node that has the previous allocation's data, or its public address.
   private func stickySlot(_ request: PlacementRequest, _ group: JobGroup) -> Int? {
-    guard let previous = request.previous, group.disk.isSticky || group.disk.migrates else { return nil }
+    guard let previous = request.previous, group.disk.isSticky || group.disk.migrates || group.hasPublicPort else {
+      return nil
+    }
     return slot(of: previous)
   }
 

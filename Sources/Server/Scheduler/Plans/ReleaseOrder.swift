@@ -58,14 +58,12 @@ extension AllocationClassifier {
   /// The allocations that have ended well, and that `job` does not run again.
   static func done(among allocations: [Allocation], for job: Job, _ deployment: Deployment?) -> Set<AllocationID> {
     guard !job.specification.order.isEmpty else { return [] }
-    let done = allocations.filter { allocation in
-      guard allocation.isDone, allocation.standsFor(job) else { return false }
+    let done = allocations.standing(for: job).filter { allocation in
       guard let deployment, !deployment.status.isFinal, allocation.deploymentID != deployment.id else { return true }
       // If it ended only after the deployment had counted on a new run, the deployment would wait for that forever.
       let name = allocation.groupName
       return deployment.groups[name]?.desiredTotal != job.specification.group(name)?.count
     }
-    let newest = Dictionary(done.map { ($0.name, $0) }) { ($0.createIndex, $0.id) < ($1.createIndex, $1.id) ? $1 : $0 }
-    return Set(newest.values.map(\.id))
+    return Set(done.map(\.id))
   }
 }

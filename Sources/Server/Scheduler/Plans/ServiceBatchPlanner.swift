@@ -103,6 +103,19 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     }
   }
 
+  /// The node to which an update is bound, because DNS records name it for a public port. If it has no room, the old
+  /// allocation keeps running. Only a version that rules the node out moves the port.
+  private mutating func publishedSlot(of request: PlacementRequest, _ group: JobGroup) -> Int? {
+    guard case .replaces(Reason.updating) = request.replacementKind, group.hasPublicPort, let old = request.previous,
+      old.group?.hasPublicPort == true, let slot = draft.slot(of: old), draft.fleet.fleet.statuses[slot] == .ready
+    else { return nil }
+    let requirements = FeasibilityChecker(group, of: request.job)
+    let fleet = draft.fleet.fleet
+    guard draft.work.admit(requirements.totalCost), draft.work.admit(requirements.lengthCost(at: [slot], in: fleet))
+    else { return nil }
+    return requirements.fits(slot, in: fleet, allocation: old.index ?? 0) ? slot : nil
+  }
+
   private mutating func place(_ reconciler: GroupReconciler) {
     var unplacedCount = reconciler.overBudgetCount
     draft.beginGroup(placing: reconciler.requests.count)
@@ -110,15 +123,23 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     if draft.plan.placed.isEmpty { draft.plan.placed.reserveCapacity(reconciler.requests.count) }
     // An older version may define the group differently.
     var cachedGroup: (version: UInt64, group: JobGroup?)?
-    for request in reconciler.requests {
+    for var request in reconciler.requests {
       if cachedGroup?.version != request.job.version {
         cachedGroup = (request.job.version, request.job.specification.group(reconciler.group.name))
       }
       guard let group = cachedGroup?.group else { continue }
+      request.slot = publishedSlot(of: request, group)
       if !draft.place(request, of: group) { unplacedCount += 1 }
     }
     if reconciler.overBudgetCount > 0 { draft.refuse(reconciler.overBudgetCount, of: reconciler.group) }
     queued[reconciler.group.name] = unplacedCount
     updates[reconciler.group.name]?.preemptions = draft.plan.evicted.count - evicted
+  }
+}
+
+extension JobGroup {
+  /// Whether the group has a static port on the host network `public`.
+  var hasPublicPort: Bool {
+    self.networks.contains { $0.reservedPorts.contains { $0.hostNetwork == PrivateNetwork.publicHostNetwork } }
   }
 }

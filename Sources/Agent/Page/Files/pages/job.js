@@ -36,7 +36,8 @@ const plainStatus = word => status(STATUS_TONES[word] ?? 'idle', capital(word));
 function deploymentView(job, deployment, verdicts) {
   const offered = verdicts.flatMap(each => each.Actions.map(action => action.Kind));
   const groups = Object.entries(deployment.TaskGroups ?? {});
-  const waiting = groups.map(([, group]) => group).filter(group => group.DesiredCanaries > 0 && !group.Promoted);
+  const waiting = groups.map(([, group]) => group)
+    .filter(group => group.DesiredCanaries > 0 && !group.Promoted && !group.WaitsFor?.length);
   // A canary that crashes later still counts as healthy, so only a diagnostic reveals it.
   const canPromote = waiting.length > 0 && waiting.every(group => group.HealthyAllocs >= group.DesiredCanaries) &&
     !verdicts.some(each => each.DeploymentID === deployment.ID && each.AllocationID);
@@ -53,6 +54,8 @@ function deploymentView(job, deployment, verdicts) {
         quiet(deployment.StatusDescription.replace(/^Deployment is running (but )?/, ''))),
     groups.map(([name, group]) => {
       const {DesiredTotal, DesiredCanaries, PlacedAllocs, HealthyAllocs: good, UnhealthyAllocs: bad} = group;
+      const note = group.WaitsFor?.length ? `waits for ${group.WaitsFor.join(', ')}` : !DesiredTotal && 'nothing to do';
+      if (note) return h('div', {key: name}, h('strong', name), squares({idle: DesiredTotal}, true), quiet(note));
       const deadline = group.RequireProgressBy;
       const parts = {good, busy: PlacedAllocs - good - bad, bad, missing: DesiredTotal - PlacedAllocs};
       return h('div', {key: name}, h('strong', name), squares(parts, true), h('span',

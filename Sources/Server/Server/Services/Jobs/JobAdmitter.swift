@@ -37,11 +37,16 @@ struct JobAdmitter: Sendable {
   private let zones: TimeZones
   private let sourceBytesMax: Int
   private let hasNetwork: Bool
+  /// Whether a server of the region would ignore `GroupOrder` if it became the leader.
+  private var hasServerWithoutOrder = false
+  /// The first `RegionMachine.protocolVersion` that knows `GroupOrder`.
+  private static let orderVersion = 7
   private let now: WallTime
   private var random: RandomSource
 
   init(_ core: borrowing ServerCore, _ effects: inout Effects) {
     self.init(core.replica.state, core.configuration, at: core.now.wall, seed: effects.random.next())
+    hasServerWithoutOrder = core.region.directory.localAlive.contains { $0.nomaddVersion < Self.orderVersion }
   }
 
   init(_ state: StateStore, _ configuration: ServerConfiguration, at now: WallTime, seed: UInt64) {
@@ -94,6 +99,7 @@ struct JobAdmitter: Sendable {
       }
     }
     var draft = try draft(job)
+    if repeatsFailedRelease(draft) { draft.isUnchanged = false }
     draft.file = VersionService.submission(request.source, limit: sourceBytesMax, warnings: &warnings)
     for line in PublicPorts.notes(on: job, in: state) { warnings += (warnings.isEmpty ? "" : "\n") + line }
     draft.warnings = warnings
@@ -104,6 +110,7 @@ struct JobAdmitter: Sendable {
   mutating func plan(_ request: JobRegisterRequest) throws(JobRejection) -> Result {
     let (job, _, warnings) = try admit(request, orElse: "Job required for plan")
     var draft = try draft(job)
+    if repeatsFailedRelease(draft) { draft.isUnchanged = false }
     draft.warnings = warnings
     draft.wantsDiff = request.wantsDiff
     if let periodic = job.periodic, periodic.isEnabled,
@@ -220,6 +227,14 @@ struct JobAdmitter: Sendable {
     return JobDraft(job: job, isUnchanged: isUnchanged)
   }
 
+  /// A failed deployment never releases its held groups, so the same job gets a new version for another attempt.
+  private func repeatsFailedRelease(_ draft: JobDraft) -> Bool {
+    guard draft.isUnchanged, let job = state.job(draft.job.key), let last = state.latestDeployment(of: job.key) else {
+      return false
+    }
+    return last.isFor(job) && last.status == .failed && !job.specification.order.isEmpty
+  }
+
   private func stored(_ key: JobKey, orElse text: String) throws(JobRejection) -> StoredJob {
     guard let job = state.job(key) else { throw JobRejection(text) }
     return StoredJob(job.definition)
@@ -289,7 +304,11 @@ struct JobAdmitter: Sendable {
     var errors = validationResult.errors + PublicPorts.refusals(of: job) + JobAccess.problems(in: job)
     let onHost = HostNetworkUse(of: job, by: submitter, hasNetwork: hasNetwork, in: state)
     validationResult.warnings += onHost.warnings
-    errors += onHost.errors
+    errors += onHost.errors + GroupOrder.problems(in: job)
+    if hasServerWithoutOrder, !job.isStopped, !GroupOrder(job.groups).isEmpty {
+      errors.append(
+        "\(GroupOrder.afterKey) and \(GroupOrder.endsKey) need a nomadd later than 0.1.0 on every server; upgrade them")
+    }
     // The default identity is accepted by the API whatever its audience, and is recognised by this suffix of its `sub`
     // claim.
     var identities = job.groups.flatMap { $0.tasks }.flatMap { $0.identities }

@@ -53,6 +53,7 @@ public struct Garbage: Sendable {
     }
 
     let keptAllocations = Self.firstWritersOfSameNameVolumes(in: state).union(Self.fallbacks(in: state))
+      .union(Self.doneAllocations(in: state))
     var keptJobs: Set<JobKey> = []
     var failedJobs: Set<JobKey> = []
     var usedEvaluations: Set<EvaluationID?> = []
@@ -168,6 +169,15 @@ public struct Garbage: Sendable {
       kept += newest.values.map(\.id)
     }
     return kept
+  }
+
+  /// For each stored version of a service job, the allocations that keep its ended groups from running again.
+  private static func doneAllocations(in state: StateStore) -> [AllocationID] {
+    var done: [JobKey: [Allocation]] = [:]
+    state.forEachAllocation { if $0.isDone { done[$0.jobKey, default: []].append($0) } }
+    return done.flatMap { key, allocations in
+      state.versions(of: key).flatMap { version in allocations.standing(for: version).map(\.id) }
+    }
   }
 
   /// Of each periodic job that is not stopped, the newest run that has ended by itself.
