@@ -45,10 +45,12 @@ struct LoggedTask: Hashable, Sendable {
     var failing = [LoggedTask]()
     var running = [LoggedTask]()
     var ended = [LoggedTask]()
+    var names: Set<String> = []
     for allocation in all {
-      // A failed allocation stays current until it is replaced or stopped.
+      let isNewest = names.insert(allocation.name).inserted
+      // An allocation that has failed or is done stays current until it is replaced or stopped.
       let isCurrent =
-        !allocation.clientStatus.hasEnded
+        !allocation.clientStatus.hasEnded || (allocation.isDone && isNewest)
         || (allocation.clientStatus == .failed && allocation.nextAllocation == nil && allocation.desiredStatus == .run)
       for (name, state) in allocation.taskStates() where !state.startedAt.isZero {
         guard request.task.isEmpty || name == request.task else { continue }
