@@ -229,6 +229,13 @@ import Workload
     #expect(world.messages.contains { $0.contains(#"No secret block named "s" has the key "none""#) })
   }
 
+  @Test func `a task is not started with the placeholder of a missing item in its environment`() throws {
+    var world = try VaultPlayer(more: [secret, ("Env", ["K": "${secret.s.k}:${secret.s.none}"])])
+    world.run(for: .seconds(1))
+    #expect(world.started.isEmpty)
+    #expect(world.messages.contains { $0.contains("env K needs ${secret.s.none}") })
+  }
+
   @Test func `an artifact waits for the secrets that it may name`() throws {
     var player = try VaultPlayer(more: [secret, ("Artifacts", [["GetterSource": "http://a/${secret.s.n}"]])]).player
     #expect(player.take() == [])

@@ -248,7 +248,7 @@ extension AllocationMachine {
     let meter = WorkMeter()
     defer { remainingBudget -= meter.spent + WorkMeter.processCost }
     do throws(TaskFailure) {
-      if let failure = network.failure ?? services.failure { throw failure }
+      if let failure = network.failure ?? services.failure ?? tasks[index].missingSecret { throw failure }
       out.append(.start(try specification(of: tasks[index], context.host, meter)))
     } catch {
       handle(.failed(error), of: name, at: now, &effects)

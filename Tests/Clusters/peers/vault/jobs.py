@@ -74,12 +74,12 @@ def secret_blocks_fill_env_and_config(region):
     region.vault.ask("one/block", {"a": "one"})
     blocks = "vault {}\n" + secret("v", "vault", "secret/data/block", 'config { engine = "kv_v2" }')
     blocks += secret("o", "vault", "one/block") + secret("n", "nomad", "nomad/jobs/blocks")
-    blocks += 'env { K = "${secret.v.a} ${secret.v.n} ${secret.o.a} ${secret.o.none}" }\n'
+    blocks += 'env { K = "${secret.v.a} ${secret.v.n} ${secret.o.a}" }\n'
     blocks += template('{{ env "K" }}', "local/v")
     task = region.run("blocks", blocks, 'echo "$(cat local/v) $1"', argument="${secret.n.a}")
     task.await_event("Missing: nomad.var.block(nomad/jobs/blocks@default.global)")
     region.server.ask("var/nomad/jobs/blocks", {"Items": {"a": "late"}}, "PUT")
-    expect(task.lines(1), ["two 2 one ${secret.o.none} late"])
+    expect(task.lines(1), ["two 2 one late"])
     region.server.ask("var/nomad/jobs/blocks", {"Items": {"a": "later"}}, "PUT")
     task.restart()
     expect(*task.lines(2))
