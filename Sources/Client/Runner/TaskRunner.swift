@@ -144,6 +144,8 @@ public final class TaskRunner {
   private let images: ImageStore
   /// The blobs of pushed images.
   public var blobs: BlobStore { images.blobs }
+  /// Fetches images ahead of their tasks.
+  public private(set) lazy var prefetcher = ImagePrefetcher(images)
   private let standby: StandbyLogger
   /// Configures tasks to use the client as their name server.
   public let dns: TaskDNS

@@ -58,6 +58,8 @@ extension AgentShell {
       }
       volumeWorkers = workers
       handlers.serve(.volumeWork, with: workers.perform)
+      handlers.serve(.fetchImages, with: runner.prefetcher.fetch)
+      handlers.serve(.resolveImage, with: runner.prefetcher.resolve)
       handlers.serve(.imageWork) { [blobs = runner.blobs] order, answer in blobs.perform(order) { answer(.success($0)) }
       }
       volumes = VolumePlugins(

@@ -444,7 +444,7 @@ struct AgentStart {
       NodeAttribute("cpu.arch", NomadVersion.architecture), NodeAttribute("kernel.name", "linux"),
       NodeAttribute("nomad.version", NomadVersion.client), GroupOrder.attribute,
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
-      NodeAttribute(PushedImage.attribute, NomadVersion.architecture),
+      NodeAttribute(PushedImage.attribute, NomadVersion.architecture), NodeAttribute.fetchesImages,
     ]
     if let boot = HostSystem.bootID { list.append(NodeAttribute(NodeIDTaken.bootAttribute, boot)) }
     return list

@@ -84,6 +84,7 @@ struct TaskPreparation {
     result.memoryMaxMB = allocated.memoryMaxMB
     result.network = network.group
     result.pushedImage = ImageReference(of: task, in: allocation.jobKey.namespace)
+    result.jobIndex = job.jobModifyIndex
     result.labels = labels
     result.ports = resources.ports
     result.publicPorts = publicPorts

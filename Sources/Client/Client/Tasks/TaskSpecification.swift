@@ -48,6 +48,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var config: NameMap<DriverValue> = [:]
   /// The pushed image that replaces the one in `config`.
   public var pushedImage: ImageReference?
+  /// The `jobModifyIndex` of the task's job, by which it finds an image that was fetched for it.
+  public var jobIndex: UInt64 = 0
   /// If set, `config` lacks the keys with expressions, and the I/O layer must replace it with this result.
   public var configWork: ConfigWork?
   /// Those of `HOME`, `LOGNAME` and `USER` that the job has set, and that the task's account must not replace.

@@ -414,8 +414,10 @@ final class DockerTask: DriverTask {
   /// `seccomp` is the content of the seccomp profile that the task names.
   private func findImage(_ config: DockerConfig, seccomp: String?) {
     cancelImage.take()?()
+    let reserved = images.takeReservation(of: specification)
     cancelImage = images.tasks.start { [self] in
-      try await images.provide(config, pushed: specification.pushedImage, in: directory) { [self] text in
+      try await images.provide(config, pushed: specification.pushedImage, reserved: reserved, in: directory) {
+        [self] text in
         if machine.isPreparing { report(.message(text, details: ["image": config.image])) }
       }
     } completion: { [self] result in

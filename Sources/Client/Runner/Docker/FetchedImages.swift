@@ -8,6 +8,7 @@ import Workload
 final class FetchedImages {
   /// The ID of each current task's image, which may have no container yet.
   var held: [TaskID: String] = [:]
+  var reservations = ImageReservations()
   /// By ID, with the names under which the client fetched them.
   private var images: NameMap<(lastUse: Instant, names: [String])> = [:]
   /// A line for each image: its ID and its names, with spaces between them.
@@ -39,7 +40,7 @@ final class FetchedImages {
 
   /// `used` has the image ID of each container.
   func sweep(used: [String]) async throws {
-    for image in used + held.values { recordUse(of: image) }
+    for image in used + held.values + reservations.images(at: engine.loop.now) { recordUse(of: image) }
     guard let delay, !isSweeping else { return }
     isSweeping = true
     defer { isSweeping = false }

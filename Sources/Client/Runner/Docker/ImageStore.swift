@@ -58,16 +58,51 @@ final class ImageStore {
     pulls = ImagePull(engine, tasks)
   }
 
-  /// `emitEvent` receives messages for task events. Throws a `TaskFailure`, unless it is cancelled.
+  /// `emitEvent` receives messages for task events. Throws a `TaskFailure`, unless it is cancelled. There is no
+  /// pull if the name still stands for the ID `reserved`. Without a directory, no archive is loaded.
   func provide(
-    _ config: DockerConfig, pushed: ImageReference? = nil, in directory: TaskDirectory,
+    _ config: DockerConfig, pushed: ImageReference? = nil, reserved: String? = nil, in directory: TaskDirectory?,
     emitEvent: @escaping (String) -> Void
   ) async throws -> LocalImage {
     if let pushed { return try await locks.fetching(Self.tag(of: pushed)) { try await fetch(pushed, emitEvent) } }
-    let image = try await locks.fetching(config.image) { try await fetch(config, in: directory, emitEvent) }
+    let image = try await locks.fetching(config.image) { try await fetch(config, reserved, in: directory, emitEvent) }
     guard image.isPushed else { return image }
     let text = "\(config.image) is a pushed image, which jobs of its namespace use by its name; see 'nomad image list'"
     throw TaskFailure(.driver, text)
+  }
+
+  /// The ID of the image that was fetched ahead of the task's first start; nil if there is none.
+  func takeReservation(of task: TaskSpecification) -> String? {
+    guard task.run == 0 else { return nil }
+    let job = JobKey(namespace: task.labels["namespace"] ?? "", id: task.labels["job_id"] ?? "")
+    let key = ImageReservations.Key(job: job, group: task.labels["task_group_name"] ?? "", task: task.id.task)
+    return garbageCollector.images.reservations.take(for: key, jobIndex: task.jobIndex, at: tasks.loop.now)
+  }
+
+  /// The digest that the image's name stands for in its registry. It is empty if only the engine has the image.
+  func digest(of config: DockerConfig) async throws -> String {
+    let image = DockerImage(config.image)
+    let headers = try await findLogin(for: image, config, settings).headers
+    let path = "/distribution/\(image.name)/json"
+    let answer = try await callback {
+      engine.sendRequest("GET", path, headers: headers, within: .seconds(30), completion: $0).cancel
+    }
+    if let digest = answer.json?["Descriptor"]?["digest"]?.string { return digest }
+    // Podman has no such endpoint, and a pull also says best what is wrong with a name.
+    var config = config
+    config.flags.insert("force_pull")
+    do { _ = try await provide(config, in: nil) { _ in } } catch let failure as TaskFailure {
+      // An image that has come from the registry may be out of date, which must not pass for the newest.
+      guard try await digests(of: image)?.isEmpty == true else { throw failure }
+    }
+    return try await digests(of: image)?.first ?? ""
+  }
+
+  /// The digests under which the engine has pulled the image from its repository; nil if it lacks the image.
+  private func digests(of image: DockerImage) async throws -> [String]? {
+    guard let found = try await engine.response("GET", "/images/\(image.name)/json").json else { return nil }
+    let names = (found["RepoDigests"]?.array ?? []).compactMap(\.string).map(DockerImage.init)
+    return names.filter { $0.repository == image.repository }.map(\.tag)
   }
 
   private static func tag(of image: ImageReference) -> String {
@@ -108,10 +143,12 @@ final class ImageStore {
     }
   }
 
-  private func fetch(_ config: DockerConfig, in directory: TaskDirectory, _ emitEvent: @escaping (String) -> Void)
+  private func fetch(
+    _ config: DockerConfig, _ reserved: String?, in directory: TaskDirectory?, _ emitEvent: @escaping (String) -> Void
+  )
     async throws -> LocalImage
   {
-    guard config.hostArchive.isEmpty else {
+    if let directory, !config.hostArchive.isEmpty {
       return try await locks.turns.run { try await self.load(config.hostArchive, directory)[0] }
     }
     let image = DockerImage(config.image)
@@ -123,8 +160,8 @@ final class ImageStore {
       return true
     }
     let local = try await inspect(image)
-    if let local, isUsable(local) { return local }
-    if archive.isEmpty { return try await pull(image, config, replacing: local, emitEvent) }
+    if let local, local.id == reserved || isUsable(local) { return local }
+    guard let directory, !archive.isEmpty else { return try await pull(image, config, replacing: local, emitEvent) }
     // The engine reports only the name of a loaded image, and any other archive may take that name. So no load begins
     // before the previous one has its image's ID.
     return try await locks.turns.run { [self] in
