@@ -54,7 +54,7 @@ struct DeploymentDiagnostics {
     if failed.wasFailedByHand {
       diagnostic.cause = "An operator marked it as failed."
       diagnostic.severity = .warning
-    } else if let blockingAllocation = observed.blockingAllocation {
+    } else if failed.failureCode != .preparation, let blockingAllocation = observed.blockingAllocation {
       setCause(blockingAllocation, in: &diagnostic)
     } else if failed.failureCode == .progressDeadline {
       diagnostic.cause = "No further instance became healthy within its progress_deadline."

@@ -25,6 +25,8 @@ public protocol SchedulerSnapshot {
   func volumeClaims(of job: JobKey) -> [VolumeClaim]
   /// A CSI volume with its plugin; nil if such volumes are not to be checked.
   func csiOffer(_ key: ScopedName) -> CSIOffer?
+  /// Nil if releases begin without preparation, as in a dry run.
+  var releaseNeeds: (any ReleaseNeeds)? { get }
 }
 
 extension SchedulerSnapshot {
@@ -32,4 +34,6 @@ extension SchedulerSnapshot {
   public var isDryRun: Bool { false }
   /// By default there are no CSI volumes.
   public func csiOffer(_ key: ScopedName) -> CSIOffer? { CSIOffer() }
+  /// By default nothing is prepared.
+  public var releaseNeeds: (any ReleaseNeeds)? { nil }
 }

@@ -47,6 +47,8 @@ public struct Plan: Hashable, Sendable {
   /// A newly created deployment.
   public var deployment: Deployment?
   public var deploymentUpdates: [DeploymentUpdate] = []
+  /// What the deployment of `evaluation` waits for before it changes anything.
+  public var preparation: ReleasePreparation?
   /// Follow-up evaluations, blocked or delayed, and earlier ones that are canceled.
   public var followUps: [Evaluation] = []
   /// One evaluation for each job that loses allocations to preemption.

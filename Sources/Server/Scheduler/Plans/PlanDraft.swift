@@ -12,6 +12,8 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
   var random: RandomSource
   /// The deployment that new and changed allocations belong to.
   var deploymentID: DeploymentID?
+  /// By allocation name, the nodes that have fetched the images of that deployment.
+  var preparedNodes: [String: RecordID<NodeProfile>] = [:]
   /// The cached searches of the current group.
   private var searches: [SearchKey: PlacementSearch] = [:]
   /// The highest cost of one placement in this group. That is nearly always the first, which builds the search.
@@ -279,8 +281,11 @@ struct PlanDraft<Snapshot: SchedulerSnapshot> {
     .Choice?
   {
     if let slot = request.slot { return search.scoreSingleNode(slot, in: fleet) }
-    return search.scoreSingleNode(stickySlot(request, group), in: fleet)
-      ?? search.best(avoiding: failedSlots(request), withRunnersUp: plan.placed.count < Self.fullMetricsMax, in: fleet)
+    if let sticky = search.scoreSingleNode(stickySlot(request, group), in: fleet) { return sticky }
+    let hasRunnersUp = plan.placed.count < Self.fullMetricsMax
+    let best = search.best(avoiding: failedSlots(request), withRunnersUp: hasRunnersUp, in: fleet)
+    guard let prepared = preparedSlot(request), prepared != best?.slot else { return best }
+    return search.scoreSingleNode(prepared, in: fleet) ?? best
   }
 
   /// Preempts lower-priority allocations, if enabled.

@@ -18,7 +18,8 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
   mutating func run() {
     guard let job = draft.plan.job ?? allocations.first?.job else { return draft.finish([:], [:], groups: []) }
     let isStopped = draft.plan.job == nil || job.isStopped
-    var deployments = DeploymentPlan(job, draft.snapshot.latestDeployment(of: job.key), isStopped: isStopped)
+    let latest = draft.snapshot.latestDeployment(of: job.key).flatMap { $0.isRetried(by: evaluation) ? nil : $0 }
+    var deployments = DeploymentPlan(job, latest, isStopped: isStopped)
     let classifier = AllocationClassifier(job, allocations, deployments.current, draft)
     let groups = isStopped ? [] : job.groups
     for allocation in allocations { draft.recordExisting(allocation) }
@@ -26,6 +27,8 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     var budget = PlacementBudget()
     lazy var updated = classifier.tallyOfUpdated(allocations, in: draft.fleet.fleet)
     let isFirst = !allocations.contains { $0.job?.version == job.version && $0.job?.createIndex == job.createIndex }
+    let preparation = isFirst && !isStopped ? ReleasePreparation(allocations, classifier, draft) : nil
+    let isFrozen = preparation != nil
     var order = ReleaseOrder(classifier, isFirstPass: isFirst)
     let (ordered, cyclic) = classifier.order.sorted(groups)
     let reconcilers = allGroups(ordered + cyclic).map { group in
@@ -35,7 +38,8 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
       let isHeld = !draft.snapshot.isDryRun && (awaitsFormerRun || order.holds(group.name))
       lazy var requirements = FeasibilityChecker(group, of: job)
       // The closure tells whether an allocation's node still meets the group's constraints.
-      let reconciler = GroupReconciler(group, own, classifier, budget: budget, isHeld: isHeld) { allocation in
+      let reconciler = GroupReconciler(group, own, classifier, budget: budget, isHeld: isHeld, isFrozen: isFrozen) {
+        allocation in
         // Once the work budget is exceeded the allocation keeps running, because no replacement is placed either.
         guard let slot = draft.slot(of: allocation), draft.work.admit(requirements.totalCost) else { return false }
         let lengthCost = requirements.lengthCost(at: [slot], in: draft.fleet.fleet)
@@ -56,6 +60,7 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
           isUpdating: $0.desiredCanaries > 0 || $0.isRolling, waitsFor: order.waitsFor($0.group.name))
       },
       priority: evaluation.priority, at: draft.now, using: &draft.random, isFirst: isFirst)
+    draft.preparedNodes = draft.deploymentID.flatMap { draft.snapshot.releaseNeeds?.preparedNodes(of: $0) } ?? [:]
     // Stops come first, so that all groups can use the freed capacity.
     for reconciler in reconcilers {
       for (allocation, action) in reconciler.actions { apply(action, allocation, classifier) }
@@ -67,6 +72,10 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     }
     deployments.finish(isIdle: draft.plan.placed.isEmpty && !reconcilers.contains(where: \.hasPendingUpdates))
     draft.plan.deployment = deployments.created
+    if draft.deploymentID != nil { draft.plan.preparation = preparation }
+    if preparation?.images.isEmpty == false {
+      draft.plan.deployment?.statusDescription = Deployment.preparingDescription
+    }
     draft.plan.deploymentUpdates = deployments.updates
     draft.finish(updates, queued, groups: groups)
   }

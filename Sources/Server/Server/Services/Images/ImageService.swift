@@ -138,6 +138,12 @@ struct ImageService: Service {
 
   private static let deleted = RequestError.coded(404, "the cluster no longer has this build; push it again")
 
+  /// Lets nodes read the images of a namespace in which they have no allocation yet, for `NodeCall.fetchImages`.
+  mutating func allowReading(_ namespace: String, on nodes: [NodeID], _ core: ServerCore) {
+    if nodes.contains(where: { holders.nodes[$0] == nil }) { holders.refresh(from: core.replica.state) }
+    for node in nodes { holders.nodes[node]?.namespaces.insert(namespace) }
+  }
+
   /// `Nomadd.UploadImage` and `Nomadd.ReadImage`.
   mutating func transfer(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws

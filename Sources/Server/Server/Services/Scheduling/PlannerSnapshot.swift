@@ -11,6 +11,7 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
   let state: StateStore
   var fleet: Fleet
   let settings: SchedulerSettings
+  var needs: StoredReleaseNeeds?
   /// Nodes whose changes are not in `fleet`.
   private let staleNodes: Set<NodeID>
 
@@ -29,6 +30,7 @@ struct PlannerSnapshot: SchedulerSnapshot, Sendable {
   }
 
   var index: UInt64 { state.lastIndex }
+  var releaseNeeds: (any ReleaseNeeds)? { needs }
   func job(_ key: JobKey) -> Job? { state.job(key) }
   func versions(of job: JobKey) -> [Job] { state.versions(of: job) }
   func allocations(of job: JobKey) -> [Allocation] { state.allocations(of: job) }

@@ -23,6 +23,7 @@ struct PlanningService: Service {
 
   private var broker = EvaluationBroker()
   private var deployments = DeploymentWatcher()
+  var preparer = ReleasePreparer()
   private var drainer = NodeDrainer()
   private var periodic = PeriodicDispatcher()
   private var collector = GarbageCollector()
@@ -121,7 +122,7 @@ struct PlanningService: Service {
       guard let allocation = core.replica.state.allocation(id) else { continue }
       deployments.allocationChanged(allocation, at: core.now.wall)
     }
-    let jobs = systemJobs.union(restore.strandedJobs)
+    let jobs = systemJobs.union(restore.strandedJobs).union(ReleasePreparer.inherited(from: core.replica.state))
     EvaluationBroker.write(evaluations(of: jobs, core, &effects.random), &core, &effects)
   }
 
@@ -168,7 +169,9 @@ struct PlanningService: Service {
         broker.allocationChanged(from: old, to: new)
         // The node of a new allocation may have gone down during planning.
         if old == nil, let new, core.replica.state.isStranded(new) { stranded.insert(new.jobKey) }
-      case .deployment(let id): deployments.deploymentChanged(id, core.replica.state.deployment(id), at: core.now.wall)
+      case .deployment(let id):
+        preparer.deploymentChanged(id, core.replica.state.deployment(id))
+        deployments.deploymentChanged(id, core.replica.state.deployment(id), at: core.now.wall)
       }
     }
     // Nodes come last, because a node that is new to the fleet is added with all its allocations.
@@ -242,6 +245,7 @@ struct PlanningService: Service {
       core.activity.plannerIdle()
       if beginRestore(&core, &effects) { continue }
       if beginBatch(&core, &effects) { continue }
+      if carryOut(preparer.step(&core, &effects), &core, &effects) { continue }
       if carryOut(deployments.step(&core, &effects), &core, &effects) { continue }
       if carryOut(periodic.stepOrYield(&core, &effects), &core, &effects) { continue }
       if carryOut(collector.step(clock, core), &core, &effects) { continue }
@@ -277,7 +281,8 @@ struct PlanningService: Service {
     consider(drainer.deadline)
     consider(periodic.deadline)
     let now = core.now
-    return earliest(collector.deadline, first.map { now.instant + max(.milliseconds(1), $0 - now.wall) })
+    let timers = earliest(collector.deadline, preparer.deadline)
+    return earliest(timers, first.map { now.instant + max(.milliseconds(1), $0 - now.wall) })
   }
 
   // MARK: Work off the loop
@@ -296,7 +301,8 @@ struct PlanningService: Service {
     let seed = beginOffLoopStep(&effects.random)
     let task = PlanningWork.Task.evaluations(
       evaluations, allocationsPerWrite: core.configuration.allocationsPerWrite, region: core.configuration.region.name)
-    let snapshot = PlannerSnapshot(core.replica.state, nodes.fleet)
+    var snapshot = PlannerSnapshot(core.replica.state, nodes.fleet)
+    snapshot.needs = preparer.needs(core)
     PlanningWork(
       task: task, snapshot: snapshot, now: core.now.wall, seed: seed, issuer: core.configuration.identityIssuer,
       hasACLs: core.configuration.acl.isEnabled, storesIdentities: core.region.directory.storesIdentities
@@ -367,6 +373,7 @@ struct PlanningService: Service {
     case .batch(let batch, let seed):
       guard case .offLoop(seed) = stage else { return }
       broker.batchPlanned(batch, &core, &effects)
+      for (id, _, preparation) in batch.preparations { preparer.adopt(preparation, of: id, at: core.now.instant) }
       unwritten = batch.writes
       setsClientStatus = batch.setsClientStatus
       writeMore(&core, &effects)

@@ -32,6 +32,12 @@ public struct PlanningWork: Sendable {
 
   func begin(_ core: inout ServerCore) {
     core.offLoop("plan", in: .planning, { carryOut() }) { server, outcome, effects in
+      if case .batch(let batch, _) = outcome {
+        for (_, namespace, preparation) in batch.preparations {
+          let readers = preparation.images.filter { $0.value.contains { !$0.pushedDigest.isEmpty } }
+          server.images.allowReading(namespace, on: readers.keys.map { NodeID($0) }, server.core)
+        }
+      }
       server.planning.planned(outcome, &server.core, &effects)
     }
   }
@@ -92,11 +98,15 @@ public struct PlanBatch: Sendable {
   /// The sum of `Plan.work`.
   var work = 0
   var stillBlocked: [Evaluation] = []
+  var preparations: [(deployment: DeploymentID, namespace: String, preparation: ReleasePreparation)] = []
   /// Why groups could not be placed, for the server's log.
   var placementFailures: [(job: JobKey, answer: PlacementFailure)] = []
 
   mutating func add(_ plan: Plan, at now: WallTime) {
     work += plan.work
+    if let preparation = plan.preparation, let id = plan.evaluation.deploymentID {
+      preparations.append((id, plan.evaluation.jobKey.namespace, preparation))
+    }
     guard !plan.isNoOp else { return stillBlocked.append(plan.evaluation) }
     if plan.stopped.contains(where: { $0.clientStatus != nil }) { setsClientStatus = true }
     if plan.updated.contains(where: { $0.clientStatus == .unknown }) { setsClientStatus = true }
