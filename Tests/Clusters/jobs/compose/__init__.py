@@ -33,9 +33,9 @@ def compare(host, options, name, port=8080, preparation=""):
         return host.run(f"cd {name}\n{command}", status)
 
     expect_in(run("nomad job run compose.yaml", 1), "nomad deploy")
-    if (host.root / name / "Dockerfile").exists():
+    if name == "shop":
         # Compose itself would need buildx.
-        run(f"docker build -t $(../docker-compose config --images | grep -m 1 ^{name}) .")
+        run("docker build -t shop:1 app")
     run("../docker-compose up --detach")
     expected = answers(host, port)
     expect_in(expected[1], "visitor 42")
