@@ -10,7 +10,7 @@ License: MIT
 AutoReqProv: no
 Requires: glibc >= 2.34, systemd, tzdata, util-linux
 Recommends: bsdtar, ca-certificates, containernetworking-plugins, curl, git-core, iptables-nft
-Recommends: iproute, nftables, restic, rsync, wireguard-tools
+Recommends: iproute, nftables, restic, rsync, wireguard-tools, xfsprogs
 Suggests: podman, runc
 Conflicts: nomad
 

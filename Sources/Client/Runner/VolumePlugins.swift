@@ -73,8 +73,11 @@ public final class VolumePlugins {
         in: .disk, { [volumes] in Self.make(volume, in: volumes, formerPath: directive.formerPath) },
         completion: completion)
     case (.delete, "mkdir"):
+      let image = VolumeDirectories(parent: volumes, id: volume.id).image
       deletions.enqueue { [self] in
         loop.submitWork(in: .bulk) { () -> VolumeOutcome in
+          image.remove()
+          if image.exists { return .failure("cannot remove all files in \(image.directory)") }
           HostSystem.removeTree(path)
           return FileTree.status(path) == nil ? .done(volume) : .failure("cannot remove all files in \(path)")
         } completion: { [self] in
@@ -115,6 +118,8 @@ public final class VolumePlugins {
 
   /// Creates the volume's directory. An existing directory is left unchanged. A volume that has had a directory gets
   /// no new one, because its tasks would start without their data, as when a disk is not mounted.
+  ///
+  /// A new volume with a capacity gets a `VolumeImage`. That is mounted, and grows to `bytesMax` if `bytes` is 0.
   static func make(_ volume: HostVolumeConfig, in parent: String, formerPath: String?) -> VolumeOutcome {
     // The defaults. An ID of `.max` is -1 to `chown`, which leaves the owner or group unchanged.
     var numbers: [String: UInt32] = ["mode": 0o700, "uid": .max, "gid": .max]
@@ -131,20 +136,38 @@ public final class VolumePlugins {
     var made = volume
     made.path = "\(parent)/\(volume.id)"
     made.bytes = 0
-    if FileTree.isDirectory(made.path) { return .done(made) }
-    if let formerPath {
-      let remedy = formerPath == made.path ? "mount its disk or put it back" : "move \(formerPath) there"
-      return .failure("the volume's directory \(made.path) is missing; \(remedy), or create it to start without data")
+    let directories = VolumeDirectories(parent: parent, id: volume.id)
+    let image = directories.image
+    func makeData(at path: String) throws {
+      guard unsafe mkdir(path, 0o700) == 0, unsafe chown(path, numbers["uid"] ?? .max, numbers["gid"] ?? .max) == 0,
+        unsafe chmod(path, numbers["mode"] ?? 0o700) == 0
+      else {
+        defer { unsafe rmdir(path) }
+        throw VolumeFailure("cannot create \(path): \(lastError)")
+      }
     }
-    makeDirectories(parent)
-    guard unsafe mkdir(made.path, 0o700) == 0,
-      unsafe chown(made.path, numbers["uid"] ?? .max, numbers["gid"] ?? .max) == 0,
-      unsafe chmod(made.path, numbers["mode"] ?? 0o700) == 0
-    else {
-      defer { unsafe rmdir(made.path) }
-      return .failure("cannot create \(made.path): \(lastError)")
+    do {
+      let isNew = !image.exists && !FileTree.isDirectory(made.path)
+      if isNew, let formerPath {
+        if volume.bytes > 0 {
+          return .failure("\(image.directory) is missing; mount its disk, put it back, or restore a backup")
+        }
+        let remedy = formerPath == made.path ? "mount its disk or put it back" : "move \(formerPath) there"
+        return .failure("the volume's directory \(made.path) is missing; \(remedy), or create it to start without data")
+      }
+      if isNew {
+        makeDirectories(parent)
+        try volume.bytesMax > 0 ? directories.createImage(for: volume, makeData: makeData) : makeData(at: made.path)
+      }
+      guard image.exists else { return .done(made) }
+      try image.attach()
+      if !isNew, volume.bytes == 0, volume.bytesMax > image.capacity ?? 0 { try image.grow(to: volume.bytesMax) }
+      made.path = image.data
+      made.bytes = image.capacity ?? volume.bytes
+      return .done(made)
+    } catch {
+      return .failure("\(error)")
     }
-    return .done(made)
   }
 
   /// Errors are ignored here, and surface when the directory is used.

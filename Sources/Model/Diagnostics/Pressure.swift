@@ -110,7 +110,8 @@ public struct Pressure: Hashable, Sendable {
       "The file system with its allocations has used \($0) of its \(lacksInodes ? "inodes" : "space"). "
         + "On a full disk tasks can neither write nor start."
     }
-    addFull(.volume, "The volume \(volumeName)", remedy: "Delete files there, or enlarge that file system.") {
+    let volumeRemedy = "Delete files there, or enlarge that file system. 'nomad volume grow' raises a capacity."
+    addFull(.volume, "The volume \(volumeName)", remedy: volumeRemedy) {
       "Its file system has used \($0) of its space or its inodes."
     }
     let imageRemedy = "Delete unused images, as with 'docker image prune -a', or enlarge that file system."

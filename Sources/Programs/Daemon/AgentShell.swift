@@ -178,8 +178,14 @@ final class AgentShell: LoopDelegate {
     loop.submitWork(in: .outside) {
       () -> (volumes: [(name: String, disk: HostStatistics.Disk)], engine: HostStatistics.Disk?) in
       func measure(_ path: String) -> HostStatistics.Disk? { HostStatistics.disk(device: "", mountPoint: path) }
-      let disks: [(name: String, disk: HostStatistics.Disk)] = volumes.compactMap { name, path in
-        measure(path).map { (name, $0) }
+      var disks: [(name: String, disk: HostStatistics.Disk)] = []
+      for (name, path) in volumes {
+        guard var disk = measure(path) else { continue }
+        // The file system counts its padding as used.
+        if let capacity = VolumeImage.capacity(ofVolumeAt: path) {
+          disk.used = capacity - min(capacity, disk.available)
+        }
+        disks.append((name, disk))
       }
       return (disks, findDockerDirectory?().flatMap(measure))
     } completion: { [unowned self] measured in

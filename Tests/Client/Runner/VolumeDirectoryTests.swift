@@ -19,4 +19,37 @@ import Workload
     #expect(VolumePlugins.make(volume, in: parent, formerPath: nil) == .done(volume))
     for path in formerPaths { #expect(VolumePlugins.make(volume, in: parent, formerPath: path) == .done(volume)) }
   }
+
+  private func withVolume(capacity: Int64, _ body: (HostVolumeConfig, VolumeDirectories) -> Void) {
+    let parent = NSTemporaryDirectory() + "/volumes-\(UUID().uuidString.prefix(8))"
+    defer { try? FileManager.default.removeItem(atPath: parent) }
+    var volume = HostVolumeConfig()
+    volume.id = "77777777-2222-4333-8444-555555555555"
+    volume.path = "\(parent)/\(volume.id)"
+    volume.bytesMax = capacity
+    body(volume, VolumeDirectories(parent: parent, id: volume.id))
+  }
+
+  @Test(arguments: [1, 1 << 50, Int64.max]) func `a capacity that cannot be had is refused by name`(bytes: Int64) {
+    withVolume(capacity: bytes) { volume, directories in
+      let outcome = VolumePlugins.make(volume, in: directories.parent, formerPath: nil)
+      #expect("\(outcome)".contains("leave out capacity_min and capacity_max"))
+      #expect(FileTree.names(in: directories.parent).isEmpty)
+    }
+  }
+
+  @Test func `a folder stays a folder, and reports no capacity`() {
+    withVolume(capacity: 1 << 30) { volume, directories in
+      VolumePlugins.makeDirectories(directories.home)
+      #expect(VolumePlugins.make(volume, in: directories.parent, formerPath: volume.path) == .done(volume))
+    }
+  }
+
+  @Test func `a bare mount point is never offered`() {
+    withVolume(capacity: 1 << 30) { volume, directories in
+      VolumePlugins.makeDirectories(directories.image.data)
+      let outcome = VolumePlugins.make(volume, in: directories.parent, formerPath: directories.image.data)
+      #expect("\(outcome)".contains("mount has failed"))
+    }
+  }
 }

@@ -184,6 +184,7 @@ struct HostVolumes: Sendable {
     case .reply(let bytes):
       let progress = try? VolumeProgress(decoding: bytes.bytes)
       volume.path = progress?.path ?? ""
+      volume.bytes = progress?.result?.bytes ?? 0
       conclude(volume.id, progress == nil ? .failure("the answer cannot be read") : .done(volume), &core, &effects)
     }
     return true

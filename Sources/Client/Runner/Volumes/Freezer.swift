@@ -39,7 +39,10 @@ struct Freezer {
 
   /// Runs `body` while the tasks are frozen, and returns the length of the pause. Throws unless they were frozen until
   /// its end. `body` gets a function that throws when the time is up. A task that was paused before stays paused.
-  func freeze(within limit: Interval, _ body: (@escaping () throws -> Void) throws -> Void) throws -> Interval {
+  /// `remedy` goes before the advice to allow a longer pause.
+  func freeze(within limit: Interval, remedy: String, _ body: (@escaping () throws -> Void) throws -> Void) throws
+    -> Interval
+  {
     guard !groups.isEmpty else {
       try body {}
       return .zero
@@ -57,7 +60,7 @@ struct Freezer {
     let checkTime = {
       guard Loop.monotonicNow() - began >= limit else { return }
       throw VolumeFailure(
-        "the last changes were not copied within a pause of \(GoDuration.text(limit)); raise -max-pause of "
+        "the last changes were not copied within a pause of \(GoDuration.text(limit)); \(remedy)raise -max-pause of "
           + "'nomad volume backup enable'")
     }
     while !groups.allSatisfy(Self.isFrozen) {

@@ -24,10 +24,10 @@ extension ProgramCall {
   }
 
   /// It asks no shell, because a server's systemd unit allows none.
-  static func require(_ program: String) throws {
+  static func require(_ program: String, package: String? = nil) throws {
     let path = unsafe getenv("PATH").map { unsafe String(cString: $0) } ?? "/usr/bin:/bin"
     if path.split(separator: ":").contains(where: { unsafe access("\($0)/\(program)", F_OK) == 0 }) { return }
-    throw VolumeFailure("\(program) is not installed; install the package \(program)")
+    throw VolumeFailure("\(program) is not installed; install the package \(package ?? program)")
   }
 }
 
@@ -124,8 +124,10 @@ public struct Restic {
     return snapshot
   }
 
-  /// Removes snapshots with their data. Those that are gone already are skipped.
-  public func forget(_ snapshots: [String]) throws {
+  /// Removes snapshots with their data. Those that are gone already are skipped. It also removes those of
+  /// `saveUnfinished`, so no backup may be under way.
+  public func forget(_ expired: [String]) throws {
+    let snapshots = try expired + self.snapshots(host: Self.unfinishedHost, within: .minutes(10)).map(\.id)
     if !snapshots.isEmpty { try run(["forget", "--prune", "--quiet"] + snapshots) }
   }
 
@@ -136,16 +138,35 @@ public struct Restic {
   }
 
   /// Every exit code but 0 is a failure, although restic leaves an incomplete snapshot with 3.
-  func save(_ arguments: [String], input: Int32 = -1, verifies: Bool) throws -> VolumeSnapshot {
-    let lines = try run(["backup", "--json", "--quiet", "--force"] + arguments, input: input).split(separator: "\n")
-    guard let summary = lines.last(where: { $0.contains(#""snapshot_id""#) }),
-      let id = try JSONValue(parsing: Array(summary.drop { $0 != "{" }.utf8))["snapshot_id"]?.string
-    else { throw VolumeFailure("restic has named no snapshot; install version 0.14 or later") }
-    if verifies { try requireSuccess(attempt(["dump", "--no-lock", id, "/"], output: -1)) }
+  /// With a `parent`, it skips the files whose times are as in that snapshot.
+  func save(_ arguments: [String], input: Int32 = -1, after parent: String? = nil, verifies: Bool) throws
+    -> VolumeSnapshot
+  {
+    let base = parent.map { ["--parent", $0] } ?? ["--force"]
+    let id = try Self.snapshotID(in: run(["backup", "--json", "--quiet"] + base + arguments, input: input))
+    if verifies { try verify(id) }
     var snapshot = VolumeSnapshot()
     snapshot.id = id
     snapshot.isVerified = verifies
     return snapshot
+  }
+
+  /// Saves a directory that is being written to, and returns the ID of a snapshot that is good only as a parent.
+  func saveUnfinished(_ path: String) throws -> String {
+    let words = ["backup", "--json", "--quiet", "--force", "--host", Self.unfinishedHost, path]
+    return try Self.snapshotID(in: run(words, mayMissFiles: true))
+  }
+
+  private static let unfinishedHost = "unfinished"
+
+  /// Reads a snapshot back.
+  func verify(_ id: String) throws { try requireSuccess(attempt(["dump", "--no-lock", id, "/"], output: -1)) }
+
+  private static func snapshotID(in output: String) throws -> String {
+    guard let summary = output.split(separator: "\n").last(where: { $0.contains(#""snapshot_id""#) }),
+      let id = try JSONValue(parsing: Array(summary.drop { $0 != "{" }.utf8))["snapshot_id"]?.string
+    else { throw VolumeFailure("restic has named no snapshot; install version 0.14 or later") }
+    return id
   }
 
   /// It takes no lock, so that a repository which is locked or read-only still serves in an emergency.
@@ -155,14 +176,14 @@ public struct Restic {
   }
 
   @discardableResult
-  private func run(_ arguments: [String], input: Int32 = -1) throws -> String {
+  private func run(_ arguments: [String], input: Int32 = -1, mayMissFiles: Bool = false) throws -> String {
     var result = try attempt(arguments, input: input)
     // `unlock` removes only the locks of processes that have ended.
     if !result.isSuccess, result.errors.contains("already locked"), try attempt(["unlock"]).isSuccess {
       if input >= 0 { lseek(input, 0, SEEK_SET) }
       result = try attempt(arguments, input: input)
     }
-    try requireSuccess(result)
+    if !mayMissFiles || result.exitCode != 3 { try requireSuccess(result) }
     return result.errors
   }
 

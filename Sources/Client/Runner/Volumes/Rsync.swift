@@ -20,6 +20,14 @@ struct Rsync {
     return now
   }
 
+  /// The size of a directory, and the result of `markTime`.
+  func measure(_ source: String) throws -> VolumeSnapshot {
+    var found = VolumeSnapshot()
+    found.bytes = Int64(FileTree.occupiedBytes(BytePath(source), without: []))
+    found.time = try markTime(in: source)
+    return found
+  }
+
   func flush(_ path: String) throws {
     let sync = try ProgramCall(tool: ["sync", "--file-system", path], check: check)
     guard sync.isSuccess else { throw VolumeFailure("cannot write to the disk (\(sync.reason)); check it") }
@@ -33,12 +41,38 @@ struct Rsync {
     try run(pass, ["rsync"] + Self.options(pass) + selection + [source + "/", destination + "/"])
   }
 
+  /// Tries to clone one file into `scratch`.
+  func canClone(from source: String) throws -> Bool {
+    let probe = scratch + "/probe"
+    defer { unsafe unlink(probe) }
+    let cloneOne = ["(", "-exec"] + Self.cloning + ["{}", probe, ";", ",", "-quit", ")"]
+    _ = try ProgramCall(tool: ["find", source, "-type", "f", "-size", "+8"] + cloneOne, check: check)
+    return FileTree.status(probe)?.st_size ?? 0 > 0
+  }
+
+  /// Stands in for the live pass. Files may change or vanish meanwhile; a later pass gets them, or fails.
+  func clone(from source: String, to destination: String) throws {
+    _ = try ProgramCall(tool: Self.cloning + [source, destination], check: check)
+  }
+
+  private static let cloning = ["cp", "--archive", "--reflink=always", "--no-target-directory"]
+
+  /// Gives the changed files a new ctime, so that restic reads them again. A second write through `mmap` does not.
+  func touchChanges(in source: String, since: WallTime) throws {
+    _ = try selectFiles(for: .changed, in: source, since: since)
+    let touch = try ProgramCall(tool: forEachChange(in: source) + ["touch", "-a", "--no-dereference"], check: check)
+    guard touch.isSuccess else { throw VolumeFailure("cannot mark the changed files (\(touch.reason.prefix(300)))") }
+  }
+
+  private func forEachChange(in source: String) -> [String] {
+    ["env", "--chdir", source, "xargs", "--null", "--no-run-if-empty", "--arg-file", changeList]
+  }
+
   /// Takes less than half the time of rsync, which pipes each byte between two processes. Returns false if rsync is
   /// needed after all, as when a file has replaced a directory.
   private func copyChangesInKernel(from source: String, to destination: String) throws -> Bool {
-    let forEachChange = ["env", "--chdir", source, "xargs", "--null", "--no-run-if-empty", "--arg-file", changeList]
-    let copy = ["cp", "--archive", "--parents", "--remove-destination", "--reflink=auto"]
-    return try ProgramCall(tool: forEachChange + copy + ["--target-directory", destination], check: check).isSuccess
+    let copy = ["cp", "--archive", "--parents", "--remove-destination", "--reflink=auto", "--target-directory"]
+    return try ProgramCall(tool: forEachChange(in: source) + copy + [destination], check: check).isSuccess
   }
 
   // MARK: Between hosts

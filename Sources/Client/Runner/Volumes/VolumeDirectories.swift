@@ -13,6 +13,10 @@ struct VolumeDirectories: Sendable {
   static func work(in parent: String) -> String { parent + "/.work" }
 
   var home: String { "\(parent)/\(id)" }
+  /// Takes the place of `home` for a volume with a capacity. No task can make a directory of this name.
+  var image: VolumeImage { VolumeImage(directory: home + ".xfs") }
+  /// Takes the place of `copy` likewise.
+  var newImage: VolumeImage { VolumeImage(directory: scratch + "/xfs") }
   /// Only the agent can enter it.
   var scratch: String { "\(Self.work(in: parent))/\(id)" }
   /// The copy that is being made. Snapshots have this name as their top, which keeps the volume's own owner and mode.
@@ -22,30 +26,76 @@ struct VolumeDirectories: Sendable {
 
   /// Makes the operation's copy the volume's directory.
   func adopt(operation: String) throws -> VolumeProgress {
-    guard FileBytes.read(receipt) == operation, FileTree.isDirectory(copy) else {
+    let capacity = newImage.capacity
+    let (source, target) = capacity == nil ? (copy, home) : (newImage.directory, image.directory)
+    guard FileBytes.read(receipt) == operation, FileTree.isDirectory(source) else {
       throw VolumeFailure("the new copy is no longer there; try again")
     }
+    defer { newImage.detach() }
+    if capacity != nil { try newImage.attach() }
+    let former = current
     var progress = try retire()
-    guard unsafe rename(copy, home) == 0 else {
-      defer { unsafe rename(progress.formerPath, home) }
-      throw VolumeFailure(cannot: "rename \(copy)")
+    do {
+      if let capacity { try newImage.reserve(for: capacity) }
+      guard unsafe rename(source, target) == 0 else { throw VolumeFailure(cannot: "rename \(source)") }
+    } catch {
+      if unsafe rename(progress.formerPath, former) == 0, let capacity = image.capacity {
+        newImage.remove()
+        try image.attach()
+        try image.reserve(for: capacity)
+      }
+      throw error
     }
+    try flush()
+    HostSystem.removeTree(scratch)
+    progress.path = capacity == nil ? home : image.data
+    progress.result?.bytes = capacity ?? 0
+    return progress
+  }
+
+  /// Makes `image`, with `capacity_max` if that fits the disk, or else with `capacity_min`. `makeData` must create the
+  /// directory at its argument.
+  func createImage(for volume: HostVolumeConfig, makeData: (String) throws -> Void) throws {
+    let room = DiskRoom(path: parent)
+    defer {
+      newImage.detach()
+      HostSystem.removeTree(scratch)
+    }
+    do {
+      let takesMax = try room.fits(VolumeImage.fileBytes(for: volume.bytesMax)) || volume.bytesMin == 0
+      let capacity = takesMax ? volume.bytesMax : volume.bytesMin
+      try room.require(VolumeImage.fileBytes(for: capacity), for: "the capacity")
+      try newImage.format(for: capacity)
+      try newImage.reserve(for: capacity)
+      try makeData(newImage.data)
+      try newImage.limit(to: capacity)
+    } catch {
+      throw VolumeFailure("\(error), or leave out capacity_min and capacity_max for a folder without a limit")
+    }
+    guard unsafe rename(newImage.directory, image.directory) == 0 else {
+      throw VolumeFailure(cannot: "rename \(newImage.directory)")
+    }
+    try flush()
+  }
+
+  private var current: String { image.exists ? image.directory : home }
+
+  private func flush() throws {
     let directory = unsafe open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     defer { close(directory) }
     guard fsync(directory) == 0 else { throw VolumeFailure(cannot: "write \(parent)") }
-    HostSystem.removeTree(scratch)
-    progress.path = home
-    return progress
   }
 
   /// Gives the volume's directory, if there is one, a name under which nothing uses it.
   func retire() throws -> VolumeProgress {
     var progress = VolumeProgress()
     progress.result = VolumeSnapshot()
-    guard FileTree.status(home) != nil else { return progress }
+    guard FileTree.status(current) != nil else { return progress }
+    let isImage = image.exists
     let last = FileTree.numbers(in: parent, after: id + ".former-").last ?? 0
     progress.formerPath = "\(home).former-\(last + 1)"
-    guard unsafe rename(home, progress.formerPath) == 0 else { throw VolumeFailure(cannot: "rename \(home)") }
+    guard unsafe rename(current, progress.formerPath) == 0 else { throw VolumeFailure(cannot: "rename \(home)") }
+    if isImage { VolumeImage(directory: progress.formerPath).detach(shrinking: true) }
     return progress
   }
 }

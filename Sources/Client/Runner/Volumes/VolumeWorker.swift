@@ -49,8 +49,6 @@ public struct VolumeWorker {
   private let directories: VolumeDirectories
 
   static let subcommand = "volume-worker"
-  /// The space that a copy must leave to the tasks on the same disk.
-  private static let reservedBytes: Int64 = 256 << 20
 
   /// Returns the exit code.
   public static func run(_ arguments: [String]) -> Int32 {
@@ -60,7 +58,7 @@ public struct VolumeWorker {
       guard let parent = arguments.first else { throw VolumeFailure("this command is for internal use by the agent") }
       let order = try VolumeOrder(workerLine: receiveLine())
       VolumePlugins.makeDirectories(VolumeDirectories.work(in: parent))
-      let directories = VolumeDirectories(parent: try resolve(parent), id: order.volume.id)
+      let directories = VolumeDirectories(parent: try VolumeScratch.resolve(parent), id: order.volume.id)
       message.result = try VolumeWorker(order: order, directories: directories).work()
     } catch {
       message = VolumeWorkerMessage(kind: .failed, texts: ["\(error)"])
@@ -70,31 +68,21 @@ public struct VolumeWorker {
 
   private func work() throws -> VolumeSnapshot {
     guard HostSystem.enterOwnMounts() else { throw VolumeFailure("copying a volume needs a client that runs as root") }
-    // A cancelled worker may still be cleaning up. The lock ends with this process.
-    let lock = unsafe open(directories.scratch + ".lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
-    guard lock >= 0, flock(lock, LOCK_EX) == 0 else { throw VolumeFailure(cannot: "write to \(directories.parent)") }
-    try Self.requireAgent()
-    HostSystem.removeTree(order.verb == .receive ? directories.receipt : directories.scratch)
-    VolumePlugins.makeDirectories(directories.scratch)
+    let scratch = try VolumeScratch(directories, resumes: order.verb == .receive, check: Self.requireAgent)
     var keepsCopy = false
-    defer {
-      HostSystem.unmount(directories.scratch)
-      if !keepsCopy { HostSystem.removeTree(directories.scratch) }
-    }
-    try Self.confine(directories.scratch)
-    guard unsafe chdir(directories.scratch) == 0 else { throw VolumeFailure(cannot: "enter \(directories.scratch)") }
+    defer { scratch.close(keepingCopy: keepsCopy) }
     if order.verb != .restore { try ProgramCall.require("rsync") }
     // A volume must be able to leave a disk that is full.
-    let sender = Rsync(scratch: directories.scratch, check: Self.requireAgent)
+    let sender = Rsync(scratch: scratch.path, check: Self.requireAgent)
     switch order.verb {
-    case .backup: return try backUp(openSource())
-    case .measure: return try measure(openSource(), with: sender)
+    case .backup: return try backUp([VolumeCapture(order.volume, scratch, order.repository)])[0]
+    case .measure: return try sender.measure(scratch.openSource(order.volume.path).view)
     case .send:
-      try sender.send(order.pass, from: openSource(), since: order.snapshot.time)
+      try sender.send(order.pass, from: scratch.openSource(order.volume.path).view, since: order.snapshot.time)
     case .receive, .restore:
-      do { try fetch() } catch {
+      do { try fetch(scratch.room) } catch {
         // A repeated move builds on what has arrived, unless that crowds the disk.
-        keepsCopy = try order.verb == .receive && freeBytes() > 2 * Self.reservedBytes
+        keepsCopy = try order.verb == .receive && scratch.room.fits(DiskRoom.reservedBytes)
         throw error
       }
       keepsCopy = true
@@ -103,43 +91,31 @@ public struct VolumeWorker {
     return VolumeSnapshot()
   }
 
-  private var rsync: Rsync { Rsync(scratch: directories.scratch) { try requireRoom(for: 0) } }
-
-  private func measure(_ source: String, with rsync: Rsync) throws -> VolumeSnapshot {
-    var found = VolumeSnapshot()
-    found.bytes = Int64(FileTree.occupiedBytes(BytePath(source), without: []))
-    found.time = try rsync.markTime(in: source)
-    return found
-  }
-
-  private func backUp(_ source: String) throws -> VolumeSnapshot {
-    let restic = try Restic(order.repository) { try requireRoom(for: 0) }
-    try restic.requireSameRepository()
-    let found = try measure(source, with: rsync)
-    try requireRoom(for: found.bytes)
-    var since = found.time
-    try rsync.copy(.live, from: source, to: directories.copy, since: since)
-    // Much can change during a long pass. Catching up shortens the pause, and counts only if it has missed no file.
-    if Loop.wallNow() - since > .seconds(10) {
-      let later = try rsync.markTime(in: source)
-      let round = Result { try rsync.copy(.changed, from: source, to: directories.copy, since: since) }
-      if case .success = round { since = later }
-    }
-    let pause = try findWriters().freeze(within: order.repository.pauseMax) { checkTime in
-      let hurried = Rsync(scratch: directories.scratch) {
-        try checkTime()
-        try requireRoom(for: 0)
-      }
-      for pass in [VolumeOrder.Pass.changed, .rest] {
-        try hurried.copy(pass, from: source, to: directories.copy, since: since)
+  /// Saves the volumes as they are during one pause.
+  private func backUp(_ captures: [VolumeCapture]) throws -> [VolumeSnapshot] {
+    try Restic(order.repository, check: Self.requireAgent).requireSameRepository()
+    for capture in captures { capture.checkOthers = { for other in captures { try other.checkRoom() } } }
+    // Each repetition has used up one of a capture's three methods.
+    while true {
+      do {
+        for capture in captures { try capture.prepare() }
+        for capture in captures { try capture.catchUp() }
+        let remedy = captures.map(\.remedy).joined()
+        let pause = try findWriters().freeze(within: order.repository.pauseMax, remedy: remedy) { checkTime in
+          for capture in captures { try capture.complete(checkTime: checkTime) }
+        }
+        guard try Self.ask(.resume).kind == .done else {
+          throw VolumeFailure("a task has started meanwhile; try again")
+        }
+        return try captures.map { capture in
+          var snapshot = try capture.upload(verifies: order.snapshot.isVerified)
+          snapshot.pause = pause
+          return snapshot
+        }
+      } catch is VolumeCapture.OutOfRoom {
+        _ = try Self.ask(.resume)
       }
     }
-    guard try Self.ask(.resume).kind == .done else { throw VolumeFailure("a task has started meanwhile; try again") }
-    let labels = ["--host", order.volume.id, "--tag", "\(order.volume.namespace)/\(order.volume.name)"]
-    var snapshot = try restic.save(labels + ["data"], verifies: order.snapshot.isVerified)
-    snapshot.bytes = found.bytes
-    snapshot.pause = pause
-    return snapshot
   }
 
   private func findWriters() throws -> Freezer {
@@ -152,67 +128,50 @@ public struct VolumeWorker {
     throw VolumeFailure("a task cannot be paused, because it is still starting or has no cgroup; try again later")
   }
 
-  private func fetch() throws {
-    if order.pass == .live {
-      let present = Int64(FileTree.occupiedBytes(BytePath(directories.copy), without: []))
-      try requireRoom(for: max(order.snapshot.bytes, present) - present)
+  private func fetch(_ room: DiskRoom) throws {
+    let rsync = Rsync(scratch: directories.scratch) {
+      try Self.requireAgent()
+      try room.require(0, for: "the volume's copy")
     }
+    let image = order.volume.bytes > 0 ? try openImage(room) : nil
+    if order.pass == .live, image == nil {
+      let present = Int64(FileTree.occupiedBytes(BytePath(directories.copy), without: []))
+      try room.require(max(order.snapshot.bytes, present) - present, for: "the volume's copy")
+    }
+    let parent = image?.mountPoint ?? directories.scratch
     if order.verb == .restore {
-      let restic = try Restic(order.repository) { try requireRoom(for: 0) }
+      let restic = try Restic(order.repository, check: rsync.check)
       try restic.requireSameRepository()
-      try restic.restore(order.snapshot.id, into: directories.scratch)
+      try restic.restore(order.snapshot.id, into: parent)
     } else {
-      try rsync.receive(order.pass, announcement: Self.receiveLine(), into: directories.copy)
+      try rsync.receive(order.pass, announcement: Self.receiveLine(), into: parent + "/data")
     }
     // Flushing after the live pass keeps that work out of the time in which the tasks are down.
-    if order.pass != .changed { try rsync.flush(directories.scratch) }
+    if order.pass != .changed { try rsync.flush(parent) }
     guard order.verb == .restore || order.pass == .rest else { return }
+    // Only now, so that a volume which is full fits too.
+    try image?.limit(to: order.volume.bytes)
     guard FileBytes.replaceAtomically(directories.receipt, with: Array(order.operation.utf8)) else {
       throw VolumeFailure(cannot: "write \(directories.receipt)")
     }
   }
 
-  // MARK: Guards
-
-  private func openSource() throws -> String {
-    let source = try Self.resolve(order.volume.path)
-    guard FileTree.isDirectory(source), source != "/", directories.scratch.path(below: source) == nil else {
-      throw VolumeFailure("\(source) is no directory, or holds the agent's own; use 'nomad volume backup exclude'")
+  /// Mounts the file system that takes the copy of a volume with a capacity. A repeated move starts with an empty one,
+  /// because rsync would need room for a second version of the largest file.
+  private func openImage(_ room: DiskRoom) throws -> VolumeImage {
+    let (image, former) = (directories.newImage, directories.image)
+    if order.pass == .live {
+      image.remove()
+      // An image that is replaced hands over its unused space when it is set aside.
+      let inherited = former.isMounted ? try DiskRoom(path: former.mountPoint).freeBytes() : 0
+      let bytes = try VolumeImage.fileBytes(for: order.volume.bytes)
+      try room.require(max(bytes - inherited, order.snapshot.bytes), for: "the volume's capacity")
+      try image.format(for: order.volume.bytes)
+      if try room.fits(bytes) { try image.reserve(for: order.volume.bytes) }
     }
-    try Self.confine(source)
-    guard HostSystem.makeMountsReadOnly(source) else { throw VolumeFailure(cannot: "protect \(source)") }
-    return source
-  }
-
-  /// The tools run as root and go by paths, so the kernel must follow no link that a task or another node has made.
-  private static func confine(_ path: String) throws {
-    if unsafe mount(path, path, nil, UInt(MS_BIND | MS_REC), nil) == 0,
-      HostSystem.setMounts(at: path, followLinks: false)
-    {
-      return
-    }
-    if errno == ENOSYS { throw VolumeFailure("copying a volume safely needs Linux 5.14 or later") }
-    throw VolumeFailure(cannot: "mount \(path)")
-  }
-
-  private static func resolve(_ path: String) throws -> String {
-    guard let resolved = OpenedFile(onHost: path)?.resolvedPath else { throw VolumeFailure(cannot: "open \(path)") }
-    return resolved
-  }
-
-  private func freeBytes() throws -> Int64 {
-    var disk = statvfs()
-    guard unsafe statvfs(directories.scratch, &disk) == 0 else { throw VolumeFailure(cannot: "measure the disk") }
-    return Int64(clamping: disk.f_bavail &* disk.f_frsize)
-  }
-
-  private func requireRoom(for bytes: Int64) throws {
-    try Self.requireAgent()
-    let free = try freeBytes()
-    guard free - Self.reservedBytes < bytes else { return }
-    throw VolumeFailure(
-      "\(directories.parent) has \(free >> 20) MiB free, and the volume's copy needs "
-        + "\(bytes >> 20 + Self.reservedBytes >> 20); free disk space")
+    try image.mount()
+    try VolumeScratch.confine(image.mountPoint)
+    return image
   }
 
   // MARK: The agent

@@ -216,11 +216,14 @@ public final class VolumeWorkers {
     sweeps[id] = DelayedCall(on: loop, after: Self.idleTime) { [unowned self] in
       sweeps[id] = nil
       links.removeValue(forKey: id)?.cancel()
-      let scratch = VolumeDirectories(parent: directory, id: id).scratch
-      let trash = scratch + ".trash"
-      // After the rename, a new worker cannot meet the removal. It fails if there is nothing to remove.
-      unsafe rename(scratch, trash)
-      loop.submitWork(in: .bulk, { HostSystem.removeTree(trash) }, completion: { _ in })
+      let directories = VolumeDirectories(parent: directory, id: id)
+      directories.newImage.detach()
+      for path in [directories.scratch, directories.image.clones] {
+        let trash = path + ".trash"
+        // After the rename, a new worker cannot meet the removal. It fails if there is nothing to remove.
+        unsafe rename(path, trash)
+        loop.submitWork(in: .bulk, { HostSystem.removeTree(trash) }, completion: { _ in })
+      }
     }
   }
 }

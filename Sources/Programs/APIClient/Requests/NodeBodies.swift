@@ -55,6 +55,7 @@ package enum VolumeField: String, BodyField {
   case hostPath = "HostPath"
   case parameters = "Parameters"
   case capacityBytes = "CapacityBytes"
+  case allocations = "Allocations"
   case requestedCapacityMinBytes = "RequestedCapacityMinBytes"
   case requestedCapacityMaxBytes = "RequestedCapacityMaxBytes"
   case requestedCapabilities = "RequestedCapabilities"

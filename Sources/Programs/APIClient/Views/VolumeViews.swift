@@ -13,6 +13,7 @@ package final class VolumeView: ObjectView {
   package var accessMode: String { json.text("AccessMode") }
   package var hostPath: String { json.text("HostPath") }
   package var capacityBytes: UInt64 { (json["CapacityBytes"] ?? json["Capacity"])?.unsigned ?? 0 }
+  package var requestedCapacityMaxBytes: UInt64 { json["RequestedCapacityMaxBytes"]?.unsigned ?? 0 }
   package var externalID: String { json.text("ExternalID") }
   package var providerVersion: String { json.text("ProviderVersion") }
   package var attachmentMode: String { json.text("AttachmentMode") }

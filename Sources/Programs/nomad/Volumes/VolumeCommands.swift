@@ -11,7 +11,7 @@ enum VolumeCommands {
       Option(.policyOverride, .switch, "", "", use: .ignored("there are no Sentinel policies")),
     ]
     return VolumeClaimCommands.all + VolumeDataCommands.all + CSICommands.all + [
-      VolumeStatusCommand.make(),
+      VolumeStatusCommand.make(), VolumeGrowCommand.make(),
       Subcommand(
         words: ["volume", "create"], synopsis: "Create a volume", usage: "[options] <input>",
         help: "Creates the volume described in a file, unless it exists already. Use - to read from standard input.",

@@ -79,6 +79,9 @@ struct VolumeStatusCommand {
       pairs.append(("Host Path", volume.hostPath))
     }
     call.console.print(keyValues(pairs))
+    if volume.pluginID == "mkdir", volume.capacityBytes == 0, volume.requestedCapacityMaxBytes > 0 {
+      call.console.error("Hint: capacity_max is not enforced, because this volume was made as a plain folder.")
+    }
     if call.flags.bool(.short) { return }
     let places = volume.topologies.enumerated().map { [($0 < 10 ? "0" : "") + "\($0)", $1.text] }.filter { $0[1] != "" }
     if !places.isEmpty { call.console.section("Topologies", table([["Topology", "Segments"]] + places)) }

@@ -112,6 +112,17 @@ struct VolumeAdmitter {
         "capacity_max (\(volume.config.bytesMax)) cannot be less than "
           + "existing provisioned capacity (\(old.config.bytes))")
     }
+    if method == .hostVolumeCreate, old.config.plugin == "mkdir" {
+      let isResized = (volume.config.bytesMin, volume.config.bytesMax) != (old.config.bytesMin, old.config.bytesMax)
+      // The node chooses a size only for a volume that comes without one.
+      volume.config.bytes = isResized ? 0 : old.config.bytes
+      let isOnNomadd =
+        old.node.flatMap(query.state.node)?.attribute(NodeAttribute.nomaddMarker.name)
+        == NodeAttribute.nomaddMarker.value
+      if isResized, volume.config.bytesMax > 0, old.config.bytes == 0, isOnNomadd {
+        errors.append("a plain folder cannot get a capacity_max; copy its files to a new volume that has one")
+      }
+    }
     guard errors.isEmpty else { throw refusal("validating volume \(id) update failed: \(RequestError.list(errors))") }
     volume.createTime = old.createTime
     // A ready volume stays ready, because no later change of state would end the caller's wait.

@@ -282,7 +282,10 @@ struct VolumeOperation {
     }
     switch step {
     case .measure: plan.snapshot = reply.result ?? plan.snapshot
-    case .adopt: plan.target.config.path = reply.path
+    case .adopt:
+      plan.target.config.path = reply.path
+      // This is the capacity that the node enforces. Version 0.1.0 makes a folder, and reports none.
+      plan.target.config.bytes = reply.result?.bytes ?? 0
     case .backup: try add(reply.result ?? VolumeSnapshot())
     case .upload:
       if case .tool(.success(.saved(let snapshot))) = wait { try add(snapshot) }

@@ -151,9 +151,9 @@ struct VolumePlan {
         target.createTime = now
       }
       if let text = target.config.nameError { throw RequestError.invalid(text) }
+      if target.config.plugin != "mkdir" { target.config.bytes = 0 }
       target.config.plugin = "mkdir"
       target.config.parameters = [:]
-      target.config.bytes = 0
       source = nil
       steps = [.restore, .adopt, .commit]
     }

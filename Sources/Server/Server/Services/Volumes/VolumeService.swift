@@ -211,13 +211,21 @@ struct VolumeService: Service {
   private static func refusal(of operation: Operation, _ state: StateStore) -> String? {
     let id = operation.volume.config.id
     let users = state.users(of: operation.volume).map { "\($0.id)" }
-    guard !operation.isNew, !users.isEmpty else { return nil }
+    guard !operation.isNew, !users.isEmpty, !onlyGrows(operation, state) else { return nil }
     guard operation.showsUsers else { return "volume \(id) in use by allocations; host-volume-read shows which" }
     if operation.method == .hostVolumeDelete {
       return "volume \(id) in use by allocations: [\(users.joined(separator: " "))]"
     }
     let reason = "cannot update a volume in use: claimed by allocs (\(users.joined(separator: ", ")))"
     return "validating volume \(id.quoted) update failed: \(RequestError.list([reason]))"
+  }
+
+  /// `mkdir` can raise a capacity while tasks use the volume.
+  private static func onlyGrows(_ operation: Operation, _ state: StateStore) -> Bool {
+    let new = operation.volume
+    guard operation.method == .hostVolumeCreate, let old = state.hostVolume(new.key) else { return false }
+    return old.config.plugin == "mkdir" && old.config.bytes > 0 && new.config.bytesMax >= old.config.bytes
+      && new.capabilities == old.capabilities && new.config.parameters == old.config.parameters
   }
 
   /// Advances the operations that are no longer waiting. Returns false if there were none.
@@ -314,7 +322,8 @@ struct VolumeService: Service {
     var reply = EncodedFields(of: VolumeUpsert(volume))
     do throws(RequestError) {
       let entry = try isDeletion ? core.entry(.hostVolumeDelete, deletion) : core.entry(.hostVolumeUpsert, reply)
-      reply.append("Warnings", "")
+      let isUnbounded = volume.config.plugin == "mkdir" && volume.config.bytesMax > 0 && volume.config.bytes == 0
+      reply.append("Warnings", isUnbounded ? "capacity_max is not enforced: the node keeps a plain folder." : "")
       core.propose(entry, isDeletion ? .writeMeta : .fields(reply), operation.caller, &effects)
     } catch {
       return fail(number, error.text, &core, &effects)

@@ -1,0 +1,144 @@
+import Base
+import Client
+import Glibc
+import Reactor
+import Workload
+
+/// Brings one volume into the repository as it was at one instant. Blocks.
+///
+/// Call `prepare` and `catchUp` while the tasks run, `complete` while they are paused, and then `upload`. If one of
+/// these throws `OutOfRoom`, begin again: the capture has dropped its copy, and goes on to its next method.
+final class VolumeCapture {
+  /// The last method never throws this.
+  struct OutOfRoom: Error {}
+
+  /// In the order of preference.
+  private enum Method {
+    /// A copy that shares its blocks with the volume, and so needs room only for what is overwritten meanwhile.
+    case clone
+    case copy
+    /// restic reads the volume itself, twice. That needs no room, but the pause includes an upload.
+    case direct
+  }
+
+  /// Also runs while a tool works on this volume. A clone takes up room even while another volume is being copied.
+  var checkOthers: () throws -> Void = {}
+
+  private let volume: HostVolumeConfig
+  private let scratch: VolumeScratch
+  private let repository: BackupRepository
+  private let source: (writable: String, view: String)
+  private var method = Method.clone
+  private var hasCopy = false
+  private var measured = VolumeSnapshot()
+  /// For `direct`: the result of the latest pass.
+  private var snapshotID = ""
+
+  init(_ volume: HostVolumeConfig, _ scratch: VolumeScratch, _ repository: BackupRepository) throws {
+    self.volume = volume
+    self.scratch = scratch
+    self.repository = repository
+    source = try scratch.openSource(volume.path)
+    if try !clonesInImage && !rsync.canClone(from: source.view) { method = .copy }
+  }
+
+  func prepare() throws {
+    dropCopy()
+    measured = try rsync.measure(source.view)
+    while try !hasRoom(for: method == .copy ? measured.bytes : 0) { fallBack() }
+    VolumePlugins.makeDirectories(parent)
+    hasCopy = method != .direct
+    switch method {
+    case .clone: try rsync.clone(from: origin, to: copy)
+    case .copy: try rsync.copy(.live, from: origin, to: copy, since: measured.time)
+    case .direct: snapshotID = try restic(check).saveUnfinished("data")
+    }
+  }
+
+  /// Much can change during a long pass. Catching up shortens the pause, and counts only if it has missed no file.
+  func catchUp() throws {
+    guard hasCopy, Loop.wallNow() - measured.time > .seconds(10) else { return }
+    let later = try rsync.markTime(in: source.view)
+    switch Result(catching: { try rsync.copy(.changed, from: origin, to: copy, since: measured.time) }) {
+    case .success: measured.time = later
+    case .failure(let error): if error is OutOfRoom { throw error }
+    }
+  }
+
+  /// `checkTime` throws when the pause has been too long.
+  func complete(checkTime: @escaping () throws -> Void) throws {
+    let hurried = Rsync(scratch: scratch.path) { [self] in
+      try checkTime()
+      try check()
+    }
+    guard method == .direct else {
+      for pass in [VolumeOrder.Pass.changed, .rest] {
+        try hurried.copy(pass, from: origin, to: copy, since: measured.time)
+      }
+      return
+    }
+    try hurried.touchChanges(in: source.writable, since: measured.time)
+    snapshotID = try restic(hurried.check).save(arguments, after: snapshotID, verifies: false).id
+  }
+
+  func upload(verifies: Bool) throws -> VolumeSnapshot {
+    var snapshot = VolumeSnapshot()
+    snapshot.id = method == .direct ? snapshotID : try restic(check).save(arguments, verifies: false).id
+    dropCopy()
+    if verifies { try restic(check).verify(snapshot.id) }
+    snapshot.isVerified = verifies
+    snapshot.bytes = measured.bytes
+    return snapshot
+  }
+
+  /// What would shorten the pause, as the start of a list of remedies; or nothing.
+  var remedy: String {
+    guard method == .direct else { return "" }
+    if isInImage { return "make room for a clone of \(volume.name) with 'nomad volume grow', or " }
+    let megabytes = (measured.bytes + DiskRoom.reservedBytes) >> 20
+    return "free disk space for a copy of \(volume.name) (\(megabytes) MiB), use a volume with a capacity, or "
+  }
+
+  /// Gives the copy up before the tasks run out of space because of it.
+  func checkRoom() throws {
+    guard hasCopy, try !hasRoom(for: 0) else { return }
+    dropCopy()
+    fallBack()
+    throw OutOfRoom()
+  }
+
+  private var image: VolumeImage { scratch.directories.image }
+  private var isInImage: Bool { source.writable == image.data }
+  private var clonesInImage: Bool { method == .clone && isInImage }
+  /// Holds the `data` that restic reads.
+  private var parent: String { clonesInImage ? image.clones : scratch.path + (method == .direct ? "/view" : "") }
+  private var origin: String { clonesInImage ? source.writable : source.view }
+  private var copy: String { parent + "/data" }
+  private var rsync: Rsync { Rsync(scratch: scratch.path, check: check) }
+  private var arguments: [String] { ["--host", volume.id, "--tag", "\(volume.namespace)/\(volume.name)", "data"] }
+
+  private func restic(_ check: @escaping () throws -> Void) throws -> Restic {
+    try VolumeScratch.enter(parent)
+    return try Restic(repository, check: check)
+  }
+
+  private func check() throws {
+    try scratch.check()
+    try checkRoom()
+    try checkOthers()
+  }
+
+  private func hasRoom(for bytes: Int64) throws -> Bool {
+    guard clonesInImage else { return try method == .direct || scratch.room.fits(bytes) }
+    let margin = min(max(64 << 20, (image.capacity ?? 0) / 16), 1 << 30)
+    return try DiskRoom(path: image.mountPoint).freeBytes() >= margin
+  }
+
+  private func fallBack() { method = clonesInImage ? .copy : .direct }
+
+  /// It looks in both places, because a tool may have written on after an earlier call.
+  private func dropCopy() {
+    hasCopy = false
+    for path in [image.clones + "/data", scratch.directories.copy] { HostSystem.removeTree(path) }
+  }
+}

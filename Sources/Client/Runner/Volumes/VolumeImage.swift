@@ -1,0 +1,150 @@
+import Base
+import Client
+import Glibc
+import Reactor
+
+/// A volume with a capacity: XFS in a file whose space is reserved on the host. Its methods block, and can be repeated.
+///
+/// Tasks get a directory inside the file system. So their path does not exist while that is not mounted, and they
+/// cannot reach the clones of a backup.
+public struct VolumeImage: Sendable {
+  /// Holds the file and the mount point. It can be renamed while the file is mounted.
+  let directory: String
+
+  /// The sizes that can be enforced, in bytes.
+  static let capacities: ClosedRange<Int64> = (1 << 20)...(1 << 50)
+
+  var file: String { directory + "/image" }
+  var mountPoint: String { directory + "/mount" }
+  var data: String { mountPoint + "/data" }
+  var clones: String { mountPoint + "/clones" }
+  /// Takes up what the file system offers beyond the capacity. Not every kernel has XFS's quotas.
+  private var padding: String { mountPoint + "/padding" }
+  private var capacityFile: String { directory + "/capacity" }
+
+  var exists: Bool { FileTree.isDirectory(directory) }
+  /// In bytes; nil until `limit` has succeeded.
+  var capacity: Int64? { FileBytes.read(capacityFile).flatMap { Int64($0) } }
+  var isMounted: Bool { FileTree.status(mountPoint).map { $0.st_dev != FileTree.status(directory)?.st_dev } ?? false }
+
+  /// The capacity in bytes of the volume whose tasks get `path`; nil if it has none.
+  public static func capacity(ofVolumeAt path: String) -> UInt64? {
+    guard path.hasSuffix(".xfs/mount/data") else { return nil }
+    return VolumeImage(directory: String(path.dropLast("/mount/data".count))).capacity.map { UInt64(clamping: $0) }
+  }
+
+  /// The size of the file, with room for XFS's log and metadata. `mkfs.xfs` makes nothing below 300 MiB.
+  static func fileBytes(for capacity: Int64) throws -> Int64 {
+    guard capacities.contains(capacity) else { throw VolumeFailure("a capacity must be from 1MiB to 1PiB; change it") }
+    return max(300, (capacity + capacity / 32) >> 20 + 128) << 20
+  }
+
+  /// Replaces whatever is there with an empty file system, which is mounted, but neither reserved nor limited.
+  func format(for capacity: Int64) throws {
+    guard geteuid() == 0 else { throw VolumeFailure("a capacity needs a client that runs as root; start it as root") }
+    try ProgramCall.require("mkfs.xfs", package: "xfsprogs")
+    let bytes = try Self.fileBytes(for: capacity)
+    remove()
+    VolumePlugins.makeDirectories(mountPoint)
+    guard unsafe chmod(directory, 0o711) == 0 else { throw VolumeFailure(cannot: "create \(directory)") }
+    try Self.change(file) { ftruncate($0, Int(bytes)) == 0 ? 0 : errno }
+    // By default, XFS would set 128 KiB aside for each page that is overwritten while a clone exists.
+    try Self.run(["mkfs.xfs", "-q", "-K", "-m", "reflink=1", "-s", "size=4096", "-d", "cowextsize=1", file])
+    try mount()
+  }
+
+  /// `mount` reuses the file's loop device if a container still holds it, and frees the device after its last use.
+  func mount() throws {
+    guard !isMounted else { return }
+    try Self.run(
+      ["mount", "--no-mtab", "-t", "xfs", "-o", "loop", file, mountPoint],
+      remedy: "check that the host has loop devices and XFS ('modprobe -a loop xfs')")
+  }
+
+  /// Mounts the file system for tasks.
+  func attach() throws {
+    try mount()
+    guard FileTree.isDirectory(data) else { throw VolumeFailure("\(data) is missing; restore a backup") }
+    HostSystem.removeTree(clones)
+    // The volume works without these two. `fstrim` would give the reserved space back, and without direct I/O the host
+    // caches every page twice.
+    guard let device else { return }
+    _ = FileBytes.overwriteInPlace("/sys/block/\(device)/queue/discard_max_bytes", with: Array("0".utf8))
+    ProgramCall(["losetup", "--direct-io=on", "/dev/\(device)"])
+  }
+
+  /// Allocates all blocks of the file, so that the volume stays writable on a full host.
+  func reserve(for capacity: Int64) throws {
+    let bytes = try Self.fileBytes(for: capacity)
+    let missing = bytes - Int64(FileTree.status(file)?.st_blocks ?? 0) * 512
+    if missing > 0 { try DiskRoom(path: directory).require(missing, for: "the capacity") }
+    // Unlike `posix_fallocate`, the program never falls back to writing, which would race with the mounted file system.
+    try Self.run(
+      ["fallocate", "--length", "\(bytes)", file], remedy: "free disk space, and keep the volumes on ext4 or XFS")
+  }
+
+  /// Works while tasks use the volume.
+  func grow(to capacity: Int64) throws {
+    try ProgramCall.require("xfs_growfs", package: "xfsprogs")
+    guard let device else { throw VolumeFailure(cannot: "find the loop device of \(file)") }
+    try reserve(for: capacity)
+    try Self.run(["losetup", "--set-capacity", "/dev/\(device)"])
+    try Self.run(["xfs_growfs", "-d", mountPoint])
+    try limit(to: capacity)
+  }
+
+  /// Leaves as much free space as the data lacks to fill `capacity`.
+  func limit(to capacity: Int64) throws {
+    let unused = max(Self.capacities.lowerBound, capacity - Int64(FileTree.occupiedBytes(BytePath(data), without: [])))
+    let excess = try Int(DiskRoom(path: mountPoint).freeBytes() - unused)
+    try Self.change(padding) { descriptor in
+      let size = lseek(descriptor, 0, SEEK_END)
+      if excess > 0 { return posix_fallocate(descriptor, size, excess) }
+      return ftruncate(descriptor, max(0, size + excess)) == 0 ? 0 : errno
+    }
+    guard FileBytes.replaceAtomically(capacityFile, with: Array("\(capacity)".utf8)) else {
+      throw VolumeFailure(cannot: "write \(capacityFile)")
+    }
+    try Self.run(["sync", mountPoint, capacityFile, directory])
+  }
+
+  /// Unmounts the file system. With `shrinking`, the file keeps only the blocks that are in use, if the host can.
+  func detach(shrinking: Bool = false) {
+    guard isMounted else { return }
+    // The setting would stay with the device for its next user.
+    if let device, let usual = FileBytes.read("/sys/block/\(device)/queue/discard_max_hw_bytes") {
+      _ = FileBytes.overwriteInPlace("/sys/block/\(device)/queue/discard_max_bytes", with: Array(usual.utf8))
+    }
+    if shrinking { ProgramCall(["fstrim", "--minimum", "1MiB", mountPoint], within: .seconds(30)) }
+    HostSystem.unmount(mountPoint)
+  }
+
+  func remove() {
+    detach()
+    HostSystem.removeTree(directory)
+  }
+
+  /// Such as `loop3`.
+  private var device: String? {
+    guard isMounted, let number = FileTree.status(mountPoint)?.st_dev else { return nil }
+    let (major, minor) = (number >> 8 & 0xFFF, number & 0xFF | number >> 12 & 0xFFF00)
+    let lines = FileBytes.read("/sys/dev/block/\(major):\(minor)/uevent")?.split(separator: "\n") ?? []
+    return lines.first { $0.hasPrefix("DEVNAME=loop") }.map { String($0.dropFirst("DEVNAME=".count)) }
+  }
+
+  /// Creates the file if need be. `body` gets its descriptor, and returns 0 or an errno.
+  private static func change(_ path: String, _ body: (Int32) -> Int32) throws {
+    let descriptor = unsafe open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
+    guard descriptor >= 0 else { throw VolumeFailure(cannot: "open \(path)") }
+    defer { close(descriptor) }
+    errno = body(descriptor)
+    guard errno == 0, fsync(descriptor) == 0 else { throw VolumeFailure(cannot: "resize \(path)") }
+  }
+
+  private static func run(_ command: [String], remedy: String = "check the disk") throws {
+    let call = ProgramCall(command)
+    guard call.isSuccess else {
+      throw VolumeFailure("\(command[0]) has failed (\(call.reason.prefix(300))); \(remedy)")
+    }
+  }
+}
