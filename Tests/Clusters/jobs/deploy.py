@@ -1,8 +1,9 @@
 """Two weeks of an application, as a namespace's deployer: docs/guide/deploy.md. Each step builds on the one before."""
 import re
 
-from harness import eventually, expect, expect_in, marks, sandbox
-from harness.steps import Steps, in_turn
+from harness import acme, eventually, expect, expect_in, marks, sandbox
+from harness.images import Image
+from harness.steps import Steps, in_turn, skip_unless
 from jobs.compose import make_host
 from network.private.stable import nginx_image
 
@@ -57,8 +58,8 @@ STEPS = Steps()
 
 
 class Site:
-    def __init__(self):
-        self.host = host = make_host([nginx_image()])
+    def __init__(self, *images):
+        self.host = host = make_host([nginx_image(), *images])
         (host.root / "shop/root/bin").mkdir(parents=True)
         for name, text in FILES.items():
             (host.root / "shop" / name).write_text(text)
@@ -84,7 +85,7 @@ class Site:
     def serves(self, text, port=8080):
         """The build and its secret, the database's image, and the migrations that have run."""
         urls = " ".join(f"http://{self.host.address}:{port}/{path}" for path in ("", "db/origin", "db/log"))
-        eventually(lambda: expect(" ".join(sandbox.shell(f"curl -fsS -m 9 --noproxy '*' {urls}").split()), text), 20, 1)
+        eventually(lambda: expect(sandbox.shell(f"curl -fsS -m 9 --noproxy '*' {urls}").split(), text.split()), 20, 1)
 
     def instances(self, *groups):
         return {each["ID"] for each in self.host.api("/v1/job/shop/allocations") if each["TaskGroup"] in groups}
@@ -160,3 +161,94 @@ def data_goes_only_after_its_question(site):
 @marks.lasts(3)
 def test_deploy(package):
     in_turn(STEPS, Site())
+
+
+RARER = Steps()
+JOB = """job "notes" {
+  group "notes" {
+    volume "data" {
+      type   = "host"
+      source = "default--notes"
+    }
+    task "notes" {
+      driver = "docker"
+      config {
+        image = "notes:1"
+        args  = ["httpd", "-f"]
+      }
+    }
+  }
+}
+"""
+
+
+@RARER.add
+def a_converted_application_keeps_its_volumes(site, old):
+    skip_unless(old, "name the programs of 0.1.0 with --old-bin")
+    output = site.run(f"unset NOMAD_INVITATION; {old}/nomad job init -from .")
+    site.run("unset NOMAD_INVITATION" + output.partition("To start it:")[2])
+    expect_in(site.run("nomad deploy", 1), "nomad deploy compose.yaml")
+    site.run("unset NOMAD_INVITATION; nomad deploy compose.yaml")
+    site.serves("one hunter2-a store 1 one one")
+    expect(site.volumes(), ["shop-data", "shop-uploads"])
+    site.run("rm *.hcl; echo shop | nomad job remove shop")
+
+
+@RARER.add
+def two_first_deploys_make_one_application(site, _):
+    output = site.run("for each in 1 2; do nomad deploy -detach & done; wait")
+    expect_in(output, "The servers release it")
+    site.run("nomad deploy")
+    expect(site.volumes(), ["shop-data", "shop-uploads"])
+    site.serves("one hunter2-a store 1 one")
+
+
+@RARER.add
+def a_secret_that_was_set_in_the_cluster_stays(site, _):
+    site.run("nomad var set nomad/jobs/shop SECRET_KEY=rotated")
+    expect_in(site.run("nomad deploy"), "keeps the value", "nothing has changed")
+    expect_in(site.run(f"curl -s --noproxy '*' {site.host.address}:8080"), "one rotated")
+
+
+@RARER.add
+def an_interrupted_deploy_is_repeated(site, _):
+    site.commit("two", "b")
+    site.run("for limit in 0.2 0.5 1 2 3 5; do timeout -s INT $limit nomad deploy || true; done; nomad deploy")
+    answers = sandbox.shell(f"curl -s --noproxy '*' '{site.host.address}:8080/{{,db/log}}'")
+    expect_in(answers, "two hunter2-b")
+    expect(answers.count("two"), 2)
+
+
+@RARER.add
+def a_wrong_image_or_build_releases_nothing(site, _):
+    version = site.host.api("/v1/job/shop")["Version"]
+    expect_in(site.run("sed -i s/:5000/:5001/ compose.yaml; nomad deploy", 1), "nothing was released")
+    expect_in(site.run("git checkout -q .; echo COPY none / >>Dockerfile; nomad deploy", 1), "nothing was released")
+    site.run("git checkout -q .")
+    expect(site.host.api("/v1/job/shop")["Version"], version)
+
+
+@RARER.add
+def a_deployer_gets_the_url_and_keeps_it(site, _):
+    site.host.run("nomad ingress init -email you@example.com -domain example.com -acme-server https://127.0.0.1:1/dir")
+    for command in ("nomad deploy -host shop.example.com", "nomad deploy"):
+        expect_in(site.run(command), "https://shop.example.com")
+    expect_in(site.run("nomad deploy -name copy -host shop.example.com", 1), "the job shop has the route")
+
+
+@RARER.add
+def a_job_file_gets_its_build_and_its_volume(site, _):
+    (site.host.root / "shop/notes.nomad.hcl").write_text(JOB)
+    expect_in(site.run("nomad deploy notes.nomad.hcl"), "new build", "default--notes")
+    expect_in(site.run("nomad deploy notes.nomad.hcl"), "nothing has changed")
+
+
+@marks.docker
+@marks.nightly
+@marks.peers("traefik")
+@marks.lasts(6)
+def test_rarer_deploys(package, options):
+    acme.install_cli(options.bin)
+    ingress = [Image("traefik:v3.8.3").add_program(options.traefik),
+               Image("goacme/lego:v4.35.2").add_program("/usr/bin/lego")]
+    in_turn(RARER, Site(*ingress), options.old_bin)

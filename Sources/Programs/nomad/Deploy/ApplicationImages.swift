@@ -59,14 +59,20 @@ struct ApplicationImages {
         seen.insert(image).inserted
       else { continue }
       let pinned = running.compactMap(\.image).first { $0.hasPrefix(image + "@") }
-      let former = pinned.map { String($0.dropFirst(image.count + 1)) } ?? application.inputs.digests[image]
+      // After a `job run` without digests, the remembered one could be older than what has written the data.
+      let remembered = application.inputs.digests[image].flatMap { $0.isEmpty || running.isEmpty ? $0 : nil }
+      let former = pinned.map { String($0.dropFirst(image.count + 1)) } ?? remembered
       let wantsLatest = call.flags.bool(.pull) || task.config.flag("force_pull")
       let digest = try (wantsLatest ? nil : former) ?? Self.resolve(image, of: task, client, call)
+      if digest.isEmpty, former?.isEmpty == false {
+        throw ClientError(text: "no node can tell what \(image) means now; see 'nomad status', and check the registry")
+      }
       digests[image] = digest
-      guard digest != former else { continue }
+      guard digest != former || digest.isEmpty else { continue }
       let short = digest.trimmingPrefix("sha256:").prefix(12)
       let text =
-        digest.isEmpty ? "not pinned: no node knows its digest" : "\(former == nil ? "pinned" : "upgraded") to \(short)"
+        digest.isEmpty
+        ? "not pinned: no digest was found; -pull asks again" : "\(former == nil ? "pinned" : "upgraded") to \(short)"
       changes.append(["image", image, text])
     }
     for build in application.builds {

@@ -10,33 +10,35 @@ enum ApplicationName {
       checkout.paths.isEmpty ? ["."] : checkout.paths, name: call.flags.ifGiven(.name, call.flags.string),
       on: ComposeCommand.host(for: call))
     let name = outline.name
-    if outline.isNamed { return name }
-    guard checkout.hasName else {
+    guard outline.isNamed || checkout.hasName else {
       throw ClientError(text: "an archive has no name; add a line such as 'name: shop' to the file, or use -name shop")
     }
-    /// By the repositories if both are known, and otherwise by the share of services that both have.
-    func isSame(_ job: JobView, sharing percent: Int) throws -> Bool {
+    /// Nil unless both repositories are known.
+    func hasSameRepository(_ job: JobView) throws -> Bool? {
       let repository = checkout.repository.isEmpty ? "" : try ApplicationRecord(of: job.id, client).inputs.repository
-      if !repository.isEmpty, repository == checkout.repository || job.id == name {
-        return repository == checkout.repository
-      }
+      return repository.isEmpty ? nil : repository == checkout.repository
+    }
+    /// Whether both have more than half of the services of the shorter list (`min`), or of the longer (`max`).
+    func hasSameServices(_ job: JobView, of choose: (Int, Int) -> Int) -> Bool? {
       let groups = Set(job.jobSummary.summary.map(\.name))
-      return outline.services.isEmpty
-        ? job.id == name : groups.intersection(outline.services).count * 100 > groups.count * percent
+      let count = choose(groups.count, outline.services.count)
+      return count == 0 ? nil : groups.intersection(outline.services).count * 2 > count
     }
     let jobs = try client.list("/v1/jobs", of: JobView.self).filter { $0.parentID.isEmpty && $0.type == "service" }
     if let namesake = jobs.first(where: { $0.id == name }) {
-      if try isSame(namesake, sharing: 0) { return name }
+      let isAlike = hasSameServices(namesake, of: min) ?? true
+      let isSame = try hasSameRepository(namesake) ?? isAlike
+      if isSame || (outline.isNamed && isAlike) || call.flags.bool(.force) { return name }
       throw ClientError(
-        text: "the job \(name) seems to be another application; choose a name with -name, or replace that job with "
-          + "-name \(name)")
+        text: "the job \(name) seems to be another application; choose another -name, or replace it with -force")
     }
-    guard
-      let twin = try jobs.sorted(by: { $0.createIndex < $1.createIndex }).first(where: { try isSame($0, sharing: 50) })
-    else { return name }
-    throw ClientError(
-      text:
-        "this looks like \(twin.id) in a folder of another name; release it with -name \(twin.id), or make a second "
-        + "application with -name \(name). A line 'name:' in the file settles it for every checkout")
+    if outline.isNamed { return name }
+    for twin in jobs.sorted(by: { $0.createIndex < $1.createIndex }) {
+      guard try hasSameServices(twin, of: max) == true || hasSameRepository(twin) == true else { continue }
+      throw ClientError(
+        text: "this may be \(twin.id) in a folder of another name; if so, use -name \(twin.id), and for a new "
+          + "application -name \(name). A line 'name:' in the file settles it for every checkout")
+    }
+    return name
   }
 }

@@ -29,7 +29,7 @@ struct DeployCommand {
         Option(.pull, help: "Upgrade to the images that the tags mean now."),
         Option(.dryRun, help: "Stop after the plan, and build nothing."),
         Option(.detach, help: "Do not wait for the outcome of the release."),
-        Option(.force, help: "Replace a release that is still in progress."),
+        Option(.force, help: "Replace a release in progress, or another application of this name."),
         Option(.verbose, help: "Show the output of builds, all notes, and each changed field."),
       ] + SubmittedJob.options.filter { [FlagName.var, .varFile, .hcl2Strict].map(\.rawValue).contains($0.name) }
     ) { call in

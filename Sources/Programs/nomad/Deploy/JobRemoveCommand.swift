@@ -56,7 +56,10 @@ enum JobRemoveCommand {
       call.console.print("Deleted the volume \(volume.name).")
     }
     // A database is of no use without its password, so the secrets outlast the volumes.
-    for variable in variables + [record.variable.path] { try client.delete("/v1/var/" + variable, []) }
+    for variable in variables + [record.variable.path] {
+      let response = try client.sendUnchecked("DELETE", "/v1/var/" + variable)
+      guard (200..<300).contains(response.status) else { throw ClientError(response) }
+    }
     if !variables.isEmpty { call.console.print("Deleted its secrets.") }
   }
 

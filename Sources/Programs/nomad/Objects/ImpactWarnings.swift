@@ -337,7 +337,9 @@ struct ImpactWarnings {
             + "\(until). -skip-canary replaces them directly.")
       }
       let writable = group.volumes.filter { !$0.value.readOnly }.map { $0.value.source }
-      if !writable.isEmpty { sentences.append("The data in \(Self.joinNames(writable, "and")) is not reverted.") }
+      guard !writable.isEmpty else { continue }
+      let data = "The data in \(Self.joinNames(writable, "and")) is not reverted."
+      if !sentences.contains(data) { sentences.append(data) }
     }
     return sentences
   }
