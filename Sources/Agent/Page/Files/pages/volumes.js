@@ -7,7 +7,7 @@ import {allocationLink, go, link, nodeLink, path, qualified, volumeLink} from '.
 import {capability, has, visible} from '../core/session.js';
 import {change, state} from '../core/store.js';
 import {nomad} from '../parts/actions.js';
-import {activity, backups, historyOf, lastBackup, moveButton, snapshots} from '../parts/backups.js';
+import {activity, backups, enableButton, historyOf, lastBackup, moveButton, snapshots} from '../parts/backups.js';
 import {jobsOfVolume, ofCreating, ofDeleting} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {allocationState} from '../parts/instances.js';
@@ -129,7 +129,7 @@ export function volumes() {
   const result = load('volumes?type=host&namespace=*', state.overview.Index);
   return [
     heading({title: 'Volumes', details: [result.data && visible(plural(result.data.length, 'host volume'))],
-      actions: actionButton(create(), 'primary')}),
+      actions: [enableButton(backups()), actionButton(create(), 'primary')]}),
     h('.toolbar', filterField('Filter volumes'), namespaceMenu(result.data)),
     loaded(result, all => table('Volumes', filtered(inNamespace(all), each => `${each.Name} ${each.ID}`), [
       {title: 'Volume', order: each => each.Name, cell: each => [

@@ -1,9 +1,9 @@
 // A volume's snapshots, and the actions that back it up, restore it and move it.
 import {call, every, load, within} from '../core/api.js';
 import {h} from '../core/dom.js';
-import {bytes, capital, short} from '../core/format.js';
+import {bytes, capital, commandLine, short} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
-import {capability} from '../core/session.js';
+import {MANAGEMENT, capability} from '../core/session.js';
 import {change, state} from '../core/store.js';
 import {nomad} from './actions.js';
 import {actionButton} from './dialog.js';
@@ -25,6 +25,36 @@ const usableNodes = () => state.overview.Nodes.filter(node => node.Status === 'r
 const nodeName = id => nodeRow(id)?.Name ?? short(id);
 const nodeChoice = (values, nodes) => nodes.length > 0 &&
   choice('Node', values.NodeID, nodes.map(node => [node.ID, `To ${node.Name}`]), NodeID => change(values, {NodeID}));
+
+/** The secrets stay out of the shown command. Backups that were turned off keep their repository. */
+export function enableButton(all) {
+  if (!all || all.Repository?.IsScheduled) return null;
+  const isNew = !all.Repository, secret = {type: 'password', autocomplete: 'new-password'};
+  const isS3 = ({Location}) => Location.trim().startsWith('s3:');
+  return actionButton({
+    label: 'Turn on backups', title: 'Turn on backups', confirm: 'Turn on', needs: MANAGEMENT, asks: isNew,
+    done: 'Backups are on.',
+    values: {Location: '', Password: '', Repeated: '', AWS_ACCESS_KEY_ID: '', AWS_SECRET_ACCESS_KEY: ''},
+    effect: () => "Volumes, pushed images and the cluster's state are saved to a restic repository on a schedule. " +
+      'Keep the password outside the cluster: no backup can be read without it.',
+    fields: values => isNew && [
+      field('Repository', values, 'Location', {required: true, autofocus: true, placeholder: 's3:HOST/BUCKET'}),
+      field('Password', values, 'Password', {...secret, required: true}),
+      field('Password again', values, 'Repeated', {...secret, required: true}),
+      isS3(values) && field('Access key ID', values, 'AWS_ACCESS_KEY_ID', {}),
+      isS3(values) && field('Secret access key', values, 'AWS_SECRET_ACCESS_KEY', secret),
+    ],
+    command: ({Location}) => commandLine('nomad', 'volume', 'backup', 'enable',
+      isNew ? ['-password-file', 'FILE', Location.trim() || 'REPOSITORY'] : []),
+    run(values) {
+      const {Location, Password, Repeated, ...keys} = values;
+      if (Password !== Repeated) throw new Error('The two passwords differ.');
+      // A password file is read without the white space around it.
+      const settings = {Location: Location.trim(), Password: Password.trim(), Credentials: isS3(values) ? keys : {}};
+      return call('volumes/backups', {method: 'PUT', body: {IsScheduled: true, ...isNew && settings}});
+    },
+  });
+}
 
 const backUp = volume => ({
   label: 'Back up now', title: `Back up ${volume.Name}`, done: 'The backup has begun.',
@@ -69,10 +99,11 @@ export function activity(all, volume) {
     !last.HasEnded && last.SentBytes > 0 && ` (${bytes(last.SentBytes)} sent)`);
 }
 
-export const snapshots = (all, volume) => all && section('Snapshots', all.Repository && actionButton(backUp(volume)),
+export const snapshots = (all, volume) => all && section('Snapshots',
+  all.Repository ? actionButton(backUp(volume)) : enableButton(all),
   table('Snapshots', historyOf(all, volume)?.Snapshots ?? [], [
     {title: 'Snapshot', cell: each => [h('code', short(each.ID)), each.IsVerified && tag('read back')]},
     {title: 'Taken', cell: each => when(each.Time)},
     {title: 'Size', class: 'number', cell: each => bytes(each.Bytes)},
     {title: 'Action', class: 'number', cell: each => actionButton(restore(volume, each))},
-  ], {none: all.Repository ? 'No backup yet' : "No backups; 'nomad volume backup enable' turns them on"}));
+  ], {none: all.Repository ? 'No backup yet' : 'Backups are off'}));
