@@ -147,8 +147,8 @@ let package = Package(
     module("Agent/Configuration", ["Client", "Cloud", "Discovery", "Flags", "HCL", "Server", "AgentSettings"]),
 
     module("Programs/Daemon", ["Agent", "Configuration", "Durable", "Runner"]),
-    module("Programs/SetUp", ["Daemon"]),
     module("Programs/APIClient", ["Archive", "Descriptors", "Flags", "HTTP"]),
+    module("Programs/SetUp", ["APIClient", "Daemon"]),
     module("Programs/Migration", ["APIClient", "Daemon"]),
     executable("Programs/nomadd", ["Migration", "SetUp"]),
     module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile", "Workload"]),
@@ -222,6 +222,7 @@ let package = Package(
     tests("Programs/Command", ["HTTP", "Policies", "nomad"], excluding: ["Corpus"]),
     tests("Programs/Ingress", ["Ingress"]),
     tests("Programs/Migration", ["Migration"]),
+    tests("Programs/SetUp", ["SetUp"]),
     tests("Programs/Smoke", ["Harness", "Simulator"]),
     tests("Programs/Bench", ["Base", "nomad-bench"]),
 

@@ -14,6 +14,7 @@ extension Command {
         nomadd init --bootstrap-expect 3    on the first server; prints the next line
         nomadd join <token>                 on every other host
         nomadd join-token client|server     another token
+        nomadd rebuild <repository>         bring a lost cluster back from its backups
         nomadd rotate-ca                    replace the CA and all certificates
         nomadd browser-ca                   the CA for a browser, limited to this server
         nomadd env                          variables for the nomad CLI

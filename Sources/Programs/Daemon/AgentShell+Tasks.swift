@@ -156,7 +156,8 @@ extension AgentConfiguration {
 
 extension ClientStorage {
   var allocationRecords: String { taskDirectory + "/allocations" }
-  var taskRecords: String { taskDirectory + "/tasks" }
+  var taskRecords: String { Self.taskRecords(in: taskDirectory) }
+  package static func taskRecords(in directory: String) -> String { directory + "/tasks" }
 
   /// The node's directory on a tmpfs, which survives a restart of the agent. Nil in development mode.
   func memoryDirectory(_ state: ClientPersistedState) -> String? {

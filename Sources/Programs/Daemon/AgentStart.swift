@@ -149,7 +149,7 @@ struct AgentStart {
     configuration.server.rpc.tls?.acceptsJoiners = membership.acceptsJoiners
     let backups = BackupDirectory(configuration, hasAuthority: membership.acceptsJoiners)
     configuration.server.backupStore = backups
-    let restic = ServerRestic()
+    let restic = ServerRestic(region: configuration.region, directory: configuration.serverDirectory ?? "/var/tmp")
     configuration.server.repositoryTool = restic
     let alerts = AlertSender(configuration.server.alerts)
     configuration.server.alertReceiver = alerts

@@ -14,6 +14,14 @@ public func runVolumeWorker(arguments: ArraySlice<String>) -> Int32 { VolumeWork
 /// Runs restic for the leader.
 final class ServerRestic: RepositoryTool {
   private let isClosed = Atomic(false)
+  private let region: String
+  private let directory: String
+
+  /// The blobs of images pass through `directory`.
+  init(region: String, directory: String) {
+    self.region = region
+    self.directory = directory
+  }
 
   /// Interrupts restic because the agent is stopping.
   func close() { isClosed.store(true, ordering: .relaxed) }
@@ -23,10 +31,8 @@ final class ServerRestic: RepositoryTool {
     opened.stateID = String(try restic(repository.forState).open(creating: true).prefix(8))
     if let latest = try states(of: origin, in: repository).last, !latest.tags.contains(origin.tag) {
       throw SpoolError(
-        "the repository holds the backups of another cluster; to bring that one back, fetch its state with "
-          + "'restic -r \(repository.redacting(repository.forState.location)) dump --host \(origin.host) latest "
-          + "cluster.tar >cluster.tar', and run 'nomadd init --from-backup cluster.tar' on an empty host. To back up "
-          + "this cluster, give another path")
+        "the repository holds the backups of another cluster; to bring that one back, run 'nomadd rebuild' on an "
+          + "empty host. To back up this cluster, give another path")
     }
     var volumes = repository.forVolumes
     volumes.password = repository.password
@@ -59,6 +65,10 @@ final class ServerRestic: RepositoryTool {
 
   func forget(_ snapshots: [String], in repository: BackupRepository) throws {
     try restic(repository).forget(snapshots)
+  }
+
+  func blobs(in repository: BackupRepository) -> (any BlobRepository)? {
+    ResticBlobs(region: region, directory: directory) { try self.restic(repository.forState) }
   }
 
   private func restic(_ repository: BackupRepository) throws -> Restic {

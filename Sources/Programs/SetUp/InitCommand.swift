@@ -30,10 +30,13 @@ final class InitCommand {
   /// The state with the whole log applied; nil unless this run had to read it.
   private var state: StateStore?
 
-  init(_ flags: Flags) throws {
+  /// `nomadd rebuild` names the backup itself, adds settings by their paths, and has its own closing message.
+  init(_ flags: Flags, backup: String? = nil, settings: [(String, String)] = [], isQuiet: Bool = false) throws {
     self.flags = flags
     var setUp = try SetUp(flags, as: .server)
-    let seed = try flags.ifGiven("from-backup", flags.string).map { try BackupSeed($0.absolute) }
+    setUp.isQuiet = isQuiet
+    for (path, value) in settings { try setUp.options.set(path, value) }
+    let seed = try (backup ?? flags.ifGiven("from-backup", flags.string)).map { try BackupSeed($0.absolute) }
     let given = try setUp.configuration()
     if let own = seed?.backup?.manifest.region {
       guard !flags.isGiven("region") || given.region == own else {

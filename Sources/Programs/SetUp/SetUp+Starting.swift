@@ -72,7 +72,7 @@ extension SetUp {
       commandLock?.unlock()
       return runAgent(arguments: ["--config", directory.path], announcing: text)
     }
-    try printResult(text + "==> " + closingLine)
+    if !isQuiet { try printResult(text + "==> " + closingLine) }
     return 0
   }
 

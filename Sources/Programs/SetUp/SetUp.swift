@@ -25,6 +25,8 @@ struct SetUp {
   let usesService: Bool
   /// Whether a file that the agent reads at its start has been written.
   var hasChanged = false
+  /// Whether `start` leaves out its closing message.
+  var isQuiet = false
   /// The lock that keeps other `init` and `join` commands out of the configuration directory.
   let commandLock: SetUpCommandLock?
   /// The lock that keeps agents from running on the data directory.

@@ -33,7 +33,7 @@ extension Command {
         nomadd init --bootstrap-expect 3
       For one host that also runs tasks:
         nomadd init --client
-      After all servers were lost:
+      After all servers were lost, without a repository for `nomadd rebuild`:
         nomadd init --from-backup <file>
       For another region, with a server join token from the first region:
         nomadd init --region west --federate-with <token>
@@ -98,8 +98,8 @@ extension Command {
       """, dashes: "--", options: [directory, data])
 }
 
-/// Runs `init`, `join`, `join-token`, `rotate-ca`, `browser-ca` or `env`, whichever `words` begin with; returns the
-/// exit status, or nil for any other command.
+/// Runs `init`, `join`, `rebuild`, `join-token`, `rotate-ca`, `browser-ca` or `env`, whichever `words` begin with;
+/// returns the exit status, or nil for any other command.
 public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
   do {
     switch words.first {
@@ -109,6 +109,7 @@ public func runSetUp(arguments words: ArraySlice<String>) -> Int32? {
     case "join":
       var command = try JoinCommand(Flags(words.dropFirst(), of: .join))
       return try command.run()
+    case "rebuild": return try RebuildCommand(Flags(words.dropFirst(), of: .rebuild)).run()
     case "join-token": try printToken(Flags(words.dropFirst(), of: .joinToken))
     case "rotate-ca": try rotateAuthority(Flags(words.dropFirst(), of: .rotateAuthority))
     case "browser-ca": try printBrowserAuthority(Flags(words.dropFirst(), of: .browserAuthority))

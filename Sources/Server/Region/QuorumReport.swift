@@ -168,7 +168,7 @@ extension RegionMachine {
       "If other servers have a leader, run 'nomadd join' here with a token of theirs. If a majority has lost or "
         + "damaged its data, stop them all, compare 'nomadd operator raft recover -dry-run' on each, damaged or not, "
         + "and recover the one with the highest term and index. "
-        + "If no data is left, run 'nomadd init --from-backup'."
+        + "If no data is left, run 'nomadd rebuild' on an empty host."
     case .waitsForLeader: "Set bootstrap_expect, or join a cluster that has a leader."
     case .leftToPeer, .ready, .finished: ""
     }

@@ -52,7 +52,7 @@ final class ImageStore {
     locks = ImageLocks(tasks)
     self.settings = settings.docker
     runnerSettings = settings
-    blobs = BlobStore(path: settings.records + "/pushed-images", tasks)
+    blobs = BlobStore(path: BlobStore.path(in: settings.records), tasks)
     engine = DockerEngine(on: loop, socket: settings.docker.socket)
     garbageCollector = DockerGarbageCollector(settings, locks: locks, tasks)
     pulls = ImagePull(engine, tasks)

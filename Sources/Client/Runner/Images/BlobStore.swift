@@ -23,6 +23,9 @@ public final class BlobStore {
   /// Each chunk that waits for the disk is in memory.
   private static let uploadsMax = 16
 
+  /// The folder of the blobs, given `RunnerSettings.records`.
+  public static func path(in records: String) -> String { records + "/pushed-images" }
+
   init(path: String, _ tasks: LoopTasks) {
     directory = BlobDirectory(path: path)
     self.tasks = tasks

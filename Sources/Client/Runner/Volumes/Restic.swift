@@ -124,6 +124,17 @@ public struct Restic {
     return snapshot
   }
 
+  /// Saves the whole of an open file. restic makes the snapshot only after it has read to the end.
+  public func upload(blob file: Int32, host: String, tag: String) throws {
+    lseek(file, 0, SEEK_SET)
+    _ = try save(["--stdin", "--stdin-filename", "blob", "--host", host, "--tag", tag], input: file, verifies: false)
+  }
+
+  /// Writes what `upload(blob:host:tag:)` has saved to an open file.
+  public func download(blob id: String, into file: Int32) throws {
+    try requireSuccess(attempt(["dump", "--no-lock", id, "blob"], output: file))
+  }
+
   /// Removes snapshots with their data. Those that are gone already are skipped. It also removes those of
   /// `saveUnfinished`, so no backup may be under way.
   public func forget(_ expired: [String]) throws {
@@ -209,7 +220,8 @@ public struct Restic {
     let known = [
       (
         "wrong password",
-        "the password does not open the repository; give the right one to 'nomad volume backup enable'"
+        "the password does not open the repository; give the right one to 'nomad volume backup enable', or to "
+          + "'nomadd rebuild'"
       ),
       ("already locked", "another restic has locked the repository; wait, or run 'restic unlock --remove-all'"),
       ("no matching ID", "the snapshot has left the repository; 'nomad volume backup status' lists the others"),

@@ -18,7 +18,7 @@ extension ServerSecrets {
     if text == nil, origin == nil, !hasCommitted {
       throw StartFailure(
         sentence: "\(authorityFile.path) is missing, and so is the server's state; name the right data_dir, or run "
-          + "`nomadd join` with a token for a server. If all servers are lost, run `nomadd init --from-backup`")
+          + "`nomadd join` with a token for a server. If all servers are lost, see `nomadd rebuild -h`")
     }
     throw StartFailure(
       sentence: "\(authorityFile.path) is \(text == nil ? "missing" : "damaged"); get it from the newest backup with "

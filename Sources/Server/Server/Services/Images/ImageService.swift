@@ -164,17 +164,21 @@ struct ImageService: Service {
     order.image = image
     order.chunk = asked.chunk
     if order.verb == .read, asked.holder.isEmpty {
-      holders.refresh(from: state)
       var reply = ImageProgress()
       reply.image = image
-      // A node that takes no more blobs still gives those that it has.
-      let later = core.now.instant + .hours(1)
-      reply.holders = holders.ranked(for: image, at: later).prefix(Self.candidatesMax).map(\.description)
+      reply.holders = sources(of: image, core).map(\.description)
       return core.respond(request.caller, &effects, with: reply)
     }
     send(order, to: try NodeID(asked.holder), &core, &effects) { [caller = request.caller] server, progress, effects in
       Self.answer(caller, progress, &server.core, &effects)
     }
+  }
+
+  /// The nodes to ask for an image's blobs, with the most promising first.
+  mutating func sources(of image: PushedImage, _ core: ServerCore) -> [NodeID] {
+    holders.refresh(from: core.replica.state)
+    // A node that takes no more blobs still gives those that it has.
+    return Array(holders.ranked(for: image, at: core.now.instant + .hours(1)).prefix(Self.candidatesMax))
   }
 
   private static func answer(

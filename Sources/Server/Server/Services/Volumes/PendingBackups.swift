@@ -28,7 +28,7 @@ struct PendingBackups {
       finished[index].text = ""
       finished[index].isFailurePublic = upload.isFailurePublic
       finished[index].failure =
-        "the snapshot was taken, but a rebuilt cluster would not find it, because the cluster's state was not saved: "
+        "the snapshot was taken, but a rebuild also needs the backup of the cluster's state, which has failed: "
         + upload.failure
     }
     return finished

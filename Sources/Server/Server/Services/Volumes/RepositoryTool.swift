@@ -18,6 +18,13 @@ public protocol RepositoryTool: Sendable {
   func upload(_ path: String, host: String, tags: [String], to repository: BackupRepository) throws -> VolumeSnapshot
   /// Removes snapshots, and the data that only they have needed, from `forVolumes` or `forState`.
   func forget(_ snapshots: [String], in repository: BackupRepository) throws
+  /// The region's saved images; nil if this tool keeps none.
+  func blobs(in repository: BackupRepository) -> (any BlobRepository)?
+}
+
+extension RepositoryTool {
+  /// Keeps no images.
+  public func blobs(in repository: BackupRepository) -> (any BlobRepository)? { nil }
 }
 
 /// Who saves a state to the repository.
@@ -35,10 +42,19 @@ public struct StateOrigin: Sendable {
 
   init(_ core: ServerCore, leadingSince since: WallTime) throws(RequestError) {
     guard let cluster = core.replica.state.cluster?.clusterID else { throw .refused(core.noLeaderText) }
-    host = "state-" + core.configuration.region.name
+    host = Self.host(of: core.configuration.region.name)
     tag = Self.tagPrefix + cluster
     writer = core.region.raft.cluster ?? cluster
     self.since = since
+  }
+
+  /// restic's host name for a region's states.
+  public static func host(of region: String) -> String { "state-" + region }
+
+  /// The state for a rebuild: the last one of the current writer. `states` has the oldest first.
+  public static func newest(among states: [ListedSnapshot]) -> ListedSnapshot? {
+    let claim = WriterClaim.current(among: states)
+    return states.last { $0.claim == claim }
   }
 
   var leaderTag: String { "leader-\(since.unixNanoseconds)" }

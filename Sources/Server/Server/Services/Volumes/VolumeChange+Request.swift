@@ -53,6 +53,8 @@ extension BackupRepository {
     var changed = stays ? self : withoutSecrets
     var reader = MessagePackReader(request)
     try Fields.read(&reader) { changed.declare(&$0) }
+    // The same repository at another address needs no new key, which a rebuilt cluster must not add.
+    if posted.stateID == stateID { changed.clientPassword = clientPassword }
     guard stays else { return changed }
     changed.location = location
     // restic tries only so many keys, so the same repository does not get a further one.

@@ -36,6 +36,8 @@ struct VolumeOperation {
   private var wait = Wait.nothing
   private var exchange = VolumeExchange()
   private var callFailure: String?
+  /// It fails the backup only after the state is saved.
+  private var imageFailure: String?
   private var isWithheld = false
   private var remarks: [String] = []
 
@@ -137,9 +139,23 @@ struct VolumeOperation {
       return try runTool(&core) { [own = plan.history, began] tool, repository, origin in
         .surveyed(try RepositorySurvey(of: repository, knowing: own, by: origin, with: tool, at: began))
       }
+    case .images: return saveImages(&core)
     case .upload: return try upload(&core, &effects)
     case .prune: return try prune(&core)
     }
+  }
+
+  private mutating func saveImages(_ core: inout ServerCore) -> Wait {
+    guard ImageCatalog.isUsed(in: core.replica.state), let tool = core.configuration.repositoryTool,
+      let blobs = tool.blobs(in: plan.repository)
+    else { return .tool(.success(.done)) }
+    activity.text = "Saving the pushed images"
+    ImageBackup.start(into: blobs, for: activity.id, &core) { [origin, repository = plan.repository] in
+      try origin.claim(after: tool.states(of: origin, in: repository))
+    } completion: { [id = activity.id] server, failure, _ in
+      server.volumeData.update(id) { ($0.imageFailure, $0.wait) = (failure, .tool(.success(.done))) }
+    }
+    return .tool(nil)
   }
 
   private mutating func upload(_ core: inout ServerCore, _ effects: inout Effects) throws -> Wait {
@@ -158,10 +174,12 @@ struct VolumeOperation {
   private mutating func prune(_ core: inout ServerCore) throws -> Wait {
     activity.text = "Removing old snapshots"
     let histories = BackupCatalog(core.replica.state).histories()
+    let state = core.replica.state
     return try runTool(&core) { tool, repository, origin in
       try origin.claim(after: tool.states(of: origin, in: repository))
       try tool.forget(histories.filter { $0.kind != .state }.flatMap(\.expired), in: repository.forVolumes)
-      try tool.forget(histories.filter { $0.kind == .state }.flatMap(\.expired), in: repository.forState)
+      let blobs = try tool.blobs(in: repository).map { try ImageBackup.obsoleteSnapshots(in: $0, state) } ?? []
+      try tool.forget(histories.filter { $0.kind == .state }.flatMap(\.expired) + blobs, in: repository.forState)
       return .done
     }
   }
@@ -313,7 +331,11 @@ struct VolumeOperation {
         history.pruneFailure = ""
         try OwnTables.histories.write(history, id: history.id, &core, &effects)
       }
-    case .restore, .confirm, .retire, .copy, .withhold, .stop, .record, .checkWriter: break
+    case .record:
+      guard let imageFailure else { return }
+      activity.isFailurePublic = false
+      throw RequestError.refused("the state is saved, but not all images: " + imageFailure)
+    case .restore, .confirm, .retire, .copy, .withhold, .stop, .images, .checkWriter: break
     }
   }
 

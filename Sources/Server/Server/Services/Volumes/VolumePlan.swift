@@ -21,7 +21,7 @@ struct VolumePlan {
     /// The one write that decides which node's copy is in use.
     case commit
     /// The leader runs restic.
-    case upload, prune, survey
+    case images, upload, prune, survey
     /// Fails unless this cluster is the repository's writer. `upload` and `prune` check that themselves.
     case checkWriter
     /// Stores `history`.
@@ -59,9 +59,9 @@ struct VolumePlan {
       // The first record waits for what the survey has found, so that the saved state has it.
       steps = [.survey, .record, .upload, .record]
     case (.takeOver, _): throw RequestError.invalid("a repository is taken over as a whole; name the volume \"state\"")
-    case (.backup, .state): steps = [.upload, .record]
+    case (.backup, .state): steps = [.images, .upload, .record]
     case (_, .state):
-      throw RequestError.invalid("the servers' state is no volume; 'nomadd init --from-backup' restores it")
+      throw RequestError.invalid("the servers' state is no volume; 'nomadd rebuild' restores it")
     case (.include, _), (.exclude, _):
       history.isExcluded = change.action == .exclude
       steps = [.record]
