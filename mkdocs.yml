@@ -62,6 +62,7 @@ nav:
       - docs/guide/clients.md
       - docs/guide/observe.md
       - docs/guide/recover.md
+      - docs/guide/rebuild.md
       - docs/guide/upgrade.md
       - docs/guide/change-over.md
       - docs/guide/load-test.md

@@ -110,17 +110,7 @@ def dump_and_restore(site):
     dump = wait("the dump", lambda: list(pathlib.Path(site.volume("dumps")["HostPath"]).glob("*.dump")), 120, 1)[0]
     shutil.copy(dump, site.home / "Mon.dump")
 
-    lost = site.volume("pgdata")
-    server.kill()
-    sandbox.shell(f"""docker rm -f $(docker ps -qf name=postgres-)
-        rm -r {lost["HostPath"]} {server.data}/client/client-state""")
-    server.start()
-    wait("a lost and a new node",
-         lambda: sorted(each["Status"] for each in server.ask("nodes")) == ["down", "ready"], 180, 1)
-    expect_in(site.play("nomad node status"), lost["NodeID"], lost["ID"][:8])
-    site.play("nomad operator api", {"NODE_ID": lost["NodeID"], "VOLUME_ID": lost["ID"][:8]})
-    await_database(server, site.options.postgres)
-    wait("the database's task", lambda: running(server, "db"))
+    site.query("drop table orders")
     expect(site.query("select count(*) from pg_stat_user_tables"), "0\n")
     site.play("nomad alloc exec")
     expect(site.query("select number from orders"), "42\n")

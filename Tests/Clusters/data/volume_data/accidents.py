@@ -152,7 +152,7 @@ def empty_hosts(site):
     site.operator = Host("mistake")
     site.operator.run("nomadd init")
     site.operator.await_cluster([site.operator])
-    expect_in(site.enable(status=1), "another cluster", "--from-backup", "another path")
+    expect_in(site.enable(status=1), "another cluster", "nomadd rebuild", "another path")
     site.refuses("volume backup status", "there is no repository")
     site.operator.kill()
     site.operator = Host("one")
