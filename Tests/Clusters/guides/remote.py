@@ -1,11 +1,13 @@
 """A laptop and a CI runner that reach only the SSH port of a server: docs/guide/remote.md."""
 import os
 import re
+import subprocess
 import textwrap
 import types
 
 from harness import Steps, eventually, expect, expect_in, host, in_turn, marks, sandbox, wait
 from jobs.pushed_images.site import Site as ImageSite
+from monitoring.page.browser import Browser
 
 JOB = """job "%s" {
   update { min_healthy_time = "1s" }
@@ -182,3 +184,24 @@ def the_workflow_installs_the_command_and_deploys(site):
 def test_remote(options):
     host.prepare(options.bin)
     in_turn(STEPS, Site())
+
+
+@marks.root
+@marks.nightly
+def test_a_browser_turns_on_backups_through_ssh(options):
+    host.prepare(options.bin)
+    site, browser, repository = Site(), Browser(), f"{sandbox.HOME}/repository"
+    # The command has the laptop's files, and the browser's network.
+    words = f"nsenter --target {site.laptop.holder.pid} --mount nomad ui -show-url -address ssh://shop".split()
+    command = subprocess.Popen(words, env=host.ENVIRONMENT, stdout=subprocess.PIPE, text=True)
+    browser.driver.get(command.stdout.readline().split()[-1])
+    browser.sees("web", scope="table[aria-label=Jobs]")
+    browser.go("storage")
+    browser.click("Turn on backups")
+    for label, text in (("Repository", repository), ("Password", "horse"), ("Password again", "house")):
+        browser.fill(label, text)
+    browser.click("Turn on", "dialog")
+    browser.sees("passwords differ", scope="dialog")
+    browser.fill("Password again", "horse")
+    browser.confirm(f"nomad volume backup enable -password-file FILE {repository}")
+    site.server.ask(f"RESTIC_PASSWORD=horse restic -r {repository}/state snapshots --no-lock | grep state-global")
