@@ -170,6 +170,7 @@ import Workload
     restarted[member: "Meta"] = ["nomadd_restart": "1"]
     try release(restarted)
     try player.play(["stop": "j"])
+    #expect(live.isEmpty)
     try run(shop(1))
     #expect(live == "db1")
     try healthy("db", "web", "proxy")

@@ -29,7 +29,7 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     let isFirst = !allocations.contains { $0.job?.version == job.version && $0.job?.createIndex == job.createIndex }
     let preparation = isFirst && !isStopped ? ReleasePreparation(allocations, classifier, draft) : nil
     let isFrozen = preparation != nil
-    var order = ReleaseOrder(classifier, isFirstPass: isFirst)
+    var order = ReleaseOrder(classifier, isFirstPass: isFirst && !isStopped)
     let (ordered, cyclic) = classifier.order.sorted(groups)
     let reconcilers = allGroups(ordered + cyclic).map { group in
       var own = byGroup[group.name] ?? []
