@@ -41,6 +41,7 @@ nav:
       - docs/guide/releases.md
       - docs/guide/tasks.md
       - docs/guide/order.md
+      - docs/guide/preparation.md
       - docs/guide/compose.md
       - docs/guide/recipes.md
       - docs/guide/exec.md

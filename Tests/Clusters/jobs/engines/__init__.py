@@ -4,15 +4,15 @@ A check for one engine is skipped on the other. Keys, logins and slow repairs ne
 """
 import os
 
-from harness import FULL, expect, in_turn, marks, side_by_side
+from harness import FULL, expect, in_turn, marks, side_by_side, skip_unless
 
 from . import (accidents, archives, bridges, confined, direct_output, hosts, keys, leftovers, logins, output,
-               surroundings)
+               releases, surroundings)
 from .site import Site
 
 # These keep to their own jobs. The others kill programs or count what the engine has.
 SIDE_BY_SIDE = (output.SIDE_BY_SIDE + direct_output.SIDE_BY_SIDE + surroundings.STEPS + hosts.STEPS + confined.STEPS
-                + accidents.STEPS + archives.STEPS)
+                + accidents.STEPS + archives.STEPS + releases.STEPS)
 ALONE = (surroundings.ALONE + hosts.ALONE + leftovers.STEPS + output.ALONE + direct_output.ALONE + accidents.ALONE
          + bridges.ALONE)
 LONG_ALONE = accidents.LONG_ALONE + bridges.LONG_ALONE
@@ -36,3 +36,12 @@ def test_podman_with_nftables(options):
     checks = [check for check in ALONE + LONG_ALONE if "reload_of_the_firewall" in check.__name__]
     expect(len(checks) > 0, True)
     in_turn(checks, Site(options))
+
+
+@marks.manual
+@marks.engines("docker")
+def test_downtime_of_a_release(options):
+    skip_unless(options.old_bin, "it needs --old-bin with 0.1.0")
+    site = Site(options)
+    before, now = releases.downtime(site, "old", options.old_bin), releases.downtime(site, "new", options.bin)
+    expect(now <= before / 5, True)

@@ -9,9 +9,11 @@ import hashlib
 import http.server
 import io
 import json
+import os
 import platform
 import tarfile
 import threading
+import time
 
 ADDRESS, PRIVATE = "127.0.0.1:5000", "127.0.0.1:5001"
 USER, PASSWORD = "reader", "right"
@@ -28,6 +30,7 @@ class Registry:
     def __init__(self, home):
         self.home, self.blobs, self.editions = home, {}, {}
         self.resumption = threading.Event()
+        self.gates, self.large, self.bytes_per_second = {}, {}, None
         registry = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -47,7 +50,7 @@ class Registry:
                     self.send_header(*header)
                 self.end_headers()
                 if self.command == "GET":
-                    self.wfile.write(data)
+                    registry.send(data, self.wfile)
 
             do_HEAD = do_GET
 
@@ -66,30 +69,47 @@ class Registry:
             helper.chmod(0o755)
         (home / "logins.json").write_text("{}")
 
+    def hold(self, repository):
+        """The repository sends its layer only when the returned event is set."""
+        return self.gates.setdefault(repository, threading.Event())
+
+    def add_large(self, repository, size, bytes_per_second):
+        """Makes an image with `size` random bytes, and limits the speed of all answers."""
+        self.large[repository], self.bytes_per_second = self.manifest(repository, os.urandom(size)), bytes_per_second
+
+    def send(self, data, file):
+        start, step = time.monotonic(), 1 << 18
+        for offset in range(0, len(data), step):
+            if self.bytes_per_second:
+                time.sleep(max(0, start + offset / self.bytes_per_second - time.monotonic()))
+            file.write(data[offset:offset + step])
+
     def answer(self, path):
         if path == "/v2/":
             return 200, "application/json", b"{}"
         repository, kind, name = path.removeprefix("/v2/").rsplit("/", 2)
         if kind == "manifests":
-            return 200, MANIFEST, self.blobs.get(name) or self.manifest(repository)
+            return 200, MANIFEST, self.blobs.get(name) or self.large.get(repository) or self.manifest(repository)
         if repository.startswith("stalled/"):
             self.resumption.wait()
+        if repository in self.gates:
+            self.gates[repository].wait()
         return (200, "application/octet-stream", self.blobs[name]) if name in self.blobs else (404, "text/plain", b"")
 
-    def manifest(self, repository):
+    def manifest(self, repository, padding=b""):
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
             tar.add(f"{self.home}/image/bin", "bin", recursive=False)
             for name in ("busybox", "sh", "cat"):
                 tar.add(f"{self.home}/image/bin/{name}", f"bin/{name}")
-            origin = f"{repository} {self.editions.get(repository, 1)}\n".encode()
+            origin = f"{repository} {self.editions.get(repository, 1)}\n".encode() + padding
             entry = tarfile.TarInfo("origin")
             entry.size = len(origin)
             tar.addfile(entry, io.BytesIO(origin))
         architecture = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
         config = json.dumps({"architecture": architecture, "os": "linux", "config": {},
                              "rootfs": {"type": "layers", "diff_ids": [digest(archive.getvalue())]}}).encode()
-        layer = gzip.compress(archive.getvalue(), 1, mtime=0)
+        layer = gzip.compress(archive.getvalue(), 0 if padding else 1, mtime=0)
         return self.blobs[self.store("", json.dumps({
             "schemaVersion": 2, "mediaType": MANIFEST,
             "config": self.store("application/vnd.docker.container.image.v1+json", config),
