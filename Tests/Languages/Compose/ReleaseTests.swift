@@ -9,6 +9,9 @@ import Testing
     ("a: {image: a, ports: [22, 3000, 9100, 80/udp]}", "a-3000"),
     ("a: {image: a, ports: [1]}, b: {image: b, ports: [2], depends_on: [a]}", "b-2"),
     ("a: {image: a, ports: [1]}, b: {image: b, x-host: 'old.example:7'}", "b-7"),
+    ("a: {image: a, ports: ['127.0.0.1:1:1']}, b: {image: b, ports: [2]}", "b-2"),
+    ("a: {image: a}, b: {image: caddy, ports: ['80:80', '443:443'], command: caddy reverse-proxy --to a:3}", "a-3"),
+    ("a: {image: a, environment: [VIRTUAL_HOST=]}, b: {image: nginx-proxy, volumes: ['/docker.sock:/s']}", "a-80"),
   ])
   func `a bare name goes to the obvious port, and frees the host's`(services: String, router: String) throws {
     let converted = try Converted("services: {\(services)}", hosts: ["new.example"])
@@ -24,6 +27,19 @@ import Testing
     let yaml = "services: {a: {image: a, ports: [3000]}, b: {image: b, ports: ['81:80']}, c: {image: c}}"
     let error = #expect(throws: ComposeError.self) { try Converted(yaml, hosts: [host]) }
     #expect(error?.description.contains(advice) == true)
+  }
+
+  @Test func `a proxy for TLS is passed by, unless it checks access`() throws {
+    let yaml = "services: {a: {image: a}, b: {image: caddy, ports: ['80:80', '443:443'], volumes: ['./C:/C:ro']}}"
+    func converted(_ text: String) throws -> Converted { try Converted(yaml, ["C": text], hosts: ["x"]) }
+    #expect(try converted("x {\nreverse_proxy a:1\n}").groups[1]["Count"]?.integer == 0)
+    #expect(try converted(":80 {\nreverse_proxy a:1\n}").result.routes.map(\.service) == ["b"])
+    #expect(throws: ComposeError.self) { try converted("x {\nbasic_auth\nreverse_proxy a:1\n}") }
+  }
+
+  @Test func `a keeper of Docker's containers is left out with a note`() throws {
+    let converted = try Converted("services: {a: {image: a}, b: {image: x/autoheal, volumes: ['/docker.sock:/s']}}")
+    #expect(converted.groups.count == 1 && converted.result.notes.contains { $0.contains("b is left out") })
   }
 
   @Test func `each port has its names, and other ports stay published`() throws {

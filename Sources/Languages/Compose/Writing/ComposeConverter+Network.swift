@@ -66,6 +66,16 @@ extension ComposeConverter {
 
   // MARK: The ingress
 
+  /// A proxy that the routes pass by would only go on ordering certificates in vain.
+  func retireBypassedProxies() {
+    for proxy in services where proxy.hosts.isEmpty && proxy.insistsOnTLS {
+      guard services.contains(where: { !$0.hosts.isEmpty && proxy.forwardedPort(to: $0) != nil }) else { continue }
+      note("\(proxy.name) does not run, and its rules do not apply. The ingress takes its place.", at: proxy.value)
+      proxy.count = 0
+      for service in services { service.awaited[proxy.name] = nil }
+    }
+  }
+
   /// Sets a service's `endpoints`, and adds to `routes`. The `hosts` of all services must have been assigned.
   func readRoutes(of service: ComposeService) {
     if let port = portForLabels(of: service) { service.endpoints = [(port, tags(of: service))] }
@@ -108,7 +118,7 @@ extension ComposeConverter {
     if !names.isEmpty, routers.count == 1 { labels.removeAll { $0.name.lowercased().hasSuffix(".entrypoints") } }
     // The middlewares of the proxy that is left out move to their users.
     if labels.contains(where: { $0.name.hasSuffix(".middlewares") }) {
-      labels += proxies.flatMap(\.labels).filter { $0.name.hasPrefix("traefik.http.middlewares.") }
+      labels += replaced.flatMap(\.labels).filter { $0.name.hasPrefix("traefik.http.middlewares.") }
     }
     var tags = ["traefik.enable=true"]
     for (key, value) in labels where key != "traefik.enable" && !key.hasPrefix("traefik.docker.") {
@@ -146,7 +156,7 @@ extension ComposeConverter {
 
   /// The ingress's name for an entry point of the user's own Traefik.
   private func entryPoint(_ name: String, _ label: ComposeValue) -> String {
-    let options = proxies.flatMap { $0["command"]?.texts ?? [] }.flatMap { $0.lowercased().shellWords ?? [] }
+    let options = replaced.flatMap { $0["command"]?.texts ?? [] }.flatMap { $0.lowercased().shellWords ?? [] }
     let port = options.first { $0.hasPrefix("--entrypoints.\(name.lowercased()).address=") }?.fields(":").last
     if port == "443" || port == nil && name.isOne(of: "web-secure secure") { return "websecure" }
     if port == "80" { return "web" }

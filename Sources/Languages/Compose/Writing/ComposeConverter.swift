@@ -6,8 +6,8 @@ final class ComposeConverter {
   let project: ComposeProject
   let host: ComposeHost
   let services: [ComposeService]
-  /// The services that the ingress replaces.
-  let proxies: [ComposeService]
+  /// The services that the ingress and the clients replace.
+  let replaced: [ComposeService]
   var volumes: [ComposeVolume] = []
   var routes: [ComposeConversion.Route] = []
   var secrets = ComposeSecrets()
@@ -35,10 +35,10 @@ final class ComposeConverter {
     self.notes = notes
     self.host = host
     let all = try project.services.map { try ComposeService($0.name, $0.value, project: project.name) }
-    services = all.filter { !$0.isProxy }
-    proxies = all.filter(\.isProxy)
+    services = all.filter { !$0.isProxy && !$0.managesContainers }
+    replaced = all.filter { $0.isProxy || $0.managesContainers }
     guard !services.isEmpty else {
-      throw project.root.expected(all.isEmpty ? "services" : "more than Traefik, which nomad ingress init replaces")
+      throw project.root.expected(all.isEmpty ? "services" : "a service that works without Docker's socket")
     }
   }
 
@@ -53,10 +53,11 @@ final class ComposeConverter {
     for (name, value) in project.variables.uses { secrets.learn(name, value) }
     for (name, text) in services.flatMap({ $0.map("environment") }) { secrets.learn(name, text) }
     for service in services { try readDependencies(of: service) }
-    try ComposeRouting(services: services).assign(hosts)
-    for service in services { readRoutes(of: service) }
-    for service in services { service.ports = publicPorts(of: service) }
     for service in try startOrder() { try readMounts(of: service) }
+    try ComposeRouting(services: services).assign(hosts)
+    retireBypassedProxies()
+    for service in services { readRoutes(of: service) }
+    for service in services where service.count > 0 { service.ports = publicPorts(of: service) }
     ComposeRelease.chooseCanaries(among: services)
     let builds = try services.compactMap(build).distinct
     var groups = JobText()
@@ -92,8 +93,9 @@ final class ComposeConverter {
     if secrets.items.reduce(0, { $0 + $1.name.utf8.count + $1.value.utf8.count }) > Self.variableBytesMax {
       note("The secrets exceed the 64 KiB of a variable. Take the passwords out of large mounted files.", at: root)
     }
-    for proxy in proxies {
-      note("\(proxy.name) is left out with its settings, because the ingress takes its place.", at: proxy.value)
+    for proxy in replaced {
+      let reason = proxy.isProxy ? "the ingress takes its place" : "it manages containers through Docker's socket"
+      note("\(proxy.name) is left out with its settings, because \(reason).", at: proxy.value)
     }
     if let networks = root["networks"], networks.members.count > 1 {
       note("The networks become one. Every service of this file can connect to every other.", at: networks)
@@ -123,7 +125,7 @@ final class ComposeConverter {
     let links = (service["links"]?.elements ?? []).map { (name: ($0.text ?? "").cut(at: ":").head, value: $0) }
     for (name, link) in (service["depends_on"]?.useMembers() ?? []) + links {
       let condition = link["condition"]?.text
-      let isOptional = link["required"]?.isTrue == false || proxies.contains { $0.name == name }
+      let isOptional = link["required"]?.isTrue == false || replaced.contains { $0.name == name }
       guard let other = self.service(name) else {
         if isOptional { continue }
         throw ComposeError("There is no service \(name) in the active profiles.", at: link.place)

@@ -92,20 +92,3 @@ struct ComposeRelease {
     return min(max(Self.deadlineSecondsMin, 60 + start + retries * interval), 86400)
   }
 }
-
-extension ComposeService {
-  /// The port to which this web server's mounted configuration passes requests, as in `fastcgi_pass php:9000;`.
-  fileprivate func forwardedPort(to backend: ComposeService) -> Int? {
-    let directives = "proxy_pass fastcgi_pass uwsgi_pass grpc_pass server reverse_proxy php_fastcgi proxypass"
-    var ports: Set<UInt16> = []
-    for line in mountedTexts.flatMap({ $0.split(whereSeparator: \.isNewline) }) where line.contains(":") {
-      let words = line.prefix { $0 != "#" }.split { !$0.isOfName && !"-.:".contains($0) }
-      guard words.contains(where: { $0.hasPrefix(backend.name + ":") }) else { continue }
-      for word in words.drop(while: { !$0.lowercased().isOne(of: directives) }) {
-        let (name, port) = String(word).cut(at: ":")
-        if name == backend.name, let port = UInt16(port ?? ""), port > 0 { ports.insert(port) }
-      }
-    }
-    return ports.min().map { Int($0) }
-  }
-}

@@ -58,9 +58,21 @@ struct ComposeRouting {
     }
     let choices = known.isEmpty ? Self.likeliest(among: services) : known
     let spelled = choices.map { spell($0.service.name, "\($0.port)") }.distinct
-    if spelled.count == 1 { return choices[0] }
+    if spelled.count == 1 { return known.isEmpty ? try behindTLS(choices[0], at: place) : choices[0] }
     let offers = spelled.isEmpty ? [spell(services.count == 1 ? services[0].name : "SERVICE", "PORT")] : spelled
     throw ComposeError("Say which port of a container serves HTTP: \(offers.joined(separator: ", or "))", at: place)
+  }
+
+  /// Passes by a proxy that is there only for its certificates.
+  private func behindTLS(_ choice: Choice, at place: ComposePlace?) throws -> Choice {
+    let proxy = choice.service
+    guard proxy.insistsOnTLS else { return choice }
+    let backends = services.compactMap { other in proxy.forwardedPort(to: other).map { (other, $0) } }
+    if backends.count == 1, proxy.onlyForwards { return backends[0] }
+    throw ComposeError(
+      "\(proxy.name) redirects to HTTPS, which the ingress provides. Have it serve plain HTTP and use -host "
+        + "\(proxy.name):\(choice.port)=NAME, or do without its rules with -host SERVICE:PORT=NAME.",
+      at: place ?? proxy.value.place)
   }
 
   private static func likeliest(among services: [ComposeService]) -> [Choice] {
@@ -69,6 +81,11 @@ struct ComposeRouting {
       // Services that divide one name by paths are renamed together, so any of them will do.
       let isOneSite = Set(labelled.map(\.labelledHost)).count == 1
       return labelled.prefix(isOneSite ? 1 : labelled.count).map { ($0, $0.labelledPort ?? 80) }
+    }
+    // These variables are how nginx-proxy is told.
+    let virtual = services.filter { $0["environment"]?["VIRTUAL_HOST"] != nil }
+    if !virtual.isEmpty {
+      return virtual.map { ($0, Int($0["environment"]?["VIRTUAL_PORT"]?.text ?? "") ?? $0.labelledPort ?? 80) }
     }
     var all = services.flatMap { service in service.bindings.map { (service: service, binding: $0) } }
       .filter { !$0.service.isDatabase && !$0.binding.isUDP && !otherProtocols.contains($0.binding.targets[0]) }
@@ -80,8 +97,9 @@ struct ComposeRouting {
     prefer { $1.published == [80] }
     let needed = Set(all.flatMap(\.service.awaited.keys))
     prefer { service, _ in !needed.contains(service.name) }
+    prefer { $1.address == nil }
     // Between services a port proves nothing: the one on 80 may be a tool for the database's administrator.
-    if Set(all.map(\.service.name)).count == 1 { prefer { [80, 3000, 8000, 8080].contains($1.targets[0]) } }
+    if Set(all.map(\.service.name)).count == 1 { prefer { [80, 3000, 8000, 8080, 9000].contains($1.targets[0]) } }
     return all.map { ($0.service, $0.binding.targets[0]) }
   }
 

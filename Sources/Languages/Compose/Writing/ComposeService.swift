@@ -8,7 +8,7 @@ final class ComposeService {
   let name: String
   let value: ComposeValue
   let image: String
-  let count: Int
+  var count: Int
   /// The command of its health check; empty if it has none.
   let check: [String]
   /// Whether the image's own check is turned off.
@@ -76,15 +76,6 @@ final class ComposeService {
 
   var isPostgres: Bool { repository.isOne(of: "postgres postgis/postgis pgvector/pgvector timescale/timescaledb") }
   var isDatabase: Bool { isPostgres || repository.isOne(of: "mysql mariadb mongo redis valkey/valkey") }
-
-  /// Whether it is a Traefik that reads the labels of containers, which is the work of the ingress.
-  var isProxy: Bool {
-    guard repository.lastComponent == "traefik" else { return false }
-    let mounts = (value["volumes"]?.elements ?? []).compactMap { ($0["source"] ?? $0).text }
-    return (mounts + (value["command"]?.texts ?? [])).contains {
-      $0.contains("docker.sock") || $0.contains("providers.docker")
-    }
-  }
 
   var isOnHost: Bool { value["network_mode"]?.text == "host" }
 
