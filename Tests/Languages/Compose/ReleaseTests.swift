@@ -82,6 +82,7 @@ import Testing
 
   @Test(arguments: [
     ("", true), ("restart: on-failure", true), ("restart: 'no'\n    expose: [1]", true), ("restart: always", false),
+    ("image: postgres", false), ("image: postgres\n    command: psql", true),
     ("expose: [1]", false), ("healthcheck: {test: a}", false), ("restart: 'no'\n    x-host: a:1", false),
   ])
   func `the keys decide whether a service may end`(keys: String, ends: Bool) throws {

@@ -48,7 +48,7 @@ struct ComposeRelease {
     if service.isStep { return true }
     guard service.endpoints.isEmpty, service.backendPort == nil else { return false }
     if service.neverRestarts { return true }
-    let serves = !service.bindings.isEmpty || !service.check.isEmpty
+    let serves = !service.bindings.isEmpty || !service.check.isEmpty || service.runsDatabase
     return !serves && service.restart?.mode.isOne(of: "always unless-stopped any") != true
   }
 

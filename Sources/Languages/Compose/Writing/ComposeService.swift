@@ -77,6 +77,13 @@ final class ComposeService {
   var isPostgres: Bool { repository.isOne(of: "postgres postgis/postgis pgvector/pgvector timescale/timescaledb") }
   var isDatabase: Bool { isPostgres || repository.isOne(of: "mysql mariadb mongo redis valkey/valkey") }
 
+  /// Whether it runs a database's server, and not one of the tools in the same image.
+  var runsDatabase: Bool {
+    guard isDatabase, value["entrypoint"] == nil else { return false }
+    guard let program = value["command"]?.texts.first?.cut(at: " ").head else { return true }
+    return program.hasPrefix("-") || program.isOne(of: "postgres mysqld mariadbd mongod redis-server valkey-server")
+  }
+
   var isOnHost: Bool { value["network_mode"]?.text == "host" }
 
   /// `restart`, or its counterpart under `deploy`; nil if the file has neither.
