@@ -126,10 +126,13 @@ def only_a_deployer_reaches_a_port_and_none_of_the_host(site):
 @STEPS.add
 def a_forwarded_port_follows_a_release(site):
     process = site.begin("nomad port-forward shop db 16379:6379", "Forwarding")
-    ask = f"{site.cli} -p 16379 config get dbfilename"
-    expect_in(site.run(ask), "first")
+    # A host has a home of its own, in which it would not find the program.
+    ask = f"nsenter --target {site.server.holder.pid} --net {site.cli} -p 16379 config get dbfilename"
+    expect_in(sandbox.shell(ask), "first")
+    # Here the task closes first.
+    expect_in(site.run("timeout 60 bash -c 'exec 3<>/dev/tcp/127.0.0.1/16379; echo quit >&3; cat <&3'"), "+OK")
     site.release("second")
-    eventually(lambda: expect_in(site.run(ask), "second"), 180, 1)
+    eventually(lambda: expect_in(sandbox.shell(ask + " || true"), "second"), 180, 1)
     site.run(f"kill {process}")
 
 

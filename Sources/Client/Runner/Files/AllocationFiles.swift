@@ -137,7 +137,7 @@ public final class AllocationFiles {
         self?.receiver.endFile(id, $0)
       }
       session.consumed = { [weak self] in self?.receiver.recordRead($0, by: id) }
-      if case .port = request.target { session.announcesOutputEnd = true } else { session.task = request.task }
+      if request.target == .task { session.task = request.task }
       sessions[id] = session
     } catch {
       receiver.endFile(id, FileFailure(500, error.text))

@@ -49,7 +49,7 @@ public enum PortRelay {
     }
     return ProcessCommand(
       program: "/proc/\(getpid())/exe", arguments: [subcommand, "\(port)", "\(isTrial)"] + places, directory: "/",
-      environment: [:], isRelay: true)
+      environment: [:], isRelay: true, halfCloses: true)
   }
 
   /// `nomadd task-port-relay PORT IS-TRIAL PID:CGROUP...`. Returns 0, or 1 after printing what went wrong.
@@ -161,7 +161,7 @@ public enum PortRelay {
         } else if count == 0 || (errno != EAGAIN && errno != EINTR) {
           // After a failed write, the task's last answer may still wait to be read.
           if count < 0, held.isEmpty { throw TaskDirectory.failure("read from the task") }
-          if to == stream { shutdown(stream, Int32(SHUT_WR)) } else { close(to) }
+          shutdown(to, Int32(SHUT_WR))
           directions.remove(at: index)
         }
       }

@@ -14,7 +14,7 @@ final class ExecSession {
   /// The task of an `alloc exec`.
   var task: TaskID?
   /// Whether the end of standard output is still to be sent as soon as it comes, for a half-closed connection.
-  var announcesOutputEnd = false
+  private var announcesOutputEnd: Bool
   private var hasOutputEnded = false
   private let loop: Loop
   private let record: String
@@ -59,8 +59,9 @@ final class ExecSession {
     self.ended = ended
     self.hasTerminal = hasTerminal
     isRelay = command.isRelay
+    announcesOutputEnd = command.halfCloses
     isInputEnded = !takesInput
-    let streams = hasTerminal ? try Self.openTerminal(for: command.user) : try Self.openPipes(for: command.user)
+    let streams = hasTerminal ? try Self.openTerminal(for: command.user) : try Self.openPipes(for: command)
     main = streams.main
     errors = streams.errors
     inputWriter = streams.input?.writer ?? -1
@@ -110,14 +111,16 @@ final class ExecSession {
     var input: (reader: Int32, writer: Int32)?
   }
 
-  private static func openPipes(for user: String) throws(TaskFailure) -> Streams {
-    let pipes = (0..<3).compactMap { _ in HostSystem.makePipe() }
+  private static func openPipes(for command: ProcessCommand) throws(TaskFailure) -> Streams {
+    let pipes = (0..<3).compactMap {
+      $0 == 1 && command.halfCloses ? ProgramRun.makeSocketPair() : HostSystem.makePipe()
+    }
     guard pipes.count == 3 else {
       let failure = TaskDirectory.failure("create a pipe")
       for descriptor in pipes.flatMap({ [$0.reader, $0.writer] }) { Glibc.close(descriptor) }
       throw failure
     }
-    if let owner = HostUser(named: user) { for pipe in pipes { owner.takeOwnership(ofPipe: pipe.reader) } }
+    if let owner = HostUser(named: command.user) { for pipe in pipes { owner.takeOwnership(ofPipe: pipe.reader) } }
     return Streams(
       main: pipes[1].reader, errors: pipes[2].reader, output: pipes[1].writer, errorOutput: pipes[2].writer,
       input: pipes[0])

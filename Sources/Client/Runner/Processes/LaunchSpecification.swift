@@ -29,6 +29,9 @@ struct ProcessCommand {
   /// Whether the program is a `ContainerRelay` or a `PortRelay`, which ends when its streams are closed. Killing the
   /// former would leave the command in the container running.
   var isRelay = false
+  /// Whether standard output is a socket, which the program can shut down while it reads on. A pipe would stay open in
+  /// the supervisor.
+  var halfCloses = false
 }
 
 /// The `raw_exec` driver: the process is the task.
