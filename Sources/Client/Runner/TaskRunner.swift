@@ -112,7 +112,8 @@ public final class TaskRunner {
   }
   private let report: (TaskID, TaskReport) -> Void
   private let hooks: HookRunner
-  private let diskWatch: FullDiskWatch
+  public let diskWatch: FullDiskWatch
+  private lazy var memory = MemoryRanks(on: loop)
   private let interpreters: InterpreterQueue
   /// The tasks whose `config` is being evaluated. `stop` is a directive that waits until the task is recovered.
   private var awaitingConfig: [TaskID: (task: TaskSpecification, isRecovered: Bool, stop: TaskDirective?)] = [:]
@@ -181,7 +182,7 @@ public final class TaskRunner {
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
     hooks = HookRunner(on: loop, settings: settings, removal: removal) { id, outcome in report(id, .hook(outcome)) }
-    diskWatch = FullDiskWatch(settings.allocations, on: loop, report: report)
+    diskWatch = FullDiskWatch(settings, on: loop, report: report)
     interpreters = InterpreterQueue(settings, on: loop, report: report)
     // Task users can traverse the directory of allocations but not list it.
     for (path, mode) in [(settings.allocations, 0o711 as mode_t), (settings.records, 0o700)] {
@@ -209,8 +210,11 @@ public final class TaskRunner {
     cores.processes = { [weak self] in self?.processes(of: $0) }
   }
 
-  /// Reports `.diskFilled` later if the allocations' file system is all but full. Call it every few seconds.
-  public func checkDisk() { diskWatch.check() }
+  /// Looks for tasks that take too much of the host's disk or memory. Call it every few seconds.
+  public func checkResources() {
+    diskWatch.check()
+    memory.update()
+  }
 
   /// Puts the tasks that start from now on into this subnet of the private network.
   public func use(_ subnet: PrivateNetwork.Subnet) {
@@ -523,12 +527,14 @@ public final class TaskRunner {
         tasks[id] = nil
         unconfined.remove(id)
         cores.remove(id)
+        memory.set(given, processes: nil)
         dns.remove(id)
         let hasFailed = if case .failed = outcome { true } else { false }
         privateNetwork?.release(id, hasFailed: hasFailed || given.copy != nil)
         if DriverCapabilities(of: given.driver).fileSystem == .host { unconfinedTaskEnded(id) }
       case .started, .recovered:
         cores.update()
+        memory.set(given, processes: tasks[id]?.processes)
         if given.copy == nil { privateNetwork?.handleRunning(given, processes: tasks[id]?.processes) }
       case .paused(let isFrozen): if pauses.explains(id, isFrozen: isFrozen) { return }
       case .network, .message, .hook, .checked, .openPorts, .probed, .consulStatuses, .notWritten: break

@@ -75,7 +75,10 @@ public final class VolumePlugins {
     case (.delete, "mkdir"):
       let image = VolumeDirectories(parent: volumes, id: volume.id).image
       deletions.enqueue { [self] in
-        loop.submitWork(in: .bulk) { () -> VolumeOutcome in
+        loop.submitWork(in: .bulk) { [volumes] () -> VolumeOutcome in
+          for copy in FormerCopy.all(below: volumes) where copy.volumeID == volume.id {
+            HostSystem.removeTree("\(volumes)/\(copy.name)")
+          }
           image.remove()
           if image.exists { return .failure("cannot remove all files in \(image.directory)") }
           HostSystem.removeTree(path)

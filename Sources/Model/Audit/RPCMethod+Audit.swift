@@ -48,9 +48,8 @@ extension RPCMethod {
     case .allocationsExec: ["allocation": "AllocID", "task": "Task", "job_action": "Action"]
     case .nodeUpdateEligibility: ["node": "NodeID", "eligibility": "Eligibility"]
     case .nodeUpdateDrain: ["node": "NodeID", "deadline": "DrainStrategy.Deadline"]
-    case .nodeEvaluate, .nodeDeregister, .nodeMetaApply, .nodeIdentityRenew, .clientAllocationsCollectAll,
-      .allocationsCollectAll:
-      ["node": "NodeID"]
+    case .nodeEvaluate, .nodeDeregister, .nodeMetaApply, .nodeIdentityRenew: ["node": "NodeID"]
+    case .clientAllocationsCollectAll, .allocationsCollectAll: ["node": "NodeID", "copy": "NomaddFormerCopy"]
     case .nodeBatchDeregister: ["node": "NodeIDs"]
     case .nodePoolUpsertNodePools: ["node_pool": "NodePools.Name"]
     case .nodePoolDeleteNodePools: ["node_pool": "Names"]

@@ -285,7 +285,7 @@ extension Overview {
     private var nearlyFull: Diagnostic {
       var diagnostic = Diagnostic(
         .serverDiskFull, .warning, Self.subject, "The disk is nearly full on \(listed(fullDisks)).")
-      diagnostic.cause = "A server stops when it cannot write its log."
+      diagnostic.cause = "A server stops when it cannot write its log, for which it keeps a reserve of up to 64 MB."
       diagnostic.remedy = "Free space on the file system of the data directory there."
       return diagnostic
     }

@@ -1,7 +1,7 @@
 import Base
 
 /// The resources that are nearly exhausted on a node. The client advertises them in a node attribute, which changes
-/// only when a level does.
+/// only when a level or a coarse share does.
 public struct Pressure: Hashable, Sendable {
   /// A resource that can run out.
   public enum Resource: String, CaseIterable, Sendable {
@@ -31,6 +31,8 @@ public struct Pressure: Hashable, Sendable {
   private var volumeName = ""
   /// A host volume to which a job wants to write, and whose file system is read-only.
   public var readOnlyVolume: String?
+  /// Phrases for what takes most of the disk of the allocations or of Docker.
+  public var diskUsers: [String] = []
   /// Whether the previous sample was high. Memory use fluctuates, so it is reported after two high samples in a row.
   private var wasMemoryHigh = false
 
@@ -45,6 +47,7 @@ public struct Pressure: Hashable, Sendable {
     for pair in text.split(separator: ",").prefix(16).map({ $0.split(separator: "=").map(String.init) }) {
       if pair.count == 2, pair[0] == "name" { volumeName = pair[1].asClause }
       if pair.count == 2, pair[0] == "read-only" { readOnlyVolume = pair[1].asClause }
+      if pair.count == 2, pair[0] == "user" { diskUsers.append(pair[1].asClause) }
       if pair.count == 2, let resource = Resource(rawValue: pair[0]) { levels[resource] = Level(rawValue: pair[1]) }
     }
   }
@@ -56,6 +59,9 @@ public struct Pressure: Hashable, Sendable {
     }
     if levels[.volume] != nil { pairs.append("name=" + volumeName) }
     if let readOnlyVolume { pairs.append("read-only=" + readOnlyVolume) }
+    if levels[.disk] != nil || levels[.engine] != nil {
+      pairs += diskUsers.map { "user=" + $0.prefix(200).filter { $0 != "," && $0 != "=" } }
+    }
     return pairs.joined(separator: ",")
   }
 
@@ -97,6 +103,9 @@ public struct Pressure: Hashable, Sendable {
       let summary = "\(subject) is \(level == .full ? "full" : "nearly full")."
       var diagnostic = Diagnostic(.diskFull, level == .full ? .error : .warning, name, summary)
       diagnostic.cause = cause("\(Int(level.threshold)) % or more")
+      if [.disk, .engine].contains(resource), !diskUsers.isEmpty {
+        diagnostic.cause += " The largest: \(diskUsers.joined(separator: ", "))."
+      }
       diagnostic.remedy = remedy
       found.append(diagnostic)
     }

@@ -251,6 +251,8 @@ final class TaskProblem {
   func predicate(isOngoing: Bool) -> String {
     let killed = isOngoing ? "is killed" : "was killed"
     switch problem {
+    case .exit(let event) where event.details["host_memory"] != nil:
+      return "\(killed) for lack of host memory"
     case .exit(let event) where event.details["oom_killed"] == "true":
       return isOngoing ? "runs out of memory" : "ran out of memory"
     case .exit(let event) where event.isHostFault: return "was stopped by the container engine"
@@ -301,6 +303,8 @@ final class TaskProblem {
       }
     case .waiting(let text):
       return text.isEmpty ? "Its node has not reported on it." : "Its last event: \(text.asClause)."
+    case .exit(let event) where event.details["host_memory"] != nil:
+      return "The host has run out of memory. The task had not reached its own limit."
     case .exit(let event) where event.details["oom_killed"] == "true":
       let resources = allocation.resources()?.tasks[task]
       return resources.map { "Its limit is \(max($0.memoryMB, $0.memoryMaxMB)) MB." } ?? ""
@@ -317,6 +321,8 @@ final class TaskProblem {
 
   var remedy: String {
     switch problem {
+    case .exit(let event) where event.details["host_memory"] != nil:
+      "Set the memory of that node's tasks to what they use, lower their memory_max, or add memory to the host."
     case .exit(let event) where event.details["oom_killed"] == "true": "Raise its memory, or make it use less."
     case .exit(let event) where event.isHostFault:
       "The job needs no change. If nobody has restarted Docker, read 'journalctl -u docker' on that host."

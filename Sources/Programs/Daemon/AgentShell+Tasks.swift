@@ -57,6 +57,8 @@ extension AgentShell {
         agent.client?.writers(at: $0) ?? []
       }
       volumeWorkers = workers
+      runner.diskWatch.volumesDirectory = directory
+      runner.diskWatch.volumes = { [unowned self] in agent.client?.writableVolumes ?? [] }
       handlers.serve(.volumeWork, with: workers.perform)
       handlers.serve(.fetchImages, with: runner.prefetcher.fetch)
       handlers.serve(.resolveImage, with: runner.prefetcher.resolve)

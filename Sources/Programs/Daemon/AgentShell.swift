@@ -161,7 +161,6 @@ final class AgentShell: LoopDelegate {
     let before = host.pressure.text
     host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
     updatePressureAttribute(after: before, at: now)
-    runner?.checkDisk()
   }
 
   /// Records the disk usage of the allocations' file system, and starts measuring the host volumes and Docker's
@@ -170,13 +169,17 @@ final class AgentShell: LoopDelegate {
     guard exitStatus == nil, let volumes = agent.client?.writableVolumes else { return }
     let before = host.pressure.text
     host.recordUsage(disk)
+    host.pressure.diskUsers = agent.client?.diskUsers ?? []
     if volumes.isEmpty { host.pressure.recordUsage(volumes: []) }
     updatePressureAttribute(after: before, at: loop.moment)
+    runner?.checkResources()
     guard !host.isMeasuringVolumes else { return }
     host.isMeasuringVolumes = true
     let findDockerDirectory = runner?.findEngineDirectory
+    let volumesDirectory = runner?.diskWatch.volumesDirectory ?? ""
     loop.submitWork(in: .outside) {
-      () -> (volumes: [(name: String, disk: HostStatistics.Disk)], engine: HostStatistics.Disk?) in
+      () -> (volumes: [(name: String, disk: HostStatistics.Disk)], engine: HostStatistics.Disk?, copies: [FormerCopy])
+      in
       func measure(_ path: String) -> HostStatistics.Disk? { HostStatistics.disk(device: "", mountPoint: path) }
       var disks: [(name: String, disk: HostStatistics.Disk)] = []
       for (name, path) in volumes {
@@ -187,7 +190,7 @@ final class AgentShell: LoopDelegate {
         }
         disks.append((name, disk))
       }
-      return (disks, findDockerDirectory?().flatMap(measure))
+      return (disks, findDockerDirectory?().flatMap(measure), FormerCopy.all(below: volumesDirectory))
     } completion: { [unowned self] measured in
       host.isMeasuringVolumes = false
       let before = host.pressure.text
@@ -197,7 +200,13 @@ final class AgentShell: LoopDelegate {
       // A volume that jobs only read may be read-only on purpose.
       let readOnly = measured.volumes.filter(\.disk.isReadOnly).map(\.name)
       host.pressure.readOnlyVolume = readOnly.first { agent.client?.hasWriter(ofVolume: $0) == true }
-      if exitStatus == nil { updatePressureAttribute(after: before, at: loop.moment) }
+      guard exitStatus == nil else { return }
+      updatePressureAttribute(after: before, at: loop.moment)
+      let copies = measured.copies.prefix(FormerCopy.listedMax).map(\.name).joined(separator: ",")
+      guard copies != host.formerCopies else { return }
+      host.formerCopies = copies
+      agent.setAttributes(
+        copies.isEmpty ? [] : [NodeAttribute(FormerCopy.attribute, copies)], of: .copies, at: loop.moment)
     }
   }
 

@@ -65,6 +65,8 @@ struct HostStatistics {
   var pressure = Pressure()
   /// Prevents concurrent measurements of the host volumes, so that a hanging file system blocks one thread at most.
   var isMeasuringVolumes = false
+  /// The value of `FormerCopy.attribute`.
+  var formerCopies = ""
 
   /// Adds a sample to `history` and `pressure`. `directory` is where the agent's data is stored, if anywhere.
   mutating func sample(directory: String?, at now: Moment) {

@@ -58,12 +58,16 @@ package final class ServerStorage {
   }
 
   /// Returns a check that yields the path of a removed or replaced file, or nil. Run it on the thread pool, so that a
-  /// hanging disk does not block the loop.
+  /// hanging disk does not block the loop. It also renews the log's reserve.
   func makeCheck() -> @Sendable () -> String? {
     let lock = lock
     let directory = directory
     let log = log
-    return { lock.isInPlace ? log.removedOrReplacedFile : directory }
+    let keepsReserve = ephemeral == nil
+    return {
+      if keepsReserve { log.renewReserve() }
+      return lock.isInPlace ? log.removedOrReplacedFile : directory
+    }
   }
 
   /// The content of `node-id`, which is made at the first start; nil if it is missing or holds no UUID.

@@ -23,6 +23,6 @@ def test_full_disk(options):
         mount --bind volume {modest}/alloc/volume && head -c 40M /dev/zero > volume/data
         truncate -s 1G {modest}/alloc/sparse
         cat /dev/zero > {greedy}/alloc/data/junk || true""")
-    eventually(lambda: expect_in(str(server.ask(f"allocation/{greedy}")["TaskStates"]), "size of 10 MB"), 90)
+    eventually(lambda: expect_in(str(server.ask(f"allocation/{greedy}")["TaskStates"]), "disk is full"), 90)
     eventually(lambda: expect(os.statvfs(disk).f_bavail > 1000, True), 90)
     expect([server.ask(f"allocation/{each}")["ClientStatus"] for each in (greedy, modest)], ["failed", "running"])

@@ -13,6 +13,9 @@ extension APIRequest {
       .get, "/v1/client/usage", .rpc(.clientStatsStats, usage),
       "Shows a node's resource usage over the last 15 minutes (nomadd only)."),
     Route(
+      .delete, "/v1/client/former-copy", .rpc(.clientAllocationsCollectAll, deleteFormerCopy),
+      "Begins to delete the former copy `name` of a volume."),
+    Route(
       .any, "/v1/client/gc", .rpc(.clientAllocationsCollectAll, collectAll),
       "Removes the directories of a node's ended allocations."),
     Route(.get, "/v1/client/metadata", .rpc(.nodeMetaRead, describeNode), "Shows the metadata of a node."),
@@ -65,6 +68,14 @@ extension APIRequest {
 
   private func collectAll() throws(APIFailure) -> RouteAction { try callNode(node(), .nothing(.none)) }
   private func describeNode() throws(APIFailure) -> RouteAction { try callNode(node()) }
+
+  private func deleteFormerCopy() throws(APIFailure) -> RouteAction {
+    var removal = FormerCopy.Removal()
+    removal.nodeID = try node()
+    removal.name = text("name")
+    guard FormerCopy(name: removal.name) != nil else { throw APIFailure("name must be ID.former-N", status: 400) }
+    return try read(.nothing(.none), removal, ofNode: removal.nodeID)
+  }
 
   private func statistics() throws(APIFailure) -> RouteAction {
     try callNode(node(), .member(.hostStats, .any, .none, missing: nil))

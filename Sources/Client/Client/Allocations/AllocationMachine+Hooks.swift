@@ -212,7 +212,7 @@ extension AllocationMachine {
     case .readFromConsul(let query, let result): handle(result, to: query, of: tasks[index].task.name)
     case .rendered(let outcome): finishRendering(outcome, of: index, at: now)
     case .scriptEnded(let script, let result): finishScript(script, result, of: index, at: now)
-    case .calledConsul, .calledVault, .diskMeasured, .diskFilled, .synchronised: break
+    case .calledConsul, .calledVault, .diskMeasured, .diskSurveyed, .synchronised: break
     }
   }
 

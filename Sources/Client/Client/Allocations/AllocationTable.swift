@@ -52,6 +52,8 @@ struct AllocationTable: Sendable {
   /// The next garbage collection; nil while no allocation is terminal.
   var collectsAt: Instant?
   var isDiskFull = false
+  /// The file systems that have been tight, by device.
+  var disks: [UInt64: DiskLedger] = [:]
   var restored = RestoredAllocations()
 
   /// The remaining `WorkMeter` budget of this event loop turn. `postponed` is the first allocation that got none.
@@ -190,9 +192,7 @@ struct AllocationTable: Sendable {
     if case .hook(.diskMeasured(let bytes, let inodes)) = report {
       isDiskFull = bytes > host.rules.gcDiskPercent || inodes > host.rules.gcInodePercent
     }
-    if case .hook(.diskFilled(let capacity, let used)) = report {
-      return relieveDisk(capacityMB: capacity, usedMB: used, at: now)
-    }
+    if case .hook(.diskSurveyed(let survey)) = report { return relieveDisk(survey, at: now) }
     let id = task.allocation
     if case .hook(.calledConsul(let request, let reply)) = report {
       let settings = host.rules.consul

@@ -8,12 +8,17 @@ import Workload
 struct HostRequest: Record {
   /// The fields of every such request are a subset of those of `NodeMetaApplyRequest`, so this type decodes them all.
   private var request = NodeMetaApplyRequest()
+  /// The `name` of a `FormerCopy.Removal`.
+  private var copyName = ""
   var node: String { request.nodeID }
 
   /// Half of the servers' size limit for a registration, so that the node cannot lock itself out.
   private static let metaBytesMax = 128 << 10
 
-  mutating func declare(_ field: inout Fields) { field.embed(&request) }
+  mutating func declare(_ field: inout Fields) {
+    field.embed(&request)
+    field("NomaddFormerCopy", &copyName)
+  }
 
   func serve(_ method: RPCMethod, _ heartbeats: inout Heartbeats, _ core: inout ClientCore) -> ForwardAnswer {
     switch method {
@@ -42,6 +47,14 @@ struct HostRequest: Record {
         field.derived("Meta", core.meta, .neverNil)
         field.derived("Static", core.configuredMeta, .neverNil)
       }
+    case _ where !copyName.isEmpty:
+      guard let copy = FormerCopy(name: copyName) else { return .error("\(copyName.quoted) is not a former copy") }
+      // A copy lies where a volume with its name as the ID would.
+      var volume = HostVolumeConfig()
+      volume.id = copy.name
+      volume.plugin = "mkdir"
+      core.emit(.volume(VolumeDirective(action: .delete, volume: volume, pool: "", formerPath: nil)))
+      return .done
     default:
       // The remaining methods ask for a garbage collection of the whole node.
       for id in core.allocations.garbage(at: core.clock).map(\.id) { core.emit(core.allocations.collect(id)) }

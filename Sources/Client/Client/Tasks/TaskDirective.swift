@@ -79,12 +79,14 @@ public struct TaskExit: Hashable, Sendable {
   public var code: Int
   /// The number of the signal that ended the task; 0 for none.
   public var signal: Int
-  /// Whether the task was killed for exceeding its memory limit.
+  /// Whether the task was killed for lack of memory.
   public var isOutOfMemory: Bool
   /// What the driver says about the exit; may be empty.
   public var message: String
   /// Whether the task has ended because its container engine stopped or restarted.
   public var isCausedByEngine = false
+  /// With `isOutOfMemory`: the memory of the host has ended, and not that of the task.
+  public var isCausedByHostMemory = false
 
   public init(code: Int, signal: Int = 0, isOutOfMemory: Bool = false, message: String = "") {
     self.code = code

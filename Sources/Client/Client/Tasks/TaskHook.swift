@@ -52,9 +52,8 @@ public enum HookOutcome: Hashable, Sendable {
   case scriptEnded(ChangeScript, Result<Int, TaskFailure>)
   /// How full the allocations' file system is.
   case diskMeasured(bytesPercent: Double, inodesPercent: Double)
-  /// That file system is all but full: its size, and what each allocation's directory takes of it. No hook asks for
-  /// this outcome.
-  case diskFilled(capacityMB: Int, usedMB: [AllocationID: Int])
+  /// A file system is getting full. No hook asks for this outcome.
+  indirect case diskSurveyed(DiskSurvey)
   case synchronised
 }
 

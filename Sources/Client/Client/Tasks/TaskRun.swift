@@ -215,6 +215,7 @@ extension TaskExit {
     var details: NameMap<String> = [
       "exit_code": "\(code)", "oom_killed": isOutOfMemory ? "true" : "false", "signal": "\(signal)",
     ]
+    if isCausedByHostMemory { details["host_memory"] = "true" }
     if isCausedByEngine { details["host_fault"] = "true" }
     if !message.isEmpty { details["exit_message"] = message }
     return details

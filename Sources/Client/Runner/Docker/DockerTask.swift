@@ -191,7 +191,12 @@ final class DockerTask: DriverTask {
     case .report(let taskReport):
       if taskReport == .started, let volumeWarning { report(.message(volumeWarning, details: [:])) }
       report(taskReport)
-    case .end(let outcome):
+    case .end(var outcome):
+      // With cgroups v1, an engine notices only a kill for the container's own limit.
+      if case .exited(var exit) = outcome, exit.isOutOfMemory || exit.code == 128 + Int(SIGKILL) {
+        exit.blameHostMemory(forCgroup: machine.container)
+        outcome = .exited(exit)
+      }
       detach()
       images.garbageCollector.images.held[specification.id] = nil
       standby.remove(specification.id)

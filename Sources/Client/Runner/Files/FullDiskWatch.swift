@@ -1,62 +1,181 @@
 import Base
 import Client
 import Glibc
+import HTTP
 import Reactor
 import Workload
 
-/// Measures the allocations' directories, but only while their file system is all but full, because that is costly.
-final class FullDiskWatch {
+/// Finds who takes the space on the file systems of the allocations and of Docker. That is costly, so it happens only
+/// while one is tight or fills fast, and only after its usage has changed.
+public final class FullDiskWatch {
+  /// The host volumes that tasks can write to.
+  public var volumes: () -> [(name: String, path: String)] = { [] }
+  /// The directory that has the former copies of volumes.
+  public var volumesDirectory = ""
+
+  private typealias Place = (user: DiskSurvey.User, path: String)
+
   private let directory: String
+  private let store: DockerStore
+  private let engine: DockerEngine
   private let loop: Loop
   private let report: (TaskID, TaskReport) -> Void
-  private var allowedAt = Instant.start
+  /// By device: the usage at the last check, and the last survey of one that is tight.
+  private var samples: [UInt64: (used: Int, at: Instant)] = [:]
+  private var surveys: [UInt64: (disk: DiskSurvey, at: Instant)] = [:]
+  private var lastDuration = Interval.zero
+  private var isSurveying = false
 
-  private static let fullShare = 0.98
-  private static let pauseMin = Interval.seconds(10)
+  /// An engine on a full disk may hang, and the others must still be measured.
+  private static let engineTimeout = Interval.seconds(3)
 
-  init(_ directory: String, on loop: Loop, report: @escaping (TaskID, TaskReport) -> Void) {
-    self.directory = directory
+  init(_ settings: RunnerSettings, on loop: Loop, report: @escaping (TaskID, TaskReport) -> Void) {
+    directory = settings.allocations
+    store = DockerStore(settings)
+    engine = DockerEngine(on: loop, socket: settings.docker.socket)
     self.loop = loop
     self.report = report
   }
 
+  /// Reports `.diskSurveyed` later, if a survey is due. Call it every few seconds.
   func check() {
-    let start = loop.now
-    guard start >= allowedAt, Self.capacityMB(ifFull: directory) != nil else { return }
-    allowedAt = .distantFuture
-    loop.submitWork(in: .bulk) { [directory] in
-      Self.usedMB(in: directory)
-    } completion: { [weak self] used in
-      guard let self else { return }
-      // A disk can stay full for days, so measuring gets a tenth of the time at most.
-      allowedAt = loop.now + max(Self.pauseMin, (loop.now - start) * 10)
-      // Space may have been freed meanwhile. The outcome concerns no task, but needs some `TaskID`.
-      guard let capacity = Self.capacityMB(ifFull: directory), let id = used.keys.min() else { return }
-      report(TaskID(allocation: id, task: ""), .hook(.diskFilled(capacityMB: capacity, usedMB: used)))
+    let now = loop.now
+    for case let path? in [directory, store.directory] {
+      guard var disk = Self.usage(of: path), case let before = samples[disk.device], before?.at != now else { continue }
+      samples[disk.device] = (disk.used, now)
+      let perSecond = before.map { (disk.used - $0.used) / max(1, Int((now - $0.at).seconds)) } ?? 0
+      let free = disk.capacity - disk.used
+      let isTight = free <= disk.capacity / 10 + 1
+      let last = surveys[disk.device]
+      guard isTight || free < perSecond * 60 else {
+        // A writer may pause between its bursts.
+        if let last, now - last.at > .minutes(1) { surveys[disk.device] = nil }
+        continue
+      }
+      disk.isFirst = last == nil
+      disk.isCritical = free <= min(disk.capacity / 50 + 1, 1024) || (isTight && free < perSecond * 10)
+      if let last, !disk.isCritical || last.disk.isCritical {
+        guard abs(disk.used - last.disk.used) > min(disk.capacity / 200, 256),
+          now - last.at >= lastDuration * (disk.isCritical ? 2 : 10)
+        else { continue }
+      }
+      if !isSurveying { survey(disk, at: path) }
     }
   }
 
-  private static func capacityMB(ifFull directory: String) -> Int? {
-    var usage = statvfs()
-    guard unsafe statvfs(directory, &usage) == 0 else { return nil }
-    let used = Double(usage.f_blocks) - Double(usage.f_bfree)
-    let capacity = used + Double(usage.f_bavail)
-    guard used > capacity * fullShare else { return nil }
-    return Int(exactly: (capacity * Double(usage.f_frsize) / 1_048_576).rounded())
+  private func survey(_ given: DiskSurvey, at path: String) {
+    let start = loop.now
+    isSurveying = true
+    askEngine { [self] containers, images in
+      let places: [Place] = containers + volumes().map { (.volume($0.name), $0.path) }
+      loop.submitWork(in: .outside) { [directory, volumesDirectory, store] () -> DiskSurvey in
+        var disk = given
+        let copies = FormerCopy.all(below: volumesDirectory).map {
+          Place(.formerCopies, "\(volumesDirectory)/\($0.name)")
+        }
+        disk.users = Self.measure(places + copies + Self.places(in: directory), on: disk.device)
+        if Self.device(of: store.directory ?? containers.first?.path ?? "") == disk.device {
+          for (name, size) in images { disk.users[.image(name)] = size }
+        }
+        disk.used = Self.usage(of: path)?.used ?? 0
+        // Space may have been freed meanwhile.
+        if disk.used < given.used - disk.capacity / 100 { disk.isCritical = false }
+        return disk
+      } completion: { [self] disk in
+        isSurveying = false
+        lastDuration = loop.now - start
+        surveys[disk.device] = (given, loop.now)
+        // The outcome concerns no task, but needs some `TaskID`.
+        guard let id = AllocationID("00000000-0000-0000-0000-000000000000") else { return }
+        report(TaskID(allocation: id, task: ""), .hook(.diskSurveyed(disk)))
+      }
+    }
   }
 
-  private static func usedMB(in directory: String) -> [AllocationID: Int] {
+  /// Finds the directories of the tasks' containers, and the MiB of each image. An engine that fails has none.
+  private func askEngine(then next: @escaping ([Place], [String: Int]) -> Void) {
+    guard !engine.socket.isEmpty else { return next([], [:]) }
+    var places: [Place] = []
+    var images: [String: Int] = [:]
+    var pendingCount = 0
+    func ask(_ path: String, _ read: @escaping (JSONValue) -> Void) {
+      pendingCount += 1
+      engine.sendRequest("GET", path, within: Self.engineTimeout) { result in
+        if let json = result.json { read(json) }
+        pendingCount -= 1
+        if pendingCount == 0 { next(places, images) }
+      }
+    }
+    ask("/containers/json") { [store] list in
+      for container in list.array ?? [] {
+        guard let owner = AllocationID(container["Labels"]?[ContainerRequest.label]?.string ?? ""),
+          let id = container["Id"]?.string
+        else { continue }
+        if let logs = store.directory { places.append((.logs(owner), "\(logs)/\(id)")) }
+        ask("/containers/\(id)/json") { description in
+          let own = (description["Mounts"]?.array ?? []).filter {
+            ImageVolume.owner(of: $0["Name"]?.string ?? "") != nil
+          }
+          for path in own.compactMap({ $0["Source"]?.string }) { places.append((.containers(owner), path)) }
+          if let process = description["State"]?["Pid"]?.integer, let path = Self.writableLayer(of: process) {
+            places.append((.containers(owner), path))
+          }
+        }
+      }
+      ask("/images/json") { list in
+        for image in list.array ?? [] {
+          let name = image["RepoTags"]?.array?.first?.string ?? String((image["Id"]?.string ?? "").prefix(19))
+          images[name] = Int(clamping: (image["Size"]?.integer ?? 0) >> 20)
+        }
+      }
+    }
+  }
+
+  /// The kernel knows it for every store that uses overlayfs, also where the engine does not describe it.
+  private static func writableLayer(of process: Int64) -> String? {
+    let root = FileBytes.read("/proc/\(process)/mounts")?.prefix { $0 != "\n" }.split(separator: " ") ?? []
+    guard root.count > 3, root[1] == "/", root[2] == "overlay" else { return nil }
+    return root[3].split(separator: ",").first { $0.hasPrefix("upperdir=/") }.map { String($0.dropFirst(9)) }
+  }
+
+  private static func device(of path: String) -> UInt64? {
+    path.isEmpty ? nil : FileTree.status(path + "/").map { UInt64($0.st_dev) }
+  }
+
+  private static func usage(of path: String) -> DiskSurvey? {
+    var usage = statvfs()
+    guard unsafe statvfs(path, &usage) == 0, usage.f_blocks > usage.f_bfree, let device = device(of: path) else {
+      return nil
+    }
+    let megabytes = { (blocks: UInt) in Int(Int32(clamping: (UInt128(blocks) * UInt128(usage.f_frsize)) >> 20)) }
+    let used = megabytes(usage.f_blocks - usage.f_bfree)
+    return DiskSurvey(device: device, capacity: used + megabytes(usage.f_bavail), used: used)
+  }
+
+  private static func places(in directory: String) -> [Place] {
+    FileTree.names(in: directory).compactMap { AllocationID($0) }.flatMap { id -> [Place] in
+      // A link in the place of the logs must not make another directory count.
+      let logs = "\(directory)/\(id)/alloc/logs"
+      return [(.directory(id), "\(directory)/\(id)")] + (FileTree.isDirectory(logs) ? [(.logs(id), logs)] : [])
+    }
+  }
+
+  private static func measure(_ places: [Place], on device: UInt64) -> [DiskSurvey.User: Int] {
     // Without the table of mounts, a volume could be taken for an allocation's own data.
     guard let mounts = MountPoint.all else { return [:] }
-    var used: [AllocationID: Int] = [:]
-    for name in FileTree.names(in: directory) {
-      guard let id = AllocationID(name) else { continue }
-      // The kernel's paths have their links resolved, so they may begin otherwise than `directory`.
-      let inner = mounts.compactMap { mount in
-        mount.path.firstRange(of: "/\(name)/").map { BytePath(directory + mount.path[$0.lowerBound...]) }
-      }
-      used[id] = FileTree.occupiedBytes(BytePath("\(directory)/\(name)"), without: inner) >> 20
+    let boundaries = mounts.map(\.path) + places.map(\.path)
+    var seen = Set<String>()
+    var users: [DiskSurvey.User: Int] = [:]
+    for (user, path) in places where seen.insert(path).inserted && self.device(of: path) == device {
+      let prefix = path + "/"
+      let inner = boundaries.filter { $0.utf8.starts(with: prefix.utf8) }.map { BytePath($0) }
+      users[user, default: 0] += FileTree.occupiedBytes(BytePath(path), without: inner) >> 20
     }
-    return used
+    return users
   }
+}
+
+extension FormerCopy {
+  /// The copies in a `host_volumes_dir`. Blocks.
+  public static func all(below directory: String) -> [Self] { FileTree.names(in: directory).compactMap(Self.init) }
 }

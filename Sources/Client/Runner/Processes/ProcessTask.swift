@@ -132,6 +132,7 @@ final class ProcessTask: DriverTask {
       return end(hasStarted ? .exited(unknown) : .lost)
     }
     exit.isOutOfMemory = exit.code == 128 + Int(SIGKILL) && group?.wasOOMKilled == true
+    if exit.isOutOfMemory { exit.blameHostMemory(forCgroup: "\(specification.id.allocation).\(specification.id.task)") }
     end(.exited(exit))
   }
 

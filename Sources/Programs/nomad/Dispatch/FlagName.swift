@@ -44,6 +44,7 @@ enum FlagName: String, CustomStringConvertible {
   case deadline
   case `default`
   case delay
+  case delete
   case description
   case detach
   case detailed

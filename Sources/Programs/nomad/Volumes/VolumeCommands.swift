@@ -11,7 +11,7 @@ enum VolumeCommands {
       Option(.policyOverride, .switch, "", "", use: .ignored("there are no Sentinel policies")),
     ]
     return VolumeClaimCommands.all + VolumeDataCommands.all + CSICommands.all + [
-      VolumeStatusCommand.make(), VolumeGrowCommand.make(),
+      VolumeStatusCommand.make(), VolumeCopiesCommand.make(), VolumeGrowCommand.make(),
       Subcommand(
         words: ["volume", "create"], synopsis: "Create a volume", usage: "[options] <input>",
         help: "Creates the volume described in a file, unless it exists already. Use - to read from standard input.",
@@ -27,7 +27,8 @@ enum VolumeCommands {
       ) { submit(isNew: false, $0) },
       Subcommand(
         words: ["volume", "delete"], synopsis: "Delete a volume", usage: "[options] <vol id>",
-        help: "Deletes a volume and its data, unless an allocation uses it. A registered directory stays.",
+        help: "Deletes a volume, its data and its former copies, unless an allocation uses it.\n"
+          + "A registered directory stays.",
         options: [
           Option(.type, .choice(["host", "csi"]), "<type>", default: "csi", "The type of the volume."),
           Option(.secret, .strings, "<key=value>", "A further secret for the CSI plugin."),

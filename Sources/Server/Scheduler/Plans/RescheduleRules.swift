@@ -16,7 +16,8 @@ struct RescheduleRules {
   /// The next attempt after a failure; nil if none is allowed. `ended` defaults to when the last task finished.
   /// Attempts that clock skew dated after `now` are ignored, or they would count against the limit until that date.
   func next(after allocation: Allocation, at ended: WallTime? = nil, now: WallTime? = nil) -> Attempt? {
-    guard policy.isEnabled else { return nil }
+    // One that has filled its node's disk would fill the next.
+    guard policy.isEnabled, !allocation.hasFilledDisk else { return nil }
     let ended = ended ?? allocation.endedAt
     let events = allocation.rescheduleTracker?.events ?? []
     let delay = delay(events, ended: ended)

@@ -285,6 +285,7 @@ struct VolumeService: Service {
     let name = operation.method.name
     switch answer {
     case .success(let made):
+      if operation.method == .hostVolumeDelete { Self.deleteCopies(of: operation.volume, &core, &effects) }
       guard operation.method == .hostVolumeCreate else { break }
       guard made.path.utf8.count <= 4096 else {
         return fail(number, "\(name) error: the client's answer cannot be read", &core, &effects)
@@ -299,6 +300,19 @@ struct VolumeService: Service {
       return fail(number, text.hasPrefix(name) ? text : "\(name) error: \(text)", &core, &effects)
     }
     write(number, &core, &effects)
+  }
+
+  /// A node that misses this goes on listing its copies, which `volume copies -delete` then removes.
+  private static func deleteCopies(of volume: HostVolume, _ core: inout ServerCore, _ effects: inout Effects) {
+    guard volume.config.plugin == "mkdir" else { return }
+    var holders: [NodeID] = []
+    core.replica.state.forEachNode { node in
+      let copies = FormerCopy.all(in: node.attribute(FormerCopy.attribute))
+      if node.id != volume.node, copies.contains(where: { $0.volumeID == volume.config.id }) { holders.append(node.id) }
+    }
+    for node in holders {
+      NodeCall.hostVolume(.hostVolumeDelete).send(volume.config, to: node, &core, &effects) { _, _, _ in }
+    }
   }
 
   private mutating func write(_ number: UInt64, _ core: inout ServerCore, _ effects: inout Effects) {

@@ -1,0 +1,16 @@
+import Client
+import Testing
+
+@testable import Runner
+
+@Suite struct HostMemoryTests {
+  @Test(arguments: [
+    ("global_oom,task_memcg=/docker/abc", true), ("oom_memcg=/docker,task_memcg=/docker/abc", true),
+    ("oom_memcg=/docker/abc,task_memcg=/docker/abc", false), ("global_oom,task_memcg=/docker/other", false),
+  ])
+  func `the host is blamed only for a kill that was not for the task's limit`(fields: String, isHost: Bool) {
+    var exit = TaskExit(code: 137)
+    exit.blameHostMemory(forCgroup: "abc", kills: [";oom-kill:cpuset=abc,mems_allowed=0,\(fields),task=sh,pid=7"])
+    #expect(exit.isCausedByHostMemory == isHost)
+  }
+}
