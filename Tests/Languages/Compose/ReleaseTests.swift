@@ -76,7 +76,7 @@ import Testing
       """
     ).groups
     #expect(groups[0]["Meta"]?["nomadd_after"] == "a:completed,b:healthy,c:started")
-    #expect(groups.map { $0["RestartPolicy"]?["Attempts"]?.integer } == [5, 0, 5, 5])
+    #expect(groups.map { $0["RestartPolicy"]?["Attempts"]?.integer } == [5, 0, 3, 3])
     #expect(groups.allSatisfy { $0["Tasks"]?.array?.count == 1 })
   }
 

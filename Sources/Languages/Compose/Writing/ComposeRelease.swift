@@ -5,7 +5,9 @@ struct ComposeRelease {
   let service: ComposeService
 
   /// A crashing instance fails after about half a minute, and its release with it.
-  private static let attempts = 5, delaySeconds = 4
+  private static let attempts = 3, delaySeconds = 4
+  /// A service may also crash because one that it needs has started, but is not ready yet.
+  private static let patientAttempts = 5
   /// The time for a new instance to become healthy, unless its check asks for more. It includes fetching the image.
   private static let deadlineSecondsMin = 300
 
@@ -56,7 +58,8 @@ struct ComposeRelease {
     let policy = service["deploy"]?["restart_policy"]
     let isTriedOnce = service.neverRestarts || (service.isStep && service.restart == nil)
     let limit = try policy?["max_attempts"]?.integer() ?? service.restart?.limit
-    let attempts = isTriedOnce ? 0 : min(limit ?? Self.attempts, 1000)
+    let usual = service.awaited.values.contains(.started) ? Self.patientAttempts : Self.attempts
+    let attempts = isTriedOnce ? 0 : min(limit ?? usual, 1000)
     let delay = min(try policy?["delay"]?.seconds() ?? Self.delaySeconds, 3600)
     group.block("restart") {
       $0.set("mode", "fail")
