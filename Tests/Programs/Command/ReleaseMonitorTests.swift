@@ -21,7 +21,7 @@ import Testing
     return [
       "ID": "a", "TaskGroup": .string(group), "JobVersion": .integer(version), "DesiredStatus": "run",
       "ClientStatus": crashes ? "failed" : "running", "CreateIndex": .integer(20 * version + 1),
-      "TaskStates": crashes ? ["web": crashed] : [:],
+      "DeploymentStatus": ["Healthy": .bool(!crashes)], "TaskStates": crashes ? ["web": crashed] : [:],
     ]
   }
 
@@ -81,6 +81,11 @@ import Testing
     let agent = agent(["failed", works ? "successful" : "failed"], web + [Self.instance("db", 2)])
     #expect(agent.run("var set p MAIL=new") == 1)
     #expect(agent.errors.hasSuffix(works ? "runs again, as version 2.\n" : "web is down, db runs version 2.\n"))
+  }
+
+  @Test func `a version that has become healthy after its deployment failed runs`() {
+    #expect(agent(["failed"], [Self.instance("web", 1), Self.instance("db", 1)]).run("var set p MAIL=new") == 0)
+    #expect(agent(["failed"], [Self.instance("web", 0), Self.instance("db", 1)]).run("var set p MAIL=new") == 1)
   }
 
   @Test func `another version's success is not this one's`() {

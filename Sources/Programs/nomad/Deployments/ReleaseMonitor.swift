@@ -36,7 +36,7 @@ struct ReleaseMonitor {
     }
     var state = try watch(job)
     let deployment = state.deployment(of: job.version)
-    let hasFailed = deployment?.status == "failed"
+    let hasFailed = deployment?.status == "failed" && !(state.job.version == job.version && state.hasRecovered)
     guard hasFailed || (state.job.version == job.version && !state.job.stop) else {
       return call.fail(
         state.job.stop

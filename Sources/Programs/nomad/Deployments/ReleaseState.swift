@@ -55,6 +55,16 @@ struct ReleaseState {
     }.map { $0.name }
   }
 
+  /// Whether all instances of the current version are healthy, as they can become after its deployment has failed.
+  var hasRecovered: Bool {
+    !job.stop && lackingGroups.isEmpty
+      && job.taskGroups.allSatisfy { group in
+        let all = instances(of: group.name, version: job.version)
+        return all.count >= group.count ?? 1 && all.allSatisfy { $0.deploymentStatus.healthy == true }
+      }
+      && !allocations.contains { $0.jobVersion != job.version && $0.clientStatus == "running" }
+  }
+
   /// Why the scheduler found no node for the group when it last tried. `before` is a Raft index.
   func placementFailure(of group: String, before: Int64 = .max) -> String? {
     let last = evaluations.first { $0.status == "complete" && $0.createIndex < before }

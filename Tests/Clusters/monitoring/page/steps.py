@@ -171,8 +171,8 @@ def secrets(browser, cluster, folder):
 def secret_blocks(browser, cluster, folder):
     """A job with a secret block is a reader, and saving an item that it reads restarts it"""
     ash = cluster.ash
-    ash.ask("var/nomad/jobs/mailer", {"Items": {"WORD": "old"}}, "PUT")
-    secret = 'secret "s" {\nprovider = "nomad"\npath = "nomad/jobs/mailer"\n}\nenv {\nWORD = "${secret.s.WORD}"'
+    ash.ask("var/nomad/jobs/mailer", {"Items": {"WORD": "older", "WORD__2": "old"}}, "PUT")
+    secret = 'secret "s" {\nprovider = "nomad"\npath = "nomad/jobs/mailer"\n}\nenv {\nWORD = "${secret.s.WORD__2}"'
     run(ash, job_file("mailer", memory=32).replace("env {", secret))
     wait("the release", lambda: ash.ask("job/mailer")["Stable"])
     browser.go("variables/var/nomad/jobs/mailer@default")

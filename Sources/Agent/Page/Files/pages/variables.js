@@ -48,13 +48,23 @@ function itemFields(values) {
   ];
 }
 
+/** The items to store. `nomad deploy` keeps later values of NAME as NAME__2 and so on, which follow a changed NAME. */
+function itemsOf(old, pairs) {
+  const items = new Map(pairs), isChanged = key => items.has(key) && items.get(key) !== old?.Items?.[key];
+  for (const key of items.keys()) {
+    const [, name, number] = key.match(/^(.+)__(\d+)$/) ?? [];
+    if (number > 1 && isChanged(name) && !isChanged(key)) items.set(key, items.get(name));
+  }
+  return items;
+}
+
 /** The keys of the stored items that the form changes, and of those that it removes. */
 function differences(old, values) {
   // A pasted line that is still incomplete counts as a change, and is refused when saving.
   const pasted = (values.pasted ?? '').split('\n').flatMap(line => {
     try { return parseEnvironment(line); } catch { return [[line.split('=')[0].trim(), null]]; }
   });
-  const now = new Map([...values.items.map(item => [item.key, item.value]), ...pasted]);
+  const now = itemsOf(old, [...values.items.map(item => [item.key, item.value]), ...pasted]);
   const keys = Object.keys(old.Items ?? {}).filter(key => now.get(key) !== old.Items[key]);
   return {changed: keys.filter(key => now.has(key)), removed: keys.filter(key => !now.has(key))};
 }
@@ -92,7 +102,7 @@ function save(old) {
     async run(values) {
       const typed = values.items.filter(item => item.key).map(item => [item.key, item.value]);
       if (new Map(typed).size < typed.length) throw new Error('Two items have the same key.');
-      const Items = Object.fromEntries([...typed, ...parseEnvironment(values.pasted ?? '')]);
+      const Items = Object.fromEntries(itemsOf(old, [...typed, ...parseEnvironment(values.pasted ?? '')]));
       await call(endpoint(values, {cas: index}), {method: 'PUT', body: {Items}}).catch(explained(!old));
       const failures = (await Promise.all(restarts.map(restart))).filter(Boolean);
       if (failures.length) throw new Error(`The variable is saved, but ${failures.join(' ')}`);
