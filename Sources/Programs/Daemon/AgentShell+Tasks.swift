@@ -57,6 +57,10 @@ extension AgentShell {
         agent.client?.writers(at: $0) ?? []
       }
       volumeWorkers = workers
+      do { try workers.resumeSwitches() } catch {
+        agent.effects.log.log(
+          .error, "client.host_volume_manager", "cannot finish a restore; repeat it", ["error": "\(error)"])
+      }
       runner.diskWatch.volumesDirectory = directory
       runner.diskWatch.volumes = { [unowned self] in agent.client?.writableVolumes ?? [] }
       handlers.serve(.volumeWork, with: workers.perform)

@@ -444,7 +444,8 @@ struct AgentStart {
       NodeAttribute("cpu.arch", NomadVersion.architecture), NodeAttribute("kernel.name", "linux"),
       NodeAttribute("nomad.version", NomadVersion.client), GroupOrder.attribute,
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
-      NodeAttribute(PushedImage.attribute, NomadVersion.architecture), NodeAttribute.fetchesImages,
+      NodeAttribute(PushedImage.attribute, NomadVersion.architecture), VolumeOrder.companionsAttribute,
+      NodeAttribute.fetchesImages,
     ]
     if let boot = HostSystem.bootID { list.append(NodeAttribute(NodeIDTaken.bootAttribute, boot)) }
     return list

@@ -63,6 +63,10 @@ final class ServerRestic: RepositoryTool {
     try restic(repository.forState).upload(path, host: host, tags: tags)
   }
 
+  func read(_ path: String, in snapshot: String, lists: Bool, from repository: BackupRepository) throws -> [UInt8] {
+    try restic(repository.forVolumes).read(path, in: snapshot, lists: lists)
+  }
+
   func forget(_ snapshots: [String], in repository: BackupRepository) throws {
     try restic(repository).forget(snapshots)
   }

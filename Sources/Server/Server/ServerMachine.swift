@@ -222,7 +222,7 @@ public struct ServerMachine {
         || serveDeferred(&effects) || drainRPC(&effects) || jobs.admissions.resumeNext(&core)
         || keyring.startQueuedWork(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked || volumes.advance(&planning, &core, &effects) { continue }
-      if volumeData.advance(volumes, &planning, &core, &effects) { continue }
+      if volumeData.advance(volumes, &images, &planning, &core, &effects) { continue }
       // All entries of this turn have been proposed, so they are replicated as one batch.
       if core.region.raft.hasUnsentProposals {
         core.region.raft.sendProposals(at: core.now.instant, effects: &effects)

@@ -47,6 +47,7 @@ import Workload
   private func addTarget(_ changes: JSONObject = [:]) throws {
     var attributes: JSONObject = ["kernel.name": "linux", "nomad.version": "2.0.5"]
     attributes[NodeAttribute.nomaddMarker.name] = "1"
+    attributes[VolumeOrder.companionsAttribute.name] = "1"
     var node: JSONObject = [
       "ID": .string(Self.target), "SecretID": .string(Self.target), "Name": "other", "Datacenter": "dc1",
       "Status": "ready", "Attributes": .object(attributes), "NodeResources": Self.resources(memory: 4000),
@@ -56,14 +57,14 @@ import Workload
     _ = try server.call(.nodeRegister, ["Node": .object(node)])
   }
 
-  private func plan(companions: [String] = ["b"]) throws -> VolumePlan {
+  private func plan(companions: [String] = [Self.b]) throws -> VolumePlan {
     var change = VolumeChange(.move, of: Self.a)
     change.nodeID = Self.target
     change.companions = companions
     return try VolumePlan(change, BackupCatalog(server.state), newID: "", at: WallTime(unixNanoseconds: 0))
   }
 
-  private func refusal(companions: [String] = ["b"]) throws -> String {
+  private func refusal(companions: [String] = [Self.b]) throws -> String {
     try #require(throws: RequestError.self) { try plan(companions: companions) }.text
   }
 
@@ -72,6 +73,7 @@ import Workload
       (["NodeClass": "slow"], "node.class"), (["Drivers": [:]], "needs the driver"),
       (["NodeResources": Self.resources(memory: 2000)], "3000 MB of memory"),
       (["NodePool": "far"], "node pool"),
+      (["Attributes": ["nomadd.push": "1", "nomad.version": "2.0.5"]], "cannot switch several volumes"),
       (["HostVolumes": ["b": ["Name": "b", "Path": "/b"]]], "another volume named b"),
     ]
     for (changes, text) in cases {

@@ -21,7 +21,9 @@ final class DataLedger {
   /// The allocations that were on a node while it was not ready, which a restore takes to mean lost.
   private var abandoned: Set<AllocationID> = []
 
-  var volume: HostVolumeConfig? { state?.hostVolumes.first?.config }
+  var volume: HostVolumeConfig? { state?.hostVolumes.map(\.config).first { $0.name == "data" } }
+  /// The job's other volumes. Its task writes to all at once, so they must always equal `volume`.
+  var companions: [HostVolumeConfig] { state?.hostVolumes.map(\.config).filter { $0.name != "data" } ?? [] }
   /// The ID of the node that had the volume before the present one.
   var formerHome: String? { lastHome.map { ($1, $0) }.sorted(by: <).dropLast().last?.1 }
 
@@ -53,6 +55,10 @@ final class DataLedger {
     guard let content = home.volumes?.homes[volume.id] else {
       return simulation.checker.violation("the volume's record names \(name), which does not have its data")
     }
+    for other in companions {
+      require(other.nodeID == volume.nodeID, "the job's volumes are on two nodes")
+      require(home.volumes?.homes[other.id] == content, "the job's volumes on \(name) are of different instants")
+    }
     let expected = acknowledged[content.origin, default: 0]
     require(content.writes == expected, "\(name) has \(content.writes) of \(expected) acknowledged writes")
     if origins.last != content.origin {
@@ -68,7 +74,7 @@ final class DataLedger {
       require(isGivenUp, "\(other.plan.name) writes to the volume, which is on \(name)")
     }
     guard !home.tasks.isEmpty else { return }
-    home.volumes?.homes[volume.id]?.writes += 1
+    for one in [volume] + companions { home.volumes?.homes[one.id]?.writes += 1 }
     acknowledged[content.origin] = expected + 1
   }
 

@@ -7,7 +7,7 @@ import State
 import Wire
 import Workload
 
-/// A volume is moved and restored under a task that writes to it, and images are pushed and deleted, while agents crash
+/// Two volumes are moved and restored under a task that writes, and images are pushed and deleted, while agents crash
 /// and are cut off. `DataLedger` demands one writer at most, every acknowledged write, and every blob that is needed.
 public final class DataScenario: Scenario {
   public let simulation: Simulation
@@ -40,7 +40,9 @@ public final class DataScenario: Scenario {
     clients = (0..<simulation.draw(from: [2, 3])).map { simulation.addClient($0, of: servers) }
     let tasks = TaskLedger(simulation)
     for client in clients {
-      client.plan.client?.attributes = [NodeAttribute(PushedImage.attribute, Self.architecture)]
+      client.plan.client?.attributes = [
+        NodeAttribute(PushedImage.attribute, Self.architecture), VolumeOrder.companionsAttribute,
+      ]
       client.runner = VirtualRunner(client, tasks, in: simulation)
       client.runner?.faults = TaskFaults(crashes: 0.1, hangs: 0.3)
     }
@@ -72,8 +74,10 @@ public final class DataScenario: Scenario {
   private func prepare() -> Bool {
     for agent in simulation.agents { simulation.start(agent) }
     guard simulation.demandMembers(clients) else { return false }
+    let home = clients[0].nodeID
     let requests = [
-      ("volume/host/create", #"{"Volume": {"Name": "data", "PluginID": "mkdir", "NodeID": "\#(clients[0].nodeID)"}}"#),
+      ("volume/host/create", #"{"Volume": {"Name": "files", "PluginID": "mkdir", "NodeID": "\#(home)"}}"#),
+      ("volume/host/create", #"{"Volume": {"Name": "data", "PluginID": "mkdir", "NodeID": "\#(home)"}}"#),
       ("volumes/backups", #"{"Location": "/repository", "Password": "secret", "IsScheduled": false}"#),
       ("jobs", DataUsers.job(count: 1)),
     ]
@@ -107,7 +111,7 @@ public final class DataScenario: Scenario {
       let wanted = client.nodeID == ledger.volume?.nodeID ? 1 : 0
       let offered = client.client?.writableVolumes.count ?? 0
       if client.tasks.count != wanted { return "\(client.plan.name) runs \(client.tasks.count) tasks" }
-      if offered != wanted { return "\(client.plan.name) offers \(offered) volumes" }
+      if offered != 2 * wanted { return "\(client.plan.name) offers \(offered) volumes" }
     }
     return nil
   }

@@ -39,7 +39,8 @@ final class DataUsers {
   static func job(count: Int) -> String {
     """
     {"Job": {"ID": "db", "TaskGroups": [{"Name": "g", "Count": \(count), "Update": {"MinHealthyTime": 1},
-      "Volumes": {"v": {"Name": "v", "Type": "host", "Source": "data"}}, \(JobShape.rescheduling),
+      "Volumes": {"v": {"Name": "v", "Type": "host", "Source": "data"},
+        "w": {"Name": "w", "Type": "host", "Source": "files"}}, \(JobShape.rescheduling),
       "Tasks": [\(JobShape.task(.main))]}]}}
     """
   }
@@ -62,6 +63,7 @@ final class DataUsers {
   private func change(_ action: VolumeChange.Action, to node: String? = nil) {
     guard let volume = ledger.volume else { return }
     var change = VolumeChange(action, of: volume.id)
+    change.companions = ledger.companions.map(\.id)
     let choices = clients.map(\.nodeID).filter { action != .move || $0 != volume.nodeID }
     change.nodeID = node ?? simulation.draw(from: choices)
     simulation.note("the user asks for a \(action) to \(change.nodeID)")

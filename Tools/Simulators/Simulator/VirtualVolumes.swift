@@ -87,8 +87,10 @@ final class VirtualVolumes {
     case .cancel: workers[try worker(of: order).order.volume.id] = nil
     case .retire: return replace(id, with: nil)
     case .adopt:
-      guard copies[id]?.receipt == order.operation else { throw .refused("the new copy is no longer there") }
-      return replace(id, with: copies.removeValue(forKey: id)?.content)
+      guard order.volumes.allSatisfy({ copies[$0.id]?.receipt == order.operation }) else {
+        throw .refused("the new copy is no longer there")
+      }
+      return VolumeProgress(order.volumes.map { replace($0.id, with: copies.removeValue(forKey: $0.id)?.content) })
     }
     return VolumeProgress()
   }
@@ -118,7 +120,10 @@ final class VirtualVolumes {
     worker.output.removeFirst(progress.data.count)
     guard worker.output.isEmpty, worker.hasAllInput || order.verb != .receive else { return progress }
     progress.result = VolumeSnapshot()
-    if order.verb == .backup { progress.result?.id = String(simulation.random.uuid().prefix(8)) }
+    if order.verb == .backup {
+      progress.result?.id = String(simulation.random.uuid().prefix(8))
+      return VolumeProgress(order.volumes.map { _ in progress })
+    }
     if order.verb == .restore { copies[id] = (VolumeContent(origin: order.operation), order.operation) }
     guard order.verb == .receive else { return progress }
     let input = worker.input

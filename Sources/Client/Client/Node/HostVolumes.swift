@@ -43,6 +43,7 @@ struct HostVolumes: Sendable {
     /// When the operation starts or is retried, or when a deletion stops waiting for tasks. Nil while it runs.
     var due: Instant?
 
+    var volumes: [HostVolumeConfig] { if case .order(let order) = work { order.volumes } else { [volume] } }
     var waitsForTasks: Bool { work != .plugin(.create) && work != .plugin(.check) }
   }
 
@@ -82,19 +83,22 @@ struct HostVolumes: Sendable {
     let order = method == .hostVolumeWork ? try? VolumeOrder(decoding: body) : nil
     // `AllocationID` is used here only to check that the ID is a UUID.
     guard var volume = method == .hostVolumeWork ? order?.volume : try? HostVolumeConfig(decoding: body),
-      AllocationID(volume.id) != nil
+      (order?.volumes ?? [volume]).allSatisfy({ AllocationID($0.id) != nil })
     else {
       return "the request names no volume"
     }
     if let order, order.verb != .adopt, order.verb != .retire { return pass(order, as: request, &core) }
-    if let other = operations[volume.id], other.request != nil || other.due == nil {
-      return "volume \(volume.id) is being changed or restored; try again"
+    for one in order?.volumes ?? [volume] {
+      if let other = operation(on: one.id), other.request != nil || other.due == nil {
+        return "volume \(one.id) is being changed or restored; try again"
+      }
+      if order?.verb == .adopt, let text = one.nameError ?? reasonToReject(to: one, core) { return text }
     }
     if operations.values.count(where: { $0.request != nil }) >= Self.operationsMax {
       return "\(Self.operationsMax) volumes are being changed on this node; try again"
     }
-    if order?.verb == .adopt, let text = volume.nameError ?? reasonToReject(to: volume, core) { return text }
     if method == .hostVolumeDelete || order != nil {
+      for companion in order?.companions ?? [] { operations[companion.id] = nil }
       let work = order.map(Work.order) ?? .plugin(.delete)
       operations[volume.id] = Operation(
         request: request, work: work, volume: volume, due: core.now + Self.deletionTimeout)
@@ -108,25 +112,29 @@ struct HostVolumes: Sendable {
     return nil
   }
 
+  private func operation(on id: String) -> Operation? {
+    operations[id] ?? operations.values.first { $0.request != nil && $0.volumes.contains { $0.id == id } }
+  }
+
   /// Hands an order to the I/O layer, with the path that this node knows for the volume.
   private func pass(_ given: VolumeOrder, as request: RequestID, _ core: inout ClientCore) -> String? {
     var order = given
-    if [.backup, .measure, .send].contains(order.verb) {
+    for (index, volume) in given.volumes.enumerated() where [.backup, .measure, .send].contains(order.verb) {
       let host = core.allocations.host
       // The servers know no path of a static volume, and this node no ID.
-      let id = given.volume.path.isEmpty ? "" : given.volume.id
-      guard let own = host.volumes.first(where: { $0.name == given.volume.name && $0.id == id }),
+      let id = volume.path.isEmpty ? "" : volume.id
+      guard let own = host.volumes.first(where: { $0.name == volume.name && $0.id == id }),
         !host.busyVolumes.contains(own.name)
       else { return "the volume is not available; see the agent's log" }
       if order.pass != .live, user(of: own.id, core) != nil { return "a task still uses the volume; try again" }
-      order.volume.path = own.path
+      if index == 0 { order.volume.path = own.path } else { order.companions[index - 1].path = own.path }
     }
     core.emit(.order(NodeOrder(order, as: request)))
     return nil
   }
 
   private func reasonToReject(to volume: HostVolumeConfig, _ core: ClientCore) -> String? {
-    let others = (core.persisted.volumes + operations.values.map(\.volume)).filter { $0.id != volume.id }
+    let others = (core.persisted.volumes + operations.values.flatMap(\.volumes)).filter { $0.id != volume.id }
     let names = core.configuration.node.volumes.map(\.name) + others.map(\.name)
     if names.contains(volume.name) { return HostVolumeConfig.nameTaken }
     // Estimates the encoded size of the volumes in the node's registration.
@@ -141,7 +149,7 @@ struct HostVolumes: Sendable {
       guard let due = operation.due else { continue }
       if !operation.waitsForTasks {
         if core.now < due { continue }
-      } else if let user = user(of: id, core) {
+      } else if let user = operation.volumes.compactMap({ user(of: $0.id, core) }).first {
         if core.now >= due { finish(id, .failure("volume \(id) in use by allocations: [\(user)]"), &core, &effects) }
         continue
       }
@@ -178,14 +186,20 @@ struct HostVolumes: Sendable {
   mutating func finishOrder(
     _ request: RequestID, _ answer: ForwardAnswer, _ core: inout ClientCore, _ effects: inout Effects
   ) -> Bool {
-    guard var volume = operations.values.first(where: { $0.request == request })?.volume else { return false }
+    guard var volumes = operations.values.first(where: { $0.request == request })?.volumes else { return false }
     switch answer {
-    case .error(let text): conclude(volume.id, .failure(text), &core, &effects)
+    case .error(let text): conclude(volumes[0].id, .failure(text), &core, &effects)
     case .reply(let bytes):
-      let progress = try? VolumeProgress(decoding: bytes.bytes)
-      volume.path = progress?.path ?? ""
-      volume.bytes = progress?.result?.bytes ?? 0
-      conclude(volume.id, progress == nil ? .failure("the answer cannot be read") : .done(volume), &core, &effects)
+      guard let parts = (try? VolumeProgress(decoding: bytes.bytes))?.parts, parts.count == volumes.count else {
+        conclude(volumes[0].id, .failure("the answer cannot be read"), &core, &effects)
+        break
+      }
+      for (index, part) in parts.enumerated() {
+        volumes[index].path = part.path
+        volumes[index].bytes = part.result?.bytes ?? 0
+      }
+      for companion in volumes.dropFirst() { store(companion, as: companion.id, &core) }
+      conclude(volumes[0].id, .done(volumes[0]), &core, &effects)
     }
     return true
   }
@@ -201,9 +215,10 @@ struct HostVolumes: Sendable {
         .error, "client.host_volume_manager", operation.request == nil ? "cannot restore a volume" : "a change failed",
         ["volume_id": id, "name": operation.volume.name, "error": text], at: core.now)
       if operation.request == nil { unrestored.insert(id) }
-      if unrestored.contains(id), let volume = core.persisted.volumes.first(where: { $0.id == id }) {
+      let retried = unrestored.intersection(operation.volumes.map(\.id))
+      for volume in core.persisted.volumes where retried.contains(volume.id) {
         let action: VolumeDirective.Action = volume.plugin.isEmpty ? .check : .create
-        operations[id] = Operation(
+        operations[volume.id] = Operation(
           request: nil, work: .plugin(action), volume: volume, due: core.now + Self.retryInterval)
       }
     }
@@ -231,7 +246,7 @@ struct HostVolumes: Sendable {
     }
     core.allocations.host.volumes = core.configuration.node.volumes + all
     // A deletion that still waits for a task does not keep that task from restarting, or from running to its end.
-    let busy = all.filter { one in operations[one.id].map { !$0.waitsForTasks || $0.due == nil } ?? false }
+    let busy = all.filter { one in operation(on: one.id).map { !$0.waitsForTasks || $0.due == nil } ?? false }
     core.allocations.host.busyVolumes = Set(busy.map(\.name))
   }
 }

@@ -95,17 +95,30 @@ public struct Restic {
     try output(of: ["dump", "--no-lock", id, "cluster.tar"], within: .minutes(10))
   }
 
+  /// A file of a volume's snapshot, or a directory as a tar archive. With `lists`, a line of JSON for each entry of a
+  /// directory. Throws beyond 16 MiB.
+  public func read(_ path: String, in id: String, lists: Bool) throws -> [UInt8] {
+    let full = (["/data"] + path.split(separator: "/").filter { $0 != "." }).joined(separator: "/")
+    return try output(
+      of: (lists ? ["ls", "--json"] : ["dump"]) + ["--no-lock", "--", id, full], within: .seconds(50),
+      limit: (16 << 20, "that is more than 16 MiB; use 'nomad volume restore -name' to get a copy of the volume"))
+  }
+
   /// The output goes through a file in memory, because it may hold the CA's key.
-  private func output(of arguments: [String], within patience: Interval) throws -> [UInt8] {
+  private func output(
+    of arguments: [String], within patience: Interval,
+    limit: (bytes: Int, failure: String) = (1 << 30, "restic has printed more than 1 GiB")
+  ) throws -> [UInt8] {
     let memory = try MemoryFile([])
     defer { withExtendedLifetime(memory) {} }
     let file = memory.descriptor
     let bounded = try Restic(repository) {
       try check()
-      if lseek(file, 0, SEEK_CUR) > 1 << 30 { throw VolumeFailure("restic has printed more than 1 GiB") }
+      if lseek(file, 0, SEEK_CUR) > limit.bytes { throw VolumeFailure(limit.failure) }
     }
     try requireSuccess(bounded.attempt(arguments, output: file, until: Loop.monotonicNow() + patience))
     let count = max(0, Int(lseek(file, 0, SEEK_END)))
+    guard count <= limit.bytes else { throw VolumeFailure(limit.failure) }
     var bytes = [UInt8](repeating: 0, count: count)
     guard unsafe pread(file, &bytes, count, 0) == count else { throw VolumeFailure(cannot: "read restic's output") }
     return bytes
@@ -225,6 +238,7 @@ public struct Restic {
       ),
       ("already locked", "another restic has locked the repository; wait, or run 'restic unlock --remove-all'"),
       ("no matching ID", "the snapshot has left the repository; 'nomad volume backup status' lists the others"),
+      ("not found in snapshot", "the snapshot has no such path; 'nomad volume backup ls' lists its files"),
       ("no space left", "restic has run out of disk space; free some, or keep fewer snapshots"),
     ]
     if let cause = known.first(where: { run.errors.contains($0.0) }) { throw VolumeFailure(cause.1) }

@@ -24,13 +24,28 @@ struct VolumeDirectories: Sendable {
   /// Holds the ID of the operation whose copy is complete and on the disk.
   var receipt: String { scratch + "/complete" }
 
-  /// Makes the operation's copy the volume's directory.
-  func adopt(operation: String) throws -> VolumeProgress {
+  /// Whether the operation's copy is complete, and not adopted yet.
+  func hasCopy(of operation: String) -> Bool {
+    FileBytes.read(receipt) == operation && FileTree.isDirectory(newImage.capacity == nil ? copy : newImage.directory)
+  }
+
+  /// Undoes `adopt`, which has set the volume's directory aside at `formerPath`, unless that is empty.
+  func reinstate(_ formerPath: String, wasImage: Bool) throws {
+    _ = try retire()
+    guard !formerPath.isEmpty else { return }
+    let capacity = wasImage ? VolumeImage(directory: formerPath).capacity : nil
+    guard unsafe rename(formerPath, wasImage ? image.directory : home) == 0 else {
+      throw VolumeFailure(cannot: "rename \(formerPath)")
+    }
+    guard let capacity else { return }
+    try image.attach()
+    try image.reserve(for: capacity)
+  }
+
+  /// Makes the copy the volume's directory. Precondition: `hasCopy`.
+  func adopt() throws -> VolumeProgress {
     let capacity = newImage.capacity
     let (source, target) = capacity == nil ? (copy, home) : (newImage.directory, image.directory)
-    guard FileBytes.read(receipt) == operation, FileTree.isDirectory(source) else {
-      throw VolumeFailure("the new copy is no longer there; try again")
-    }
     defer { newImage.detach() }
     if capacity != nil { try newImage.attach() }
     let former = current
@@ -80,7 +95,7 @@ struct VolumeDirectories: Sendable {
 
   private var current: String { image.exists ? image.directory : home }
 
-  private func flush() throws {
+  func flush() throws {
     let directory = unsafe open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     defer { close(directory) }
     guard fsync(directory) == 0 else { throw VolumeFailure(cannot: "write \(parent)") }

@@ -18,12 +18,13 @@ struct VolumeWorkerMessage: Record {
   var kind = Kind.done
   /// The cause of a failure, or the names of the cgroups to freeze.
   var texts: [String] = []
-  var result = VolumeSnapshot()
+  /// One for each of the order's volumes.
+  var results: [VolumeSnapshot] = []
 
   mutating func declare(_ field: inout Fields) {
     field("Kind", &kind)
     field("Texts", &texts)
-    field("Result", &result)
+    field("Results", &results)
   }
 }
 
@@ -59,14 +60,14 @@ public struct VolumeWorker {
       let order = try VolumeOrder(workerLine: receiveLine())
       VolumePlugins.makeDirectories(VolumeDirectories.work(in: parent))
       let directories = VolumeDirectories(parent: try VolumeScratch.resolve(parent), id: order.volume.id)
-      message.result = try VolumeWorker(order: order, directories: directories).work()
+      message.results = try VolumeWorker(order: order, directories: directories).work()
     } catch {
       message = VolumeWorkerMessage(kind: .failed, texts: ["\(error)"])
     }
     return Descriptor.writeAll(message.workerLine, to: STDOUT_FILENO) && message.kind == .done ? 0 : 1
   }
 
-  private func work() throws -> VolumeSnapshot {
+  private func work() throws -> [VolumeSnapshot] {
     guard HostSystem.enterOwnMounts() else { throw VolumeFailure("copying a volume needs a client that runs as root") }
     let scratch = try VolumeScratch(directories, resumes: order.verb == .receive, check: Self.requireAgent)
     var keepsCopy = false
@@ -75,8 +76,15 @@ public struct VolumeWorker {
     // A volume must be able to leave a disk that is full.
     let sender = Rsync(scratch: scratch.path, check: Self.requireAgent)
     switch order.verb {
-    case .backup: return try backUp([VolumeCapture(order.volume, scratch, order.repository)])[0]
-    case .measure: return try sender.measure(scratch.openSource(order.volume.path).view)
+    case .backup:
+      var others: [VolumeScratch] = []
+      defer { for other in others { other.close() } }
+      for volume in order.companions {
+        let own = VolumeDirectories(parent: directories.parent, id: volume.id)
+        others.append(try VolumeScratch(own, check: Self.requireAgent))
+      }
+      return try backUp(zip(order.volumes, [scratch] + others).map { try VolumeCapture($0, $1, order.repository) })
+    case .measure: return [try sender.measure(scratch.openSource(order.volume.path).view)]
     case .send:
       try sender.send(order.pass, from: scratch.openSource(order.volume.path).view, since: order.snapshot.time)
     case .receive, .restore:
@@ -88,7 +96,7 @@ public struct VolumeWorker {
       keepsCopy = true
     case .poll, .write, .cancel, .adopt, .retire: throw VolumeFailure("the agent serves this order itself")
     }
-    return VolumeSnapshot()
+    return [VolumeSnapshot()]
   }
 
   /// Saves the volumes as they are during one pause.

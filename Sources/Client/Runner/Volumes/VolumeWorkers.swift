@@ -113,9 +113,8 @@ private final class VolumeWorkerLink {
     guard let completion = poller.take() else { return }
     pollTimer.take()?.cancel()
     if let outcome, outcome.kind == .failed { return completion(.failure(.refused(outcome.texts.joined()))) }
-    var progress = VolumeProgress()
+    var progress = VolumeProgress((outcome?.results ?? []).map { VolumeProgress(result: $0) })
     progress.data = output
-    progress.result = outcome?.result
     output = []
     if progress.data.count >= Self.chunkBytes { data?.setReading(true) }
     completion(.success(progress))
@@ -156,7 +155,9 @@ public final class VolumeWorkers {
   /// Calls `completion` once, possibly at once.
   public func perform(_ order: VolumeOrder, completion: @escaping Completion) {
     let id = order.volume.id
-    scheduleSweep(of: id)
+    // The copies of an operation's first volumes must outlast the work on its last.
+    let related = links.values.map(\.order).filter { $0.operation == order.operation } + [order]
+    for id in Set(related.flatMap(\.volumes).map(\.id)) { scheduleSweep(of: id) }
     switch order.verb {
     case .poll, .write, .cancel:
       guard let link = links[id], link.order.operation == order.operation, link.order.step == order.step else {
@@ -166,12 +167,13 @@ public final class VolumeWorkers {
       if order.verb == .write { link.write(order, completion) } else { link.poll(completion) }
     case .adopt, .retire:
       let directories = VolumeDirectories(parent: directory, id: id)
+      let change = VolumeSwitch(parent: directory, operation: order.operation, ids: order.volumes.map(\.id))
       loop.submitWork(
         in: .disk,
         { () -> Result<VolumeProgress, NodeFailure> in
           do {
             return .success(
-              try order.verb == .adopt ? directories.adopt(operation: order.operation) : directories.retire())
+              try order.verb == .adopt ? change.run() : directories.retire())
           } catch {
             return .failure(.refused("\(error)"))
           }
@@ -181,10 +183,11 @@ public final class VolumeWorkers {
       if order.verb == .send, runner.copies.count(in: writers(order.volume.path)) > 0 {
         return completion(.failure(.refused("a 'nomad job exec -new' uses the volume; end it, and try again")))
       }
-      links[id]?.cancel()
+      let ids = order.volumes.map(\.id)
+      for link in links.values where link.order.volumes.contains(where: { ids.contains($0.id) }) { link.cancel() }
       do {
         links[id] = try VolumeWorkerLink(order, command: [program, VolumeWorker.subcommand, directory], on: loop) {
-          [unowned self] in answer($0, about: order.volume)
+          [unowned self] in answer($0, about: order)
         }
         completion(.success(VolumeProgress()))
       } catch {
@@ -193,6 +196,9 @@ public final class VolumeWorkers {
     }
   }
 
+  /// Completes a switch of volumes during which the agent has died. Call it before any task starts. Blocks.
+  public func resumeSwitches() throws { try VolumeSwitch.resume(in: directory) }
+
   /// Cancels all work.
   public func close() {
     for sweep in sweeps.values { sweep.cancel() }
@@ -200,8 +206,9 @@ public final class VolumeWorkers {
     links = [:]
   }
 
-  private func answer(_ kind: VolumeWorkerMessage.Kind, about volume: HostVolumeConfig) -> VolumeWorkerMessage {
-    let allocations = writers(volume.path)
+  private func answer(_ kind: VolumeWorkerMessage.Kind, about order: VolumeOrder) -> VolumeWorkerMessage {
+    let volume = order.volume
+    let allocations = Set(order.volumes.flatMap { writers($0.path) })
     guard kind == .pause else {
       return VolumeWorkerMessage(kind: runner.pauses.end(volume.id).isDisjoint(with: allocations) ? .done : .failed)
     }

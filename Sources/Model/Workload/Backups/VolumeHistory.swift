@@ -119,6 +119,10 @@ public struct VolumeChange: Record, Hashable, Sendable {
     case survey
     /// Makes this cluster the repository's writer.
     case takeOver = "take-over"
+    /// These read `path` in a snapshot. They are not queued, and their reply has `Data` in base64: restic's lines of
+    /// JSON for a directory's entries, or a file's content.
+    case listFiles = "list-files"
+    case readFile = "read-file"
   }
 
   public var action = Action.backup
@@ -130,8 +134,16 @@ public struct VolumeChange: Record, Hashable, Sendable {
   public var snapshot = ""
   /// Restores into a new volume of this name.
   public var name = ""
-  /// The names of the volumes that the caller is going to move to the same node.
+  /// The IDs of further volumes of the same node and namespace: all switch, or none. A request to move may give names.
+  /// For a backup, the leader chooses them.
   public var companions: [String] = []
+  /// Relative to the volume's top.
+  public var path = ""
+
+  /// The limit on the volumes of one change.
+  public static let volumesMax = 32
+  /// The IDs of all volumes that are changed.
+  public var volumeIDs: [String] { [volumeID] + companions }
 
   public init() {}
 
@@ -147,6 +159,7 @@ public struct VolumeChange: Record, Hashable, Sendable {
     field("Snapshot", &snapshot)
     field("Name", &name)
     field("Companions", &companions)
+    field("Path", &path, .omitEmpty)
   }
 }
 
@@ -183,6 +196,8 @@ public struct VolumeBackupList: Record, Sendable {
   /// Another cluster is the repository's writer.
   public var isReadOnly = false
   public var volumes: [VolumeHistory] = []
+  /// By a volume's ID, a name that it shares with the other volumes of its job on its node.
+  public var sets: NameMap<String> = [:]
   /// The oldest first.
   public var activities: [VolumeActivity] = []
 
@@ -192,6 +207,7 @@ public struct VolumeBackupList: Record, Sendable {
     field("Repository", &repository)
     field("IsReadOnly", &isReadOnly)
     field("Volumes", &volumes, .neverNil)
+    field("Sets", &sets, .neverNil)
     field("Activities", &activities, .neverNil)
   }
 }

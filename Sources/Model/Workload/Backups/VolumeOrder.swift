@@ -38,6 +38,8 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   /// Tells the workers of one operation apart.
   public var step = 0
   public var volume = HostVolumeConfig()
+  /// Further volumes that `backup` saves in the same pause, or that `adopt` switches together with `volume`.
+  public var companions: [HostVolumeConfig] = []
   /// Only for `backup` and `restore`.
   public var repository = BackupRepository()
   /// The snapshot to restore, or the result of `measure`. For `backup`, `isVerified` asks to read it back.
@@ -47,7 +49,13 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
   public var data: [UInt8] = []
   public var isLast = false
 
+  /// Marks a client that knows `companions`.
+  public static let companionsAttribute = NodeAttribute("nomadd.volume_sets", "1")
+
   public init() {}
+
+  /// `volume` and its companions.
+  public var volumes: [HostVolumeConfig] { [volume] + companions }
 
   /// A volume can return to a node before the order to retire its former copy has arrived there.
   public var effect: NodeCallHeader.Effect? { verb == .adopt ? .keeps : verb == .retire ? .removes : nil }
@@ -58,6 +66,7 @@ public struct VolumeOrder: NodeCallRequest, Hashable {
     field("Operation", &operation)
     field("Step", &step)
     field("Volume", &volume)
+    field("Companions", &companions, .omitEmpty)
     field("Repository", &repository)
     field("Snapshot", &snapshot)
     field("Pass", &pass)
@@ -76,11 +85,41 @@ public struct VolumeProgress: Record, Hashable, Sendable {
   public var path = ""
   /// Where `adopt` or `retire` has put the former directory; empty if there was none.
   public var formerPath = ""
+  private var companions: [Companion] = []
+
+  private struct Companion: Record, Hashable, Sendable {
+    var result: VolumeSnapshot?
+    var path = "", formerPath = ""
+
+    mutating func declare(_ field: inout Fields) {
+      field("Result", &result)
+      field("Path", &path)
+      field("FormerPath", &formerPath)
+    }
+  }
 
   public init() {}
 
+  public init(result: VolumeSnapshot?, path: String = "", formerPath: String = "") {
+    self.result = result
+    self.path = path
+    self.formerPath = formerPath
+  }
+
+  /// Joins the outcomes for `VolumeOrder.volumes`.
+  public init(_ parts: [VolumeProgress]) {
+    self = parts.first ?? VolumeProgress()
+    companions = parts.dropFirst().map { Companion(result: $0.result, path: $0.path, formerPath: $0.formerPath) }
+  }
+
+  /// The outcome for each of `VolumeOrder.volumes`.
+  public var parts: [VolumeProgress] {
+    [self] + companions.map { VolumeProgress(result: $0.result, path: $0.path, formerPath: $0.formerPath) }
+  }
+
   public mutating func declare(_ field: inout Fields) {
     field("Result", &result)
+    field("Companions", &companions, .omitEmpty)
     field("Data", &data)
     field("Path", &path)
     field("FormerPath", &formerPath)

@@ -4,12 +4,17 @@ import Wire
 public struct VolumeUpsert: Record, Sendable {
   /// With an ID, a stored volume is updated.
   public var volume: HostVolume?
+  /// Only in an entry: further volumes of the same node and namespace, which switch with `volume`. nomadd only.
+  public var companions: [HostVolume] = []
 
   public init() {}
   /// The entry for a volume that its node has made.
   public init(_ volume: HostVolume) { self.volume = volume }
 
-  public mutating func declare(_ field: inout Fields) { field("Volume", &volume) }
+  public mutating func declare(_ field: inout Fields) {
+    field("Companions", &companions, .omitEmpty)
+    field("Volume", &volume)
+  }
 }
 
 /// Names a volume or a claim to delete: the request of `HostVolume.Delete` and `TaskGroupHostVolumeClaim.Delete`, and

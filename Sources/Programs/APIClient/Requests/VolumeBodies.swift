@@ -17,4 +17,5 @@ package enum VolumeChangeField: String, BodyField {
   case snapshot = "Snapshot"
   case name = "Name"
   case companions = "Companions"
+  case path = "Path"
 }

@@ -28,7 +28,7 @@ struct VolumeChanges {
     return current
   }
 
-  private func client(in namespace: String?) -> APIClient {
+  func client(in namespace: String?) -> APIClient {
     var client = client
     client.namespace = namespace ?? client.namespace
     return client
@@ -47,8 +47,11 @@ struct VolumeChanges {
     return found[0]
   }
 
-  /// Returns when the change has succeeded. `history` is nil for a static volume that is new to the servers.
-  func perform(_ change: RequestBody<VolumeChangeField>, on history: VolumeHistoryView?) throws(ClientError) {
+  /// Returns the IDs of the change's companions when it has succeeded. `history` is nil for a static volume that is new
+  /// to the servers.
+  @discardableResult
+  func perform(_ change: RequestBody<VolumeChangeField>, on history: VolumeHistoryView?) throws(ClientError) -> [String]
+  {
     var change = change
     change[.volumeID] = .string(history?.volume.id ?? "")
     let namespace = history?.volume.namespace
@@ -70,7 +73,10 @@ struct VolumeChanges {
         throw ClientError(text: "the leader has changed meanwhile; repeat the command")
       }
       guard activity.failure.isEmpty else { throw ClientError(text: activity.failure.withoutControls()) }
-      if activity.hasEnded { return show(activity.text.isEmpty ? "Done." : activity.text) }
+      if activity.hasEnded {
+        show(activity.text.isEmpty ? "Done." : activity.text)
+        return (activity.json["Companions"]?.array ?? []).compactMap(\.string)
+      }
       polls += 1
       failures = 0
       guard activity.text != shown || (activity.sentBytes > 0 && polls % 20 == 0) else { continue }
@@ -79,11 +85,36 @@ struct VolumeChanges {
     }
   }
 
-  func move(_ volumes: [VolumeHistoryView], to node: String) throws(ClientError) {
-    let names = JSONValue.array(volumes.map { .string($0.volume.name) })
-    try restartingUsers(of: volumes) { () throws(ClientError) in
-      for volume in volumes { try perform([.action: "move", .nodeID: .string(node), .companions: names], on: volume) }
+  /// The volumes, followed by the others of their jobs on the same nodes that can be moved or replaced.
+  func withCompanions(_ volumes: [VolumeHistoryView]) throws(ClientError) -> [VolumeHistoryView] {
+    var all = volumes
+    for volume in volumes.map(\.volume) {
+      let list = try list(in: volume.namespace)
+      guard let set = list.setName(of: volume.id) else { continue }
+      let known = all.map(\.volume.id)
+      all += list.volumes.filter {
+        list.setName(of: $0.volume.id) == set && $0.volume.pluginID == "mkdir" && !known.contains($0.volume.id)
+      }
     }
+    return all
+  }
+
+  /// The first change takes along all volumes of the same node and namespace.
+  func move(_ volumes: [VolumeHistoryView], to node: String) throws(ClientError) {
+    let names = volumes.map(\.volume.name)
+    if names.count > 1 { call.console.print("==> Moving \(names.joined(separator: ", "))".withoutControls()) }
+    try restartingUsers(of: volumes) { () throws(ClientError) in
+      for history in volumes {
+        let volume = history.volume
+        if volume.nodeID != node, try isOn(node, volume) { continue }
+        let neighbours = volumes.map(\.volume).filter { $0.nodeID == volume.nodeID }.map { JSONValue.string($0.name) }
+        try perform([.action: "move", .nodeID: .string(node), .companions: .array(neighbours)], on: history)
+      }
+    }
+  }
+
+  private func isOn(_ node: String, _ volume: VolumeView) throws(ClientError) -> Bool {
+    try list(in: volume.namespace).volumes.contains { $0.volume.id == volume.id && $0.volume.nodeID == node }
   }
 
   /// Moves the dynamic volumes of all namespaces. Nothing moves if one of them is of a kind that cannot.
@@ -120,6 +151,11 @@ struct VolumeChanges {
     }
     return jobs
   }
+}
+
+extension VolumeBackupsView {
+  /// The same for a job's volumes on one node; nil if the servers run version 0.1.0.
+  func setName(of id: String) -> String? { json["Sets"]?[id]?.string }
 }
 
 extension VolumeHistoryView {

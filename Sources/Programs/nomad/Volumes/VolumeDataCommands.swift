@@ -9,17 +9,20 @@ enum VolumeDataCommands {
     [
       command(
         "move", "Move volumes to another node", "<volume>... <node>", 2...Int.max, "Error moving volume",
-        help: "Copies each volume while its tasks run, stops them, copies the rest, and starts them on the node.\n"
+        help: "Copies the volumes while their tasks run, stops them, copies the rest, and starts them on the node.\n"
+          + "Their jobs' other volumes on the same host go along. All switch, or none.\n"
           + "The former copy is kept. After an interruption, repeat the command.\n"
-          + "The move goes on after Ctrl-C. To cancel it, move the volume to the node that it is on.", run: move),
+          + "The move goes on after Ctrl-C. To cancel it, move the volume to the node that it is on.", options: [only],
+        run: move),
       command(
-        "restore", "Restore a volume from a backup", "<volume>", 1...1, "Error restoring volume",
+        "restore", "Restore a volume from a backup", "<volume>...", 1...Int.max, "Error restoring volume",
         help: "Fetches a snapshot, stops the volume's tasks, and starts them on the restored data.\n"
-          + "The former copy is kept.",
+          + "Its job's other volumes on the same host go back to the same instant. The former copies are kept.",
         options: [
           Option(.snapshot, .string, "<id>", "The snapshot to restore. Default: the newest"),
           Option(.node, .string, "<node>", "Restore to this node. Default: the volume's own"),
           Option(.name, .string, "<name>", "Restore into a new volume, and leave the original alone."),
+          only,
           Option(.yes, help: "Do not ask for confirmation."),
         ], run: restore),
       command(
@@ -52,6 +55,13 @@ enum VolumeDataCommands {
         help: "Lists the last backup of each volume, or the snapshots of one.", options: [JobCommands.json], run: status
       ),
       command(
+        "backup ls", "List files in a snapshot", "<volume> [<path>]", 1...2, "Error listing files",
+        help: "Lists a directory as it is in a snapshot of the volume.", options: [snapshot], run: SnapshotFiles.list),
+      command(
+        "backup cat", "Print a file from a snapshot", "<volume> <path>", 2...2, "Error reading file",
+        help: "Writes a file of up to 16 MiB to the standard output, or a directory as a tar archive.",
+        options: [snapshot], run: SnapshotFiles.print),
+      command(
         "backup exclude", "Leave a volume out of the schedule", "<volume>", 1...1, "Error excluding volume",
         help: "Leaves a volume out of the schedule. Its snapshots stay."
       ) { changes in
@@ -65,6 +75,9 @@ enum VolumeDataCommands {
       ),
     ]
   }
+
+  private static var only: Option { Option(.only, help: "Leave the job's other volumes alone.") }
+  private static var snapshot: Option { Option(.snapshot, .string, "<id>", "The snapshot. Default: the newest") }
 
   private static var settings: [Option] {
     let usual = BackupRepository()
@@ -102,14 +115,19 @@ enum VolumeDataCommands {
   private static func move(_ changes: VolumeChanges) throws -> Int32 {
     let call = changes.call
     guard let node = NodeLookup.fullID(call.arguments.last ?? "", changes.client, call) else { return 1 }
-    try changes.move(call.arguments.dropLast().map(changes.find), to: node)
+    let named = try call.arguments.dropLast().map(changes.find)
+    try changes.move(call.flags.bool(.only) ? named : changes.withCompanions(named), to: node)
     return 0
   }
 
   private static func restore(_ changes: VolumeChanges) throws -> Int32 {
     let call = changes.call
-    _ = try changes.surveyedList()
-    let history = try changes.find(call.arguments[0])
+    let list = try changes.surveyedList()
+    var volumes = try call.arguments.map(changes.find)
+    let history = volumes[0]
+    if volumes.count > 1, list.setName(of: history.volume.id) == nil {
+      throw ClientError(text: "these servers restore one volume at a time; upgrade them, or name one")
+    }
     guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
     var wanted = call.flags.string(.snapshot)
     let name = call.flags.string(.name)
@@ -118,13 +136,25 @@ enum VolumeDataCommands {
       // The schedule may add a newer snapshot while the question is open.
       if wanted.isEmpty { wanted = found.id }
       let time = Timestamp(nanoseconds: found.timeNanos)
+      for other in call.flags.bool(.only) ? [] : try changes.withCompanions(volumes).dropFirst(volumes.count) {
+        if other.snapshots.contains(where: { $0.timeNanos == found.timeNanos }) {
+          volumes.append(other)
+        } else {
+          call.console.print("==> \(other.label) stays as it is: it has no snapshot of that instant".withoutControls())
+        }
+      }
+      let (verb, owner) = volumes.count > 1 ? ("go", "Their") : ("goes", "Its")
       let warning =
-        "\(history.label) goes back to \(time.text) (\(time.age(at: call.system.now()))). Its tasks restart."
+        "\(volumes.map(\.label).joined(separator: " and ")) \(verb) back to \(time.text) "
+        + "(\(time.age(at: call.system.now()))). \(owner) tasks restart."
       guard ImpactWarnings(changes.client, call).confirm({ _ throws(ClientError) in [warning] }) else { return 1 }
     }
-    try changes.restartingUsers(of: name.isEmpty ? [history] : []) { () throws(ClientError) in
-      try changes.perform(
-        [.action: "restore", .nodeID: .string(node), .snapshot: .string(wanted), .name: .string(name)], on: history)
+    let change: RequestBody<VolumeChangeField> = [
+      .action: "restore", .nodeID: .string(node), .snapshot: .string(wanted), .name: .string(name),
+      .companions: .array(volumes.dropFirst().map { .string($0.volume.id) }),
+    ]
+    try changes.restartingUsers(of: name.isEmpty ? volumes : []) { () throws(ClientError) in
+      try changes.perform(change, on: history)
     }
     return 0
   }
@@ -190,8 +220,10 @@ enum VolumeDataCommands {
     let list = try changes.list(in: changes.client.namespace.isEmpty ? "*" : nil)
     if list.repository.isNull { throw ClientError(text: noRepository) }
     var code: Int32 = 0
+    var saved: Set<String> = []
     for history in named.isEmpty ? list.volumes.filter({ !$0.isExcluded && $0.kind != "deleted" }) : named {
-      do throws(ClientError) { try changes.perform([.action: "backup"], on: history) } catch {
+      if saved.contains(history.volume.id) { continue }
+      do throws(ClientError) { saved.formUnion(try changes.perform([.action: "backup"], on: history)) } catch {
         code = changes.call.fail("Error backing up \(history.label): \(error.text)")
       }
     }

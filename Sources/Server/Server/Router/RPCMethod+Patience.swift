@@ -16,6 +16,7 @@ extension RPCMethod {
     case .hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete, .nomaddConfigureBackups: .seconds(100)
     case .nomaddPushImage, .nomaddUploadImage, .nomaddReadImage, .nomaddResolveImage: .seconds(100)
     case .csiVolumeCreate, .csiVolumeRegister, .csiVolumeDelete, .csiVolumeClaim, .csiVolumeUnpublish: .seconds(130)
+    case .nomaddChangeVolume: .seconds(50)
     default: .zero
     }
   }

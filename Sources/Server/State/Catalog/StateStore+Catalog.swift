@@ -45,7 +45,10 @@ extension StateStore {
     case .rootKeyDelete:
       guard catalog.rootKeys.remove(try body.field(.keyID)) != nil else { return nil }
       rootKeysChanged(&change)
-    case .hostVolumeUpsert: return upsertVolume(try VolumeUpsert(decoding: body).volume ?? HostVolume(), &change)
+    case .hostVolumeUpsert:
+      let message = try VolumeUpsert(decoding: body)
+      // They have one node and one namespace, so all have the same result.
+      return (message.companions + [message.volume ?? HostVolume()]).map { upsertVolume($0, &change) }.last
     case .hostVolumeDelete:
       let message = try VolumeDeletion(decoding: body)
       removeVolume(ScopedName(message.volumeID, in: message.namespace), &change)

@@ -56,6 +56,15 @@ export function enableButton(all) {
   });
 }
 
+/** The other volumes of the volume's job on its node; with a snapshot, only those that were saved at its instant. */
+function companions(volume, snapshot) {
+  const {Sets, Volumes} = backups() ?? {};
+  return (Sets ? Volumes : []).filter(each => !snapshot || each.Snapshots.some(own => own.Time === snapshot.Time))
+    .map(each => each.Volume)
+    .filter(({ID, PluginID}) => ID !== volume.ID && Sets[ID] === Sets[volume.ID] && PluginID === 'mkdir');
+}
+const along = others => others.length ? ` The same happens to ${others.map(each => each.Name).join(', ')}.` : '';
+
 const backUp = volume => ({
   label: 'Back up now', title: `Back up ${volume.Name}`, done: 'The backup has begun.',
   needs: capability(volume, 'host-volume-create'),
@@ -65,34 +74,39 @@ const backUp = volume => ({
 });
 
 export function moveButton(volume) {
-  const nodes = usableNodes().filter(node => node.ID !== volume.NodeID);
+  const nodes = usableNodes().filter(node => node.ID !== volume.NodeID), others = companions(volume);
   return volume.PluginID === 'mkdir' && nodes.length > 0 && actionButton({
     label: 'Move', title: `Move ${volume.Name}`, done: 'The move has begun.',
     needs: capability(volume, 'host-volume-delete'), values: {NodeID: nodes[0].ID},
-    effect: () => 'Its tasks stop while the last changes are copied, and start there. The former copy is kept.',
+    effect: () => 'Its tasks stop while the last changes are copied, and start there. The former copy is kept.' +
+      along(others),
     fields: values => nodeChoice(values, nodes),
     command: ({NodeID}) => nomad(volume, 'volume move', short(volume.ID), nodeName(NodeID)),
-    run: values => begin(volume, {Action: 'move', ...values}),
+    run: values => begin(volume, {Action: 'move', Companions: others.map(each => each.ID), ...values}),
   });
 }
 
 function restore(volume, snapshot) {
   const nodes = usableNodes(), proposed = nodes.find(node => node.ID === volume.NodeID) ?? nodes[0];
+  const others = companions(volume, snapshot);
   return {
     label: 'Restore', title: `Restore ${volume.Name}`, done: 'The restore has begun.', tone: 'danger',
     needs: capability(volume, 'host-volume-create'), values: {Name: '', NodeID: proposed?.ID ?? volume.NodeID},
     effect: ({Name}) => Name ? `A new volume gets this snapshot, and ${volume.Name} stays as it is.`
-      : 'Its tasks restart on this snapshot, without the later changes. The former copy is kept.',
+      : 'Its tasks restart on this snapshot, without the later changes. The former copy is kept.' + along(others),
     fields: values => [field('New name, to restore beside it', values, 'Name', {}), nodeChoice(values, nodes)],
     command: ({Name, NodeID}) => nomad(volume, 'volume restore', `-snapshot=${short(snapshot.ID)}`,
       `-node=${nodeName(NodeID)}`, Name !== '' && `-name=${Name}`, short(volume.ID)),
-    run: values => begin(volume, {Action: 'restore', Snapshot: snapshot.ID, ...values}),
+    run: values => begin(volume, {
+      Action: 'restore', Snapshot: snapshot.ID, Companions: values.Name ? [] : others.map(each => each.ID), ...values,
+    }),
   };
 }
 
 /** The progress or outcome of the volume's latest change. */
 export function activity(all, volume) {
-  const last = all?.Activities.filter(each => each.VolumeID === volume.ID).pop();
+  const last = all?.Activities.filter(each => each.VolumeID === volume.ID || each.Companions?.includes(volume.ID))
+    .pop();
   const failure = last ? last.Failure : historyOf(all, volume)?.Failure;
   if (failure) return notice('warn', `${capital(last?.Action ?? 'backup')} failed: ${failure}`);
   return Boolean(last?.Text) && notice(last.HasEnded ? 'good' : 'busy', last.Text,

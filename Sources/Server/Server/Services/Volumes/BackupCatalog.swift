@@ -78,6 +78,8 @@ struct BackupCatalog {
       list.volumes = catalog.histories().filter {
         $0.isVisible(with: query.caller.rights) && query.covers($0.volume.config.namespace)
       }
+      let sets = VolumeSets(in: query.state)
+      list.sets = NameMap(list.volumes.map { (name: $0.id, value: sets.name(of: $0.id)) })
       let ids = Set(list.volumes.map(\.id))
       list.activities = activities.filter {
         ids.contains($0.change.volumeID) || $0.change.action == .survey || query.caller.rights.isManagement
@@ -94,7 +96,7 @@ struct BackupCatalog {
   }
 
   /// Stands for a failure that may quote restic, which names the repository's address in many forms.
-  fileprivate static let hiddenFailure = "the work has failed; a management token shows why"
+  static let hiddenFailure = "the work has failed; a management token shows why"
 }
 
 extension VolumeHistory {

@@ -55,6 +55,9 @@ struct BackupSchedule {
   mutating func handleNewSettings() { pauses = [:] }
 
   mutating func handleEnd(of change: VolumeChange, succeeded: Bool, at now: Instant) {
+    // A duty has no companions until it is queued.
+    var change = change
+    change.companions = []
     switch (change.action, succeeded) {
     case (.survey, _):
       isSurveyDue = isSurveyDue && !succeeded
@@ -68,7 +71,7 @@ struct BackupSchedule {
     case (.move, true), (.restore, true), (.include, true), (.exclude, true): isUploadDue = true
     // The cause may be another writer, or a snapshot that is gone.
     case (.backup, false), (.restore, false), (.prune, false): requestSurvey()
-    case (.retire, true), (.prune, true), (_, false): break
+    case (.retire, true), (.prune, true), (.listFiles, true), (.readFile, true), (_, false): break
     }
   }
 

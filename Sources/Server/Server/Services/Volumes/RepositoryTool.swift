@@ -16,6 +16,8 @@ public protocol RepositoryTool: Sendable {
   func state(_ id: String, in repository: BackupRepository) throws -> StateStore
   /// Saves a server's backup, and reads it back.
   func upload(_ path: String, host: String, tags: [String], to repository: BackupRepository) throws -> VolumeSnapshot
+  /// A file in a volume's snapshot, or with `lists` restic's lines of JSON for a directory's entries.
+  func read(_ path: String, in snapshot: String, lists: Bool, from repository: BackupRepository) throws -> [UInt8]
   /// Removes snapshots, and the data that only they have needed, from `forVolumes` or `forState`.
   func forget(_ snapshots: [String], in repository: BackupRepository) throws
   /// The region's saved images; nil if this tool keeps none.
@@ -23,6 +25,13 @@ public protocol RepositoryTool: Sendable {
 }
 
 extension RepositoryTool {
+  /// Reads no files.
+  public func read(_ path: String, in snapshot: String, lists: Bool, from repository: BackupRepository) throws
+    -> [UInt8]
+  {
+    throw RequestError.unsupported("restic here")
+  }
+
   /// Keeps no images.
   public func blobs(in repository: BackupRepository) -> (any BlobRepository)? { nil }
 }

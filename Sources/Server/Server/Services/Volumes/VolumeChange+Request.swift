@@ -16,6 +16,29 @@ extension VolumeChange {
     } else {
       try authorize(on: catalog.history(of: volumeID), query)
     }
+    try resolveCompanions(catalog)
+  }
+
+  /// Leaves only IDs. They are of the volume's namespace, so the same rights cover them.
+  private mutating func resolveCompanions(_ catalog: BackupCatalog) throws {
+    let words = Set(companions).subtracting([volumeID])
+    companions = []
+    guard action == .move || action == .restore, !words.isEmpty, let own = try catalog.history(of: volumeID)?.volume
+    else { return }
+    let isMove = action == .move
+    companions = catalog.histories().filter { other in
+      let config = other.volume.config
+      return config.id != own.config.id && config.nodeID == own.config.nodeID && !other.needsManagement
+        && config.namespace == own.config.namespace
+        && (words.contains(config.id) || (isMove && other.kind == .dynamic && words.contains(config.name)))
+    }.map(\.id)
+    // A move is asked for each node and namespace in turn, with all names each time.
+    guard isMove || (companions.count == words.count && name.isEmpty) else {
+      throw RequestError.invalid("only volumes of one node are restored together, and not under a new name")
+    }
+    guard companions.count < Self.volumesMax else {
+      throw RequestError.invalid("at most \(Self.volumesMax) volumes switch together; name fewer")
+    }
   }
 
   private func authorize(on history: VolumeHistory?, _ query: StateQuery) throws {
@@ -27,13 +50,14 @@ extension VolumeChange {
     case .retire, .prune, .survey: throw RequestError.invalid("only the leader may \(action.rawValue)")
     case .backup, .include: break
     case .takeOver: try query.caller.require(.management)
-    case .restore where !name.isEmpty:
+    case .restore where !name.isEmpty, .listFiles, .readFile:
       // Policies guard a volume's data by its name.
       let original = String(history.volume.config.name.prefix { $0 != "[" })
       guard query.caller.rights.allowsMounting(hostVolume: original, readOnly: true) else {
         let right = "\(HostVolumeCapability.mountReadonly.name) on the host_volume \(Denial.quote(original))"
         throw RequestError.forbidden(query.caller.denial(lacking: right))
       }
+      guard action == .restore else { return }
       var copy = history.volume
       copy.config.name = name
       try VolumeAdmitter(query: query, method: .hostVolumeCreate).requireName(of: copy)

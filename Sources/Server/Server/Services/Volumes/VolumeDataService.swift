@@ -19,6 +19,8 @@ struct VolumeDataService: Service {
   private var mayAdvance = false
   /// Two runs of `restic init` at once can leave a repository that does not open.
   private var isOpeningRepository = false
+  /// Reading files of snapshots must not take all the threads that backups need.
+  private var isReadingFile = false
 
   private static let checkInterval = Interval.seconds(3)
 
@@ -114,14 +116,42 @@ struct VolumeDataService: Service {
   {
     let query = StateQuery(request, core)
     let catalog = BackupCatalog(query.state)
-    let change = try VolumeChange(requested: query, catalog, using: &effects.random)
+    let change = try VolumeChange(requested: query, catalog, using: &effects.random).withCompanions(catalog)
     try Self.requireOwnServers(core)
     // This plan only refuses an impossible change early. The one that runs is made when the change's turn comes.
     let plan = try VolumePlan(change, catalog, newID: "new", at: query.now)
+    if change.action == .listFiles || change.action == .readFile {
+      return try read(change, plan, for: request.caller, isManagement: query.caller.rights.isManagement, &core)
+    }
+    // The servers that know seals are also those that know `VolumeUpsert.companions`.
+    if plan.parts.count > 1, plan.steps.contains(.commit), !OwnSeal.isKnownToAllServers(core) {
+      throw RequestError.invalid("several volumes switch together only when no server runs 0.1.0; finish the upgrade")
+    }
     guard !queue.isFull else { throw RequestError.coded(429, "too many volumes are waiting; try again") }
     let id = queue.add(change, on: plan.source, needsUpload: plan.steps.contains(.backup), using: &effects.random)
     queueChanged(&core)
     core.respond(request.caller, &effects, with: EncodedFields("ID", id))
+  }
+
+  private mutating func read(
+    _ change: VolumeChange, _ plan: VolumePlan, for caller: CallerID, isManagement: Bool, _ core: inout ServerCore
+  ) throws {
+    guard let tool = core.configuration.repositoryTool else { throw RequestError.unsupported("restic here") }
+    guard !isReadingFile else { throw RequestError.coded(429, "another file is being read; try again") }
+    isReadingFile = true
+    core.offLoop("repository", in: .backups) { [id = plan.snapshot.id, repository = plan.repository] in
+      Result { () throws -> String in
+        let bytes = try tool.read(change.path, in: id, lists: change.action == .listFiles, from: repository)
+        return Base64.encode(bytes.bytes)
+      }
+    } then: { server, result, effects in
+      server.volumeData.isReadingFile = false
+      do { server.core.respond(caller, &effects, with: EncodedFields("Data", try result.get())) } catch {
+        let text = RequestError(error).sentence
+        let isPublic = isManagement || RPCErrorCode(parsing: text) != .resticFailed
+        server.core.fail(caller, RPCErrorText.coded(400, isPublic ? text : BackupCatalog.hiddenFailure), &effects)
+      }
+    }
   }
 
   mutating func handleTimeout(_ core: inout ServerCore, _ effects: inout Effects) {
@@ -130,7 +160,7 @@ struct VolumeDataService: Service {
     let isReadOnly = catalog.isReadOnly(forRaftCluster: core.region.raft.cluster)
     let duties = schedule.duties(catalog, isReadOnly: isReadOnly, isBackingUp: queue.hasBackup, at: core.now)
     for duty in duties where queue.hasRoom(for: duty) {
-      queue.add(duty.change, on: duty.node, using: &effects.random)
+      queue.add(duty.change.withCompanions(catalog), on: duty.node, using: &effects.random)
       schedule.handleQueued(duty, at: core.now.instant)
     }
     do { try OwnTables.repository.sealIfDue(&core, &effects) } catch {
@@ -161,16 +191,20 @@ struct VolumeDataService: Service {
 
   /// Starts and continues operations. Returns false if nothing has happened since the last call.
   mutating func advance(
-    _ volumes: VolumeService, _ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects
+    _ volumes: VolumeService, _ images: inout ImageService, _ planning: inout PlanningService, _ core: inout ServerCore,
+    _ effects: inout Effects
   ) -> Bool {
     guard mayAdvance, !queue.entries.isEmpty, core.region.raft.role == .leader else { return false }
     for index in queue.entries.indices {
       var entry = queue.entries[index]
-      if case .waiting = entry.stage, !queue.isBlocked(at: index), !volumes.isChanging(entry.change.volumeID) {
+      if case .waiting = entry.stage, !queue.isBlocked(at: index),
+        !entry.change.volumeIDs.contains(where: volumes.isChanging)
+      {
         start(&entry, &core, &effects)
       }
       if case .running(var operation) = entry.stage {
         operation.advance(isCancelled: entry.isCancelled, &planning, &core, &effects)
+        if let (namespace, node) = operation.imageReader { images.allowReading(namespace, on: [node], core) }
         entry.stage = .running(operation)
         entry.activity = operation.activity
         if entry.activity.hasEnded { end(&entry, &core, &effects) }
@@ -224,7 +258,7 @@ struct VolumeDataService: Service {
     case .backup: (history.failure, history.isFailurePublic) = (activity.failure, activity.isFailurePublic)
     case .prune: history.pruneFailure = activity.failure
     case .survey: history.findings.failure = activity.failure
-    case .move, .restore, .include, .exclude, .retire, .takeOver: return
+    case .move, .restore, .include, .exclude, .retire, .takeOver, .listFiles, .readFile: return
     }
     try OwnTables.histories.write(history, id: history.id, &core, &effects)
   }

@@ -15,6 +15,8 @@ struct VolumeOperation {
     /// The step has not begun.
     case nothing
     case nodes
+    /// What the target has yet to fetch.
+    case images([ImageFetch], isCalling: Bool)
     case plans(batch: UInt64?)
     case users(until: Instant)
     /// The entry has no index while a transfer of leadership postpones it.
@@ -33,6 +35,8 @@ struct VolumeOperation {
   private let origin: StateOrigin
   private let began: WallTime
   private var position = 0
+  /// The volume whose turn it is, in a step that takes one after the other.
+  private var part = 0
   private var wait = Wait.nothing
   private var exchange = VolumeExchange()
   private var callFailure: String?
@@ -50,6 +54,17 @@ struct VolumeOperation {
     began = now
   }
 
+  /// Tells the calls of each step and volume from all others.
+  private var turn: Int { position * VolumeChange.volumesMax + part }
+
+  /// The node that needs to read a namespace's pushed images now.
+  var imageReader: (namespace: String, node: NodeID)? {
+    guard case .images(let fetches, _) = wait, let fetch = fetches.first, let node = plan.target.node else {
+      return nil
+    }
+    return (fetch.job.namespace, node)
+  }
+
   /// Takes all steps that need no waiting. Afterwards `activity` may have ended. A cancellation comes too late once the
   /// target adopts its copy.
   mutating func advance(
@@ -64,7 +79,8 @@ struct VolumeOperation {
         guard try isOver(planning, &core, &effects) else { return }
         try finish(plan.steps[position], &core, &effects)
         if plan.steps[position] == .commit { release(&planning, &core, &effects) }
-        position += 1
+        part = plan.steps[position].isPerVolume ? (part + 1) % plan.parts.count : 0
+        if part == 0 { position += 1 }
         wait = .nothing
         exchange = VolumeExchange()
       }
@@ -91,7 +107,9 @@ struct VolumeOperation {
   private mutating func release(_ planning: inout PlanningService, _ core: inout ServerCore, _ effects: inout Effects) {
     guard isWithheld else { return }
     isWithheld = false
-    for volume in [plan.history.volume, plan.target] { planning.withhold(volume, false, &core, &effects) }
+    for volume in plan.parts.flatMap({ [$0.history.volume, $0.target] }) {
+      planning.withhold(volume, false, &core, &effects)
+    }
   }
 
   // MARK: The start of a step
@@ -101,32 +119,39 @@ struct VolumeOperation {
   ) throws -> Wait {
     if plan.steps.contains(.commit) {
       let name = if case .copy(let pass) = step { "copy-\(pass)" } else { "\(step)" }
-      effects.log.log(.info, "nomad.volumes", "starting a step", ["volume_id": plan.history.id, "step": name])
+      effects.log.log(.info, "nomad.volumes", "starting a step", ["volume_id": plan[part].history.id, "step": name])
     }
     switch step {
     case .backup: return work([.backup], "Backing up")
     case .measure, .confirm: return work([.measure], "Measuring")
-    case .restore: return work([.restore], "Fetching snapshot \(plan.snapshot.id.prefix(8))")
-    case .copy(.live): return work([.send, .receive], "Copying \(plan.snapshot.bytes >> 20) MiB while its tasks run")
+    case .restore: return work([.restore], "Fetching snapshot \(plan[part].snapshot.id.prefix(8))")
+    case .copy(.live):
+      return work([.send, .receive], "Copying \(plan[part].snapshot.bytes >> 20) MiB while its tasks run")
     case .copy(let pass): return work([.send, .receive], "Copying the rest", pass: pass)
     case .adopt: return work([.adopt], "Switching")
     case .retire: return work([.retire], "Setting the former copy aside")
+    case .pull:
+      activity.text = "Fetching the images on \(Self.name(of: plan.target.node, core))"
+      return .images(plan.imageFetches(core.replica.state, hasACLs: core.configuration.acl.isEnabled), isCalling: false)
     case .withhold:
       if core.hasPlantedBug(.commitBeforeAdopt) { plan.commitEarly() }
       let batch = planning.openBatch
       isWithheld = true
-      planning.withhold(plan.history.volume, true, &core, &effects)
-      return .plans(batch: batch)
+      for one in plan.parts { planning.withhold(one.history.volume, true, &core, &effects) }
+      // Withholding the first volume can begin a batch that still sees the others.
+      return .plans(batch: plan.parts.count > 1 ? planning.openBatch : batch)
     case .stop:
       try stopUsers(&core, &effects)
       return .users(until: core.now.instant + Self.stopTimeout)
     case .commit:
-      plan.target.modifyTime = core.now.wall
-      core.proposeInternal(try core.entry(.hostVolumeUpsert, VolumeUpsert(plan.target)), &effects)
+      for index in plan.parts.indices { plan[index].target.modifyTime = core.now.wall }
+      var upsert = VolumeUpsert(plan.target)
+      upsert.companions = plan.parts.dropFirst().map(\.target)
+      core.proposeInternal(try core.entry(.hostVolumeUpsert, upsert), &effects)
       core.recordChange(to: [.namespaceUse(plan.target.config.namespace)])
       return .entry(nil)
     case .record:
-      try OwnTables.histories.write(plan.history, id: plan.history.id, &core, &effects)
+      for one in plan.parts { try OwnTables.histories.write(one.history, id: one.history.id, &core, &effects) }
       return .entry(nil)
     case .checkWriter:
       activity.text = "Backing up"
@@ -185,16 +210,19 @@ struct VolumeOperation {
   }
 
   private mutating func work(_ verbs: [VolumeOrder.Verb], _ text: String, pass: VolumeOrder.Pass = .live) -> Wait {
-    activity.text = text
+    let isPerVolume = plan.steps[position].isPerVolume
+    activity.text = text + (isPerVolume && plan.parts.count > 1 ? " (\(plan[part].target.config.name))" : "")
     let orders = verbs.map { verb in
       var order = VolumeOrder()
       let isOnTarget = [.restore, .receive, .adopt].contains(verb) || plan.steps[position] == .confirm
-      order.volume = isOnTarget ? plan.target.config : plan.history.volume.config
+      let volumes = plan.parts.map { isOnTarget ? $0.target.config : $0.history.volume.config }
+      order.volume = volumes[part]
+      if !isPerVolume { order.companions = Array(volumes.dropFirst()) }
       order.nodeID = (isOnTarget ? plan.target.node : plan.source)?.description ?? ""
       order.verb = verb
       order.operation = activity.id
-      order.step = position
-      order.snapshot = plan.snapshot
+      order.step = turn
+      order.snapshot = plan[part].snapshot
       order.pass = pass
       if verb == .backup || verb == .restore { order.repository = plan.repository.forVolumes }
       return order
@@ -210,7 +238,7 @@ struct VolumeOperation {
     try plan.requireStoppableUsers(state)
     var transition = DesiredTransition()
     transition.migrates = true
-    for user in state.users(of: plan.history.volume) {
+    for user in plan.users(state) {
       guard let job = state.job(user.jobKey) ?? user.job else { continue }
       let evaluation = EvaluationTriggers.evaluation(
         of: job, Trigger.allocationStop, at: core.now.wall, using: &effects.random)
@@ -253,7 +281,17 @@ struct VolumeOperation {
       if core.isDue(until) { throw RequestError.refused("its tasks have not stopped; stop their job, and try again") }
       // The tasks of a lost node cannot report their end.
       let state = core.replica.state
-      return plan.source.flatMap(state.node)?.status != Node.ready || state.users(of: plan.history.volume).isEmpty
+      return plan.source.flatMap(state.node)?.status != Node.ready || plan.users(state).isEmpty
+    case .images(let fetches, let isCalling):
+      if let callFailure { throw RequestError.refused(callFailure) }
+      guard let fetch = fetches.first, let node = plan.target.node else { return true }
+      if isCalling { return false }
+      wait = .images(fetches, isCalling: true)
+      let name = Self.name(of: node, core)
+      NodeCall.fetchImages.send(fetch, to: node, &core, &effects) { [id = activity.id] server, answer, _ in
+        server.volumeData.update(id) { $0.handle(answer, to: fetches, from: name) }
+      }
+      return false
     case .nodes:
       if let callFailure { throw RequestError.refused(callFailure) }
       if exchange.outcome != nil { return true }
@@ -262,12 +300,23 @@ struct VolumeOperation {
     }
   }
 
+  private mutating func handle(
+    _ answer: Result<ImageFetchProgress, NodeFailure>, to fetches: [ImageFetch], from node: String
+  ) {
+    switch answer {
+    case .failure(let failure): callFailure = "\(node) does not answer (\(failure.text)); try again when it does"
+    case .success(let progress) where !progress.failure.isEmpty:
+      callFailure = "nothing was stopped, because on \(node), \(progress.failure.prefix(1000))"
+    case .success(let progress): wait = .images(Array(fetches.dropFirst(progress.isBusy ? 0 : 1)), isCalling: false)
+    }
+  }
+
   private func call(_ order: VolumeOrder, side: Int, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let node = try NodeID(order.nodeID)
     let name = Self.name(of: node, core)
     NodeCall.volumeWork.send(order, to: node, &core, &effects) {
-      [id = activity.id, step = position, verb = order.verb] server, answer, _ in
-      server.volumeData.update(id) { if $0.position == step { $0.handle(answer, to: verb, side: side, from: name) } }
+      [id = activity.id, step = turn, verb = order.verb] server, answer, _ in
+      server.volumeData.update(id) { if $0.turn == step { $0.handle(answer, to: verb, side: side, from: name) } }
     }
   }
 
@@ -283,7 +332,8 @@ struct VolumeOperation {
       callFailure =
         "on \(node), " + String(decoding: text.trimmingPrefix("rpc error: ").utf8.prefix(1000), as: UTF8.self)
     case .success(let reply):
-      guard (reply.path + reply.formerPath).utf8.count <= 8192
+      guard reply.parts.count <= plan.parts.count,
+        reply.parts.allSatisfy({ ($0.path + $0.formerPath).utf8.count <= 8192 })
       else { return callFailure = "the answer of \(node) cannot be read" }
       activity.sentBytes += Int64(reply.data.count)
       exchange.handle(reply, to: verb, side: side)
@@ -294,19 +344,28 @@ struct VolumeOperation {
 
   private mutating func finish(_ step: VolumePlan.Step, _ core: inout ServerCore, _ effects: inout Effects) throws {
     let reply = exchange.outcome ?? VolumeProgress()
-    if !reply.formerPath.isEmpty {
+    if step == .adopt || step == .backup, reply.parts.count != plan.parts.count {
+      throw RequestError.refused("the node has not answered for every volume; upgrade its nomadd")
+    }
+    for reply in reply.parts where !reply.formerPath.isEmpty {
       let node = Self.name(of: step == .adopt ? plan.target.node : plan.source, core)
       remarks.append("The former copy stays in \(reply.formerPath) on \(node) until you delete it.")
     }
     switch step {
-    case .measure: plan.snapshot = reply.result ?? plan.snapshot
+    case .measure: plan[part].snapshot = reply.result ?? plan[part].snapshot
     case .adopt:
-      plan.target.config.path = reply.path
-      // This is the capacity that the node enforces. Version 0.1.0 makes a folder, and reports none.
-      plan.target.config.bytes = reply.result?.bytes ?? 0
-    case .backup: try add(reply.result ?? VolumeSnapshot())
+      for (index, reply) in reply.parts.enumerated() {
+        plan[index].target.config.path = reply.path
+        // This is the capacity that the node enforces. Version 0.1.0 makes a folder, and reports none.
+        plan[index].target.config.bytes = reply.result?.bytes ?? 0
+      }
+    case .backup:
+      for (index, reply) in reply.parts.enumerated() { try add(reply.result ?? VolumeSnapshot(), to: index) }
+      if let pause = reply.result?.pause, pause > .zero {
+        remarks.append("Tasks were paused for \(pause.nanoseconds / 1_000_000) ms.")
+      }
     case .upload:
-      if case .tool(.success(.saved(let snapshot))) = wait { try add(snapshot) }
+      if case .tool(.success(.saved(let snapshot))) = wait { try add(snapshot, to: 0) }
       plan.history.findings.writer = origin.writer
     case .survey:
       let catalog = BackupCatalog(core.replica.state)
@@ -323,7 +382,8 @@ struct VolumeOperation {
       guard core.replica.state.hostVolume(plan.target.key)?.modifyTime == plan.target.modifyTime else {
         throw RequestError.refused("the volume's new node or its namespace was removed meanwhile")
       }
-      remarks.insert("The volume \(plan.target.config.name) is on \(Self.name(of: plan.target.node, core)).", at: 0)
+      let node = Self.name(of: plan.target.node, core)
+      remarks = plan.parts.map { "The volume \($0.target.config.name) is on \(node)." } + remarks
     case .prune:
       for var history in BackupCatalog(core.replica.state).histories() {
         guard !history.expired.isEmpty || !history.pruneFailure.isEmpty else { continue }
@@ -335,11 +395,11 @@ struct VolumeOperation {
       guard let imageFailure else { return }
       activity.isFailurePublic = false
       throw RequestError.refused("the state is saved, but not all images: " + imageFailure)
-    case .restore, .confirm, .retire, .copy, .withhold, .stop, .images, .checkWriter: break
+    case .restore, .confirm, .retire, .copy, .withhold, .stop, .images, .pull, .checkWriter: break
     }
   }
 
-  private mutating func add(_ made: VolumeSnapshot) throws {
+  private mutating func add(_ made: VolumeSnapshot, to index: Int) throws {
     // The ID becomes an argument of restic on the leader.
     guard (8...64).contains(made.id.utf8.count), made.id.utf8.allSatisfy("0123456789abcdef".utf8.contains) else {
       throw RequestError.refused("restic has named no snapshot; install version 0.14 or later")
@@ -347,9 +407,10 @@ struct VolumeOperation {
     var snapshot = made
     snapshot.time = began
     snapshot.repository = plan.history.kind == .state ? plan.repository.stateID : plan.repository.id
-    plan.history.add(snapshot, in: plan.repository)
-    remarks.append("Snapshot \(made.id.prefix(8)) is saved\(made.isVerified ? " and was read back" : "").")
-    if made.pause > .zero { remarks.append("Tasks were paused for \(made.pause.nanoseconds / 1_000_000) ms.") }
+    let repository = plan.repository
+    plan[index].history.add(snapshot, in: repository)
+    let owner = plan.parts.count > 1 ? " for \(plan[index].target.config.name)" : ""
+    remarks.append("Snapshot \(made.id.prefix(8)) is saved\(owner)\(made.isVerified ? " and was read back" : "").")
   }
 
   private static func name(of node: NodeID?, _ core: ServerCore) -> String {

@@ -11,6 +11,8 @@ struct VolumePlan {
     case backup, measure, retire
     /// Work on the target node.
     case restore, adopt
+    /// The target node gets the images of the volumes' users.
+    case pull
     /// Fails unless the target node has the volume's directory.
     case confirm
     case copy(VolumeOrder.Pass)
@@ -26,6 +28,14 @@ struct VolumePlan {
     case checkWriter
     /// Stores `history`.
     case record
+
+    /// Whether the step is taken for one volume after the other, and not once for all.
+    var isPerVolume: Bool {
+      switch self {
+      case .measure, .copy, .restore, .retire: true
+      default: false
+      }
+    }
   }
 
   var history: VolumeHistory
@@ -37,19 +47,64 @@ struct VolumePlan {
   var target: HostVolume
   /// The snapshot to restore, or the result of the last `backup`, `upload` or `measure`.
   var snapshot = VolumeSnapshot()
-  /// The other volumes of the source node that are going to follow.
-  private var companions: [HostVolume] = []
+  /// The plans of the change's other volumes, which have the same nodes and take the steps of this one.
+  private var companions: [VolumePlan] = []
+
+  /// One plan for each volume, beginning with this one.
+  var parts: [VolumePlan] { [self] + companions }
+
+  subscript(part: Int) -> VolumePlan {
+    get { part == 0 ? self : companions[part - 1] }
+    set { if part == 0 { self = newValue } else { companions[part - 1] = newValue } }
+  }
 
   private static let verificationInterval = Interval.hours(7 * 24)
 
   /// `newID` becomes the ID of the volume, if the change creates one.
   init(_ change: VolumeChange, _ catalog: BackupCatalog, newID: String, at now: WallTime) throws {
+    try self.init(alone: change, catalog, newID: newID, at: now)
+    let state = catalog.state
+    for id in change.companions { try add(id, to: change, catalog, at: now) }
+    if !companions.isEmpty, steps.contains(.adopt), let node = target.node.flatMap(state.node),
+      node.attribute(VolumeOrder.companionsAttribute.name) == nil
+    {
+      throw RequestError.invalid("\(node.name) cannot switch several volumes together; upgrade its nomadd")
+    }
+    guard let withhold = steps.firstIndex(of: .withhold) else { return }
+    try requireStoppableUsers(state)
+    guard !imageFetches(state, hasACLs: false).isEmpty else { return }
+    // The first spares a copy in vain. The second makes up for a release or a clean-up during a long copy.
+    steps.insert(.pull, at: withhold)
+    steps.insert(.pull, at: 0)
+  }
+
+  private mutating func add(_ id: String, to change: VolumeChange, _ catalog: BackupCatalog, at now: WallTime) throws {
+    var own = change
+    own.volumeID = id
+    if change.action == .restore, let other = try catalog.history(of: id) {
+      guard let found = other.snapshots.first(where: { $0.time == snapshot.time }) else {
+        throw RequestError.invalid(
+          "\(other.volume.config.name) has no snapshot of the same instant; choose another, or restore each with -only")
+      }
+      own.snapshot = found.id
+    }
+    let plan = try VolumePlan(alone: own, catalog, newID: "", at: now)
+    guard plan.source == source, plan.steps == steps else {
+      throw RequestError.invalid("one of the volumes has been moved or deleted; try again, or take each with -only")
+    }
+    if change.action == .backup, plan.snapshot.isVerified { snapshot.isVerified = true }
+    companions.append(plan)
+  }
+
+  private init(alone change: VolumeChange, _ catalog: BackupCatalog, newID: String, at now: WallTime) throws {
     let state = catalog.state
     history = try catalog.history(of: change.volumeID) ?? Self.staticVolume(change, state)
     repository = catalog.repository ?? BackupRepository()
     source = history.volume.node
     target = history.volume
-    if catalog.repository == nil, [.backup, .restore, .survey, .takeOver].contains(change.action) {
+    if catalog.repository == nil,
+      [.backup, .restore, .survey, .takeOver, .listFiles, .readFile].contains(change.action)
+    {
       throw RequestError.invalid("there is no repository; 'nomad volume backup enable' sets one up")
     }
     switch (change.action, history.kind) {
@@ -65,6 +120,7 @@ struct VolumePlan {
     case (.include, _), (.exclude, _):
       history.isExcluded = change.action == .exclude
       steps = [.record]
+    case (.listFiles, _), (.readFile, _): try chooseSnapshot(change)
     case (.restore, _): try planRestore(change, state, newID: newID, at: now)
     case (_, .deleted): throw RequestError.invalid("the volume has been deleted; 'nomad volume restore' brings it back")
     case (.backup, _):
@@ -77,7 +133,6 @@ struct VolumePlan {
       // A state that was restored from before a move names a node which no longer has the volume.
       steps = source == target.node ? [] : [.confirm, .retire]
     }
-    if steps.contains(.stop) { try requireStoppableUsers(state) }
   }
 
   /// Plants the bug `commitBeforeAdopt`.
@@ -118,22 +173,15 @@ struct VolumePlan {
     try Self.requireOwnDirectory(target)
     // This makes the command repeatable for a caller who has missed its outcome.
     if (try? NodeID(change.nodeID)) == source { return }
-    let home = try Self.workingNode(history.volume.config.nodeID, state)
-    let node = try setTarget(change.nodeID, state)
-    companions = state.hostVolumes(on: home.id).filter { change.companions.contains($0.config.name) }
-    // A job whose volumes end up on two nodes runs on neither.
-    for companion in companions {
-      try Self.requireOwnDirectory(companion)
-      try Self.requireFreeName(for: companion, on: node, state)
-    }
+    _ = try Self.workingNode(history.volume.config.nodeID, state)
+    _ = try setTarget(change.nodeID, state)
     // The first write makes later leaders look for a copy that an interruption leaves behind.
     steps = [
       .record, .measure, .copy(.live), .withhold, .stop, .copy(.changed), .copy(.rest), .adopt, .commit, .retire,
     ]
   }
 
-  private mutating func planRestore(_ change: VolumeChange, _ state: StateStore, newID: String, at now: WallTime) throws
-  {
+  private mutating func chooseSnapshot(_ change: VolumeChange) throws {
     let matches = history.snapshots.filter { $0.id.hasPrefix(change.snapshot) }
     guard let found = matches.first, change.snapshot.isEmpty || matches.count == 1 else {
       throw RequestError.invalid(
@@ -141,6 +189,11 @@ struct VolumePlan {
           + "\(history.id.prefix(8))' lists them")
     }
     snapshot = found
+  }
+
+  private mutating func planRestore(_ change: VolumeChange, _ state: StateStore, newID: String, at now: WallTime) throws
+  {
+    try chooseSnapshot(change)
     if change.name.isEmpty, history.kind != .deleted {
       try Self.requireOwnDirectory(target)
       steps = [.restore, .withhold, .stop, .adopt, .commit]
@@ -189,6 +242,39 @@ struct VolumePlan {
 
   /// Refuses to stop an allocation that would not come back, or would come back with other data.
   func requireStoppableUsers(_ state: StateStore) throws(RequestError) {
+    for part in parts { try part.requireReturningUsers(state) }
+    // The jobs of a lost node are down anyway, and may get their volumes back one by one.
+    if source.flatMap(state.node)?.status == Node.ready { try requireUsersFit(state) }
+  }
+
+  /// The allocations that use any of the volumes.
+  func users(_ state: StateStore) -> [Allocation] {
+    var seen: Set<AllocationID> = []
+    return parts.flatMap { state.users(of: $0.history.volume) }.filter { seen.insert($0.id).inserted }
+  }
+
+  /// For each job that is going to change its node, the images that it needs there.
+  func imageFetches(_ state: StateStore, hasACLs: Bool) -> [ImageFetch] {
+    guard let node = target.node, node != source, source.flatMap(state.node)?.status == Node.ready,
+      state.node(node)?.attribute(NodeAttribute.fetchesImages.name) != nil
+    else { return [] }
+    let needs = StoredReleaseNeeds(state: state, hasACLs: hasACLs, prepared: [:])
+    let byJob = Dictionary(grouping: users(state).filter { !$0.isTerminal }, by: \.jobKey)
+    return byJob.keys.sorted().compactMap(state.job).compactMap { job in
+      var fetch = ImageFetch()
+      (fetch.job, fetch.jobIndex) = (job.key, job.jobModifyIndex)
+      for group in job.groups {
+        let count = byJob[job.key, default: []].count { $0.groupName == group.name }
+        for var image in count > 0 ? needs.images(of: group, in: job, on: node.record) : [] {
+          image.instances = count
+          fetch.images.append(image)
+        }
+      }
+      return fetch.images.isEmpty ? nil : fetch
+    }
+  }
+
+  private func requireReturningUsers(_ state: StateStore) throws(RequestError) {
     let volume = history.volume.config
     var hasNamesake = false
     state.forEachNode { hasNamesake = hasNamesake || ($0.offeredVolumes[volume.name]?.id ?? volume.id) != volume.id }
@@ -201,20 +287,18 @@ struct VolumePlan {
         throw .invalid("its job could start on another node's volume named \(volume.name); set sticky = true there")
       }
     }
-    // The jobs of a lost node are down anyway, and get their volumes back one by one.
-    if source.flatMap(state.node)?.status == Node.ready { try requireUsersFit(state) }
   }
 
   /// Asks the scheduler whether it would place the users on the target node if the volumes were there.
   private func requireUsersFit(_ state: StateStore) throws(RequestError) {
     let node = try Self.workingNode(target.config.nodeID, state)
     guard var profile = state.profile(of: node.id) else { throw .invalid("the record of \(node.name) cannot be read") }
-    for volume in companions + [target] {
+    for volume in parts.map(\.target) {
       profile.hostVolumes[volume.config.name] = false
       profile.volumeIDs[volume.config.name] = volume.config.id
       profile.dynamicVolumes[volume.config.name] = VolumeAvailability(volume)
     }
-    let users = state.users(of: history.volume).filter { !$0.isTerminal }
+    let users = users(state).filter { !$0.isTerminal }
     let leaving = Set(users.map(\.id))
     let residents = state.allocations(on: node.id).filter { !$0.isTerminal && !leaving.contains($0.id) }
     var trial = NodeTrial(profile, residents: residents, settings: SchedulerSettings(state.scheduler))

@@ -36,7 +36,7 @@ struct VolumeQueue {
     }
 
     fileprivate func excludes(_ other: Entry) -> Bool {
-      if change.volumeID == other.change.volumeID { return true }
+      if change.overlaps(other.change) { return true }
       let actions = [change.action, other.change.action]
       // Two backups on one node could thaw each other's tasks.
       if actions == [.backup, .backup] { return node == other.node }
@@ -77,7 +77,7 @@ struct VolumeQueue {
     // A survey may find that nothing is due, or that this cluster must not write.
     return entries.count < Self.scheduledMax
       && !entries.contains {
-        $0.change.volumeID == duty.change.volumeID || $0.node == duty.node || $0.change.action == .survey
+        $0.change.overlaps(duty.change) || $0.node == duty.node || $0.change.action == .survey
       }
   }
 
@@ -86,7 +86,7 @@ struct VolumeQueue {
   mutating func add(
     _ change: VolumeChange, on node: NodeID? = nil, needsUpload: Bool = false, using random: inout RandomSource
   ) -> String {
-    let earlier = entries.indices.filter { entries[$0].change.volumeID == change.volumeID }
+    let earlier = entries.indices.filter { entries[$0].change.overlaps(change) }
     // The latest destination counts, so a move to the volume's own node cancels one that is under way.
     for index in earlier where change.action == .move && entries[index].change.action == .move {
       if entries[index].change.nodeID != change.nodeID { entries[index].isCancelled = true }
@@ -118,6 +118,10 @@ struct VolumeQueue {
     }
     return !over.isEmpty
   }
+}
+
+extension VolumeChange {
+  fileprivate func overlaps(_ other: VolumeChange) -> Bool { volumeIDs.contains(where: other.volumeIDs.contains) }
 }
 
 extension VolumeChange.Action {

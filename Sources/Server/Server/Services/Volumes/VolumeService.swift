@@ -196,7 +196,7 @@ struct VolumeService: Service {
     guard operations.count < Self.operationsMax else {
       throw RequestError(JobRejection("too many volumes are being changed at once; try again", status: 429))
     }
-    if core.volumeActivities.contains(where: { $0.change.volumeID == id && !$0.hasEnded }) {
+    if core.volumeActivities.contains(where: { $0.change.volumeIDs.contains(id) && !$0.hasEnded }) {
       throw .refused("volume \(id) is being backed up, moved or restored; try again when that has ended")
     }
     if isChanging(id) { throw Self.busy(id) }
