@@ -89,6 +89,8 @@ def late_changes(site):
 
 @STEPS.add
 def full_disk(site):
+    """Without room for a copy, the pause must suffice for an upload."""
+    site.enable("-detach -max-pause 10ms")
     before = site.history("db")["Snapshots"]
     site.two.run("mount -t tmpfs -o size=1m none /var/lib/nomadd/host_volumes/.work")
     site.refuses("volume backup now db", "free disk space")
@@ -96,6 +98,7 @@ def full_disk(site):
     eventually(lambda: expect_in(site.nomad("operator api /v1/metrics?format=prometheus"), "volume-backup-failing"))
     expect(site.history("db")["Snapshots"], before)
     site.two.run("umount /var/lib/nomadd/host_volumes/.work")
+    site.enable("-detach -max-pause 10m")
 
 
 @STEPS.add
