@@ -8,6 +8,7 @@ import statistics
 import time
 
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, peers, shell, wait
+from harness.sandbox import processes
 
 from .hosts import COUNTER, Site, await_growth, fill, holding, listing
 
@@ -126,7 +127,8 @@ def reboot(site):
     """At first, the host comes back without loop devices."""
     path = directory(site, "db")
     site.two.kill()
-    site.two.run(f"fuser -sk -M -m {VOLUMES}/*.xfs/mount; umount -l {VOLUMES}/*.xfs/mount")
+    tasks = " ".join(str(pid) for pid, line in processes().items() if "touch a; cp a z" in line)
+    site.two.run(f"kill -9 {tasks} || true; umount -l {VOLUMES}/*.xfs/mount")
     site.two.run("for each in /dev/loop*; do mount --bind /dev/null $each; done")
     site.two.start()
     eventually(lambda: expect(record(site, "db")["State"], "unavailable"), 60, 1)
