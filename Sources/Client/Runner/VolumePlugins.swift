@@ -16,6 +16,7 @@ public final class VolumePlugins {
   private var runCount = 0
   /// A task decides how many files a volume has, so deletions do not take more than one thread.
   private let deletions = SerialSteps()
+  private var renewal: DelayedCall?
 
   private static let fingerprintLimit = Interval.seconds(5)
   private static let operationLimit = Interval.seconds(60)
@@ -31,6 +32,17 @@ public final class VolumePlugins {
     // A plugin that outlived the last agent would run beside the restoration of its volume.
     for name in FileTree.names(in: settings.records, startingWith: "volume.") {
       ProgramRun.kill("\(settings.records)/\(name)")
+    }
+    scheduleRenewal()
+  }
+
+  private func scheduleRenewal() {
+    renewal = DelayedCall(on: loop, after: .minutes(1)) { [weak self, volumes] in
+      self?.loop.submitWork(in: .bulk) {
+        VolumeImage.renewReservations(in: volumes)
+      } completion: { [weak self] _ in
+        if self?.renewal != nil { self?.scheduleRenewal() }
+      }
     }
   }
 
@@ -95,6 +107,7 @@ public final class VolumePlugins {
   /// Kills the plugins that are running.
   public func close() {
     deletions.close()
+    renewal.take()?.cancel()
     for (run, pipe) in runs.values {
       run.cancel()
       pipe.close()

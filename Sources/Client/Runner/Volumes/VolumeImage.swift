@@ -66,11 +66,21 @@ public struct VolumeImage: Sendable {
     try mount()
     guard FileTree.isDirectory(data) else { throw VolumeFailure("\(data) is missing; restore a backup") }
     HostSystem.removeTree(clones)
-    // The volume works without these two. `fstrim` would give the reserved space back, and without direct I/O the host
-    // caches every page twice.
-    guard let device else { return }
-    _ = FileBytes.overwriteInPlace("/sys/block/\(device)/queue/discard_max_bytes", with: Array("0".utf8))
-    ProgramCall(["losetup", "--direct-io=on", "/dev/\(device)"])
+    // Without direct I/O the volume still works, but the host caches every page twice.
+    if let device { ProgramCall(["losetup", "--direct-io=on", "/dev/\(device)"]) }
+  }
+
+  /// Takes back the space that an `fstrim` has given to the host. Turning discards off instead could not be undone, and
+  /// would stay with the loop device for its next user.
+  static func renewReservations(in parent: String) {
+    for name in FileTree.names(in: parent) where name.hasSuffix(".xfs") {
+      let image = VolumeImage(directory: "\(parent)/\(name)")
+      guard image.isMounted, let status = FileTree.status(image.file), status.st_blocks * 512 < status.st_size,
+        let capacity = image.capacity
+      else { continue }
+      // This fails while the host lacks the room, and the next call tries again.
+      try? image.reserve(for: capacity)
+    }
   }
 
   /// Allocates all blocks of the file, so that the volume stays writable on a full host.
@@ -111,11 +121,11 @@ public struct VolumeImage: Sendable {
   /// Unmounts the file system. With `shrinking`, the file keeps only the blocks that are in use, if the host can.
   func detach(shrinking: Bool = false) {
     guard isMounted else { return }
-    // The setting would stay with the device for its next user.
-    if let device, let usual = FileBytes.read("/sys/block/\(device)/queue/discard_max_hw_bytes") {
-      _ = FileBytes.overwriteInPlace("/sys/block/\(device)/queue/discard_max_bytes", with: Array(usual.utf8))
+    if shrinking {
+      // Blocks that were freed lately can be discarded only once the log is written.
+      ProgramCall(["sync", "--file-system", mountPoint], within: .seconds(30))
+      ProgramCall(["fstrim", "--minimum", "1MiB", mountPoint], within: .seconds(30))
     }
-    if shrinking { ProgramCall(["fstrim", "--minimum", "1MiB", mountPoint], within: .seconds(30)) }
     HostSystem.unmount(mountPoint)
   }
 

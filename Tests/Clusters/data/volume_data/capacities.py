@@ -57,7 +57,6 @@ def start(options):
 
 @LIFE.add
 def limit(site):
-    site.two.attempt(f"fstrim {VOLUMES}/*.xfs/mount")
     expect_whole(site, 100)
 
 
@@ -137,6 +136,12 @@ def reboot(site):
     site.two.run("umount /dev/loop*")
     wait("the mount", path.exists, 60)
     eventually(lambda: expect_whole(site, 100), 120, 1)
+
+
+@ACCIDENTS.add
+def trimmed(site):
+    site.two.run(f"fstrim {VOLUMES}/*.xfs/mount")
+    eventually(lambda: expect_whole(site, 100), 100, 5)
 
 
 @ACCIDENTS.add
