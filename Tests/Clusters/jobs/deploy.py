@@ -13,7 +13,7 @@ x-quick: &quick {stop_signal: SIGKILL}
 services:
   front:
     <<: *quick
-    image: nginx:1
+    image: 127.0.0.1:1/nginx:1  # Only the node has it, and its registry refuses at once.
     command: nginx -e stderr -c /etc/nginx/nginx.conf
     ports: ["${PORT:-8080}:80"]
     volumes: ["./nginx.conf:/etc/nginx/nginx.conf:ro", "uploads:/uploads:ro"]
@@ -68,7 +68,7 @@ class Site:
             for name in sh cat grep httpd; do ln -s busybox shop/root/bin/$name; done
             mkdir -p bin && cp -a shop/root image && cp {sandbox.ROOT}/Tests/Clusters/jobs/engines/registry.py .
             python3 serve.py </dev/null >registry.log 2>&1 & echo $! >registry.pid
-            git init -q shop && nomadd init --client""")
+            docker tag nginx:1 127.0.0.1:1/nginx:1 && git init -q shop && nomadd init --client""")
         host.await_cluster([host], [host])
         self.invitation = re.search(r"ni1\.\S+", host.ask("nomad acl invite -policy deployer -namespace default ci"))[0]
 

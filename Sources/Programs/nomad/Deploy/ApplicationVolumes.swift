@@ -66,8 +66,9 @@ struct ApplicationVolumes {
     for stub in existing where job.hostVolumes.contains(stub.name) {
       guard let wanted = specifications[stub.name].map({ VolumeView(json: $0.json) }) else { continue }
       let volume = try client.get(VolumeKind.host.path(stub.id), as: VolumeView.self)
+      let modes = job.taskGroups.flatMap(\.volumes).map(\.value).filter { $0.source == stub.name }.map(\.accessMode)
       let lacking = wanted.requestedCapabilities.filter {
-        !volume.requestedCapabilities.map(\.accessMode).contains($0.accessMode)
+        modes.contains($0.accessMode) && !volume.requestedCapabilities.map(\.accessMode).contains($0.accessMode)
       }
       guard !lacking.isEmpty else { continue }
       var body = RequestBody<VolumeField>(editing: volume.json.without("Allocations", "HostPath", "State"))

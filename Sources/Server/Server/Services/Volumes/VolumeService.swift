@@ -220,12 +220,13 @@ struct VolumeService: Service {
     return "validating volume \(id.quoted) update failed: \(RequestError.list([reason]))"
   }
 
-  /// `mkdir` can raise a capacity while tasks use the volume.
+  /// `mkdir` can raise a capacity, or add capabilities, while tasks use the volume.
   private static func onlyGrows(_ operation: Operation, _ state: StateStore) -> Bool {
     let new = operation.volume
     guard operation.method == .hostVolumeCreate, let old = state.hostVolume(new.key) else { return false }
-    return old.config.plugin == "mkdir" && old.config.bytes > 0 && new.config.bytesMax >= old.config.bytes
-      && new.capabilities == old.capabilities && new.config.parameters == old.config.parameters
+    let gains = old.config.bytes > 0 || new.capabilities.count > old.capabilities.count
+    return old.config.plugin == "mkdir" && gains && new.config.bytesMax >= old.config.bytes
+      && old.capabilities.allSatisfy(new.capabilities.contains) && new.config.parameters == old.config.parameters
   }
 
   /// Advances the operations that are no longer waiting. Returns false if there were none.
