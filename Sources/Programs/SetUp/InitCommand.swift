@@ -65,7 +65,8 @@ final class InitCommand {
   func run() throws -> Int32 {
     try checkTasks()
     let authority = try chooseAuthority()
-    try setUp.printHostFlaws()
+    // A rebuild runs this twice, and the second time the host has all its roles.
+    if try !setUp.isQuiet || setUp.configuration().isClient { try setUp.printHostFlaws() }
     let log = try plan.knownLog(under: authority) ?? readLog()
     // The agent may have been stopped, and federating may have changed the settings.
     let current = InitPlan(try HostState(reading: setUp), backup: try seed?.summary(for: host.region))

@@ -14,7 +14,7 @@ extension SetUp {
   /// Does what a plan has decided.
   mutating func perform(_ step: SetUpStep) throws {
     switch step {
-    case .note(let sentence): printNote(sentence)
+    case .note(let sentence): if !isQuiet { printNote(sentence) }
     case .useRegion(let name): try options.set("region", name)
     case .useDatacenter(let name): try options.set("datacenter", name)
     case .usePrivateNetwork(let range): try usePrivateNetwork(range)

@@ -25,7 +25,7 @@ struct SetUp {
   let usesService: Bool
   /// Whether a file that the agent reads at its start has been written.
   var hasChanged = false
-  /// Whether `start` leaves out its closing message.
+  /// Whether the plan's notes and the closing message are left out.
   var isQuiet = false
   /// The lock that keeps other `init` and `join` commands out of the configuration directory.
   let commandLock: SetUpCommandLock?

@@ -1,4 +1,5 @@
 """An application with two volumes and its own image comes back from the repository alone: docs/guide/rebuild.md."""
+import json
 import pathlib
 
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox, wait
@@ -9,7 +10,10 @@ JOB = """job "shop" {
   update { min_healthy_time = "1s" }
   group "web" {
     network {
-      port "http" { static = 8080 }
+      port "http" {
+        static       = 8080
+        host_network = "public"
+      }
     }
     dynamic "volume" {
       for_each = ["files", "db"]
@@ -121,6 +125,29 @@ def all_hosts_are_lost_and_what_had_no_backup_is_named(site):
     output = site.new.run(f"{site.rebuild} --skip lost")
     expect(("The cluster is back" in output, "Restoring" in output), (True, False))
     site.new.run("nomad volume backup take-over; nomad volume backup now state")
+
+
+@STEPS.add
+def a_prune_removes_only_the_layers_of_collected_images(site):
+    def count(host):
+        listing = f"RESTIC_PASSWORD=horse restic -r {site.repository}/state snapshots --no-lock --json --host {host}"
+        return len(json.loads(site.new.run(listing)) or [])
+
+    prune = "nomad volume backup enable -detach -keep-last 1 -keep-daily 0 -keep-weekly 0"
+    site.new.run(f"{prune}; nomad volume backup now state")
+    eventually(lambda: expect(count("state-global"), 1), pause=3)
+    expect(count("images-global"), 2)
+    site.new.run("nomad job stop -purge -detach shop; nomad image delete shop:1")
+    wait("the collection", lambda: "shop:1" not in site.new.run("nomad image list"), pause=1)
+    site.new.run(f"nomad volume backup now state; {prune}")
+    eventually(lambda: expect(count("images-global"), 0), pause=3)
+
+
+@STEPS.add
+def surviving_clients_are_awaited(site):
+    server = Host("server")
+    expect_in(server.run(f"{site.rebuild} --servers-only"), "nomadd join")
+    eventually(lambda: expect([each["Status"] for each in server.api("/v1/nodes")], ["initializing"]))
 
 
 @marks.root
