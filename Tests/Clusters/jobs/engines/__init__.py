@@ -39,9 +39,11 @@ def test_podman_with_nftables(options):
 
 
 @marks.manual
-@marks.engines("docker")
+@marks.engines("docker", at_night=[])
 def test_downtime_of_a_release(options):
     skip_unless(options.old_bin, "it needs --old-bin with 0.1.0")
+    # The other tests' driver, vfs, copies the whole image for each container.
+    os.environ["DOCKER_DRIVER"] = "overlay2"
     site = Site(options)
     before, now = releases.downtime(site, "old", options.old_bin), releases.downtime(site, "new", options.bin)
     expect(now <= before / 5, True)
