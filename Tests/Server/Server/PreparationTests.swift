@@ -41,7 +41,7 @@ import Workload
     for member in task.members { web[member.name] = member.value }
     let update: JSONValue = [
       "MaxParallel": 1, "HealthCheck": "checks", "Stagger": 1, "HealthyDeadline": 1_000_000_000,
-      "ProgressDeadline": 5_000_000_000,
+      "MinHealthyTime": 1, "ProgressDeadline": 5_000_000_000,
     ]
     var groups: [JSONValue] = others.map { ["Name": $0, "Count": 1, "Update": update, "Tasks": [.object(plain)]] }
     groups.append(["Name": "web", "Count": 1, "Update": update, "Tasks": [.object(web)], "Volumes": volumes])
