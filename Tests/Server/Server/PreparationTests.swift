@@ -79,8 +79,9 @@ import Workload
     image.password = password
     let node = try NodeID(id(node)).record
     let id = try #require(deployment?.id)
-    server.drive { machine, _, _ in
+    server.drive { machine, _, effects in
       machine.planning.preparer.handle(.success(progress), about: [image], from: node, for: id, machine.core)
+      machine.planning.step(&machine.core, &effects)
     }
     server.pass(.milliseconds(100))
   }
