@@ -23,6 +23,7 @@ import Workload
   /// The scheduler prefers the node with the least memory.
   private func addNode(_ number: Int, memory: JSONValue = 4000, fetches: Bool = true) throws {
     var attributes: JSONObject = ["kernel.name": "linux", "driver.docker": "1", "nomad.version": "2.0.5"]
+    attributes["plugins.secrets.nomad.version"] = "1.0.0"
     if fetches { attributes[NodeAttribute.fetchesImages.name] = "1" }
     let node: JSONValue = [
       "ID": .string(id(number)), "SecretID": secret(number), "Name": .string("n\(number)"), "Datacenter": "dc1",
