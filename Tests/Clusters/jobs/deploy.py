@@ -196,7 +196,7 @@ def a_converted_application_keeps_its_volumes(site, old):
 
 @RARER.add
 def two_first_deploys_make_one_application(site, _):
-    output = site.run("for each in 1 2; do nomad deploy -detach & done; wait")
+    output = site.run("docker build -q .; for each in 1 2; do nomad deploy -detach & done; wait")
     expect_in(output, "The servers release it")
     site.run("nomad deploy")
     expect(site.volumes(), ["shop-data", "shop-uploads"])
@@ -213,7 +213,9 @@ def a_secret_that_was_set_in_the_cluster_stays(site, _):
 @RARER.add
 def an_interrupted_deploy_is_repeated(site, _):
     site.commit("two", "b")
-    site.run("for limit in 0.2 0.5 1 2 3 5; do timeout -s INT $limit nomad deploy || true; done; nomad deploy")
+    output = site.run("for limit in 0.05 0.1 0.2 0.5 1 2 3; do timeout -s INT $limit nomad deploy || true; done")
+    expect("is running" in output, False)
+    site.run("nomad deploy")
     answers = sandbox.shell(f"curl -s --noproxy '*' '{site.host.address}:8080/{{,db/log}}'")
     expect_in(answers, "two hunter2-b")
     expect(answers.count("two"), 2)

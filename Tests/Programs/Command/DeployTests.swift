@@ -95,10 +95,11 @@ import Testing
     #expect(agent.errors.contains(error) && agent.writes.isEmpty, "\(agent.errors)")
   }
 
-  @Test(arguments: [("running", "still being released"), ("successful", "somebody else has changed")])
+  @Test(arguments: [("running", "still running migrate"), ("complete", "somebody else has changed")])
   func `the second of two deploys registers nothing`(status: String, error: String) throws {
     let agent = try deploy([
-      "/v1/job/shop/versions": ["Versions": [["Stable": true]]], "/v1/job/shop/deployment": ["Status": .string(status)],
+      "/v1/job/shop/versions": ["Versions": [["TaskGroups": [["Meta": ["nomadd_after": "migrate:completed"]]]]]],
+      "/v1/job/shop/allocations": [["TaskGroup": "migrate", "DesiredStatus": "run", "ClientStatus": .string(status)]],
     ])
     #expect(agent.errors.contains(error), "\(agent.errors)")
     #expect(agent.writes.allSatisfy { $0.target == "/v1/images/resolve" })

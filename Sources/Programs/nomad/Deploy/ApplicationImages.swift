@@ -24,6 +24,7 @@ struct ImageBuild {
     // A quiet build prints the image's ID, or all of its output if it fails.
     let start = call.flags.bool(.verbose) ? ["sh", "-c", "exec \"$@\" >&2", "sh"] + words : words + ["--quiet"]
     let build = try call.capture(start + arguments.dropFirst())
+    try ChildProgram.requireNoInterruption()
     guard build.code == 0 else { throw ClientError(text: "the build of \(image) has failed, so nothing was released") }
     let id = try build.lines.last.map { String($0.trimmingPrefix("sha256:")) }
     let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }

@@ -3,6 +3,7 @@ import Flags
 import HTTP
 import Ingress
 import IngressRecords
+import Workload
 
 /// `nomad deploy`. Until it registers the job, it only adds what no running version reads, and from then on the servers
 /// do the work. So it can be interrupted and repeated anywhere.
@@ -29,7 +30,7 @@ struct DeployCommand {
         Option(.pull, help: "Upgrade to the images that the tags mean now."),
         Option(.dryRun, help: "Stop after the plan, and build nothing."),
         Option(.detach, help: "Do not wait for the outcome of the release."),
-        Option(.force, help: "Replace a release in progress, or another application of this name."),
+        Option(.force, help: "Go on despite a running migration, or another application of this name."),
         Option(.verbose, help: "Show the output of builds, all notes, and each changed field."),
       ] + SubmittedJob.options.filter { [FlagName.var, .varFile, .hcl2Strict].map(\.rawValue).contains($0.name) }
     ) { call in
@@ -46,6 +47,7 @@ struct DeployCommand {
   private static func plan(_ client: APIClient, _ call: Invocation) throws -> DeployCommand? {
     let checkout = try Checkout(call)
     defer { checkout.close() }
+    try ChildProgram.requireNoInterruption()
     guard var application = try Application.read(checkout, client) else { return nil }
     try application.volumes.plan(
       for: application.submitted.view, replacing: application.current, hasRun: application.hasRun)
@@ -93,6 +95,7 @@ struct DeployCommand {
   // MARK: Releasing
 
   private mutating func release() throws -> Int32 {
+    try ChildProgram.requireNoInterruption()
     try requireTurn()
     if isChanged { try OrderSupport.require(for: job, client) }
     let former = application.record.inputs
@@ -131,14 +134,18 @@ struct DeployCommand {
     return code
   }
 
-  /// Refuses to cut into another release, whose migration may be halfway. A first one may be mended at once.
+  /// Refuses to stop another release's migration halfway. Any other release may be replaced, as by its own mend.
   private func requireTurn() throws {
-    guard isChanged, hasRun, !call.flags.bool(.force) else { return }
-    let latest = try client.get(application.path + "/deployment", as: DeploymentView.self)
-    guard ["running", "paused", "pending"].contains(latest.status) else { return }
+    guard isChanged, !call.flags.bool(.force), let current = application.current else { return }
+    let awaited = current.taskGroups.flatMap { $0.json["Meta"]?.text(GroupOrder.afterKey).split(separator: ",") ?? [] }
+    let steps = awaited.compactMap { GroupOrder.Dependency($0) }.filter { $0.condition == .completed }.map(\.group)
+    let busy = try client.list(application.path + "/allocations", of: AllocationView.self).first {
+      steps.contains($0.taskGroup) && $0.desiredStatus == "run" && ["pending", "running"].contains($0.clientStatus)
+    }
+    guard let busy else { return }
     throw ClientError(
-      text: "version \(latest.jobVersion) of \(application.name) is still being released; wait for it with "
-        + "'nomad deployment status -monitor \(latest.id.prefix(8))', or replace it with -force")
+      text: "another release is still running \(busy.taskGroup); repeat the command when that has ended "
+        + "('nomad alloc logs -f \(busy.id.prefix(8))'), or cut it short with -force")
   }
 
   private func register() throws -> WriteReplyView {

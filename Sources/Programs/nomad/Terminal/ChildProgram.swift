@@ -3,6 +3,7 @@ import Synchronization
 
 /// The target to which signals are forwarded: a process ID, or a process group if negative.
 private let signalTarget = Atomic<Int32>(0)
+private let hasForwardedSignal = Atomic<Bool>(false)
 
 /// A program that a command has started.
 protocol RunningProgram {
@@ -33,10 +34,20 @@ struct ChildProgram: RunningProgram {
     if code == ENOENT { throw SystemError(text: "exec: \"\(name)\": executable file not found in $PATH") }
     guard code == 0 else { throw SystemError(text: "\(name): \(systemMessage(code))") }
     signalTarget.store(hasGroup ? -id : id, ordering: .relaxed)
-    for number in Self.forwardedSignals { signal(number) { kill(signalTarget.load(ordering: .relaxed), $0) } }
+    for number in Self.forwardedSignals {
+      signal(number) {
+        hasForwardedSignal.store(true, ordering: .relaxed)
+        kill(signalTarget.load(ordering: .relaxed), $0)
+      }
+    }
   }
 
   static let forwardedSignals = [SIGINT, SIGTERM, SIGHUP]
+
+  /// Throws if the CLI was told to end while a child ran. The child may have ended well all the same.
+  static func requireNoInterruption() throws(ClientError) {
+    if hasForwardedSignal.load(ordering: .relaxed) { throw ClientError(text: "interrupted; nothing was released") }
+  }
 
   /// Sends a signal to the program, or to its process group if it has its own.
   func send(_ number: Int32) { kill(signalTarget.load(ordering: .relaxed), number) }
