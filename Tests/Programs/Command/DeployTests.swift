@@ -98,7 +98,9 @@ import Testing
   @Test(arguments: [("running", "still running migrate"), ("complete", "somebody else has changed")])
   func `the second of two deploys registers nothing`(status: String, error: String) throws {
     let agent = try deploy([
-      "/v1/job/shop/versions": ["Versions": [["TaskGroups": [["Meta": ["nomadd_after": "migrate:completed"]]]]]],
+      "/v1/job/shop/versions": [
+        "Versions": [["TaskGroups": [["Name": "web", "Meta": ["nomadd_after": "migrate:completed"]]]]]
+      ],
       "/v1/job/shop/allocations": [["TaskGroup": "migrate", "DesiredStatus": "run", "ClientStatus": .string(status)]],
     ])
     #expect(agent.errors.contains(error), "\(agent.errors)")

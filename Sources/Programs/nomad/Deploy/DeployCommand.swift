@@ -137,10 +137,9 @@ struct DeployCommand {
   /// Refuses to stop another release's migration halfway. Any other release may be replaced, as by its own mend.
   private func requireTurn() throws {
     guard isChanged, !call.flags.bool(.force), let current = application.current else { return }
-    let awaited = current.taskGroups.flatMap { $0.json["Meta"]?.text(GroupOrder.afterKey).split(separator: ",") ?? [] }
-    let steps = awaited.compactMap { GroupOrder.Dependency($0) }.filter { $0.condition == .completed }.map(\.group)
+    let order = current.order
     let busy = try client.list(application.path + "/allocations", of: AllocationView.self).first {
-      steps.contains($0.taskGroup) && $0.desiredStatus == "run" && ["pending", "running"].contains($0.clientStatus)
+      order.isStep($0.taskGroup) && $0.desiredStatus == "run" && ["pending", "running"].contains($0.clientStatus)
     }
     guard let busy else { return }
     throw ClientError(
