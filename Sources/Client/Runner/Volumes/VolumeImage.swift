@@ -59,6 +59,9 @@ public struct VolumeImage: Sendable {
     try Self.run(
       ["mount", "--no-mtab", "-t", "xfs", "-o", "loop", file, mountPoint],
       remedy: "check that the host has loop devices and XFS ('modprobe -a loop xfs')")
+    // Each mount keeps 5% of the blocks for XFS itself, up to this number. A small volume that has grown would
+    // otherwise lose up to 20 MiB at the next boot, which is all that a failure here costs.
+    ProgramCall(["xfs_io", "-x", "-c", "resblks 8192", mountPoint])
   }
 
   /// Mounts the file system for tasks.
