@@ -13,7 +13,7 @@ import Testing
   }
 
   private let agent = ScriptedAgent([
-    "/v1/jobs?prefix=shop": [["ID": "shop", "Namespace": "default"]],
+    "/v1/jobs?per_page=20&prefix=shop": [["ID": "shop", "Namespace": "default"]],
     "/v1/job/shop": [
       "ID": "shop", "Namespace": "default",
       "TaskGroups": [

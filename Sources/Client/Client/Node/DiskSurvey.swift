@@ -43,28 +43,32 @@ public struct DiskSurvey: Hashable, Sendable {
 /// Finds who has grown on one file system since it became tight.
 struct DiskLedger: Sendable {
   private(set) var latest: DiskSurvey
-  /// The least that the disk and each of its users have had since then, or since writers were last blamed.
-  private var least: DiskSurvey
+  /// The surveys since then, or since writers were last blamed; the newest first.
+  private var history: [DiskSurvey] = []
   private(set) var hasBlamed = false
 
-  init(_ survey: DiskSurvey) {
-    latest = survey
-    least = survey
-  }
+  private static let historyMax = 16
 
-  /// Returns the writers to stop, with their growth. There are none unless jobs explain half of the disk's growth.
+  init(_ survey: DiskSurvey) { latest = survey }
+
+  /// Returns the writers to stop, with their growth in the shortest time of which they explain half of the disk's. So
+  /// an earlier burst neither hides them nor is blamed in their place.
   mutating func add(_ survey: DiskSurvey) -> [DiskSurvey.User: Int] {
     latest = survey
-    least.used = min(least.used, survey.used)
-    // One that is new counts from its first size, because a volume may have been moved here.
-    least.users = survey.users.merging(least.users.filter { survey.users[$0.key] != nil }, uniquingKeysWith: min)
+    defer { history = [survey] + history.prefix(Self.historyMax - 1) }
     var growth: [DiskSurvey.User: Int] = [:]
-    for (user, size) in survey.users where user != .formerCopies { growth[user] = size - least.users[user, default: 0] }
-    guard survey.isCritical, let most = growth.values.max(), most > min(survey.capacity / 100, 256) else { return [:] }
-    let writers = growth.filter { $0.value > most / 2 }
-    guard writers.values.reduce(0, +) >= (survey.used - least.used) / 2 else { return [:] }
-    least = survey
-    hasBlamed = true
-    return writers
+    for earlier in history where survey.isCritical {
+      // One that is new counts from its first size, because a volume may have been moved here.
+      for (user, size) in earlier.users where user != .formerCopies {
+        growth[user] = survey.users[user, default: 0] - size
+      }
+      guard let most = growth.values.max(), most > min(survey.capacity / 100, 256) else { continue }
+      let writers = growth.filter { $0.value > most / 2 }
+      guard writers.values.reduce(0, +) >= (survey.used - earlier.used) / 2 else { continue }
+      history = []
+      hasBlamed = true
+      return writers
+    }
+    return [:]
   }
 }
