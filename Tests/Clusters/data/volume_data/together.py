@@ -4,6 +4,8 @@ import os
 import signal
 
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, wait
+from harness.host import Host
+from jobs.pushed_images.site import Site as ImageSite
 
 from .hosts import Site, await_growth, holding
 from .moves import agent, holding_call
@@ -84,3 +86,27 @@ def test_volumes_together(options):
     site.nomad("job run -json -", answer=json.dumps({"Job": {"ID": "db", "TaskGroups": [group]}}))
     await_growth(directories[1] / "a")
     in_turn(STEPS, site)
+
+
+@marks.docker
+@marks.nightly
+@marks.lasts(3)
+def test_images_before_a_move(package):
+    one, two = Host("one"), Host("two")
+    site = ImageSite([one, two])
+    site.build("hello")
+    site.nomad("image push myapp")
+    one.run("nomad volume create -", answer="""type = "host"\nname = "shop--data"\nplugin_id = "mkdir"
+        namespace = "shop"\nnode_id = "one"\n""")
+    group = 'volume "v" {\n type = "host"\n source = "shop--data"\n}\nupdate { min_healthy_time = "1s" }'
+    site.nomad("job run " + site.write("app", group=group))
+    one.run("nomad volume move -namespace shop shop--data two")
+    expect_in(one.journal.read_text(), "step=pull")
+    site.await_texts("app", ["hello"], [two])
+
+    # No registry has this name, so the first host cannot get it.
+    two.run("docker tag $(docker images -q | head -1) unpublished:1")
+    site.nomad("job run " + site.write("app", "unpublished:1", group=group))
+    containers = two.run("docker ps -q")
+    expect_in(one.run("nomad volume move -namespace shop shop--data one", 1), "nothing was stopped", "unpublished")
+    expect(two.run("docker ps -q"), containers)
