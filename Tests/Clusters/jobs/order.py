@@ -76,3 +76,8 @@ def test_order(options):
     node.run(options.cli, ["system", "gc"])
     node.ask("job/shop/revert", {"JobID": "shop", "JobVersion": 0})
     ends(5, "successful", "web1")
+
+    node.ask("job/shop", method="DELETE")
+    eventually(lambda: expect(running(node, "shop"), []))
+    run(node, shop(1))
+    ends(7, "successful", "db", "web1")
