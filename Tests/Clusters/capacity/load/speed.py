@@ -1,10 +1,10 @@
 """Prints the table of nomadd's speed beside Nomad's, and draws a ramp of both.
 
     pytest -s Tests/Clusters/capacity/load/speed.py [--only 'fleet|ramp'] [--size clients=5000]
-        [--output DIR] [--write-docs]
+        [--output DIR]
 
-The rows are the functions in `ROWS`, and --size changes `SIZES`. --output keeps the reports, and --write-docs replaces
-the chart of the guide. A missed target is printed, and fails nothing. Every measurement gets new servers.
+The rows are the functions in `ROWS`, and --size changes `SIZES`. --output keeps the reports.
+A missed target is printed, and fails nothing. Every measurement gets new servers.
 """
 import json
 import os
@@ -25,7 +25,7 @@ SIZES = {
     # in its first 240 s, and Nomad's in its first 300 s. On two cores, Nomad cannot start the services of so many.
     "clients": 2000, "seconds": 60, "after_kill": 320,
     # ramp
-    "ramp_from": 500, "ramp_to": 16000, "ramp_step": 100, "ramp_seconds": 20,
+    "ramp_from": 500, "ramp_to": 8000, "ramp_step": 100, "ramp_seconds": 20,
     # Further options of `load`, for both of the above.
     "flags": "",
     # registrations and heartbeats
@@ -174,8 +174,6 @@ def ramp(table):
         both = Bench(table.options, f"compare {files[0]} {files[1]} -html ramp.html -svg ramp.svg")
         both.end(0)
         table.keep(both, "ramp")
-        if table.options.write_docs:
-            shutil.copy(both.file("svg"), sandbox.ROOT / "docs/guide/load-test.svg")
 
 
 @pytest.mark.manual
