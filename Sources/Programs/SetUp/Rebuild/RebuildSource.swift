@@ -56,7 +56,7 @@ struct RebuildSource {
 
   /// Gives the local client all images that the repository has. Returns a line for each missing one that a job uses.
   func restoreImages(of state: StateStore, usedBy jobs: [JobView], into client: String) throws -> [String] {
-    let images = state.pushedImages.filter(\.isWellFormed)
+    let images = PushedImage.all(in: state).filter(\.isWellFormed)
     guard !images.isEmpty else { return [] }
     let folder = BlobStore.path(in: ClientStorage.taskRecords(in: client))
     makeDirectories(above: folder + "/blob")
@@ -67,7 +67,7 @@ struct RebuildSource {
     let blobs = ResticBlobs(region: region, directory: folder) { [repository] in try Restic(repository.forState) {} }
     let saved = try blobs.snapshots()
     let live = Set(jobs.map { [$0.namespace, $0.id] })
-    let used = Set(state.imagesInUse { live.contains([$0.namespace, $0.id]) })
+    let used = Set(PushedImage.used(in: state) { live.contains([$0.namespace, $0.id]) })
     var losses: [String] = []
     // Former builds come last, because the disk may not hold them all.
     for image in images.filter(used.contains) + images.filter({ !used.contains($0) }) {

@@ -44,7 +44,7 @@ struct ImageBackup: Sendable {
     let backup = ImageBackup(repository: repository, activityID: activityID, completion: completion)
     backup.work(&core) { [state = core.replica.state] in
       var known = Set(try repository.snapshots().keys)
-      let wanted = state.imagesInUse().flatMap { image in
+      let wanted = PushedImage.used(in: state).flatMap { image in
         image.files.enumerated().filter { known.insert($1).inserted }.map { Wanted(image: image, index: $0.offset) }
       }
       if !wanted.isEmpty { try checkWriter() }
@@ -129,17 +129,17 @@ struct ImageBackup: Sendable {
   }
 }
 
-extension StateStore {
+extension PushedImage {
   /// The records of all pushed images.
-  public var pushedImages: [PushedImage] { ImageCatalog(self).images }
+  public static func all(in state: StateStore) -> [PushedImage] { ImageCatalog(state).images }
 
   /// The pushed images of the jobs that are not stopped, and of their live allocations.
-  public func imagesInUse(by isWanted: (JobKey) -> Bool = { _ in true }) -> [PushedImage] {
-    let images = pushedImages
+  public static func used(in state: StateStore, by isWanted: (JobKey) -> Bool = { _ in true }) -> [PushedImage] {
+    let images = all(in: state)
     var used: Set<ImageReference> = []
     for namespace in Set(images.map(\.namespace)) {
-      for job in jobs(in: namespace, narrowedTo: "") where !job.isStopped && isWanted(job.key) {
-        let running = allocations(of: job.key).filter { !$0.isTerminal }.compactMap(\.job)
+      for job in state.jobs(in: namespace, narrowedTo: "") where !job.isStopped && isWanted(job.key) {
+        let running = state.allocations(of: job.key).filter { !$0.isTerminal }.compactMap(\.job)
         // A run of a periodic or parameterized job needs its image only until it has ended.
         for version in (job.parentKey == nil ? [job] : []) + running {
           used.formUnion(version.groups.flatMap { $0.tasks }.compactMap { ImageReference(of: $0, in: namespace) })
