@@ -88,7 +88,8 @@ struct Converted {
     let converted = try Converted(
       """
       services:
-        web: {image: a, environment: ['URL=pg://u:${DB_PW}@db', MAIL_PASSWORD=change-me, TOKEN=a], command: $A_KEY $B_KEY}
+        web: {image: a, environment: ['URL=pg://u:${DB_PW}@db', MAIL_PASSWORD=change-me, TOKEN=a],
+          command: $A_KEY $B_KEY}
         db: {image: a, environment: {PASSWORD: $DB_PW, TOKEN: b}}
       """, [".env": "A_KEY=change-me\nB_KEY=change-me\nDB_PW=change-me"])
     #expect(converted.result.secrets.map(\.name) == ["DB_PW", "MAIL_PASSWORD", "TOKEN", "A_KEY", "B_KEY", "DB_TOKEN"])
