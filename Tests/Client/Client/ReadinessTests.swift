@@ -8,14 +8,14 @@ import Workload
   /// A container of version 1 that has just started. `before` is what each healthy predecessor has shown.
   private func start(
     isRouted: Bool = false, isRequested: Bool = true, isCanary: Bool = false, hasCommand: Bool = false,
-    mode: Tree = "checks", before: [ReadinessFinding] = []
+    mode: Tree = "checks", after: Tree = "", before: [ReadinessFinding] = []
   ) throws -> AllocationPlayer {
     let update: Tree = [
       "MaxParallel": 1, "Canary": 1, "HealthCheck": mode, "MinHealthyTime": .seconds(2),
       "HealthyDeadline": .seconds(100),
     ]
     var group: [(String, Tree)] = [("Update", update)]
-    if isRequested { group.append(("Meta", ["nomadd_ready": "true"])) }
+    if isRequested { group.append(("Meta", ["nomadd_ready": "true", "nomadd_after": after])) }
     if isRouted { group.append(("Services", [["Name": "web", "PortLabel": "http", "Tags": ["traefik.enable=true"]]])) }
     let config: Tree = hasCommand ? ["image": "app", "command": "work"] : ["image": "app"]
     var allocation = TestAllocation(tasks: [("main", [("Driver", "docker"), ("Config", config)])], group: group)
@@ -72,6 +72,13 @@ import Workload
     #expect(verdict(player, ReadinessFinding()) == "healthy")
     #expect(verdict(try start(before: [finding([9000]), finding([])]), finding([])) == "healthy")
     #expect(verdict(try start(before: [finding([41234])]), finding([])) == "healthy")
+  }
+
+  @Test func `a first instance must listen if a group waits for its health`() throws {
+    let awaited = try start(after: "g:healthy")
+    #expect(verdict(awaited, finding([])).contains("listens on no port"))
+    #expect(verdict(awaited, finding([3306])) == "healthy")
+    #expect(verdict(try start(after: "g:started"), finding([])) == "healthy")
   }
 
   @Test func `an image's check counts, unless it was written for another command`() throws {

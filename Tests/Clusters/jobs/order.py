@@ -81,3 +81,24 @@ def test_order(options):
     eventually(lambda: expect(running(node, "shop"), []))
     run(node, shop(1))
     ends(7, "successful", "db", "web1")
+
+
+def test_started_waits_for_the_main_task(options):
+    node = agent(options.nomadd, "node", 1, ALONE).start()
+    wait("the node", lambda: [each["Status"] for each in node.ask("nodes")] == ["ready"])
+    prestart = f"""task "fill" {{
+      driver = "raw_exec"
+      lifecycle {{ hook = "prestart" }}
+      config {{
+        command = "/bin/sh"
+        args    = ["-c", "until [ -e {sandbox.HOME}/filled ]; do sleep 0.1; done"]
+      }}
+    }}
+    task "main" """
+    web = (GROUP % ("web", "", sandbox.HOME, "web", "exec sleep 999")).replace('task "main" ', prestart)
+    proxy = GROUP % ("proxy", 'nomadd_after = "web:started"', sandbox.HOME, "proxy", "exec sleep 999")
+    run(node, f'job "shop" {{{web}{proxy}\n}}\n')
+    wait("the prestart task", lambda: running(node, "shop"))
+    expect(node.ask("job/shop/deployment")["TaskGroups"]["proxy"].get("WaitsFor"), ["web:started"])
+    pathlib.Path(sandbox.HOME, "filled").touch()
+    wait("both groups", lambda: len(running(node, "shop")) == 2)

@@ -75,7 +75,18 @@ struct ReadinessRule {
       guard !wanted.isEmpty, open.isDisjoint(with: wanted) else { continue }
       return absence(of: wanted, where: finding.isOnHost ? "its service is" : "its predecessor did")
     }
+    // A database takes long to initialize itself, and has no predecessor then.
+    let isUnproven = findings.values.allSatisfy { $0.imageCheck == nil && !$0.isOnHost }
+    if isRequested, former.isEmpty, open.isEmpty, isUnproven, isAwaitedAsHealthy(machine) {
+      return "it listens on no port, and another service waits for it"
+    }
     return nil
+  }
+
+  private func isAwaitedAsHealthy(_ machine: AllocationMachine) -> Bool {
+    let order = machine.job.specification.order
+    let awaited = GroupOrder.Dependency(group: machine.group.name, condition: .healthy)
+    return machine.job.groups.contains { order.dependencies(of: $0.name).contains(awaited) }
   }
 
   /// An image's check is written for the image's own command and port. It fails for good in a worker that shares the
@@ -83,9 +94,7 @@ struct ReadinessRule {
   private func mustPassImageCheck(_ task: JobTask, after former: ReadinessRecord?, in machine: AllocationMachine)
     -> Bool
   {
-    let order = machine.job.specification.order
-    let awaited = GroupOrder.Dependency(group: machine.group.name, condition: .healthy)
-    if machine.job.groups.contains(where: { order.dependencies(of: $0.name).contains(awaited) }) { return true }
+    if isAwaitedAsHealthy(machine) { return true }
     if let passed = former?.passesImageCheck { return passed }
     guard isRequested || former != nil else { return false }
     return services.contains(where: \.isRouted)

@@ -82,7 +82,13 @@ extension Deployment {
   public mutating func accountFor(_ new: Allocation, replacing old: Allocation?, at index: UInt64) {
     guard new.deploymentID == id, var group = groups[new.groupName] else { return }
     defer {
-      releaseDependants(of: new.groupName, isRunning: new.clientStatus == .running, at: new.modifyTime, index: index)
+      if hasHeldGroups {
+        // An allocation already runs while its main tasks wait for a prestart task.
+        let states = new.taskStates()
+        let isPending = new.group?.tasks.contains { $0.lifecycle == nil && states[$0.name]?.state == .pending } ?? false
+        releaseDependants(
+          of: new.groupName, isRunning: new.clientStatus == .running && !isPending, at: new.modifyTime, index: index)
+      }
     }
     let wasInDeployment = old?.deploymentID == id
     if !wasInDeployment {

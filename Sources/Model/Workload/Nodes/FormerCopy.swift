@@ -5,6 +5,7 @@ import Wire
 public struct FormerCopy: Hashable, Sendable {
   /// `ID.former-N`, its directory in `host_volumes_dir`.
   public let name: String
+  /// The volume of which it is a copy.
   public var volumeID: String { String(name.prefix(36)) }
 
   /// The node attribute with the names of up to `listedMax` copies, separated by commas.

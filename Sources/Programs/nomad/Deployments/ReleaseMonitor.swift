@@ -134,8 +134,9 @@ struct ReleaseMonitor {
       } else if let waiting {
         // Failures have lines of their own.
         guard waiting.crash == nil, waiting.deploymentStatus.healthy == nil else { continue }
-        text =
-          waiting.complaint.map { "not healthy yet: " + $0 } ?? (waiting.isBeforeFirstStart ? "starting" : "started")
+        let main = group.tasks.filter { $0.json["Lifecycle"]?.object == nil }.compactMap { waiting.taskStates[$0.name] }
+        let isStarting = waiting.isBeforeFirstStart || main.contains { $0.state == "pending" && $0.restarts == 0 }
+        text = waiting.complaint.map { "not healthy yet: " + $0 } ?? (isStarting ? "starting" : "started")
       } else if counts.desiredCanaries > 0, !counts.promoted {
         text = "the canary is healthy" + (group.update.autoPromote ? "" : ", and waits for 'nomad job promote \(id)'")
       } else {
