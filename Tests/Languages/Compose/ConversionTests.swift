@@ -96,6 +96,16 @@ struct Converted {
     #expect(converted.result.secrets.prefix(2).map(\.readers) == [["db", "web"], ["web"]])
   }
 
+  @Test func `a mistyped key of a service is refused`() {
+    let error = #expect(throws: ComposeError.self) { try Converted("services: {web: {image: a, enviroment: [A=b]}}") }
+    #expect(error?.description.hasSuffix("no key enviroment. Did you mean environment?") == true)
+  }
+
+  @Test func `services that are built alike share an image`() throws {
+    let result = try Converted("services: {a: {build: .}, b: {build: .}, c: {build: {target: t}}}").result
+    #expect(result.builds.map(\.image) == ["shop-a:1", "shop-c:1"] && !result.job.contains("shop-b:1"))
+  }
+
   @Test func `a build has its secrets only in its environment`() throws {
     let build = try Converted("services: {web: {build: {args: [A=b c, TOKEN=hunter2]}}}").result.builds.first
     #expect(build?.arguments == ["build", "-t", "shop-web:1", "--build-arg", "A=b c", "--build-arg", "TOKEN", "."])

@@ -59,7 +59,7 @@ final class ComposeConverter {
     for service in services { readRoutes(of: service) }
     for service in services where service.count > 0 { service.ports = publicPorts(of: service) }
     ComposeRelease.chooseCanaries(among: services)
-    let builds = try services.compactMap(build).distinct
+    let builds = try chooseBuilds()
     var groups = JobText()
     for service in services { try groups.block("group", service.name) { try writeGroup(service, to: &$0) } }
     noteTheRest()
@@ -165,6 +165,21 @@ final class ComposeConverter {
     let path = build["context"]?.text ?? "."
     if path.contains("://") || path.hasPrefix("git@") { return path }
     return host.absolute(path, from: (build["context"] ?? build).place.base)
+  }
+
+  /// Services that are built alike share one image, unless the file names theirs.
+  private func chooseBuilds() throws -> [ComposeConversion.Build] {
+    var builds: [ComposeConversion.Build] = []
+    for service in services {
+      guard let build = try build(of: service) else { continue }
+      let twin = builds.first { other in
+        other.environment == build.environment
+          && other.arguments == build.arguments.map { $0 == build.image ? other.image : $0 }
+      }
+      let isNamed = services.contains { $0["image"]?.text == service.image }
+      if let twin, !isNamed { service.image = twin.image } else { builds.append(build) }
+    }
+    return builds.distinct
   }
 
   private func build(of service: ComposeService) throws -> ComposeConversion.Build? {

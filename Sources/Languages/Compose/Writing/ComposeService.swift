@@ -7,7 +7,7 @@ final class ComposeService {
 
   let name: String
   let value: ComposeValue
-  let image: String
+  var image: String
   var count: Int
   /// The command of its health check; empty if it has none.
   let check: [String]
@@ -36,9 +36,27 @@ final class ComposeService {
   var binds: [String] = []
   var tmpfs: [(target: String, bytes: Int?)] = []
 
+  /// The keys of a service in the Compose Specification.
+  private static let keys = """
+    annotations attach blkio_config build cap_add cap_drop cgroup cgroup_parent command configs container_name
+    cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpus cpuset credential_spec
+    depends_on deploy develop device_cgroup_rules devices dns dns_opt dns_search domainname entrypoint env_file
+    environment expose extends external_links extra_hosts gpus group_add healthcheck hostname image init ipc isolation
+    label_file labels links logging mac_address mem_limit mem_reservation mem_swappiness memswap_limit models
+    network_mode networks oom_kill_disable oom_score_adj pid pids_limit platform ports post_start pre_start pre_stop
+    privileged profiles provider pull_policy pull_refresh_after read_only restart runtime scale secrets security_opt
+    shm_size stdin_open stop_grace_period stop_signal storage_opt sysctls tmpfs tty ulimits use_api_socket user
+    userns_mode uts volumes volumes_from working_dir
+    """.split(whereSeparator: \.isWhitespace).map(String.init)
+
   init(_ name: String, _ value: ComposeValue, project: String) throws {
     guard name.allSatisfy({ $0.isOfName || "-.".contains($0) }), !name.slug.isEmpty else {
       throw value.expected("a name of letters, digits, dots, dashes and underscores")
+    }
+    // With a mistyped `volumes` or `environment`, the running service would be replaced by one without them.
+    for (key, member) in value.members where !key.hasPrefix("x-") && !Self.keys.contains(key) {
+      let remedy = Spelling.nearest(to: key, among: Self.keys).map { "Did you mean \($0)?" } ?? "Remove it."
+      throw ComposeError("A service has no key \(key). \(remedy)", at: member.place)
     }
     guard value["image"] != nil || value["build"] != nil else { throw value.expected("image or build in \(name)") }
     self.name = name
