@@ -116,6 +116,7 @@ struct Application {
     secrets = ApplicationSecrets(items: variable.items, origins: record.secretOrigins)
     let running = current?.json.text() ?? ""
     for secret in conversion.secrets { secrets.choose(secret.name, value: secret.value, running: running) }
+    secrets.noteDropped(from: running)
     var text = secrets.applied(to: conversion.job)
     for volume in conversion.volumes {
       let name = volumes.name(for: volume.name, mountedBy: current)
@@ -197,6 +198,12 @@ extension JobView {
   /// The tags of each service that asks the ingress for routes.
   var routeTags: [[String]] {
     taskGroups.flatMap { $0.services + $0.tasks.flatMap(\.services) }.map(\.tags).filter(TraefikTags.asksForRoutes)
+  }
+
+  /// The rows of a plan for the routes that come and go.
+  func routeChanges(from former: JobView?) -> [[String]] {
+    let old = former?.routerRules ?? []
+    return routerRules.symmetricDifference(old).sorted().map { ["route", $0, old.contains($0) ? "removed" : "new"] }
   }
 
   fileprivate var routerRules: Set<String> {

@@ -40,7 +40,7 @@ struct ApplicationSecrets {
     if let stored = items[item], stored != value {
       changes.append(["secret", name, "keeps the value that was set in the cluster"])
     } else if items[item] == nil || !current.contains(item) {
-      changes.append(["secret", name, current.isEmpty ? "new" : "changed"])
+      changes.append(["secret", name, !current.isEmpty ? "changed" : items[item] == nil ? "new" : "kept"])
     }
     items[item] = items[item] ?? value
     // An item keeps its first origin, so that a checkout which still has the old value does not undo a change.
@@ -48,6 +48,14 @@ struct ApplicationSecrets {
     chosen[name] = item
     if item != name, let first = items[name], first != items[item], Self.hash(first) != origins[name] {
       changes.append(["secret", name, "is read from \(item), not from the item that was set in the cluster"])
+    }
+  }
+
+  /// Adds a row for each item that the `running` job reads, and that the files now lack or leave empty.
+  mutating func noteDropped(from running: String) {
+    for item in items.keys.sorted() where Self.isRead(item, by: running) {
+      guard !chosen.keys.contains(where: { Self.generation(of: item, for: $0) != nil }) else { continue }
+      changes.append(["secret", item, "no longer used: it is empty or gone in the files"])
     }
   }
 

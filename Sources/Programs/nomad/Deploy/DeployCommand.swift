@@ -21,8 +21,8 @@ struct DeployCommand {
     Subcommand(
       words: ["deploy"], synopsis: "Build and release the application in this folder",
       usage: "[options] [-] [<path>...]",
-      help: "Builds and pushes the images of a Compose file or a job file, stores its secrets, makes the\n"
-        + "missing volumes, and releases what has changed. With -, the folder is a tar archive on\n"
+      help: "Builds and pushes the images of a Compose file or a job file, stores its secrets, makes the "
+        + "missing volumes, and releases what has changed. With -, the folder is a tar archive on "
         + "standard input. Not in HashiCorp's Nomad CLI.",
       options: [
         Option(.host, .strings, "[<service>[:<port>]=]<name>", "Serve this host name. Repeatable, and remembered."),
@@ -72,7 +72,7 @@ struct DeployCommand {
     }
     application.inputs.notes = hashes
     let groups = diff.taskGroups.map { [application.isCompose ? "service" : "group", $0.name, Self.summary(of: $0)] }
-    let rows = others + (isChanged ? groups : [])
+    let rows = others + job.routeChanges(from: application.current) + (isChanged ? groups : [])
     let source = commit.isEmpty ? "" : " at \(commit.prefix(8))\(commit.drop(while: \.isHexDigit))"
     call.console.print("==> Plan for \(application.name)\(source)" + (isChanged ? "" : ": nothing has changed"))
     if !rows.isEmpty { for line in table(rows).split(separator: "\n") { call.console.print("    " + line) } }

@@ -9,7 +9,7 @@ enum JobRemoveCommand {
   static func make() -> Subcommand {
     Subcommand(
       words: ["job", "remove"], synopsis: "Remove an application, and ask about its data", usage: "[options] <job>",
-      help: "Stops and purges a job. Its volumes and secrets are deleted only if you answer the question\n"
+      help: "Stops and purges a job. Its volumes and secrets are deleted only if you answer the question "
         + "with the job's name. Volumes that other jobs mount stay. Not in HashiCorp's Nomad CLI."
     ) { call in
       guard call.arguments.count == 1, let name = call.arguments.first, !name.isEmpty else {
