@@ -101,6 +101,14 @@ struct Converted {
     #expect(error?.description.hasSuffix("no key enviroment. Did you mean environment?") == true)
   }
 
+  @Test(arguments: ["file: ./smtp.txt", "environment: SMTP", "external: true"])
+  func `a secret without its text is refused`(source: String) {
+    let error = #expect(throws: ComposeError.self) {
+      try Converted("services: {web: {image: a, secrets: [smtp]}}\nsecrets: {smtp: {\(source)}}")
+    }
+    #expect(error?.description.contains("web needs smtp") == true)
+  }
+
   @Test func `services that are built alike share an image`() throws {
     let result = try Converted("services: {a: {build: .}, b: {build: .}, c: {build: {target: t}}}").result
     #expect(result.builds.map(\.image) == ["shop-a:1", "shop-c:1"] && !result.job.contains("shop-b:1"))

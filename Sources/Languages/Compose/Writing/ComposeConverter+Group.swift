@@ -20,7 +20,7 @@ extension ComposeConverter {
     }
 
     group.set("count", service.count == 1 ? nil : service.count)
-    group.set("shutdown_delay", own.isEmpty ? "1s" : "5s")
+    group.set("shutdown_delay", own.isEmpty && !service.hasCanary ? "1s" : "5s")
     group.set("meta", map: release.meta + aliases.map { ("alias\($0.offset)", $0.element) })
     try release.write(to: &group)
     group.block("network") { network in

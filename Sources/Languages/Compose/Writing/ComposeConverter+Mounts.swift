@@ -213,7 +213,8 @@ extension ComposeConverter {
     let path = try declared["file"].map { host.absolute(try $0.string(), from: $0.place.base) }
     let text = declared["content"]?.text ?? declared["environment"]?.text.flatMap { project.variables.values[$0] }
     guard var files = path.flatMap(files(at:)) ?? text.map({ [MountedFile(text: $0)] }) else {
-      return note("\(name) is left out, because its text is not here. Give it a file.", at: declared)
+      let source = path.map { "\(host.relative($0)) is missing, or is no small text file" } ?? "it has no value here"
+      throw ComposeError("\(service.name) needs \(name), but \(source). Give it a file.", at: declared.place)
     }
     for index in files.indices where kind == "secrets" || secrets.occurs(in: files[index].text) {
       files[index].isSecret = true
