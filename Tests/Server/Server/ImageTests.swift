@@ -100,6 +100,14 @@ import Workload
     #expect(try build(in: "other") == nil)
   }
 
+  @Test func `a recorded build that is gone is not exchanged for another`() throws {
+    try push(2)
+    let meta: JSONValue = [ImageReference.metaKey: .string("myapp:latest@sha256:" + 1.digits(64))]
+    let task: JSONValue = ["Name": "t", "Driver": "docker", "Config": ["image": "myapp"], "Meta": meta]
+    let job: JSONValue = ["ID": "web", "Name": "web", "TaskGroups": [["Name": "g", "Tasks": [task]]]]
+    #expect(try server.refusal(.jobRegister, ["Job": job]).contains("another push has replaced the build"))
+  }
+
   @Test func `a build stays while a version names it, and a new image for a day`() throws {
     try push(1)
     try run()

@@ -29,7 +29,9 @@ struct ImageBuild {
     let id = try build.lines.last.map { String($0.trimmingPrefix("sha256:")) }
     let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }
     if let id, latest?.blobs.first?.digest == id { return id }
-    return try ImageCommands.send(engine.save(image), as: name, known: known, client, call)
+    // A deploy from another checkout may have moved the tag since. Not every engine finds an image by what it prints.
+    let isKnown = try id.map { try call.capture([engine.program, "image", "inspect", $0], isQuiet: true).code } == 0
+    return try ImageCommands.send(engine.save(isKnown ? id ?? image : image), as: name, known: known, client, call)
   }
 }
 

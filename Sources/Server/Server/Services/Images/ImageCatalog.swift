@@ -107,6 +107,17 @@ struct ImageCatalog {
       else { continue }
       throw OwnTables.images.unreadable(bad)
     }
+    // A later push under its name lets a build be collected before its job arrives.
+    for task in job.groups.flatMap({ $0.tasks }) {
+      guard let recorded = ImageReference(of: task, in: namespace),
+        recorded.name == task.config["image"]?.string.flatMap(ImageReference.canonical),
+        catalog.current(recorded.name, in: namespace) != nil,
+        !catalog.images.contains(where: { $0.reference == recorded && $0.pushTime != nil })
+      else { continue }
+      throw RequestError.invalid(
+        "another push has replaced the build of \(recorded.name) that task \(task.name.quoted) names; deploy again, or "
+          + "remove \(ImageReference.metaKey) from its meta")
+    }
     var warnings: [String] = []
     job.changeEach(\.groups) { group in
       group.changeEach(\.tasks) { task in task.pin(catalog.image(for: task, in: namespace, warnings: &warnings)) }
