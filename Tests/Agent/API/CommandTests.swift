@@ -155,7 +155,7 @@ struct CommandBench {
     #expect(bench.run("") == 127)
     #expect(
       bench.output.hasPrefix(
-        "Usage: nomad [-version] [-help] <command> [args]\n\nCommon commands:\n    run "))
+        "Usage: nomad [-version] [-help] <command> [args]\n\nCommon commands:\n    deploy "))
     #expect(bench.output.contains("\n    ui "))
     #expect(bench.run("help") == 0)
     #expect(bench.run("-h") == 0)

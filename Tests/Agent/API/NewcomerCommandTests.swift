@@ -197,7 +197,7 @@ import Testing
     #expect(bench.run("var get -out=hcl k") == 0)
     bench.jobFile = bench.output
     #expect(bench.run("var put -force -") == 0, "\(bench.errors)")
-    let sent = try #require(bench.sent.first).drop { $0 != "{" }
+    let sent = try #require(bench.sent.last).drop { $0 != "{" }
     #expect(try JSONValue(parsing: Array(sent.utf8))["Items"] == items)
   }
 

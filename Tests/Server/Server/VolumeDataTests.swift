@@ -73,7 +73,7 @@ import Workload
     upload.failure = failure
     let finished = pending.finish(after: upload)
     #expect(pending.activities.isEmpty)
-    #expect(failure.isEmpty ? finished == [backup] : finished.first?.failure.hasSuffix("not saved: no room") == true)
+    #expect(failure.isEmpty ? finished == [backup] : finished.first?.failure.hasSuffix("has failed: no room") == true)
   }
 
   @Test func `settings that would run a program or keep nothing are refused`() throws {
