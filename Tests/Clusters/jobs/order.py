@@ -102,3 +102,32 @@ def test_started_waits_for_the_main_task(options):
     expect(node.ask("job/shop/deployment")["TaskGroups"]["proxy"].get("WaitsFor"), ["web:started"])
     pathlib.Path(sandbox.HOME, "filled").touch()
     wait("both groups", lambda: len(running(node, "shop")) == 2)
+
+
+def test_a_port_that_accepts_nothing_is_not_ready(options):
+    node = agent(options.nomadd, "node", 1, ALONE).start()
+    wait("the node", lambda: [each["Status"] for each in node.ask("nodes")] == ["ready"])
+    pathlib.Path(sandbox.HOME, "server.py").write_text("""import os, socket, time
+server = socket.create_server(("", 8123))
+visitor = socket.create_connection(("127.0.0.1", 8123))
+while not os.path.exists("loaded"):
+    time.sleep(0.1)
+accepted = server.accept()
+time.sleep(999)
+""")
+    routed = """update { min_healthy_time = "4s" }
+    network {
+      port "http" { static = 8123 }
+    }
+    service {
+      provider = "nomad"
+      port     = "http"
+      tags     = ["traefik.enable=true"]
+    }
+    task "main" """
+    web = GROUP % ("web", 'nomadd_ready = "true"', sandbox.HOME, "web", "exec /usr/bin/python3 server.py")
+    run(node, 'job "shop" {%s\n}\n' % web.replace('task "main" ', routed))
+    eventually(lambda: expect_in(str(node.ask("job/shop/allocations")), "does not listen on port 8123"), 60)
+    expect(node.ask("job/shop/deployment")["Status"], "running")
+    pathlib.Path(sandbox.HOME, "loaded").touch()
+    eventually(lambda: expect(node.ask("job/shop/deployment")["Status"], "successful"), 60)

@@ -69,10 +69,19 @@ final class PortSearch {
     // The states are those of a listening TCP socket and of an unconnected UDP socket.
     for (table, state) in [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"), ("udp6", "07")] {
       guard let bytes = FileBytes.readAll("/proc/\(process)/net/\(table)") else { continue }
-      // A line begins like `0: 0100007F:1F90 00000000:0000 0A`.
-      let open = bytes.split(separator: UInt8(ascii: "\n")).compactMap { line -> UInt16? in
-        let columns = line.split(separator: UInt8(ascii: " "), maxSplits: 4)
-        guard columns.count > 3, columns[3].elementsEqual(state.utf8) else { return nil }
+      // A line begins like `0: 0100007F:1F90 00000000:0000 0A 00000000:00000001`, and its tenth column is the inode.
+      let rows = bytes.split(separator: UInt8(ascii: "\n")).map { $0.split(separator: UInt8(ascii: " ")) }
+        .filter { $0.count > 9 }
+      // A connection has an inode once it is accepted, and the state 06 after the server has closed it.
+      let served = rows.filter {
+        $0[3].elementsEqual("06".utf8) || !($0[3].elementsEqual(state.utf8) || $0[9].elementsEqual("0".utf8))
+      }
+      let servedPorts = Set(served.map { $0[1].suffix(4) })
+      let open = rows.compactMap { columns -> UInt16? in
+        guard columns[3].elementsEqual(state.utf8) else { return nil }
+        // A pre-forking server binds its port before it loads the application, which may still fail.
+        let hasBacklog = table.hasPrefix("tcp") && !columns[4].suffix(8).elementsEqual("00000000".utf8)
+        if hasBacklog, !servedPorts.contains(columns[1].suffix(4)) { return nil }
         let port = UInt16(String(decoding: columns[1].suffix(4), as: UTF8.self), radix: 16)
         if let port, !isLoopback(String(decoding: columns[1].dropLast(5), as: UTF8.self)) { reachable.insert(port) }
         return port
