@@ -326,7 +326,8 @@ extension Overview {
         spare > 0 ? "The cluster can lose \(spare) more." : "If one more fails, there will be no leader.")
       let isGossiping = servers.contains { !$0.isReachable && $0.status == "alive" }
       diagnostic.remedy = sentences(
-        "Start the missing servers, or replace them with new ones.",
+        present == voters && servers.allSatisfy(\.isReachable)
+          ? "Add new servers." : "Start the missing servers, or replace them with new ones.",
         voters < expected ? "Never start one with its old data if 'raft recover' has removed it." : "",
         isGossiping ? "If it runs, check its RPC port, its certificate and its clock." : "")
       return diagnostic

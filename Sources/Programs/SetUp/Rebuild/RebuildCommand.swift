@@ -77,7 +77,7 @@ struct RebuildCommand {
       of: state, usedBy: cluster.liveJobs(), into: ServiceUnit.dataDirectory + "/client")
     _ = try setUp(from: path, settings: [("client.enabled", "true")], announces: false)
     losses += try cluster.restoreVolumes(from: source.repository)
-    losses += try cluster.awaitJobs(within: flags.duration("wait"))
+    losses += try cluster.awaitJobs(of: state, within: flags.duration("wait"))
     try report(losses)
     return losses.isEmpty ? 0 : 1
   }

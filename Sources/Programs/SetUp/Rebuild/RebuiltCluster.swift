@@ -6,6 +6,7 @@ import Descriptors
 import Glibc
 import HTTP
 import Reactor
+import State
 import Workload
 
 /// The steps of a rebuild that go through the local agent's API. Each can be repeated.
@@ -77,8 +78,15 @@ struct RebuiltCluster {
   }
 
   /// Returns a line for each service or system job of which a group has no working instance after this time.
-  func awaitJobs(within limit: Interval) throws -> [String] {
-    let jobs = try liveJobs().filter(\.isLongRunning)
+  func awaitJobs(of saved: StateStore, within limit: Interval) throws -> [String] {
+    func hadFailed(_ job: JobView) -> Bool {
+      let all = saved.allocations(of: JobKey(namespace: job.namespace, id: job.id))
+      return all.allSatisfy(\.isTerminal) && all.contains { $0.clientStatus == .failed && $0.desiredStatus == .run }
+    }
+    for job in try liveJobs() where job.isLongRunning && hadFailed(job) {
+      printNote("The job \(job.label) had failed before the backup, and is not awaited.")
+    }
+    var jobs = try liveJobs().filter { $0.isLongRunning && !hadFailed($0) }
     if !jobs.isEmpty { printNote("Waiting for \(jobs.map(\.label).joined(separator: ", ")).") }
     let end = Loop.monotonicNow() + limit
     while true {
@@ -90,6 +98,8 @@ struct RebuiltCluster {
       }.filter { $0.count < $0.group.count ?? 1 }
       if short.contains(where: { $0.count == 0 }), Loop.monotonicNow() < end {
         sleep(1)
+        // The operator may stop a job that cannot come back.
+        jobs = try liveJobs().filter { $0.isLongRunning && !hadFailed($0) }
         continue
       }
       for (job, group, count) in short where count > 0 {
