@@ -31,8 +31,8 @@ SIZES = {
     "nodes": 500, "real": 24, "rate": 5, "seconds": 20,
     # idle: a shorter time would miss what an agent does once a minute.
     "idle_hosts": 3, "idle_seconds": 60,
-    # chart: at each size, so many instances of the service of `release` are replaced.
-    "chart": "12,24,48,96", "changes": 10,
+    # chart: at each size, so many instances of the service of `release` are replaced. 96 hosts overwhelm two cores.
+    "chart": "12,24,48", "changes": 10,
 }
 
 
