@@ -42,7 +42,7 @@ export function enableButton(all) {
       field('Password', values, 'Password', {...secret, required: true}),
       field('Password again', values, 'Repeated', {...secret, required: true}),
       isS3(values) && field('Access key ID', values, 'AWS_ACCESS_KEY_ID', {}),
-      isS3(values) && field('Secret access key', values, 'AWS_SECRET_ACCESS_KEY', secret),
+      isS3(values) && field('Secret access key', values, 'AWS_SECRET_ACCESS_KEY', {...secret, required: false}),
     ],
     command: ({Location}) => commandLine('nomad', 'volume', 'backup', 'enable',
       isNew ? ['-password-file', 'FILE', Location.trim() || 'REPOSITORY'] : []),
