@@ -60,3 +60,20 @@ def test_readiness(package, options):
     host.run("nomadd init --client")
     host.await_cluster([host], [host])
     side_by_side(RELEASES, host)
+
+
+@marks.docker
+@marks.nightly
+def test_two_checkouts_on_one_engine(package):
+    """Whoever is told of a success has released their own build"""
+    host = make_host([])
+    host.run("nomadd init --client")
+    host.await_cluster([host], [host])
+    for name in "ab":
+        folder = host.root / name
+        folder.mkdir()
+        (folder / "compose.yaml").write_text("name: two\nservices: {w: {build: ., init: true, command: sleep 999}}\n")
+        (folder / "Dockerfile").write_text("FROM busybox:1\nCOPY name /name\n")
+        (folder / "name").write_text(name)
+    winners = host.run("for x in a b; do (cd $x; ! nomad deploy >log 2>&1 || echo $x) & done; wait")
+    assert host.run("nomad job exec two cat /name").split() == winners.split()[-1:], host.run("cat a/log b/log")
