@@ -296,7 +296,7 @@ def a_stopped_server_is_mended():
     server.ask("nomad var get kept")
     server.kill()
     server.run("rm -r /var/lib/nomadd/server/*")
-    expect_in(server.run("timeout 20 nomadd --config /etc/nomadd.d", 1), "--from-backup")
+    expect_in(server.run("timeout 20 nomadd --config /etc/nomadd.d", 1), "nomadd rebuild")
 
 
 @CASES.add
