@@ -117,6 +117,7 @@ def is_refused(place, agent, row, token):
     path, _, query = row.path.partition("?")
     query += "&task=t&path=/a&offset=0&version=0&allocID=<alloc>&action=a" + ("&type=stdout" if "/fs/" in path else "")
     query += "&node=<node>" if path.startswith("/v1/volume/csi/") else ""
+    query += "&name=<alloc>.former-1" if path.endswith("/former-copy") else ""
     query += "&id=none" if "/raft/" in path and not query.startswith("address") else ""
     query += "&node_id=<node>" if path.startswith("/v1/client/") and agent is place.agent else ""
     body = dict.fromkeys(("JobID", "DeploymentID", "Name", "ID", "AccessorID"), thing)
