@@ -16,6 +16,9 @@ static const struct page_file files[] = {
   {"core/live.js", (const unsigned char[]){
 #embed "Files/core/live.js" suffix(,)
   0}},
+  {"core/period.js", (const unsigned char[]){
+#embed "Files/core/period.js" suffix(,)
+  0}},
   {"core/router.js", (const unsigned char[]){
 #embed "Files/core/router.js" suffix(,)
   0}},
@@ -120,6 +123,9 @@ static const struct page_file files[] = {
   0}},
   {"parts/shell.js", (const unsigned char[]){
 #embed "Files/parts/shell.js" suffix(,)
+  0}},
+  {"parts/timeline.js", (const unsigned char[]){
+#embed "Files/parts/timeline.js" suffix(,)
   0}},
   {"parts/traffic.js", (const unsigned char[]){
 #embed "Files/parts/traffic.js" suffix(,)

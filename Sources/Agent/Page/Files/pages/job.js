@@ -4,6 +4,7 @@ import {h} from '../core/dom.js';
 import {capital, duration, instant, listed, megabytes, megahertz, moment, now, number, plural, relative, schedule,
   short, sum} from '../core/format.js';
 import {jobRow, jobStamp} from '../core/live.js';
+import {period, periodPicker} from '../core/period.js';
 import {jobLink, link, parameter, path, qualified, serviceLink, setParameters, variableLink} from '../core/router.js';
 import {lack} from '../core/session.js';
 import {state} from '../core/store.js';
@@ -15,10 +16,11 @@ import {instanceSection} from '../parts/instances.js';
 import {logView} from '../parts/logs.js';
 import {jobStatus, publicLinks} from '../parts/rows.js';
 import {isPinned, togglePin} from '../parts/scope.js';
+import {jobTimeline} from '../parts/timeline.js';
 import {trafficSection} from '../parts/traffic.js';
 import {verdictList} from '../parts/verdicts.js';
-import {anchor, button, code, command, download, empty, facts, filterChoice, guarded, heading, loaded, notice, quiet,
-  section, squares, status, table, tabs, tag, toggle, when} from '../parts/widgets.js';
+import {anchor, button, code, command, download, empty, facts, filterChoice, guarded, heading, linkButton, loaded,
+  notice, quiet, section, squares, status, table, tabs, tag, toggle, when} from '../parts/widgets.js';
 
 const read = (job, rest, parameters, stamp = jobStamp(job)) =>
   load(within(job, path`job/${job.ID}` + rest, parameters), stamp);
@@ -152,6 +154,20 @@ function logs(job) {
   const options = runs.map((run, index) => [index ? run.ID : '', `${index ? 'Run' : 'Latest'}, ${moment(run.At)}`]);
   return logView(runs.find(run => run.ID === parameter('run')) ?? runs[0],
     {tasks, controls: filterChoice('Run', 'run', options)});
+}
+
+/** What happened in the chosen period. Of a job that has been collected, only `ID` and `Namespace` are known. */
+function past(job) {
+  const chosen = period();
+  return [
+    periodPicker(),
+
+    // Charts.
+
+    jobTimeline(job, chosen),
+
+    // Logs.
+  ];
 }
 
 /** Who has submitted a version; empty without ACLs. Nomad's servers keep only the accessor of the token. */
@@ -294,14 +310,25 @@ function top(job) {
 
 /** Each tab is `[title, view, URL segments]`. Any other segment shows the first tab. */
 const TABS = [
-  ['Overview', summary, ['']], ['Logs', logs, ['logs']],
+  ['Overview', summary, ['']], ['Logs', logs, ['logs']], ['History', past, ['history']],
   ['Releases', releases, ['versions', 'evaluations', 'deployments']], ['Definition', definition, ['definition']],
 ];
+
+/** The page of a job that is loading, forbidden or gone. The history outlives the job. */
+function absent(job, result, part) {
+  const isGone = result.error?.status === 404;
+  return [
+    heading({title: job.ID, trail: [['Jobs', link('jobs')]], details: [isGone && 'No job has this name now']}),
+    !isGone ? loaded(result) : part === 'history' ? h('.stack', past(job))
+      : empty('Not found', h('p', 'A job that was stopped is removed after a while, but its history is kept.'),
+        linkButton(jobLink(job, 'history', {since: '7d'}), 'See its history')),
+  ];
+}
 
 export function job(name, part = '') {
   const result = read(qualified(name), '');
   const current = TABS.find(([, , parts]) => parts.includes(part)) ?? TABS[0];
-  if (!result.data) return [heading({title: qualified(name).ID, trail: [['Jobs', link('jobs')]]}), loaded(result)];
+  if (!result.data) return absent(qualified(name), result, part);
   return [
     top(result.data),
     tabs(TABS.map(tab => [tab[0], jobLink(result.data, tab[2][0]), tab === current])),
