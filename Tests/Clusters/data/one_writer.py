@@ -51,6 +51,10 @@ def test_one_writer(options, kind):
     def run(name="db", version=0):
         nomad("job run -detach -", JOB % {"name": name, "version": version, "request": REQUESTS[kind], "path": path})
 
+    def scale(count):
+        """The servers refuse that until the deployment has ended, which is a moment after the task has started."""
+        return eventually(lambda: nomad(f"job scale -detach db {count}"))
+
     def having(status):
         return [each for each in agent.ask("allocations") if each["ClientStatus"] == status]
 
@@ -87,11 +91,11 @@ def test_one_writer(options, kind):
     eventually(expect_journal)
     hand_over("a stop", "job stop -detach db", run)
     hand_over("a purge and an agent restart", "job stop -detach -purge db", run, restarts=True)
-    hand_over("scaling to 0 and 1", "job scale -detach db 0", "job scale -detach db 1")
+    hand_over("scaling to 0 and 1", lambda: scale(0), lambda: scale(1))
     hand_over("an update", lambda: run(version=1))
     hand_over("a rollback", "job revert -detach db 0")
     if kind == "dynamic":
-        expect_in(nomad("job scale -detach db 2"), "allows one writer")
+        expect_in(scale(2), "allows one writer")
         eventually(lambda: expect_in(nomad("job status db"), "already has a writer"))
         hand_over("scaling to 2 and an update", lambda: run(version=2))
     hand_over("another job has taken over", "job stop -detach db", lambda: run("other"))
