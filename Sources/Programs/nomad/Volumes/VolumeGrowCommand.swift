@@ -29,7 +29,9 @@ enum VolumeGrowCommand {
       wanted[.allocations] = nil
       let body = RequestBody<VolumeRequestField>([.volume: wanted.json])
       let response = try client.sendUnchecked("PUT", "/v1/volume/host/create", body: body.bytes)
-      guard response.status == 200 else { throw ClientError(response) }
+      guard response.status == 200 else {
+        throw ClientError(text: String(decoding: response.body, as: UTF8.self).trimmed().withoutControls())
+      }
       let volume = try client.json(response).as(VolumeReplyView.self).volume
       guard volume.capacityBytes >= bytes else {
         throw ClientError(
