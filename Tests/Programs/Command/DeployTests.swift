@@ -37,6 +37,13 @@ import Testing
     #expect(release("b", after: second).items["KEY__2"] == "b")
   }
 
+  @Test(arguments: [true, false]) func `only a checkout that has the file brings a reverted secret back`(hasFile: Bool)
+  {
+    var reverted = release("b", after: release("a", after: ApplicationSecrets()))
+    reverted.choose("KEY", value: "b", isRemembered: !hasFile, running: "${secret.job.KEY}")
+    #expect(reverted.chosen == ["KEY": hasFile ? "KEY__2" : "KEY"])
+  }
+
   @Test func `the former release is neither a failed one, a restart nor a scaling`() {
     func version(_ number: Int64, _ image: JSONValue, stable: Bool = true, meta: JSONValue = nil) -> JobView {
       let group: JSONValue = ["Count": .integer(number), "Meta": meta, "Update": ["MaxParallel": 1], "Tasks": [image]]

@@ -115,7 +115,11 @@ struct Application {
 
     secrets = ApplicationSecrets(items: variable.items, origins: record.secretOrigins)
     let running = current?.json.text() ?? ""
-    for secret in conversion.secrets { secrets.choose(secret.name, value: secret.value, running: running) }
+    let absent = inputs.privateFiles.filter { !call.system.exists($0.key) }.values
+    for secret in conversion.secrets {
+      let isRemembered = absent.contains { $0.contains(secret.value) }
+      secrets.choose(secret.name, value: secret.value, isRemembered: isRemembered, running: running)
+    }
     secrets.noteDropped(from: running)
     var text = secrets.applied(to: conversion.job)
     for volume in conversion.volumes {

@@ -29,11 +29,17 @@ struct ApplicationSecrets {
   static func hash(_ value: String) -> String { (Digest.sha256.of(Array(value.utf8)) ?? []).hexadecimal }
 
   /// `value` is what the files say, and `running` the text of the current job.
-  mutating func choose(_ name: String, value: String, running: String) {
+  /// A value that `isRemembered` comes from a file that this checkout lacks, and so does not undo a revert.
+  mutating func choose(_ name: String, value: String, isRemembered: Bool = false, running: String) {
     let hash = Self.hash(value)
     let known = Set(items.keys).union(origins.keys)
       .compactMap { item in Self.generation(of: item, for: name).map { (number: $0, item: item) } }.sorted { $0 > $1 }
     let current = known.map(\.item).filter { Self.isRead($0, by: running) }
+    if isRemembered, origins.values.contains(hash), let item = current.first, items[item] != nil {
+      chosen[name] = item
+      if items[item] != value { changes.append(["secret", name, "keeps the value of the running version"]) }
+      return
+    }
     // While the files say what they said before, the cluster's value counts, because somebody may have changed it.
     let kept = (current + known.map(\.item)).first { items[$0] == value || origins[$0, default: hash] == hash }
     let item = kept ?? known.first.map { "\(name)__\($0.number + 1)" } ?? name
