@@ -207,7 +207,7 @@ import Workload
     #expect(player.take() == ["stop main 5s"])
   }
 
-  @Test func `health is reported after the minimum time, and a restart resets the timer`() throws {
+  @Test func `health is reported after the minimum time, and after a crash only once that run is outlasted`() throws {
     var allocation = TestAllocation(deployment: "746e58aa-8f0b-f9e7-9e81-696b32c35526")
     allocation.group = [
       ("Update", ["HealthCheck": "checks", "MinHealthyTime": .seconds(10), "HealthyDeadline": .seconds(300)])
@@ -218,7 +218,7 @@ import Workload
     player.exit("main", 1)
     player.wait(.seconds(3))
     player.report("main", .started)
-    player.wait(.seconds(8))
+    player.wait(.seconds(16))
     #expect(player.machine.allocation.health?.isHealthy == nil)
     player.wait(.seconds(3))
     #expect(player.machine.allocation.health?.isHealthy == true)

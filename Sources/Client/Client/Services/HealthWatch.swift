@@ -18,6 +18,11 @@ struct HealthWatch: Hashable, Sendable {
   private var awaitsEnd = false
   /// When all tasks became healthy.
   private var healthySince: Instant?
+  /// When all tasks were first seen running after their last start.
+  private var upSince: Instant?
+  /// The longest run that has ended in a crash. A crash loop may be slower than `minHealthyTime`, so the present run
+  /// must outlast it. That delays health, but never denies it.
+  private var longestFailedRun = Interval.zero
   /// A service is not registered yet because its port is not open. That delays health, but never denies it.
   private var awaitsPort = false
   /// Whether the allocation takes over another's traffic. If so, it is not healthy while external checks or maintenance
@@ -53,7 +58,12 @@ struct HealthWatch: Hashable, Sendable {
   }
 
   var deadline: Instant? {
-    awaitsEnd ? nil : earliest(failsAt, awaitsPort ? nil : healthySince.map { $0 + minHealthyTime })
+    awaitsEnd ? nil : earliest(failsAt, awaitsPort ? nil : healthyAt)
+  }
+
+  private var healthyAt: Instant? {
+    guard let healthySince, let upSince else { return nil }
+    return max(healthySince + minHealthyTime, min(upSince + longestFailedRun + minHealthyTime, failsAt))
   }
 
   /// Returns nil while health is undecided. A task's restart begins `min_healthy_time` anew.
@@ -71,6 +81,10 @@ struct HealthWatch: Hashable, Sendable {
       return .unhealthy("Unhealthy because of dead task")
     }
     let isUp = watched.allSatisfy { ($0.state.state == .running && !$0.isRestartWanted) || ($0.isDead && mayExit($0)) }
+    if !isUp, let upSince, !watched.contains(where: \.isRestartWanted) {
+      longestFailedRun = max(longestFailedRun, now - upSince)
+    }
+    upSince = isUp ? upSince ?? now : nil
     if let failure = services.failure { return .unhealthy(failure.text) }
     if let refusal = services.refusal, refusal.isFinal { return .unhealthy(refusal.text) }
     let exclusion = mustGetTraffic ? services.exclusion?.text : nil
@@ -78,7 +92,7 @@ struct HealthWatch: Hashable, Sendable {
     let problem = usesChecks ? services.problem ?? services.recoveryProblem ?? exclusion : services.registrationProblem
     healthySince = isUp && problem == nil && services.readiness.problem == nil ? healthySince ?? now : nil
     awaitsPort = now < failsAt && services.awaitingPorts.contains(where: \.checks.isEmpty)
-    if let healthySince, now >= healthySince + minHealthyTime, !awaitsPort { return .healthy }
+    if let healthyAt, now >= healthyAt, !awaitsPort { return .healthy }
     guard now >= failsAt else { return nil }
     let deadline = "healthy_deadline of \(GoDuration.text(limit))"
     if isUp, let problem = services.readiness.problem { return .unhealthy("Not ready by \(deadline): \(problem)") }
