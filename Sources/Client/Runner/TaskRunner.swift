@@ -289,8 +289,8 @@ public final class TaskRunner {
     case .findPorts(let id, let inGroupNetwork):
       let request = PortSearch.Request(processes: tasks[id]?.processes, inGroupNetwork: inGroupNetwork)
       portSearch.add(request, on: loop) { [report] in report(id, .openPorts($0.ports)) }
-    case .probeReadiness(let id, let inGroupNetwork, let check):
-      let request = PortSearch.Request(processes: tasks[id]?.processes, inGroupNetwork: inGroupNetwork)
+    case .probeReadiness(let id, let inGroupNetwork, let tried, let check):
+      let request = PortSearch.Request(processes: tasks[id]?.processes, inGroupNetwork: inGroupNetwork, tried: tried)
       portSearch.add(request, on: loop) { [weak self] in self?.addImageCheck(check, of: id, to: $0) }
     case .write(let id, let file):
       do throws(TaskFailure) { try TaskDirectory(settings.allocations, id).write(file) } catch {

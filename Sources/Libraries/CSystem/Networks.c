@@ -86,6 +86,28 @@ long csystem_network_read(const char *path, const char *file, void *buffer, long
   return error ? -error : reading.result;
 }
 
+struct opening {
+  const char *path;
+  int family, result;
+};
+
+static void *open_in_namespace(void *argument) {
+  struct opening *opening = argument;
+  opening->result = csystem_network_enter(opening->path);
+  if (opening->result < 0) return NULL;
+  int handle = socket(opening->family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+  opening->result = handle < 0 ? -errno : handle;
+  return NULL;
+}
+
+int csystem_network_socket(const char *path, int family) {
+  struct opening opening = {.path = path, .family = family};
+  pthread_t thread;
+  int error = pthread_create(&thread, NULL, open_in_namespace, &opening);
+  if (!error) error = pthread_join(thread, NULL);
+  return error ? -error : opening.result;
+}
+
 /// Sends a netlink request that asks for an acknowledgement. Returns 0 or a negative errno.
 static int change_network(const void *request, size_t size) {
   int handle = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_ROUTE);

@@ -27,6 +27,13 @@ public enum NetworkNamespace {
     return String(decoding: bytes.prefix(count), as: UTF8.self)
   }
 
+  /// A non-blocking TCP socket in the namespace at the path, which the caller closes. Nil if the namespace cannot be
+  /// entered, as without root.
+  public static func socket(family: Int32, in path: String) -> Int32? {
+    let handle = unsafe csystem_network_socket(path, family)
+    return handle < 0 ? nil : handle
+  }
+
   /// Whether a namespace is mounted at the path; a plain file there does not count.
   public static func exists(_ path: String) -> Bool { unsafe csystem_is_namespace(path) != 0 }
 }

@@ -109,7 +109,6 @@ def test_a_port_that_accepts_nothing_is_not_ready(options):
     wait("the node", lambda: [each["Status"] for each in node.ask("nodes")] == ["ready"])
     pathlib.Path(sandbox.HOME, "server.py").write_text("""import os, socket, time
 server = socket.create_server(("", 8123))
-visitor = socket.create_connection(("127.0.0.1", 8123))
 while not os.path.exists("loaded"):
     time.sleep(0.1)
 accepted = server.accept()

@@ -36,7 +36,7 @@ extension Simulation {
     case .findPorts(let task, _):
       id = task
       report = .openPorts(nil)
-    case .probeReadiness(let task, _, _):
+    case .probeReadiness(let task, _, _, _):
       id = task
       report = .probed(ReadinessFinding())
     case .signal, .write, .moveData, .removeDirectory: return

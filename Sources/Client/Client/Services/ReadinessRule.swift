@@ -32,6 +32,9 @@ struct ReadinessRule {
     if services.isEmpty, machine.tasks.allSatisfy({ DriverCapabilities(of: $0.task.driver).runsOnHost }) { return nil }
   }
 
+  /// The ports of the services, to which visitors will come. No other port is disturbed by a connection.
+  var servedPorts: Set<UInt16> { Set(services.flatMap(\.socketPorts)) }
+
   func record(of finding: ReadinessFinding) -> ReadinessRecord {
     let reachable = (finding.ports ?? []).subtracting(finding.isOnHost || hasProxy ? [] : finding.loopbackPorts)
     let own = reachable.filter { port in
@@ -65,7 +68,7 @@ struct ReadinessRule {
     }
     // A job may move its server to any port that it names.
     let mapped = machine.group.networks.flatMap { $0.reservedPorts + $0.dynamicPorts }.map { UInt16(clamping: $0.to) }
-    let named = Set(services.flatMap(\.socketPorts))
+    let named = servedPorts
     guard open.isDisjoint(with: named.union(mapped)) else { return nil }
     for task in main {
       guard let finding = findings[task.name], record(of: finding).passesImageCheck != true,

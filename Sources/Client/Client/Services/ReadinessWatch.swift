@@ -73,7 +73,7 @@ struct ReadinessWatch: Sendable {
       watch.judge(&machine, rule, at: now)
       watch.withholdsServices = watch.problem != nil && (isCanary || (machine.joinsOthers && machine.group.count > 1))
     }
-    watch.ask(about: machine, at: now.instant, into: &out)
+    watch.ask(about: machine, trying: watch.problem == nil ? [] : rule.servedPorts, at: now.instant, into: &out)
   }
 
   /// Keeps a probe for each running task, and writes down what it has found.
@@ -112,7 +112,9 @@ struct ReadinessWatch: Sendable {
     machine.isChanged = true
   }
 
-  private mutating func ask(about machine: AllocationMachine, at now: Instant, into out: inout [TaskDirective]) {
+  private mutating func ask(
+    about machine: AllocationMachine, trying ports: Set<UInt16>, at now: Instant, into out: inout [TaskDirective]
+  ) {
     let isUndecided = machine.health != nil && !wasHealthy
     for (name, probe) in probes.sorted(by: { $0.key < $1.key }) where probe.askedAt == nil {
       if let last = probe.answeredAt {
@@ -128,7 +130,7 @@ struct ReadinessWatch: Sendable {
       }
       probes[name]?.askedAt = now
       let id = TaskID(allocation: machine.id, task: name)
-      out.append(.probeReadiness(id, inGroupNetwork: machine.network.group != nil, Self.imageCheck))
+      out.append(.probeReadiness(id, inGroupNetwork: machine.network.group != nil, trying: ports, Self.imageCheck))
     }
   }
 }

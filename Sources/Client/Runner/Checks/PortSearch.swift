@@ -4,13 +4,18 @@ import Reactor
 
 /// Finds the ports that are open in the network namespaces of tasks.
 ///
-/// It reads the kernel's tables. A connection would miss UDP, show up in the task's log, and be accepted by an engine's
-/// port proxy before the task listens.
+/// It reads the kernel's tables. A connection from outside would miss UDP, and be accepted by an engine's port proxy
+/// before the task listens.
 final class PortSearch {
   struct Request: Sendable {
     let processes: TaskProcesses?
     let inGroupNetwork: Bool
+    /// The TCP ports that count only once they have accepted a connection, which is made if there has been none.
+    var tried: Set<UInt16> = []
   }
+
+  /// How long a search waits for its own connections to be accepted. A later one sees those that take longer.
+  private static let acceptingMicroseconds: UInt32 = 20_000
 
   /// The requests that arrive during a search share the next one.
   private var waiting: [(request: Request, report: (ReadinessFinding) -> Void)] = []
@@ -42,16 +47,23 @@ final class PortSearch {
     lazy var usages = TaskUsage.measure(requests.map { ("", $0.processes) })
     var answers: [ReadinessFinding] = []
     for (position, request) in requests.enumerated() {
+      func look(at process: String) -> ReadinessFinding? {
+        let finding = ports(of: process)
+        guard knock(at: request.tried.intersection(finding?.ports ?? []), of: process) else { return finding }
+        usleep(acceptingMicroseconds)
+        return ports(of: process)
+      }
       switch request.processes {
       case nil: answers.append(ReadinessFinding(ports: []))
-      case .below where !request.inGroupNetwork: answers.append(onHost ?? ReadinessFinding())
+      case .below where !request.inGroupNetwork:
+        answers.append((request.tried.isEmpty ? onHost : look(at: "self")) ?? ReadinessFinding())
       case .below:
         // The first of these processes may be a runtime, which stays in the host's namespace.
         let inner = usages[position].processes.first { namespace(of: "\($0.id)") != namespace(of: "self") }
-        answers.append(inner.flatMap { ports(of: "\($0.id)") } ?? ReadinessFinding(ports: []))
+        answers.append(inner.flatMap { look(at: "\($0.id)") } ?? ReadinessFinding(ports: []))
       case .inGroup(_, let first):
         let process = first ?? usages[position].processes.first?.id
-        answers.append(process.flatMap { ports(of: "\($0)") } ?? ReadinessFinding())
+        answers.append(process.flatMap { look(at: "\($0)") } ?? ReadinessFinding())
       }
     }
     return answers
@@ -60,6 +72,28 @@ final class PortSearch {
   private static func namespace(of process: String) -> ino_t? {
     var status = stat()
     return unsafe stat("/proc/\(process)/ns/net", &status) == 0 ? status.st_ino : nil
+  }
+
+  /// Connects to those of the ports that listen and have had no connection lately, and hangs up. The connection stays
+  /// in the port's backlog until it is accepted. Returns whether there was such a port.
+  private static func knock(at wanted: Set<UInt16>, of process: String) -> Bool {
+    guard !wanted.isEmpty else { return false }
+    let tables = ["tcp", "tcp6"].flatMap { FileBytes.readAll("/proc/\(process)/net/\($0)") ?? [] }
+    let rows = String(decoding: tables, as: UTF8.self).split(separator: "\n")
+    let visited = Set(
+      rows.map { $0.split(separator: " ") }.filter { $0.count > 3 && $0[3] != "0A" }
+        .compactMap { UInt16($0[1].suffix(4), radix: 16) })
+    let unvisited = wanted.subtracting(visited)
+    let listeners = rows.compactMap(PortRelay.Listener.init).filter { unvisited.contains($0.port) }
+    for listener in listeners {
+      for address in listener.addresses {
+        let family = address.count == 4 ? AF_INET : AF_INET6
+        guard let stream = NetworkNamespace.socket(family: family, in: "/proc/\(process)/ns/net") else { continue }
+        defer { close(stream) }
+        if PortRelay.connect(stream, to: address, port: listener.port) { break }
+      }
+    }
+    return !listeners.isEmpty
   }
 
   /// Nil if the process cannot be seen.

@@ -34,6 +34,10 @@ public enum PortRelay {
       if address.count == 4 { address = [127, 0, 0, 1] } else { address[15] = 1 }
       isWildcard = true
     }
+
+    /// Where to connect. A container may have no IPv6 loopback, and its program may still listen on `::` for both
+    /// families.
+    var addresses: [[UInt8]] { [address] + (isWildcard && address.count > 4 ? [[127, 0, 0, 1]] : []) }
   }
 
   private static let subcommand = "task-port-relay"
@@ -72,9 +76,7 @@ public enum PortRelay {
         }
       }
       if arguments[1] == "true" { return 0 }
-      // A container may have no IPv6 loopback, and its program may still listen on `::` for both families.
-      let addresses = [listener.address] + (listener.isWildcard && listener.address.count > 4 ? [[127, 0, 0, 1]] : [])
-      for address in addresses {
+      for address in listener.addresses {
         guard let stream = connect(to: address, port: port) else { continue }
         try relay(stream)
         return 0
@@ -119,12 +121,17 @@ public enum PortRelay {
   }
 
   private static func connect(to host: [UInt8], port: UInt16) -> Int32? {
-    let family = host.count == 4 ? AF_INET : AF_INET6
-    let stream = socket(family, Int32(SOCK_STREAM.rawValue), 0)
+    let stream = socket(host.count == 4 ? AF_INET : AF_INET6, Int32(SOCK_STREAM.rawValue), 0)
     var isOn: Int32 = 1
     unsafe setsockopt(stream, Int32(IPPROTO_TCP), TCP_NODELAY, &isOn, socklen_t(MemoryLayout<Int32>.size))
     var limit = timeval(tv_sec: 10, tv_usec: 0)
     unsafe setsockopt(stream, SOL_SOCKET, SO_SNDTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
+    return connect(stream, to: host, port: port) ? stream : nil
+  }
+
+  /// Whether the socket is connected, or on its way there if it does not block.
+  static func connect(_ stream: Int32, to host: [UInt8], port: UInt16) -> Bool {
+    let family = host.count == 4 ? AF_INET : AF_INET6
     // Both families begin alike, and IPv4 has its address where IPv6 has its flow label.
     var address = sockaddr_in6()
     address.sin6_family = sa_family_t(family)
@@ -134,7 +141,7 @@ public enum PortRelay {
       return unsafe Glibc.connect(
         stream, bytes.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t(bytes.count))
     }
-    return code == 0 ? stream : nil
+    return code == 0 || (errno == EINPROGRESS && fcntl(stream, F_GETFL) & O_NONBLOCK != 0)
   }
 
   /// Runs until both directions have ended, or nobody reads standard error. Each direction holds at most one chunk.
