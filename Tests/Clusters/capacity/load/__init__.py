@@ -136,7 +136,7 @@ def test_load_of_nomad(options):
     cluster = Servers(options, [options.nomad, "agent"], count=1, is_favoured=True)
     before = cluster.contents()
     for flags in (cluster.authority.issue("client").flags, []):
-        bench = Bench(options, f"{LOAD} -c 10 -d 3s {' '.join(flags)}", cluster.environment)
+        bench = Bench(options, f"{LOAD} -c 10 -d 5s {' '.join(flags)}", cluster.environment)
         expect_in(bench.end(0), "Testing Nomad 1.", "PASS: 10 clients", "did not follow the catalog")
         print(bench.output)
         expect([row["name"] for row in bench.report["stages"][0]["rows"]], OPERATIONS)

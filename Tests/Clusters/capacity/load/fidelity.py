@@ -1,4 +1,5 @@
 """Simulated clients cost a server about what as many real agents do, under the same deployments."""
+import os
 import signal
 import time
 
@@ -46,11 +47,20 @@ def cost_of_agents(site, clients, seconds):
     return site.cost(deploy)
 
 
+def set_apart(server):
+    """Gives the server a core of its own, as on its own host. Agents that interrupt it would make each call dearer."""
+    own, *others = sorted(os.sched_getaffinity(0))
+    for thread in os.listdir(f"/proc/{server}/task"):
+        os.sched_setaffinity(int(thread), [own])
+    os.sched_setaffinity(0, others or [own])
+
+
 @marks.nightly
 @marks.root
 @marks.lasts(3)
 def test_simulated_clients_cost_what_real_ones_do(options):
     size, site = chosen_sizes(SIZES, options), Site(options.bin)
+    set_apart(site.pid)
     # The tool's probes for gaps cost the same for any fleet, and would hide a difference in so small a one.
     idle = site.cost(lambda: time.sleep(size.seconds / 3))
     probes = cost_of_tool(site, options, "-c 1 -R 0", size.seconds)

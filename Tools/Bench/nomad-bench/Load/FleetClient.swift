@@ -37,6 +37,11 @@ final class FleetClient {
 
   /// After this time a service is healthy, and a batch task has finished.
   private static let settlingTime = Interval.seconds(1)
+  /// A task takes up to this long to start or to stop. Without it, all clients would call in the same instant, and the
+  /// servers would serve them in far fewer turns and disk writes than real ones.
+  private static let transitionTimeMax = Interval.milliseconds(400)
+  /// How long a real client gathers reports.
+  private static let reportDelay = Interval.milliseconds(200)
 
   let id: String
   private unowned let fleet: SimulatedFleet
@@ -49,7 +54,7 @@ final class FleetClient {
   private var running: [AllocationID: AllocationReport] = [:]
   private var services: [AllocationID: Service] = [:]
   private var unreported: [AllocationID: AllocationReport] = [:]
-  private var unreportedSince: Instant?
+  private var reportsDue: Instant?
   private var isReporting = false
   private var nextBeat: Instant?
 
@@ -62,6 +67,8 @@ final class FleetClient {
   }
 
   private var loop: BenchLoop { fleet.loop }
+
+  private func transitionTime() -> Interval { loop.random.interval(.zero, Self.transitionTimeMax) }
 
   // MARK: The node
 
@@ -159,7 +166,6 @@ final class FleetClient {
         let name = assignment.id.description
         follow(assignment, isNew: fetched.updateValue(changed[name] ?? newest, forKey: name) == nil)
       }
-      sendReports()
       done(assignments.count == changed.count)
     }
   }
@@ -185,10 +191,12 @@ final class FleetClient {
     var report = AllocationReport(id: assignment.id, nodeID: id)
     report.status = .running
     report.tasks[RunScope.task] = task
-    update(report)
-    if assignment.jobType == "service" { register(assignment) }
+    running[report.id] = report
+    let startingTime = transitionTime()
+    loop.after(startingTime) { [self] in running[assignment.id].map(update) }
+    if assignment.jobType == "service" { register(assignment, after: startingTime) }
     if let ticket = assignment.jobMeta[RunScope.ticketKey].flatMap({ Int($0) }) { fleet.onStart(ticket) }
-    loop.after(Self.settlingTime) { [self] in
+    loop.after(startingTime + Self.settlingTime) { [self] in
       if assignment.jobType == "batch" { finish(assignment.id, TaskEventType.terminated) }
       if var report = running[assignment.id] {
         report.health = AllocationHealth()
@@ -196,7 +204,6 @@ final class FleetClient {
         report.health?.timestamp = GoTime(Loop.wallNow())
         update(report)
       }
-      sendReports()
     }
   }
 
@@ -212,12 +219,15 @@ final class FleetClient {
   private func update(_ report: AllocationReport) {
     running[report.id] = report.status.hasEnded ? nil : report
     unreported[report.id] = report
-    unreportedSince = unreportedSince ?? loop.now
+    guard reportsDue == nil else { return }
+    reportsDue = loop.now + Self.reportDelay
+    loop.after(Self.reportDelay) { [self] in sendReports() }
   }
 
   /// Only one call is under way at a time, so that an older status cannot overtake a newer one.
   private func sendReports() {
-    guard !isReporting, let due = unreportedSince.take() else { return }
+    guard !isReporting, let due = reportsDue, due <= loop.now else { return }
+    reportsDue = nil
     let body = packed(EncodedFields("Alloc", Array(unreported.values)), writeOptions)
     unreported = [:]
     isReporting = true
@@ -231,10 +241,14 @@ final class FleetClient {
 
   // MARK: Services
 
-  private func register(_ assignment: Assignment) {
+  private func register(_ assignment: Assignment, after startingTime: Interval) {
     fleet.instanceCount += 1
     let instance = fleet.scope.instance(fleet.instanceCount, job: assignment.jobID, allocation: assignment.id, node: id)
     services[assignment.id] = Service(id: instance.key.name)
+    loop.after(startingTime) { [self] in send(instance, of: assignment) }
+  }
+
+  private func send(_ instance: ServiceRegistration, of assignment: Assignment) {
     let due = loop.now
     var attempts = 0
     fleet.perform(.register, due: due) { [self] in
@@ -258,8 +272,7 @@ final class FleetClient {
       }
     } then: { [self] _ in
       services[allocation] = nil
-      finish(allocation, TaskEventType.killed)
-      sendReports()
+      loop.after(transitionTime()) { [self] in finish(allocation, TaskEventType.killed) }
     }
   }
 
