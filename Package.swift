@@ -69,6 +69,7 @@ let package = Package(
   targets: [
     .systemLibrary(name: "CLibUV", path: "CLibUV", providers: [.apt(["libuv1-dev"])]),
     library("CLMDB", "liblmdb-dev"),
+    library("CSQLite", "libsqlite3-dev"),
     library("COpenSSL", "libssl-dev"),
     library("CHTTPParser", "libhttp-parser-dev"),
     library("CZlib", "zlib1g-dev"),
@@ -103,6 +104,7 @@ let package = Package(
     module("Model/JobSchema", ["JSON", "Records"]),
     module("Model/Workload", ["JobSchema", "Wire"]),
     module("Model/CSI", ["Workload"]),
+    module("Model/History", ["Workload"]),
     module("Model/JobRules", ["JobSchema"]),
     module("Model/IngressRecords", ["JSON"]),
     module("Model/Diagnostics", ["ACL", "CSI", "IngressRecords", "JobRules", "Workload"]),
@@ -128,17 +130,23 @@ let package = Package(
     module("Server/Scheduler", ["CSI", "Patterns"]),
     module(
       "Server/Server",
-      ["Archive", "Audit", "Diagnostics", "JobRules", "Joining", "Lanes", "RPC", "Region", "Scheduler", "State"]),
+      [
+        "Archive", "Audit", "Diagnostics", "History", "JobRules", "Joining", "Lanes", "RPC", "Region", "Scheduler",
+        "State",
+      ]),
 
     module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto", "Descriptors", "Lanes"]),
     module("System/Durable", ["Base", "CLMDB", "Descriptors"]),
+    module("System/SQLite", ["Base", "CSQLite"]),
 
     module("Client/Client", ["ACLRecords", "Audit", "Policies", "JobFile", "Metrics", "RPC", "Templates", "CSI"]),
     module("Client/Discovery", ["HTTP", "Workload"]),
     module("Client/Mesh", ["Workload"]),
-    module("Client/Runner", ["Archive", "Client", "Descriptors", "Discovery", "GRPC", "Mesh", "Reactor"]),
+    module(
+      "Client/Runner",
+      ["Archive", "Client", "Descriptors", "Discovery", "GRPC", "History", "Mesh", "Reactor", "SQLite"]),
 
-    module("Agent/API", ["ACLRecords", "Audit", "Crypto", "CSI", "HTTP", "JobRules"]),
+    module("Agent/API", ["ACLRecords", "Audit", "Crypto", "CSI", "History", "HTTP", "JobRules"]),
     // The files of the web page, as constants.
     .target(name: "CPage", path: "Sources/Agent/Page", exclude: ["Files"]),
     module("Agent/Dashboard", ["API", "CPage", "Diagnostics"]),
@@ -152,7 +160,8 @@ let package = Package(
     module("Programs/Migration", ["APIClient", "Daemon"]),
     executable("Programs/nomadd", ["Migration", "SetUp"]),
     module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile", "Workload"]),
-    executable("Programs/nomad", ["Compose", "Flags", "HCL", "Ingress", "JobRules", "Subreaper", "Templates"]),
+    executable(
+      "Programs/nomad", ["Compose", "Flags", "HCL", "History", "Ingress", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
     .executableTarget(
       name: "nomadd-entrypoint", path: "Sources/Programs/nomadd-entrypoint",
@@ -185,6 +194,7 @@ let package = Package(
     tests("Model/Workload", ["Workload"], excluding: ["Corpus"]),
     tests("Model/Audit", ["Audit", "Workload"]),
     tests("Model/JobRules", ["JobRules", "Workload"], excluding: ["Corpus"]),
+    tests("Model/History", ["History"]),
     tests("Model/Diagnostics", ["Diagnostics"]),
 
     tests("Protocols/Gossip", ["Membership"]),
@@ -208,6 +218,7 @@ let package = Package(
 
     tests("System/Reactor", ["Reactor"]),
     tests("System/Durable", ["Durable"]),
+    tests("System/SQLite", ["SQLite"]),
 
     tests("Client/Client", ["Client"]),
     tests("Client/Discovery", ["Discovery"]),
@@ -236,7 +247,7 @@ let package = Package(
 // No hot path leads through these modules, so a release optimises them for size, which is also quicker to build.
 let coldModules = [
   "APIClient", "Client", "Cloud", "Configuration", "Dashboard", "Flags", "Ingress", "Joining", "Runner", "SetUp",
-  "Templates", "Mesh", "Compose", "Migration", "CSI", "GRPC", "nomad",
+  "Templates", "Mesh", "Compose", "Migration", "CSI", "GRPC", "nomad", "History", "SQLite",
 ]
 for target in package.targets where coldModules.contains(target.name) {
   target.swiftSettings = settings + [.unsafeFlags(["-Osize"], .when(configuration: .release))]

@@ -12,7 +12,7 @@ scripts=$(dirname "$0")
 archives=$(mktemp -d)
 trap 'rm -rf "$archives"' EXIT
 locate() { realpath -e "$(clang -print-file-name="lib$1.a")"; }
-for name in lmdb ssl crypto http_parser z mpfr gmp re2 yaml nghttp2 crypt stdc++; do
+for name in lmdb sqlite3 ssl crypto http_parser z mpfr gmp re2 yaml nghttp2 crypt stdc++; do
   ln -s "$(locate $name)" "$archives"
 done
 ln -s "$(locate uv_a)" "$archives/libuv.a"

@@ -13,7 +13,7 @@ import Testing
     "JobFile/Functions/Secrets.swift", "JobFile/Functions/YAMLEvents.swift", "Allocations/Shared.swift",
     "Dashboard/WebUIFiles.swift", "/Descriptors/", "APIClient/AgentConnection.swift", "Routes/RoutesTask.swift",
     "Programs/SetUp/", "Reading/ComposeYAML.swift", "APIClient/LocalAgent.swift", "Migration/RepositoryFile.swift",
-    "GRPC/GRPCCall.swift",
+    "GRPC/GRPCCall.swift", "/SQLite/",
   ]
 
   @Test func `nothing in Sources traps on purpose`() {

@@ -16,7 +16,7 @@ import Testing
   ]
 
   /// Modules that perform input and output. No machine imports them.
-  static let shells: Set<String> = ["Reactor", "Durable", "Runner", "Daemon", "SetUp"]
+  static let shells: Set<String> = ["Reactor", "Durable", "SQLite", "Runner", "Daemon", "SetUp"]
   static let platform: Set<String> = ["Foundation", "FoundationEssentials", "Dispatch", "Glibc", "Musl"]
 
   static let groups = Dictionary(
@@ -59,6 +59,7 @@ import Testing
     let withLibrary: Set<String> = [
       "Flags", "Reactor", "Runner", "Durable", "Logging", "Configuration", "Daemon", "nomadd", "nomad", "Harness",
       "nomad-bench", "nomad-fuzz", "nomad-simulate", "Descriptors", "APIClient", "Ingress", "SetUp", "Migration",
+      "SQLite",
     ]
     for file in SourceTree.sources {
       for name in file.imports where Self.platform.contains(name) {

@@ -8,6 +8,7 @@ import Descriptors
 import Durable
 import Flags
 import Glibc
+import History
 import JobRules
 import Logging
 import Raft
@@ -445,7 +446,7 @@ struct AgentStart {
       NodeAttribute("nomad.version", NomadVersion.client), GroupOrder.attribute,
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
       NodeAttribute(PushedImage.attribute, NomadVersion.architecture), VolumeOrder.companionsAttribute,
-      NodeAttribute.fetchesImages,
+      NodeAttribute.fetchesImages, NodeAttribute.keepsHistory,
     ]
     if let boot = HostSystem.bootID { list.append(NodeAttribute(NodeIDTaken.bootAttribute, boot)) }
     return list

@@ -7,15 +7,16 @@ import Workload
 
 extension NodeCall {
   /// Calls the node over its connection here, or else through the server that has one. `finish` runs exactly once, and
-  /// never before this method returns. By then this server may no longer lead.
+  /// never before this method returns. By then this server may no longer lead. `within` replaces the usual time
+  /// to wait for the answer, which is 15 seconds more than `patience`.
   func send(
-    _ request: Request, to node: NodeID, _ core: inout ServerCore, _ effects: inout Effects,
+    _ request: Request, to node: NodeID, within: Interval? = nil, _ core: inout ServerCore, _ effects: inout Effects,
     then finish: @escaping Continuation<Result<Reply, NodeFailure>>
   ) {
     var request = request
     request.nodeID = "\(node)"
     let body = body(request, decidedAt: core.hasPlantedBug(.lateRemovalObeyed) ? 0 : core.replica.state.lastIndex)
-    let limit = .seconds(15) + patience
+    let limit = within ?? .seconds(15) + patience
     let answered: Continuation<PeerResponse> = { finish(&$0, Self.result(of: $1), &$2) }
     if let session = core.connection(of: node) {
       let now = core.now.instant
