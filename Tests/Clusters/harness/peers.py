@@ -14,6 +14,7 @@ PACKAGES = {
     "oidc_mock": "oidc-provider-mock 0.3.4 oidc-provider-mock pypi authlib<1.6",
     "rclone": "rclone debian", "seaweedfs": "seaweedfs 4.18 weed",
     "compose": "docker-compose 5.5.1",
+    "gunicorn": "gunicorn 23.0.0 gunicorn pypi django==5.2.7 psycopg2-binary==2.9.10",
 }
 # The paths of these are directories, with the files that installing them would add to this machine.
 PACKAGES |= {

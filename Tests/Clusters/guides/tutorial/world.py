@@ -35,7 +35,7 @@ client { cpu_total_compute = 4000 }
 """
 
 
-def images(options):
+def postgres_image(options):
     postgres = Image("postgres:18.6", 'CMD ["/bin/database"]', "VOLUME /var/lib/postgresql")
     postgres.add_text("/bin/database", POSTGRES)
     postgres.add_text("/etc/passwd", "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\n")
@@ -45,8 +45,12 @@ def images(options):
     shutil.copytree(prefix / "share", postgres.place(prefix / "share"), symlinks=True)
     for module in ("plpgsql", "dict_snowball"):
         shutil.copy(f"{prefix}/lib/{module}.so", postgres.place(f"{prefix}/lib"))
+    return postgres
+
+
+def images(options):
     return [
-        postgres, Image("oven/bun:1.3.11").add_program(options.bun),
+        postgres_image(options), Image("oven/bun:1.3.11").add_program(options.bun),
         Image("traefik:v3.8.3").add_program(options.traefik), Image("goacme/lego:v4.35.2").add_program("/usr/bin/lego"),
     ]
 
