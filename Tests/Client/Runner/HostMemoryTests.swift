@@ -13,4 +13,11 @@ import Testing
     exit.blameHostMemory(forCgroup: "abc", kills: [";oom-kill:cpuset=abc,mems_allowed=0,\(fields),task=sh,pid=7"])
     #expect(exit.isCausedByHostMemory == isHost)
   }
+
+  /// The kernel adds a process's share of the memory, in thousandths, to its score.
+  @Test(arguments: [100, 2000, 3000] as [Int64])
+  func `a small worker beyond its reservation outweighs a database within its own`(databaseMB: Int64) {
+    #expect(MemoryRanks.score(excessMB: 20, largestReservationMB: databaseMB, hostMB: 4000) > databaseMB / 4)
+    #expect(MemoryRanks.score(excessMB: 0, largestReservationMB: databaseMB, hostMB: 4000) == 0)
+  }
 }

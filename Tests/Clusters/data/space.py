@@ -1,4 +1,6 @@
 """One host with a small disk for its server, its volumes and Docker, and jobs that want more than it has."""
+import pathlib
+
 from harness import Steps, eventually, expect, expect_in, in_turn, marks, sandbox
 from harness.host import Host
 from harness.images import Image, start_docker
@@ -24,7 +26,7 @@ JOB = """job "{name}" {{
         destination = "/data"
       }}
       resources {{
-        memory     = 16
+        memory     = {reserved}
         memory_max = 1000
       }}
       config {{
@@ -48,21 +50,20 @@ STEPS = Steps()
 
 
 class Site:
-    def __init__(self):
+    def __init__(self, docker_flags=""):
         self.host = Host("small")
         self.run = self.host.run
         self.run(f"""ip route add default via {sandbox.ADDRESS}
             truncate -s 1G disk && mkfs.ext4 -qm0 disk && mount -o loop disk /var/lib
             systemd-tmpfiles --create {sandbox.ROOT}/deploy/nomadd.tmpfiles""")
-        start_docker([self.host], [Image("busybox:1")])
+        start_docker([self.host], [Image("busybox:1")], docker_flags)
         (self.host.config / "cpu.hcl").write_text("client { cpu_total_compute = 4000 }\n")
         self.run("nomadd init --client")
         self.host.ask("nomad operator scheduler set-config -memory-oversubscription=true")
-        self.submit("large", "fallocate -l 500M /data/all")
 
-    def submit(self, name, script):
+    def submit(self, name, script, reserved=16):
         eventually(lambda: self.run("nomad volume create -", answer=VOLUME.format(name)), 60, 1)
-        self.run("nomad job run -detach -", answer=JOB.format(name=name, script=script))
+        self.run("nomad job run -detach -", answer=JOB.format(name=name, script=script, reserved=reserved))
         self.reaches(name, ["running"])
 
     def reaches(self, name, states):
@@ -111,7 +112,7 @@ def a_server_works_on_a_full_disk_and_copies_can_be_deleted(site):
     site.run(f"nomad volume copies -delete {volume}.former-1; test ! -e {home}.former-1; ls {home}.former-2 {home}/all")
     process = site.run("while :; do cat /dev/zero >>/var/lib/filler || sleep 0.2; done >/dev/null 2>&1 & echo $!")
     # Together these are more than the journal holds.
-    job = JOB.format(name="wide", script="#" * 400_000).replace('"main" {', '"main" {\ncount = 0')
+    job = JOB.format(name="wide", script="#" * 400_000, reserved=16).replace('"main" {', '"main" {\ncount = 0')
     for number in range(8):
         site.run("nomad job run -detach - >/dev/null", answer=job.replace("999", str(number)))
     site.run("nomad job stop -detach large")
@@ -124,4 +125,28 @@ def a_server_works_on_a_full_disk_and_copies_can_be_deleted(site):
 @marks.nightly
 @marks.lasts(2)
 def test_space(package):
-    in_turn(STEPS, Site())
+    site = Site()
+    site.submit("large", "fallocate -l 500M /data/all")
+    in_turn(STEPS, site)
+
+
+@marks.docker
+@marks.nightly
+def test_the_end_of_memory_spares_the_task_within_its_reservation(package):
+    """A limit on the cgroup of all containers stands for the host's memory. Each `dd` holds its block."""
+    def hold(megabytes):
+        return f"dd if=/dev/zero bs={megabytes}M count=1 | sleep 999"
+
+    name = pathlib.Path(sandbox.HOME).name
+    site, is_unified = Site(f"--cgroup-parent /{name}"), pathlib.Path("/sys/fs/cgroup/cgroup.controllers").exists()
+    limit = f"{name}/memory.max" if is_unified else f"memory/{name}/memory.limit_in_bytes"
+    try:
+        site.submit("cache", hold(140), reserved=256)
+        pathlib.Path("/sys/fs/cgroup", limit).write_text(str(320 << 20))
+        site.submit("hungry", f"while [ $(pidof dd | wc -w) -ge $((n++)) ]; do {hold(10)} & sleep 1; done; exit 1")
+        site.says("hungry", "The host has run out of memory")
+        site.run("nomad job exec cache pidof dd")
+        expect([each["TaskStates"]["cache"]["Restarts"] for each in site.host.api("/v1/job/cache/allocations")], [0])
+    finally:
+        site.run("docker ps -aq | xargs -r docker rm -f || true")
+        sandbox.shell(f"find /sys/fs/cgroup -depth -type d -path '*/{name}*' -delete || true")

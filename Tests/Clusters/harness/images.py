@@ -37,10 +37,10 @@ class Image:
         return self
 
 
-def start_docker(hosts, images):
+def start_docker(hosts, images, flags=""):
     """Starts a Docker with these images on each host. Importing is slow, so the others share the first one's layers."""
     def start(host):
-        host.run(f"setsid dockerd </dev/null >{sandbox.HOME}/{host.label}-docker.log 2>&1 &")
+        host.run(f"setsid dockerd {flags} </dev/null >{sandbox.HOME}/{host.label}-docker.log 2>&1 &")
         return eventually(lambda: host.run("docker version >/dev/null; docker info -f '{{.Driver}}'"), 180).strip()
 
     first, *others = hosts

@@ -21,6 +21,8 @@ final class MemoryRanks {
 
   private let loop: Loop
   private var entries: [TaskID: Entry] = [:]
+  /// Of all running tasks, in MB.
+  private var reservations: [TaskID: Int64] = [:]
   private var isUpdating = false
 
   init(on loop: Loop) { self.loop = loop }
@@ -28,21 +30,26 @@ final class MemoryRanks {
   /// Nil `processes` remove the task. One with a score of its own keeps that.
   func set(_ task: TaskSpecification, processes: TaskProcesses?) {
     entries[task.id] = nil
+    reservations[task.id] = processes == nil ? nil : task.memoryMB
     let mayExceed = task.memoryMaxMB < 0 || task.memoryMaxMB > task.memoryMB || task.config["memory_hard_limit"] != nil
     guard let processes, mayExceed, task.config["oom_score_adj"] == nil else { return }
     let mark = if case .inGroup(let name, _) = processes { name } else { "\(task.id.allocation).\(task.id.task)" }
     entries[task.id] = Entry(processes: processes, mark: mark, reservedMB: task.memoryMB)
   }
 
-  /// A point of `oom_score_adj` weighs as much as a thousandth of the host's memory.
-  static func score(excessMB: Int64, hostMB: Int64) -> Int64 {
-    excessMB <= 0 ? 0 : min(1000, 500 + excessMB * 1000 / max(1, hostMB))
+  /// A point of `oom_score_adj` weighs as much as a thousandth of the host's memory. The least score must outweigh a
+  /// single process that fills the largest reservation.
+  static func score(excessMB: Int64, largestReservationMB: Int64, hostMB: Int64) -> Int64 {
+    guard excessMB > 0 else { return 0 }
+    let outweighedMB = min(hostMB, max(hostMB / 2, largestReservationMB))
+    return min(1000, (outweighedMB + excessMB) * 1000 / max(1, hostMB))
   }
 
   /// Call it every few seconds.
   func update() {
     guard !entries.isEmpty, !isUpdating else { return }
     isUpdating = true
+    let largest = reservations.values.max() ?? 0
     loop.submitWork(in: .disk) { [entries] () -> [TaskID: Entry] in
       var entries = entries
       let new = Array(entries.filter { $0.value.cgroup == nil })
@@ -50,7 +57,7 @@ final class MemoryRanks {
       where !usage.processes.isEmpty {
         entries[id]?.cgroup = usage.processes.lazy.compactMap { Self.cgroup(of: $0.id, mark: entry.mark) }.first ?? ""
       }
-      return entries.mapValues(Self.ranked)
+      return entries.mapValues { Self.ranked($0, largestReservationMB: largest) }
     } completion: { [self] ranked in
       isUpdating = false
       for (id, entry) in ranked where entries[id]?.mark == entry.mark { entries[id] = entry }
@@ -64,7 +71,7 @@ final class MemoryRanks {
     return "/sys/fs/cgroup" + (ControlGroup.isUnified ? "" : "/memory") + line.drop { $0 != "/" }
   }
 
-  private static func ranked(_ entry: Entry) -> Entry {
+  private static func ranked(_ entry: Entry, largestReservationMB: Int64) -> Entry {
     guard let cgroup = entry.cgroup, !cgroup.isEmpty, let text = FileBytes.read(cgroup + "/memory.stat") else {
       return entry
     }
@@ -73,7 +80,8 @@ final class MemoryRanks {
     let sizes = text.split(separator: "\n").filter { line in names.contains { line.hasPrefix($0) } }
       .compactMap { Int64($0.drop { $0 != " " }.dropFirst()) }
     let hostMB = (Int64(sysconf(Int32(_SC_PHYS_PAGES))) * Int64(getpagesize())) >> 20
-    let score = score(excessMB: (sizes.reduce(0, +) >> 20) - entry.reservedMB, hostMB: hostMB)
+    let excessMB = (sizes.reduce(0, +) >> 20) - entry.reservedMB
+    let score = score(excessMB: excessMB, largestReservationMB: largestReservationMB, hostMB: hostMB)
     if let last = entry.score, abs(score - last) < 10 { return entry }
     // New processes inherit the score. A write fails for one that has ended, or that the agent may not change.
     for process in FileBytes.read(cgroup + "/cgroup.procs")?.split(separator: "\n") ?? [] {
