@@ -60,6 +60,14 @@ class Site:
         self.real.run("nomad job run -", answer=JOB)
         self.real.run("nomad alloc exec -job shop sh -c 'echo one >/www/files/a; echo two >/www/db/a'")
         self.mailer = self.real.run_job("mailer", 99951, 1)
+        # A job that is broken already is no loss of the rebuild.
+        task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/false"}}
+        group = {"Name": "g", "Tasks": [task], "RestartPolicy": {"Attempts": 0, "Mode": "fail"},
+                 "ReschedulePolicy": {"Attempts": 0, "Unlimited": False}}
+        job = {"Job": {"ID": "broken", "TaskGroups": [group]}}
+        self.real.run("nomad job run -detach -json -", answer=json.dumps(job))
+        wait("its failure", lambda: "failed" in [
+            each["ClientStatus"] for each in self.real.api("/v1/job/broken/allocations")])
         self.real.run(f"RESTIC_PASSWORD=horse nomad volume backup enable {self.repository}")
         self.real.run("nomad volume backup disable")
 
@@ -95,7 +103,8 @@ def a_rehearsal_asks_first_and_leaves_the_real_cluster_alone(site):
     expect_in(output, "shop: would reach mail.example.com", "no job has started")
     expect(("hush" in output, site.spare.api("/v1/nodes")), (False, []))
     # The slash makes it another address of the same repository.
-    expect_in(site.spare.run(f"{site.rebuild}/ --rehearse --yes --skip mailer"), "The cluster is back")
+    expect_in(site.spare.run(f"{site.rebuild}/ --rehearse --yes --skip mailer"), "The cluster is back",
+              "broken had failed before the backup")
     expect_answers(site.spare)
     expect(sleepers(99951), site.mailer)
     expect(site.files(), before)

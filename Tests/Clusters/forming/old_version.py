@@ -3,6 +3,7 @@ import json
 
 import pytest
 
+from data.volume_data.hosts import Site, fill, listing
 from harness import expect, expect_in, host, marks, sandbox, wait
 
 POLICY = 'namespace "default" { variables { path "*" { capabilities = ["read", "write"] } } }'
@@ -44,3 +45,22 @@ def test_upgrade_from_an_old_version(options):
     # The new client must also be in control of the task that the old one has started.
     first.run("nomad job stop -detach -yes steady")
     wait("the end of the task", lambda: not host.sleepers(cluster.seconds))
+
+
+@marks.root
+@marks.manual
+def test_old_backups_are_restored(options):
+    if not options.old_bin:
+        pytest.skip("name the directory of the old programs with --old-bin")
+    site = Site(options, old_programs=options.old_bin)
+    directory = site.create("db")
+    fill(directory)
+    content = listing(directory)
+    site.enable("")
+    for machine in site.clients:
+        machine.run("apt install nomadd")
+        expect_program(machine, "new")
+    site.operator.await_cluster(site.servers, site.clients)
+    site.operator.ask("nomad volume restore -name copy -node two db")
+    expect(listing(site.directory("copy")), content)
+    site.back_up("db")

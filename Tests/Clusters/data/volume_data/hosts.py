@@ -20,8 +20,8 @@ COUNTER = """cd /data; touch a; cp a z; n=$(wc -l <a)
 class Site:
     """Two clients, `one` and `two`. Without `servers`, the first is the server too."""
 
-    def __init__(self, options, servers=0, settings=None):
-        prepare(pathlib.Path(options.nomadd).parent)
+    def __init__(self, options, servers=0, settings=None, old_programs=None):
+        prepare(pathlib.Path(options.nomadd).parent, old_programs)
         self.repository = f"{sandbox.HOME}/repository"
         self.clients = self.one, self.two = Host("one"), Host("two")
         for client in self.clients if settings else []:
