@@ -126,7 +126,7 @@ time.sleep(999)
     task "main" """
     web = GROUP % ("web", 'nomadd_ready = "true"', sandbox.HOME, "web", "exec /usr/bin/python3 server.py")
     run(node, 'job "shop" {%s\n}\n' % web.replace('task "main" ', routed))
-    eventually(lambda: expect_in(str(node.ask("job/shop/allocations")), "does not listen on port 8123"), 60)
+    eventually(lambda: expect_in(str(node.ask("job/shop/allocations")), "port 8123, but accepts no connection"), 60)
     expect(node.ask("job/shop/deployment")["Status"], "running")
     pathlib.Path(sandbox.HOME, "loaded").touch()
     eventually(lambda: expect(node.ask("job/shop/deployment")["Status"], "successful"), 60)

@@ -8,6 +8,8 @@ public struct ReadinessFinding: Hashable, Sendable {
   public var ports: Set<UInt16>?
   /// Those of `ports` that are open only on a loopback address.
   public var loopbackPorts: Set<UInt16> = []
+  /// TCP ports that listen, but are not among `ports`, because no connection to them is accepted.
+  public var stalledPorts: Set<UInt16> = []
   /// Whether the namespace is the host's, where a port may belong to any program.
   public var isOnHost = false
   /// The result of the image's `HEALTHCHECK`; nil if there is none.

@@ -59,6 +59,9 @@ struct ReadinessRule {
     else { return nil }
     let open = Set(findings.values.flatMap { record(of: $0).ports })
     func absence(of ports: Set<UInt16>, where reason: String) -> String {
+      if let port = findings.values.flatMap(\.stalledPorts).filter(ports.contains).min() {
+        return "it has opened port \(port), but accepts no connection there"
+      }
       let isLocal = findings.values.contains { !$0.loopbackPorts.isDisjoint(with: ports) }
       let remark = isLocal ? " (only on localhost; bind 0.0.0.0)" : open.min().map { " (but on \($0))" } ?? ""
       return "it does not listen on port \(ports.min() ?? 0), where \(reason)\(remark)"

@@ -100,6 +100,7 @@ final class PortSearch {
   private static func ports(of process: String) -> ReadinessFinding? {
     var ports: Set<UInt16>?
     var reachable: Set<UInt16> = []
+    var stalled: Set<UInt16> = []
     // The states are those of a listening TCP socket and of an unconnected UDP socket.
     for (table, state) in [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"), ("udp6", "07")] {
       guard let bytes = FileBytes.readAll("/proc/\(process)/net/\(table)") else { continue }
@@ -115,15 +116,19 @@ final class PortSearch {
         guard columns[3].elementsEqual(state.utf8) else { return nil }
         // A pre-forking server binds its port before it loads the application, which may still fail.
         let hasBacklog = table.hasPrefix("tcp") && !columns[4].suffix(8).elementsEqual("00000000".utf8)
-        if hasBacklog, !servedPorts.contains(columns[1].suffix(4)) { return nil }
-        let port = UInt16(String(decoding: columns[1].suffix(4), as: UTF8.self), radix: 16)
-        if let port, !isLoopback(String(decoding: columns[1].dropLast(5), as: UTF8.self)) { reachable.insert(port) }
+        guard let port = UInt16(String(decoding: columns[1].suffix(4), as: UTF8.self), radix: 16) else { return nil }
+        if hasBacklog, !servedPorts.contains(columns[1].suffix(4)) {
+          stalled.insert(port)
+          return nil
+        }
+        if !isLoopback(String(decoding: columns[1].dropLast(5), as: UTF8.self)) { reachable.insert(port) }
         return port
       }
       ports = Set(open).union(ports ?? [])
     }
     guard let ports else { return nil }
     var finding = ReadinessFinding(ports: ports)
+    finding.stalledPorts = stalled
     finding.loopbackPorts = ports.subtracting(reachable)
     // An agent that may not look at the namespace must reckon with the ports of other programs.
     finding.isOnHost = namespace(of: process).map { $0 == namespace(of: "self") } ?? true
