@@ -4,7 +4,7 @@ import Base
 struct ComposeRelease {
   let service: ComposeService
 
-  /// A crashing instance fails after about half a minute, and its release with it.
+  /// An instance that crashes at once fails after about half a minute, and its release with it.
   private static let attempts = 3, delaySeconds = 4
   /// A service may also crash because one that it needs has started, but is not ready yet.
   private static let patientAttempts = 5
@@ -66,7 +66,7 @@ struct ComposeRelease {
       $0.set("attempts", attempts)
       $0.set("delay", "\(delay)s")
       // A step has no deadline, so its attempts must run out however long each takes.
-      $0.set("interval", "\((attempts + 1) * (delay + (service.isStep ? 86400 : 20)))s")
+      $0.set("interval", "\((attempts + 1) * (delay + (service.isStep ? 86400 : 60)))s")
     }
     if !service.isStep {
       group.block("reschedule") {
