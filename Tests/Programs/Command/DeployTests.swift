@@ -44,6 +44,12 @@ import Testing
     #expect(reverted.chosen == ["KEY": hasFile ? "KEY__2" : "KEY"])
   }
 
+  @Test func `last words include the error that a long trace follows`() {
+    let trace = (1...30).map { "  at frame \($0)" }
+    let words = ReleaseOutput.lastWords(of: ["starting", "KeyError: 'URL'", "KeyError: 'URL'"] + trace)
+    #expect(words == ["KeyError: 'URL'", "..."] + trace.suffix(10))
+  }
+
   @Test func `the former release is neither a failed one, a restart nor a scaling`() {
     func version(_ number: Int64, _ image: JSONValue, stable: Bool = true, meta: JSONValue = nil) -> JobView {
       let group: JSONValue = ["Count": .integer(number), "Meta": meta, "Update": ["MaxParallel": 1], "Tasks": [image]]

@@ -130,7 +130,7 @@ struct ReleaseMonitor {
           text = "checking images, secrets and volumes"
         }
       } else if all.allSatisfy({ $0.createIndex < job.jobModifyIndex }) {
-        text = "not restarted"
+        text = "keeps running"
       } else if let waiting {
         // Failures have lines of their own.
         guard waiting.crash == nil, waiting.deploymentStatus.healthy == nil else { continue }

@@ -11,7 +11,7 @@ struct ReleaseOutput {
   private var finishedSteps: Set<String> = []
 
   private static let streams = ["stdout", "stderr"]
-  private static let tailBytes = 4096, tailLines = 10
+  private static let tailBytes = 16384, tailLines = 10
 
   init(_ client: APIClient, _ console: Console) {
     self.client = client
@@ -30,13 +30,29 @@ struct ReleaseOutput {
         do throws(ClientError) {
           for stream in Self.streams where offsets[[allocation.id, task, stream]] == nil {
             let bytes = try read(allocation, task, stream, origin: "end", offset: Self.tailBytes)
-            for line in Self.lines(bytes[...]).suffix(Self.tailLines) { console.error("  | " + line) }
+            let lines = Self.lines(bytes[...])
+            for line in Self.lastWords(of: lines) { console.error("  | " + line) }
+            guard lines.count > Self.tailLines else { continue }
+            let words = "\(stream == "stderr" ? "-stderr " : "")\(allocation.id.prefix(8)) \(task.withoutControls())"
+            console.error("  For more, run: nomad alloc logs " + words)
           }
         } catch {
           console.error("  Its output cannot be read: \(error.text)")
         }
       }
     }
+  }
+
+  /// The last lines, after a few earlier ones that name an error. A server that starts workers, or a long stack trace,
+  /// prints much after the cause.
+  static func lastWords(of lines: [String]) -> [String] {
+    let tail = lines.suffix(tailLines)
+    var seen = Set(tail)
+    let causes = lines.dropLast(tailLines).filter { line in
+      ["error:", "exception:", "fatal", "panic"].contains(where: line.lowercased().contains)
+        && seen.insert(line).inserted
+    }
+    return causes.suffix(3).flatMap { [$0, "..."] } + tail
   }
 
   /// Prints the whole lines that a step has written since the last call, and at its end the rest.
