@@ -82,6 +82,7 @@ let package = Package(
     shim("CSubreaper", linking: []),
     // RE2 is C++, and Swift sees a C header.
     shim("CPatterns", ["CRE2"], linking: ["re2", "m"]),
+    shim("CLogSearch", ["CRE2"], linking: ["re2", "m"]),
     shim("CJobFile", ["CMPFR", "COpenSSL"], linking: ["mpfr", "gmp", "crypto", "crypt", "m"]),
 
     module("Support/Base"),
@@ -135,11 +136,13 @@ let package = Package(
         "State",
       ]),
 
-    module("System/Reactor", ["CLibUV", "CSupervisor", "Crypto", "Descriptors", "Lanes"]),
+    module("System/Reactor", ["CLibUV", "CLogSearch", "CSupervisor", "Crypto", "Descriptors", "Lanes"]),
     module("System/Durable", ["Base", "CLMDB", "Descriptors"]),
     module("System/SQLite", ["Base", "CSQLite"]),
 
-    module("Client/Client", ["ACLRecords", "Audit", "Policies", "JobFile", "Metrics", "RPC", "Templates", "CSI"]),
+    module(
+      "Client/Client",
+      ["ACLRecords", "Audit", "History", "Policies", "JobFile", "Metrics", "RPC", "Templates", "CSI"]),
     module("Client/Discovery", ["HTTP", "Workload"]),
     module("Client/Mesh", ["Workload"]),
     module(

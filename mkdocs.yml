@@ -62,6 +62,7 @@ nav:
       - docs/guide/cloud.md
       - docs/guide/clients.md
       - docs/guide/observe.md
+      - docs/guide/logs.md
       - docs/guide/recover.md
       - docs/guide/rebuild.md
       - docs/guide/upgrade.md

@@ -19,7 +19,7 @@ enum RouteTable {
     ("Clients: tasks, files and logs", APIRequest.clientRoutes),
     ("Volumes", APIRequest.volumeRoutes),
     ("Images", ImageRoutes.all),
-    ("The overview", APIRequest.overviewRoutes),
+    ("The overview", APIRequest.overviewRoutes + LogRoutes.all),
     ("The region", APIRequest.clusterRoutes),
     ("The agent", APIRequest.agentRoutes),
     ("Operating the servers", APIRequest.operatorRoutes),

@@ -2,6 +2,7 @@ import Base
 import Client
 import Glibc
 import HTTP
+import History
 import Reactor
 import Workload
 
@@ -13,6 +14,7 @@ final class AllocationRemoval {
   var warn: (String) -> Void = { _ in }
   /// The allocations whose ephemeral disk could not be moved. Their directories are set aside instead of deleted.
   var unmovedDisks: Set<AllocationID> = []
+  let logs: LogKeeper
   private let settings: RunnerSettings
   private let loop: Loop
   private let steps = SerialSteps()
@@ -20,16 +22,20 @@ final class AllocationRemoval {
   init(_ settings: RunnerSettings, on loop: Loop) {
     self.settings = settings
     self.loop = loop
+    logs = LogKeeper(settings, on: loop)
   }
 
-  /// Saves the tail of the task's logs. A removal that is requested later waits for this.
-  func keepLogs(of id: TaskID) {
+  /// A removal that is requested later waits for this. It does not wait for earlier ones, because an agent that stops
+  /// meanwhile no longer knows whose logs they are.
+  func keepLogs(of allocation: LoggedAllocation) {
+    var isKept = false
+    var isAwaited = false
+    logs.keep(allocation) { [self] in
+      isKept = true
+      if isAwaited { steps.next() }
+    }
     steps.enqueue { [self] in
-      loop.submitWork(in: .disk) { [settings] in
-        RetainedLogs(settings).keep(id)
-      } completion: { [self] _ in
-        steps.next()
-      }
+      if isKept { steps.next() } else { isAwaited = true }
     }
   }
 
@@ -61,7 +67,10 @@ final class AllocationRemoval {
     }
   }
 
-  func close() { steps.close() }
+  func close() {
+    steps.close()
+    logs.close()
+  }
 
   /// Containers that the engine fails to remove now are left to `DockerGarbageCollector`.
   private func removeContainers(of id: AllocationID, then finish: @escaping () -> Void) {

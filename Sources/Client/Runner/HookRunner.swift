@@ -77,7 +77,7 @@ final class HookRunner {
     case .callVault, .callConsul, .watchConsul: preconditionFailure("the runner calls Vault and Consul itself")
     case .render, .cancelRendering: preconditionFailure("the interpreters belong to TaskRunner")
     case .runScript(let script): run(script, for: id, in: task)
-    case .keepLogs: removal.keepLogs(of: id)
+    case .keepLogs(let allocation): removal.keepLogs(of: allocation)
     case .synchronise: preconditionFailure("the records belong to TaskRunner")
     case .measureDisk:
       var usage = statvfs()

@@ -48,6 +48,8 @@ public struct RunnerSettings: Sendable {
   /// The drivers, users and privileges that the operator allows.
   public var restrictions = TaskRestrictions()
   public var docker = DockerSettings()
+  /// The limits of the logs that outlive their allocations.
+  public var keptLogs = KeptLogLimits()
   #if DEBUG
     /// An unoptimized build needs many times as long to reach the work limit.
     var interpreterSecondsMax = 100
@@ -126,6 +128,8 @@ public final class TaskRunner {
     set { images.garbageCollector.exemptAllocations = newValue }
   }
   private let removal: AllocationRemoval
+  /// Keeps and searches logs.
+  public var logs: LogKeeper { removal.logs }
   /// The allocations that are being removed, each with the directives that wait for the removal. A restored backup can
   /// bring such an allocation back.
   private var removing: [AllocationID: [TaskDirective]] = [:]
@@ -212,6 +216,7 @@ public final class TaskRunner {
 
   /// Looks for tasks that take too much of the host's disk or memory. Call it every few seconds.
   public func checkResources() {
+    logs.check()
     diskWatch.check()
     memory.update()
   }
@@ -235,6 +240,7 @@ public final class TaskRunner {
     networks.warn = warn
     records.warn = warn
     removal.warn = warn
+    logs.warn = warn
     cores.warn = warn
     networkWatch.warn = warn
     networkWatch.repair.warn = warn

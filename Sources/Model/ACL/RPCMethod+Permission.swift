@@ -115,6 +115,7 @@ extension RPCMethod {
     case .clientAllocationsCollect, .allocationsCollect: .namespace([.submitJob, .gcAllocation], of: .allocation)
     case .fileSystemList, .fileSystemStat, .fileSystemStream: .namespace([.readFs], of: .allocation)
     case .fileSystemLogs: .namespace([.readLogs, .readFs], of: .allocation)
+    case .nomaddSearchLogs: .namespace([.readLogs, .readFs])
     case .allocationsExec: .namespace([.allocExec], of: .allocation)
 
     // Services, variables and volumes.

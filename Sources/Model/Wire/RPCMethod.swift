@@ -243,6 +243,8 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case nomaddUseJoinToken = "Nomadd.UseJoinToken"
   /// A nomadd extension: what needs attention in the region.
   case nomaddOverview = "Nomadd.Overview"
+  /// A nomadd extension: a page of a search in a job's present and past logs.
+  case nomaddSearchLogs = "Nomadd.SearchLogs"
   /// A nomadd extension: an operator requests a backup, and servers exchange their backup status.
   case nomaddBackup = "Nomadd.Backup"
   case nomaddBackupStatus = "Nomadd.BackupStatus"

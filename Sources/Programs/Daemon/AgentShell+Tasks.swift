@@ -3,6 +3,7 @@ import Base
 import Client
 import Configuration
 import Glibc
+import History
 import Reactor
 import Runner
 import Workload
@@ -28,6 +29,7 @@ extension AgentShell {
     settings.memory = agent.client.flatMap { storage.memoryDirectory($0.persisted) }
     settings.csiDirectory = AgentConfiguration.csiDirectory(storage)
     settings.reservedCores = configuration.node.reservedCores
+    settings.keptLogs = configuration.client.rules.keptLogs
     configuration.apply(to: &settings)
     if let directory = configuration.dataDirectory { makeTraversableByTasks(through: directory) }
     // `raw_exec` tasks have the agent's privileges, so the operator must opt in, except in development mode.
@@ -63,6 +65,8 @@ extension AgentShell {
       }
       runner.diskWatch.volumesDirectory = directory
       runner.diskWatch.volumes = { [unowned self] in agent.client?.writableVolumes ?? [] }
+      runner.logs.present = { [unowned self] in agent.client?.loggedAllocations ?? [] }
+      handlers.serve(.searchLogs, with: runner.logs.search)
       handlers.serve(.volumeWork, with: workers.perform)
       handlers.serve(.fetchImages, with: runner.prefetcher.fetch)
       handlers.serve(.resolveImage, with: runner.prefetcher.resolve)

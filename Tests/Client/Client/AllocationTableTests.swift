@@ -196,7 +196,12 @@ import Workload
     world.run(.seconds(1))
     server.call(.allocationsCollectAll, at: world.now)
     world.run(.seconds(1))
-    #expect(directives.suffix(2) == [.hook(main, .keepLogs), .removeDirectory(main.allocation)])
+    #expect(directives.last == .removeDirectory(main.allocation))
+    guard case .hook(_, .keepLogs(let kept))? = directives.dropLast().last else {
+      Issue.record("the logs are not kept")
+      return
+    }
+    #expect(kept.id == main.allocation && kept.job.namespace == "default" && !kept.job.id.isEmpty)
   }
 
   @Test func `a response without a list changes nothing`() {

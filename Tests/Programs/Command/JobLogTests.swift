@@ -29,7 +29,43 @@ import Testing
     #expect(agent.errors.contains("g[1] t stdout has earlier output"))
   }
 
+  private func answerSearches(_ page: @escaping (String) -> String) {
+    agent.respond = {
+      $0.target.hasPrefix("/v1/history/logs")
+        ? HTTPResponse(status: page($0.target).isEmpty ? 404 : 200, headers: [], body: Array(page($0.target).utf8))
+        : nil
+    }
+  }
+
+  private func page(_ text: String, next: String = "", cause: String = "expired") -> String {
+    #"{"Sources": [{"Name": "web.g[0]", "Task": "t", "Stream": "stdout"}], "NextToken": "\#(next)", "#
+      + #""Lines": [{"Source": 0, "Time": 1000000, "Text": "\#(text)"}], "#
+      + #""Omissions": [{"Cause": "\#(cause)", "Text": "A gap."}]}"#
+  }
+
+  @Test(arguments: [("expired", Int32(0)), ("down", 1)])
+  func `a search follows its pages, and says once what is missing`(cause: String, code: Int32) {
+    answerSearches { [self] in
+      $0.contains("next_token=n") ? page("b", cause: cause) : page("a", next: "n", cause: cause)
+    }
+    #expect(run("-grep=x") == code && agent.errors == "Warning: A gap.\n")
+    #expect(agent.output.split(separator: "\n").map(\.last) == ["a", "b"])
+  }
+
+  @Test func `a job that is gone is not taken for one whose name begins like its own`() {
+    agent.answers["/v1/jobs?per_page=20&prefix=web"] = [["ID": "web2"]]
+    answerSearches { [self] in $0.contains("job=web&") ? page("gone") : "" }
+    #expect(run("") == 0 && agent.output == "1970-01-01T00:00:01.000Z g[0] t stdout | gone\n")
+  }
+
+  @Test func `where nothing can search, the ends of the logs are filtered, with a warning`() {
+    answerSearches { _ in "" }
+    #expect(run("-grep=B -i", first, end) == 0 && agent.errors.contains("only the end of each present log"))
+    #expect(agent.output == "1970-01-01T00:00:05.007Z g[1] t stdout | b\n")
+  }
+
   @Test func `a line without a time is never taken for too old`() {
+    answerSearches { _ in "" }
     #expect(run("-since=1m", first, #"{"Type": "lines", "Source": 2, "Lines": ["a"], "Times": [0]}"#, end) == 0)
     #expect(agent.output == "- g[2] t stdout | a\n")
     #expect(agent.errors.contains("without a time") && !agent.errors.contains("earlier output"))

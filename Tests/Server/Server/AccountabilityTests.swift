@@ -160,7 +160,7 @@ import Workload
     #expect(
       Set(unaudited) == [
         .jobPlan, .jobValidate, .operatorServerHealth, .variablesRenewLock, .nomaddListImages, .nomaddUploadImage,
-        .aclOIDCAuthURL,
+        .aclOIDCAuthURL, .nomaddSearchLogs,
       ])
     for method in RPCMethod.allCases where method.isAudited {
       if case .anyReplica = method.row { Issue.record("\(method.name) only reads") }

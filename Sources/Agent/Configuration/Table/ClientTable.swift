@@ -65,6 +65,12 @@ extension SettingBlock {
       "gc_inode_usage_threshold", .decimal.defaulting(at: 0), \.client.rules.gcInodePercent,
       "Finished allocations are removed while inode usage is above this percentage."),
     Setting(
+      "log_retention", .durationShownAsText.zeroMeansDefault, \.client.rules.keptLogs.retention,
+      "How long the logs of an allocation are kept after its directory is removed."),
+    Setting(
+      "log_retention_size", .size, \.client.rules.keptLogs.bytesMax,
+      "The most that those logs take on this node; `\"0\"` keeps none. The job with the most gives way first."),
+    Setting(
       "max_kill_timeout", .durationShownAsText.zeroMeansDefault, \.client.rules.killTimeoutMax,
       "Caps every `kill_timeout`."),
     Setting(

@@ -67,6 +67,7 @@ extension AllocationTable {
     case .volume(let name): "the volume \(name)"
     case .image(let name): "the image \(name)"
     case .formerCopies: "old copies of volumes (see 'nomad volume copies')"
+    case .keptLogs: "the logs of past instances (see log_retention_size)"
     }
   }
 }

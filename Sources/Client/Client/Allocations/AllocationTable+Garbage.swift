@@ -1,5 +1,6 @@
 import Base
 import Crypto
+import History
 import Workload
 
 /// The operator's limits on allocations, and the garbage collection settings.
@@ -37,8 +38,26 @@ public struct AllocationRules: Hashable, Sendable {
   public var gcDiskPercent = 80.0
   /// `gc_inode_usage_threshold`: the same for inodes.
   public var gcInodePercent = 70.0
+  public var keptLogs = KeptLogLimits()
 
   public init() {}
+}
+
+/// The limits of the logs that outlive the directories of their allocations.
+public struct KeptLogLimits: Hashable, Sendable {
+  /// `log_retention`: counted from the removal of the directory.
+  public var retention = Period.retention
+  /// `log_retention_size`: for all of them together.
+  public var bytesMax = 2_000_000_000
+
+  public init() {}
+}
+
+extension ClientMachine {
+  /// The allocations whose logs are still in their own directories, in no order.
+  public var loggedAllocations: [LoggedAllocation] {
+    core.allocations.machines.values.map { LoggedAllocation($0.allocation, job: $0.job) }
+  }
 }
 
 extension AllocationTable {
@@ -74,8 +93,11 @@ extension AllocationTable {
   }
 
   static func removal(of machine: AllocationMachine) -> [Output] {
-    machine.tasks.indices.filter { machine.tasks[$0].hasFailed }.map { .task(machine.hook(.keepLogs, of: $0)) }
-      + [.task(.removeDirectory(machine.id)), .store(machine.id, nil)]
+    let logs = TaskHook.keepLogs(LoggedAllocation(machine.allocation, job: machine.job))
+    return [
+      .task(.hook(TaskID(allocation: machine.id, task: ""), logs)), .task(.removeDirectory(machine.id)),
+      .store(machine.id, nil),
+    ]
   }
 
   mutating func collectGarbage(at now: Moment) -> [Output] {

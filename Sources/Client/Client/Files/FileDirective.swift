@@ -86,7 +86,7 @@ public struct FileRequest: Hashable, Sendable {
   public var isPlain: Bool
   /// Keep reading as the file grows.
   public var follows: Bool
-  /// The directory was garbage collected: read what `keepLogs` saved.
+  /// The directory was garbage collected: read what `keepLogs` has taken out of it.
   public var isCollected = false
   /// Send a log as `TimedOutput`.
   public var wantsTimes = false

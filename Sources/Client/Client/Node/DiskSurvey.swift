@@ -14,11 +14,13 @@ public struct DiskSurvey: Hashable, Sendable {
     case volume(String)
     case image(String)
     case formerCopies
+    /// The logs of allocations whose directories are gone.
+    case keptLogs
 
     var allocation: AllocationID? {
       switch self {
       case .directory(let id), .containers(let id), .logs(let id): id
-      case .volume, .image, .formerCopies: nil
+      case .volume, .image, .formerCopies, .keptLogs: nil
       }
     }
   }
@@ -59,7 +61,7 @@ struct DiskLedger: Sendable {
     var growth: [DiskSurvey.User: Int] = [:]
     for earlier in history where survey.isCritical {
       // One that is new counts from its first size, because a volume may have been moved here.
-      for (user, size) in earlier.users where user != .formerCopies {
+      for (user, size) in earlier.users where user != .formerCopies && user != .keptLogs {
         growth[user] = survey.users[user, default: 0] - size
       }
       guard let most = growth.values.max(), most > min(survey.capacity / 100, 256) else { continue }

@@ -87,6 +87,7 @@ extension AllocationRequest {
       var wanted = FileRequest(id, content, offset: max(0, offset), isFromEnd: isFromEnd)
       wanted.isPlain = isPlain
       wanted.isCollected = true
+      wanted.wantsTimes = wantsTimes
       return .files(.open(reader, wanted))
     }
     let machine = try machine(in: core)

@@ -1,4 +1,5 @@
 import Base
+import History
 import JSON
 import Templates
 import Workload
@@ -30,8 +31,8 @@ public enum TaskHook: Hashable, Sendable {
   case cancelRendering
   /// Runs the `change_script` of a template in the task: `.scriptEnded`.
   case runScript(ChangeScript)
-  /// Saves the tail of the task's logs before its directory is removed.
-  case keepLogs
+  /// Takes the logs out of an allocation's directory, before that is removed. It has no outcome.
+  indirect case keepLogs(LoggedAllocation)
   /// `.diskMeasured`
   case measureDisk
   /// Waits until the record of the allocation would survive a power cut: `.synchronised`.

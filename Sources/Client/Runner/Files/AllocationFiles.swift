@@ -77,7 +77,7 @@ public final class AllocationFiles {
     case .snapshot(let id, let allocation, let tasks): snapshot(allocation, tasks, for: id)
     case .open(let id, let request):
       readers[id] = Reader(
-        file: FileReader(request, in: request.isCollected ? RetainedLogs(settings).directory : allocations),
+        file: FileReader(request, in: request.isCollected ? KeptLogs.directory(in: allocations) : allocations),
         heartbeatAt: loop.now + Self.heartbeatInterval)
       readNext(id)
     case .execute(let id, let request): execute(request, for: id)

@@ -153,11 +153,12 @@ public final class FullDiskWatch {
   }
 
   private static func places(in directory: String) -> [Place] {
-    FileTree.names(in: directory).compactMap { AllocationID($0) }.flatMap { id -> [Place] in
+    let own = FileTree.names(in: directory).compactMap { AllocationID($0) }.flatMap { id -> [Place] in
       // A link in the place of the logs must not make another directory count.
       let logs = "\(directory)/\(id)/alloc/logs"
       return [(.directory(id), "\(directory)/\(id)")] + (FileTree.isDirectory(logs) ? [(.logs(id), logs)] : [])
     }
+    return own + [(.keptLogs, KeptLogs.directory(in: directory))]
   }
 
   private static func measure(_ places: [Place], on device: UInt64) -> [DiskSurvey.User: Int] {

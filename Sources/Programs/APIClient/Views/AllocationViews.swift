@@ -121,6 +121,32 @@ package final class LogSourceView: ObjectView {
   package var name: String { json.text("Name") }
   package var task: String { json.text("Task") }
   package var stream: String { json.text("Stream") }
+  package var allocationID: String { json.text("AllocationID") }
+  /// Only in a `LogPageView`.
+  package var jobID: String { json.text("JobID") }
+  /// Only in a `LogPageView`.
+  package var namespace: String { json.text("Namespace") }
+}
+
+/// The reply of `/v1/history/logs`, which `LogPage` describes.
+package final class LogPageView: ObjectView {
+  package var sources: [LogSourceView] { json.views("Sources") }
+  package var lines: [LogLineView] { json.views("Lines") }
+  package var omissions: [LogGapView] { json.views("Omissions") }
+  package var nextToken: String { json.text("NextToken") }
+  package var searchedBytes: Int64 { json.integer("SearchedBytes") }
+  package var searchedAt: Int64 { json.integer("SearchedAt") }
+}
+
+package final class LogLineView: ObjectView {
+  package var source: Int64 { json.integer("Source") }
+  package var time: Int64 { json.integer("Time") }
+  package var text: String { json.text("Text") }
+}
+
+package final class LogGapView: ObjectView {
+  package var cause: String { json.text("Cause") }
+  package var text: String { json.text("Text") }
 }
 
 /// A message from a program that `alloc exec` runs.

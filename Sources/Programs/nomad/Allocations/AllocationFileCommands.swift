@@ -18,7 +18,11 @@ enum AllocationLogsCommand {
       return call.failWithUsage(call.flags.bool(.job) ? "A job ID is required" : "An allocation ID is required")
     }
     guard call.arguments.count <= 2 else { return call.failWithUsage("This command takes one or two arguments") }
-    guard let client = call.client(), let allocation = AllocationLookup.target(client, call) else { return 1 }
+    guard let client = call.client() else { return 1 }
+    guard let allocation = AllocationLookup.target(client, call) else {
+      pointToKeptLogs(client, call)
+      return 1
+    }
     let wanted = (output: call.flags.bool(.stdout), errors: call.flags.bool(.stderr))
     if wanted.output, wanted.errors { return call.fail("Unable to support both stdout and stderr") }
     var task = AllocationCommands.taskName(call)
@@ -40,6 +44,17 @@ enum AllocationLogsCommand {
     var code: Int32 = 0
     call.system.concurrently({ code = log.print(.output) }, { _ = log.print(.errors, to: .error) })
     return code
+  }
+
+  /// The servers forget an allocation long before its node deletes the logs.
+  private static func pointToKeptLogs(_ client: APIClient, _ call: Invocation) {
+    let name = call.arguments[0]
+    let isID = !call.flags.bool(.job) && name.count >= 4 && name.allSatisfy { $0.isHexDigit || $0 == "-" }
+    guard let source = JobLogSearch.lastPage((isID ? "allocation" : "job", name), client)?.sources.first else { return }
+    let namespace = source.namespace == "default" ? "" : "-namespace=\(source.namespace) "
+    let selection =
+      isID ? "-alloc=\(source.allocationID.prefix(8)) \(source.jobID.shellQuoted)" : "-all \(name.shellQuoted)"
+    call.console.printHint("The nodes still have output: nomad job logs \(namespace)\(selection)".withoutControls())
   }
 }
 

@@ -77,6 +77,7 @@ enum FlagName: String, CustomStringConvertible {
   case from
   case full
   case global
+  case grep
   case group
   case hcl
   case hcl2Strict = "hcl2-strict"
@@ -220,6 +221,7 @@ enum FlagName: String, CustomStringConvertible {
   case ui
   case undo
   case unset
+  case until
   case updateServers = "update-servers"
   case url
   case use

@@ -1,6 +1,7 @@
 import Base
 import Flags
 import HTTP
+import Patterns
 
 /// Prints the messages of `/v1/logs` in order of time. All times are in microseconds since 1970.
 struct JobLogPrinter {
@@ -20,6 +21,9 @@ struct JobLogPrinter {
 
   /// Asks the servers whether the job is dead. With `-f`, it is called when all allocations have ended and are silent.
   var hasJobEnded: () -> Bool = { false }
+  /// Only lines that match, and are from before `until`, are printed.
+  var pattern: Pattern?
+  var until = Int64.max
   private(set) var exitCode: Int32 = 0
   private let call: Invocation
   private let job: String
@@ -47,6 +51,8 @@ struct JobLogPrinter {
     self.warnsOfTruncation = warnsOfTruncation
   }
 
+  var hasSources: Bool { !sources.isEmpty }
+
   /// The handler of a `WebSocketSession`.
   mutating func handle(_ event: WebSocketEvent) -> [String]? {
     let now = call.system.now() / 1000
@@ -57,7 +63,7 @@ struct JobLogPrinter {
       guard let message = try? JSONValue(parsing: bytes).as(LogMessageView.self) else {
         return finish(failure: "the agent sent no JSON")
       }
-      if message.type == "end" { return finish(failure: sources.isEmpty ? "no such task has started" : nil) }
+      if message.type == "end" { return finish(failure: nil) }
       handleMessage(message, at: now)
     case .tick:
       guard call.flags.bool(.f), let due = asksAt, now >= due else { break }
@@ -80,7 +86,7 @@ struct JobLogPrinter {
         sources[source.source] = Source(name: name.withoutControls())
       }
       guard message.omitted > 0 else { return }
-      warn("\(message.omitted) more tasks are left out. Select fewer with -group or -task.")
+      warn("\(message.omitted) more tasks are left out. Select fewer with -group or -task, or use -since without -f.")
     case "problem":
       warn("\(sources[message.source]?.name ?? job) cannot be read: \(message.text)")
       exitCode = 1
@@ -100,24 +106,29 @@ struct JobLogPrinter {
       let time = index < times.count ? times[index] : 0
       let isWanted = time == 0 || time >= since
       if source.sortTime == nil, isWanted, warnsOfTruncation, message.isTruncated {
-        warn("\(source.name) has earlier output, which 'nomad alloc logs' shows.")
+        warn("\(source.name) has earlier output, which -all or 'nomad alloc logs' shows.")
       }
       if time == 0 { warn("\(source.name) has lines without a time, which are neither sorted nor left out by -since.") }
       let sortTime = max(source.sortTime ?? 0, time)
       source.sortTime = sortTime
-      guard isWanted else { continue }
-      var text = line.string ?? ""
-      if isTerminal { text = text.forTerminal { _ in true } }
-      // A colour that a task has left switched on must not reach the lines of another task.
-      let reset = isTerminal && text.utf8.contains(0x1B) ? "\u{1B}[0m" : ""
-      let whole = "\(Self.text(of: time)) \(source.name) | \(text)\(reset)\n"
+      let text = line.string ?? ""
+      guard isWanted, time < until, pattern?.matches(text) != false else { continue }
+      let whole = Self.line(text, at: time, from: source.name, isTerminal: isTerminal)
       heldLines.append(Line(text: whole, sortTime: sortTime, arrival: now))
     }
     sources[message.source] = source
   }
 
+  /// A line as it is printed, with its newline.
+  static func line(_ given: String, at time: Int64, from source: String, isTerminal: Bool) -> String {
+    let shown = isTerminal ? given.forTerminal { _ in true } : given
+    // A colour that a task has left switched on must not reach the lines of another task.
+    let reset = isTerminal && shown.utf8.contains(0x1B) ? "\u{1B}[0m" : ""
+    return "\(text(of: time)) \(source) | \(shown)\(reset)\n"
+  }
+
   /// RFC 3339 in UTC with milliseconds, or a dash.
-  private static func text(of time: Int64) -> String {
+  static func text(of time: Int64) -> String {
     time == 0 ? "-" : "\(CalendarTime(seconds: time / 1_000_000).text).\(Int(time / 1000 % 1000).digits(3))Z"
   }
 

@@ -1,59 +1,142 @@
 import Base
 import Flags
 import HTTP
+import History
+import Patterns
 
 /// `nomad job logs`.
-enum JobLogsCommand {
+struct JobLogsCommand {
+  private let call: Invocation
+  private let match: JobLookup.Match
+  private let period: Period
+  /// Filters the lines of a WebSocket. In a search, the nodes do that.
+  private let pattern: Pattern?
+
+  /// How much of past instances is shown when no option asks for them, and the job has no others.
+  private static let lastLineCount = 1000
+
   static func make() -> Subcommand {
-    Subcommand(
-      words: ["job", "logs"], synopsis: "Show the output of all tasks of a job, in order of time",
+    let times = "a duration ago, such as 10m or 2d, or a time, such as 03:00 or 2027-01-02T03:00:00Z."
+    return Subcommand(
+      words: ["job", "logs"], synopsis: "Show or search the output of all tasks of a job, in order of time",
       usage: "[options] <job>",
       help: """
         Merges both streams of all instances of a job, and prints each line with its time and
-        its source. It reads the last MiB of each stream; with -f alone, the last 16 KiB.
-        For a periodic or parameterized job, it shows the latest run.
+        its source. Without options it reads the last MiB of each stream; with -f, the last
+        16 KiB. For a periodic or parameterized job, it shows the latest run.
+
+        With -grep, -since, -until, -all, -alloc or -json, the nodes search all that they have,
+        also of past instances and runs, and of a job that is gone. The exit code is 1 if a
+        node could not be searched.
         Not in HashiCorp's Nomad CLI.
         """,
       options: [
         Option(.f, help: "Follow the output until the job ends."),
-        Option(.since, .string, "<time>", "Show output since a duration ago, such as 10m, or an RFC 3339 time."),
+        Option(.grep, .string, "<pattern>", "Show only lines that match this regular expression (RE2)."),
+        Option(.i, help: "With -grep: ignore case."),
+        Option(.since, .string, "<time>", "Show output since \(times)"),
+        Option(.until, .string, "<time>", "Show output before \(times)"),
         Option(.group, .string, "<name>", "Show only this group."),
         Option(.task, .string, "<name>", "Show only this task."),
+        Option(.alloc, .string, "<id>", "Show only the allocation whose ID begins like this."),
         Option(.stdout, help: "Show only standard output."), Option(.stderr, help: "Show only standard error."),
-        Option(.all, help: "Include allocations that have ended, also while others run."),
+        Option(.all, help: "Show all output that is kept, also of past instances."),
+        Option(.json, help: "Print a JSON object for each line."),
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     let flags = call.flags
-    guard let since = flags.isGiven(.since) ? time(flags.string(.since), now: call.system.now()) : 0 else {
-      return call.failWithUsage(
-        "The -since option takes a duration such as 10m, or a time such as 2026-01-31T08:00:00Z")
+    if flags.bool(.f), flags.isGiven(.until) || flags.bool(.json) {
+      return call.failWithUsage("-f cannot be combined with -until or -json")
     }
-    guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
-    let streams = [FlagName.stdout, .stderr].filter { flags.bool($0) }
+    if flags.bool(.i), !flags.isGiven(.grep) { return call.failWithUsage("-i needs -grep") }
+    let period: Period
+    do throws(PeriodError) {
+      period = try Period(
+        since: flags.string(.since).isEmpty ? "0" : flags.string(.since), until: flags.string(.until),
+        now: WallTime(unixNanoseconds: call.system.now()), utcOffset: utcOffset(at:))
+    } catch {
+      return call.failWithUsage(error.text(prefix: "-"))
+    }
+    var pattern: Pattern?
+    do throws(PatternError) {
+      if flags.isGiven(.grep) { pattern = try Pattern(flags.string(.grep)) }
+      if flags.bool(.i) { pattern = try Pattern("(?i)" + flags.string(.grep)) }
+    } catch {
+      return call.fail("Error in -grep: \(error); put \\ before a character to find it as it is")
+    }
+    let name = call.arguments[0]
+    guard let client = call.client() else { return 1 }
+    let match = JobLookup.find(name, client, call) {
+      guard let page = JobLogSearch.lastPage(("job", name), client) else { return false }
+      return !page.lines.isEmpty || page.omissions.contains { $0.cause == Omission.Cause.expired.rawValue }
+    }
+    return match.map { Self(call: call, match: $0, period: period, pattern: pattern).show() } ?? 1
+  }
+
+  private var stream: String {
+    let streams = [FlagName.stdout, .stderr].filter { call.flags.bool($0) }
+    return streams.count == 1 ? streams[0].rawValue : ""
+  }
+
+  private func show() -> Int32 {
+    let flags = call.flags
+    let follows = flags.bool(.f)
+    var search = JobLogSearch(call, match.client, job: match.id, period: period, stream: stream)
+    let wantsPast =
+      flags.isGiven(.since) || flags.isGiven(.until) || flags.bool(.all) || flags.bool(.json)
+      || (!follows && (flags.isGiven(.grep) || flags.isGiven(.alloc)))
+    do throws(ClientError) {
+      if wantsPast {
+        try search.printAll()
+        guard follows, !match.isGone else { return search.exitCode }
+        let since = max(period.since * 1000, search.printedUntil)
+        return max(search.exitCode, readEnds(since: since, includesEnded: false) ?? 0)
+      }
+      if !match.isGone, let code = readEnds(since: nil, includesEnded: false) { return code }
+      if try search.printLast(Self.lastLineCount) { return search.exitCode }
+    } catch {
+      guard JobLogSearch.isUnsupported(error), search.printedUntil == 0, !flags.bool(.json) else {
+        return call.fail("Error searching logs: \(error.text)")
+      }
+      if wantsPast {
+        call.console.error(
+          "Warning: this agent or the leader runs Nomad or nomadd 0.1.0, so only the end of each present log is read.")
+        if let code = readEnds(since: period.since * 1000, includesEnded: flags.bool(.all)) { return code }
+      }
+    }
+    return call.fail("Error reading logs: no such task has started, or its logs are no longer kept")
+  }
+
+  /// Prints the ends of the logs of the allocations that the servers know, and with `-f` follows them. `since` is in
+  /// microseconds. Returns the exit code, or nil if there is no such log.
+  private func readEnds(since: Int64?, includesEnded: Bool) -> Int32? {
+    let flags = call.flags
     // `tail` is the number of bytes to read from the end of each stream: 1 MiB, or the agent's default if empty.
-    let usesShortTail = flags.bool(.f) && !flags.isGiven(.since)
-    let query: [Parameter] = [
-      ("follow", "\(flags.bool(.f))"), ("ended", "\(flags.bool(.all))"), ("group", flags.string(.group)),
-      ("task", flags.string(.task)), ("type", streams.count == 1 ? streams[0].rawValue : ""),
-      ("tail", usesShortTail ? "" : "1048576"),
+    let usesShortTail = flags.bool(.f) && since == nil
+    var query: [Parameter] = [
+      ("follow", "\(flags.bool(.f))"), ("ended", "\(includesEnded)"), ("group", flags.string(.group)),
+      ("task", flags.string(.task)), ("type", stream), ("tail", usesShortTail ? "" : "1048576"),
     ]
+    if flags.isGiven(.alloc) { query.append(("allocation", flags.string(.alloc))) }
     let job: String
     do throws(ClientError) { job = try match.latestRun() ?? match.id } catch {
       return call.fail("Error listing the runs of the job: \(error.text)")
     }
     if job != match.id {
-      let limit = flags.bool(.f) ? "Later runs are not followed." : "For another, give its ID from 'nomad job status'."
+      let limit = flags.bool(.f) ? "Later runs are not followed." : "-since or -all shows the earlier ones too."
       call.console.printHint("This is the latest run, \(job). \(limit)")
     } else if match.hasRuns, flags.bool(.f) {
       return call.fail("Error reading logs: the job has no run to follow yet")
     }
     var printer = JobLogPrinter(
-      call, job: job, token: client.token, since: since / 1000, warnsOfTruncation: !usesShortTail)
+      call, job: job, token: match.client.token, since: since ?? 0, warnsOfTruncation: !usesShortTail)
+    printer.pattern = pattern
+    if flags.isGiven(.until) { printer.until = period.until * 1000 }
     // After a failed read, the next one decides.
-    printer.hasJobEnded = {
+    printer.hasJobEnded = { [match] in
       (try? match.client.get("/v1/job/" + job.percentEncoded(), as: JobView.self))?.status == "dead"
     }
     do throws(TransportError) {
@@ -64,12 +147,6 @@ enum JobLogsCommand {
     } catch {
       return call.fail("Error reading logs: \(error.text)")
     }
-    return printer.exitCode
-  }
-
-  /// Parses `-since`, a duration or an RFC 3339 time, into nanoseconds since 1970.
-  private static func time(_ text: String, now: Int64) -> Int64? {
-    if let age = GoDuration.parse(text) { return age < .zero ? nil : now - age.nanoseconds }
-    return Timestamp(rfc3339: text)?.nanoseconds
+    return printer.hasSources || printer.exitCode != 0 ? printer.exitCode : nil
   }
 }

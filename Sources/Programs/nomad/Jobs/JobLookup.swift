@@ -37,6 +37,8 @@ struct JobLookup {
     var job: JobView
     /// A client for the job's namespace.
     var client: APIClient
+    /// The servers no longer know the job, so only its ID is there.
+    var isGone = false
 
     var id: String { job.id }
     var path: String { "/v1/job/\(id.percentEncoded())" }
@@ -51,12 +53,18 @@ struct JobLookup {
     }
   }
 
-  /// Prints an error and returns `nil` unless exactly one matches.
-  static func find(_ argument: String, _ client: APIClient, _ call: Invocation, _ kind: Kind = .any) -> Match? {
+  /// Prints an error and returns `nil` unless exactly one matches. If no job has exactly this ID, `hasHistory` says
+  /// whether one has had it, which then goes before those that only begin with it.
+  static func find(
+    _ argument: String, _ client: APIClient, _ call: Invocation, _ kind: Kind = .any, hasHistory: () -> Bool = { false }
+  ) -> Match? {
     do throws(ClientError) {
       let jobs = try candidates(argument, client, kind)
       // Several namespaces may have a job with exactly this ID.
       let exact = jobs.filter { $0.id == argument }
+      if exact.isEmpty, hasHistory() {
+        return Match(job: JobView(json: ["ID": .string(argument)]), client: client, isGone: true)
+      }
       guard let first = exact.first ?? jobs.first else {
         call.console.error("No \(kind.adjective)job(s) with prefix or ID \"\(argument)\" found")
         return nil

@@ -172,6 +172,13 @@ func localTime(_ unixSeconds: Int) -> String {
   return text + (offset < 0 ? "-" : "+") + (size / 60).digits(2) + ":" + (size % 60).digits(2)
 }
 
+/// How many seconds the local clock is ahead of UTC at a time.
+func utcOffset(at unixSeconds: Int64) -> Int64 {
+  var seconds = time_t(unixSeconds)
+  var parts = unsafe tm()
+  return unsafe localtime_r(&seconds, &parts) == nil ? 0 : Int64(unsafe parts.tm_gmtoff)
+}
+
 /// Reads an RFC 3339 time as seconds since 1970; `nil` for anything else.
 func unixSeconds(_ text: String) -> Int? { GoTime(text: text).map { Int($0.unixSeconds) } }
 

@@ -137,6 +137,8 @@ extension RPCMethod {
     case .allocationStop: .leader(AllocationService.stop)
     case .allocationSignIdentities: .leader(needsRootKey: true, KeyringService.signIdentities)
     case .nodeDeriveVaultToken, .nodeDeriveSIToken: .leader(AllocationService.refuseToken)
+    case .nomaddSearchLogs:
+      .leader { server, request, effects in try LogSearches.begin(request, &server.core, &effects) }
     case .fileSystemList, .fileSystemStat: .clientOfAllocation(as: self)
     case .clientAllocationsChecks: .clientOfAllocation(as: .allocationsChecks)
     case .clientAllocationsStats: .clientOfAllocation(as: .allocationsStats)

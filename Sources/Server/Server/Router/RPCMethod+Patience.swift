@@ -13,6 +13,7 @@ extension RPCMethod {
       .clientCSICreate, .clientCSIValidate, .clientCSIAttach, .clientCSIDetach, .clientCSIDelete, .clientCSIUnmount,
       .clientImageWork, .clientHostCall:
       NodeCallHeader.patienceMax
+    case .nomaddSearchLogs: .seconds(45)
     case .hostVolumeCreate, .hostVolumeRegister, .hostVolumeDelete, .nomaddConfigureBackups: .seconds(100)
     case .nomaddPushImage, .nomaddUploadImage, .nomaddReadImage, .nomaddResolveImage: .seconds(100)
     case .csiVolumeCreate, .csiVolumeRegister, .csiVolumeDelete, .csiVolumeClaim, .csiVolumeUnpublish: .seconds(130)

@@ -198,9 +198,10 @@ def logs(browser, cluster, folder):
     browser.has(".line mark", 6)
     browser.click("Download")
     expect(len(browser.downloaded("web.log").splitlines()), 6)
-    browser.fill("Filter lines", ".")
+    browser.go("jobs/web@default/logs")
+    browser.sees("a new line", scope=".log")
     write("\n".join(f"line {number}" for number in range(30000)))
-    browser.sees("line 29999", "20,000 lines")
+    browser.sees("line 29999", "The last 20,000 lines")
     browser.has(".line", 400)
     browser.click("Pause")
     write("while paused")
@@ -210,6 +211,11 @@ def logs(browser, cluster, folder):
     browser.sees("while paused", scope=".log")
     browser.choose("Stream", "stderr")
     browser.has(".line", 3)
+    # The line is far beyond what the page has loaded.
+    for part in ("logs", "history"):
+        browser.go(f"jobs/web@default/{part}?grep=A+new+line")
+        browser.sees("1 matching line in", "-grep=A new line")
+        browser.has(".line mark", 1)
 
 
 @CHECKS.add

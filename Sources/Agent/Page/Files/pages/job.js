@@ -13,7 +13,7 @@ import {scalingRemark} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {diffView} from '../parts/diff.js';
 import {instanceSection} from '../parts/instances.js';
-import {logView} from '../parts/logs.js';
+import {logView, pastLogs} from '../parts/logs.js';
 import {jobStatus, publicLinks} from '../parts/rows.js';
 import {isPinned, togglePin} from '../parts/scope.js';
 import {jobTimeline} from '../parts/timeline.js';
@@ -150,10 +150,10 @@ function logs(job) {
   const tasks = [...new Set(job.TaskGroups.flatMap(group => group.Tasks.map(task => task.Name)))];
   if (!isParent(job)) return logView(job, {tasks});
   const runs = runsOf(job);
-  if (!runs.length) return empty('No runs yet');
+  if (!runs.length) return empty('No runs now', linkButton(jobLink(job, 'history', {since: '7d'}), 'See earlier ones'));
   const options = runs.map((run, index) => [index ? run.ID : '', `${index ? 'Run' : 'Latest'}, ${moment(run.At)}`]);
   return logView(runs.find(run => run.ID === parameter('run')) ?? runs[0],
-    {tasks, controls: filterChoice('Run', 'run', options)});
+    {tasks, controls: filterChoice('Run', 'run', options), family: parameter('run') ? undefined : job});
 }
 
 /** What happened in the chosen period. Of a job that has been collected, only `ID` and `Namespace` are known. */
@@ -166,7 +166,7 @@ function past(job) {
 
     jobTimeline(job, chosen),
 
-    // Logs.
+    pastLogs(job, chosen),
   ];
 }
 
