@@ -12,14 +12,14 @@ public struct LogPage: Record, Sendable {
     public var time: Int64 = 0
     /// What must be added to `time` to keep the lines of a file in order, after a clock has been set back.
     public var shift: Int64 = 0
-    /// As in `LogPosition`.
+    /// As in `LogPlace`.
     public var file = 0, offset: Int64 = 0
     public var text = ""
 
     public init() {}
 
     /// A line at `position`, whose source is the one at that index of the page.
-    public init(_ text: String, time: Int64, source: Int, at position: LogPosition) {
+    public init(_ text: String, time: Int64, source: Int, at position: LogPlace) {
       self.text = text
       self.time = time
       self.source = source
@@ -41,7 +41,7 @@ public struct LogPage: Record, Sendable {
   public var sources: [LoggedStream] = []
   /// In the direction of the search.
   public var lines: [Line] = []
-  /// The `LogPosition.token` of where the next page begins; empty after the last. A page without lines may have one.
+  /// The `LogPlace.token` of where the next page begins; empty after the last. A page without lines may have one.
   public var nextToken = ""
   public var omissions: [Omission] = []
   public var searchedBytes: Int64 = 0
@@ -54,13 +54,13 @@ public struct LogPage: Record, Sendable {
   public init(merging pages: [LogPage], for search: LogSearch) {
     var found = LogMatches(search)
     for page in pages {
-      if let next = LogPosition(token: page.nextToken) { found.end(at: next) }
+      if let next = LogPlace(token: page.nextToken) { found.end(at: next) }
       let keys = page.sources.map(\.key)
       let indexes = page.sources.map { found.index(of: $0) }
       // The pages come from nodes, and a server relies on none of their indexes or names.
       let isCovered = page.sources.map { search.covers($0.allocation) }
       for var line in page.lines where keys.indices.contains(line.source) && isCovered[line.source] {
-        let position = LogPosition(
+        let position = LogPlace(
           time: line.time &+ line.shift, source: keys[line.source], file: line.file, offset: line.offset)
         line.source = indexes[line.source]
         found.add(line, at: position)
@@ -83,11 +83,11 @@ public struct LogPage: Record, Sendable {
 /// Collects lines in any order, and keeps those that fit the page of a search. It holds about two pages at most.
 public struct LogMatches {
   /// The first place that is not on the page, as far as is known yet.
-  public private(set) var end: LogPosition?
+  public private(set) var end: LogPlace?
   private let search: LogSearch
   private var sources: [LoggedStream] = []
   private var indexes: [String: Int] = [:]
-  private var lines: [(position: LogPosition, line: LogPage.Line)] = []
+  private var lines: [(position: LogPlace, line: LogPage.Line)] = []
   private var byteCount = 0
 
   public init(_ search: LogSearch) { self.search = search }
@@ -101,15 +101,15 @@ public struct LogMatches {
   }
 
   /// Whether a line at that place could still be on the page.
-  public func admits(_ position: LogPosition) -> Bool { end.map { search.reaches(position, before: $0) } ?? true }
+  public func admits(_ position: LogPlace) -> Bool { end.map { search.reaches(position, before: $0) } ?? true }
 
   /// Ends the page there, unless it ends earlier.
-  public mutating func end(at position: LogPosition) {
+  public mutating func end(at position: LogPlace) {
     if admits(position) { end = position }
   }
 
   /// `line.source` is from `index(of:)`.
-  public mutating func add(_ line: LogPage.Line, at position: LogPosition) {
+  public mutating func add(_ line: LogPage.Line, at position: LogPlace) {
     guard admits(position) else { return }
     lines.append((position, line))
     byteCount += line.text.utf8.count

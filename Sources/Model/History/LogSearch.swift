@@ -18,7 +18,7 @@ public struct LogSearch: NodeCallRequest, Hashable {
   public var pattern = ""
   public var ignoresCase = false
   /// The lines between these positions are wanted.
-  public var from = LogPosition(time: 0), to = LogPosition(time: .max)
+  public var from = LogPlace(time: 0), to = LogPlace(time: .max)
   /// Whether the page has the last of those lines, and not the first.
   public var isBackward = false
   /// The most lines of the page, and the bytes of text after which it ends.
@@ -33,10 +33,10 @@ public struct LogSearch: NodeCallRequest, Hashable {
   public var effect: NodeCallHeader.Effect? { nil }
 
   /// Where the page begins.
-  public var start: LogPosition { isBackward ? to : from }
+  public var start: LogPlace { isBackward ? to : from }
 
   /// Whether the search comes to `a` before `b`.
-  public func reaches(_ a: LogPosition, before b: LogPosition) -> Bool { isBackward ? b < a : a < b }
+  public func reaches(_ a: LogPlace, before b: LogPlace) -> Bool { isBackward ? b < a : a < b }
 
   /// Whether the search is about this allocation.
   public func covers(_ instance: LoggedAllocation) -> Bool {
@@ -82,7 +82,7 @@ public struct LogQuery: Record, Sendable {
 }
 
 /// A place in the merged logs of all nodes. No two lines share one, so a page can end between any two lines.
-public struct LogPosition: Record, Hashable, Comparable, Sendable {
+public struct LogPlace: Record, Hashable, Comparable, Sendable {
   /// In microseconds since 1970.
   public var time: Int64 = 0
   /// A `LoggedStream.key`; empty for the place before all lines of that time.

@@ -64,7 +64,7 @@ import Workload
         .get()
       let page = LogPage(merging: [own], for: search)
       found = (found.lines + page.lines.map(\.text), found.gaps + own.omissions.map(\.text).joined(), found.pages + 1)
-      guard let next = LogPosition(token: page.nextToken) else { break }
+      guard let next = LogPlace(token: page.nextToken) else { break }
       if search.isBackward { search.to = next } else { search.from = next }
     }
     return found
@@ -197,8 +197,8 @@ import Workload
     func page(_ number: UInt64, _ times: [Int64], next: Int64?) -> LogPage {
       var page = LogPage()
       page.sources = [LoggedStream(allocation(number), task: "t", stream: "stdout")]
-      page.lines = times.map { LogPage.Line("\($0)", time: $0, source: 0, at: LogPosition(time: $0)) }
-      page.nextToken = next.map { LogPosition(time: $0).token } ?? ""
+      page.lines = times.map { LogPage.Line("\($0)", time: $0, source: 0, at: LogPlace(time: $0)) }
+      page.nextToken = next.map { LogPlace(time: $0).token } ?? ""
       return page
     }
     var search = LogSearch()
@@ -206,6 +206,6 @@ import Workload
     var foreign = page(3, [2], next: nil)
     foreign.sources[0].allocation.job.namespace = "other"
     let merged = LogPage(merging: [page(1, [1, 4], next: 5), page(2, [3, 6], next: nil), foreign], for: search)
-    #expect(merged.lines.map(\.text) == ["1", "3", "4"] && merged.nextToken == LogPosition(time: 5).token)
+    #expect(merged.lines.map(\.text) == ["1", "3", "4"] && merged.nextToken == LogPlace(time: 5).token)
   }
 }

@@ -97,8 +97,8 @@ final class Player {
   }
 
   private func answer(_ request: OutgoingRequest, _ sink: (([UInt8]) -> Void)?) throws(TransportError) -> HTTPResponse {
-    // The recordings are of Nomad's agents, which do not know this path.
-    if request.target.hasPrefix("/v1/overview") { return HTTPResponse(status: 404) }
+    // The recordings are of Nomad's agents, which do not know these paths.
+    if ["/v1/overview", "/v1/history/"].contains(where: request.target.hasPrefix) { return HTTPResponse(status: 404) }
     if isOurOwn(request) { return HTTPResponse(status: 200, headers: [], body: Array("[]".utf8)) }
     let exchange = try take(request)
     guard let status = exchange["status"]?.integer else { throw interrupt() }

@@ -32,7 +32,7 @@ struct LogScan {
   /// Where directories of allocations are, in the order in which logs move.
   private let roots: [String]
   /// None of the work has lines before its position. The next is the last.
-  private var queue: [(position: LogPosition, work: Work)] = []
+  private var queue: [(position: LogPlace, work: Work)] = []
   private var matches: LogMatches
   private var gaps: [Omission] = []
   private var searchedBytes: Int64 = 0
@@ -81,7 +81,7 @@ struct LogScan {
     where entry.last >= search.from.time && entry.first <= search.to.time && search.covers(entry.allocation)
       && !ids.contains(entry.allocation.id)
     {
-      let position = LogPosition(time: search.isBackward ? entry.last + 1 : entry.first)
+      let position = LogPlace(time: search.isBackward ? entry.last + 1 : entry.first)
       queue.append((search.reaches(position, before: search.start) ? search.start : position, .list(entry.allocation)))
     }
     queue += present.sorted { $0.id > $1.id }.map { (search.start, .list($0)) }
@@ -152,7 +152,7 @@ struct LogScan {
   }
 
   /// Where the lines of the file that lie before the position end.
-  private func offset(of position: LogPosition, in part: Part, _ opened: LogDirectory.Opened) -> Int64 {
+  private func offset(of position: LogPlace, in part: Part, _ opened: LogDirectory.Opened) -> Int64 {
     let (own, given) = ((part.source.key, part.file.number), (position.source, position.file))
     if own == given { return min(max(0, position.offset), opened.size) }
     let time = own < given && position.time < .max ? position.time + 1 : position.time
@@ -166,12 +166,12 @@ struct LogScan {
     }
   }
 
-  private mutating func enqueue(_ part: Part, _ opened: LogDirectory.Opened, after last: LogPosition) {
+  private mutating func enqueue(_ part: Part, _ opened: LogDirectory.Opened, after last: LogPlace) {
     guard !part.range.isEmpty else { return }
     let edge = search.isBackward ? part.range.upperBound : part.range.lowerBound
     let time = opened.time(at: search.isBackward ? edge - 1 : edge) ?? part.source.allocation.createTime.microseconds
     let position = ordered(
-      LogPosition(time: time, source: part.source.key, file: part.file.number, offset: edge), after: last)
+      LogPlace(time: time, source: part.source.key, file: part.file.number, offset: edge), after: last)
     if openCount < Self.openMax {
       part.opened = opened
       openCount += 1
@@ -181,14 +181,14 @@ struct LogScan {
   }
 
   /// The search never goes back, whatever a clock or a task has done to the times.
-  private func ordered(_ given: LogPosition, after last: LogPosition) -> LogPosition {
+  private func ordered(_ given: LogPlace, after last: LogPlace) -> LogPlace {
     var position = given
     if search.reaches(position, before: last) { position.time = last.time }
     if search.reaches(position, before: last) { position.time &+= search.isBackward ? -1 : 1 }
     return position
   }
 
-  private mutating func read(_ part: Part, from start: LogPosition) {
+  private mutating func read(_ part: Part, from start: LogPlace) {
     if part.opened != nil { openCount -= 1 }
     guard let opened = part.opened.take() ?? open(part) else {
       return note(part, "was rotated away during the search. To keep more, raise max_files in its logs block")

@@ -58,11 +58,11 @@ enum LogSearches {
     } catch {
       throw .invalid(error.text())
     }
-    search.from = LogPosition(time: period.since * 1000)
+    search.from = LogPlace(time: period.since * 1000)
     // The clock of a node may be ahead, and its newest lines are wanted too.
-    search.to = LogPosition(time: asked.until.isEmpty ? Period.latest * 1000 : period.until * 1000)
+    search.to = LogPlace(time: asked.until.isEmpty ? Period.latest * 1000 : period.until * 1000)
     guard !asked.token.isEmpty else { return search }
-    guard let position = LogPosition(token: asked.token) else { throw .invalid("next_token is not from a search") }
+    guard let position = LogPlace(token: asked.token) else { throw .invalid("next_token is not from a search") }
     if search.isBackward { search.to = min(search.to, position) } else { search.from = max(search.from, position) }
     return search
   }
