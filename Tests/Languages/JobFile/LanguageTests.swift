@@ -9,6 +9,8 @@ import Testing
   static let different = [
     "affinity-forms": "Nomad makes 44 of the weight 300; we leave it to the server to refuse it",
     "duration-bool": "Nomad prints an internal struct as the type",
+    "variables-optional": "Nomad has optional attributes from 2.1 on",
+    "variables-optional-default": "Nomad has optional attributes from 2.1 on",
   ]
 
   /// `nil` when we agree.
@@ -26,6 +28,24 @@ import Testing
     case .failure(let error):
       guard let theirs = line["error"]?.string else { return "fails: \(error.text)" }
       return Corpus.sortedLines(error.text) == Corpus.sortedLines(theirs) ? nil : "says\n\(error.text)\nnot\n\(theirs)"
+    }
+  }
+
+  @Test(arguments: [
+    (#"object({ a = optional(string, "x"), b = optional(number) })"#, "{}", #"{"a":"x","b":null}"#),
+    (#"object({ a = optional(number, "1"), b = optional(number, 2) })"#, "{ a = null, b = 3 }", #"{"a":1,"b":3}"#),
+    ("list(object({ a = optional(object({ b = optional(bool, true) }), {}) }))", "[{}]", #"[{"a":{"b":true}}]"#),
+    ("map(object({ a = optional(number, 1) }))", "{ k = {} }", #"{"k":{"a":1}}"#),
+    ("object({ a = string, b = optional(string) })", "{}", #"attribute "a" is required"#),
+    (#"object({ a = optional(number, "x") })"#, "{}", "Invalid default value for optional attribute"),
+    ("object({ a = optional() })", "{}", "expects the attribute type"),
+  ])
+  func `optional attributes of a variable get their defaults`(type: String, value: String, expected: String) {
+    var request = JobFileRequest("x.hcl", "variable \"v\" {\ntype = \(type)\n}\njob \"x\" { name = jsonencode(var.v) }")
+    request.arguments = ["v=\(value)"]
+    switch request.parse() {
+    case .success(let job): #expect(job["Name"]?.string == expected)
+    case .failure(let error): #expect(error.text.contains(expected), "\(error.text)")
     }
   }
 

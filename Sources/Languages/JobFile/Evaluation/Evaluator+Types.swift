@@ -82,15 +82,15 @@ extension Evaluator {
           "Object type constructor requires a map whose keys are attribute names and whose values are the "
             + "corresponding attribute types.", inParentheses)
       }
-      var attributes: [String: ValueType] = [:]
+      var attributes: [String: ValueType.Attribute] = [:]
       for item in items {
         guard let name = attributeName(item.key) else {
           return invalid(&self, "Object constructor map keys must be attribute names.", item.key.range)
         }
-        guard let type = attributeType(item.value, allowsAny: allowsAny) else { return nil }
-        attributes[name] = type
+        guard let attribute = attribute(name, item.value, allowsAny: allowsAny) else { return nil }
+        attributes[name] = attribute
       }
-      return .object(attributes.sorted { $0.key < $1.key }.map { .init(name: $0.key, type: $0.value) })
+      return .object(attributes.values.sorted { $0.name < $1.name })
     case "bool", "number", "string", "any":
       return invalid(&self, "Primitive type keyword \"\(call.name)\" does not expect arguments.", inParentheses)
     case "optional":
@@ -111,23 +111,34 @@ extension Evaluator {
     }
   }
 
-  /// `optional(T)` is accepted but means T: a value without the attribute is still rejected.
-  private mutating func attributeType(_ expression: Expression, allowsAny: Bool) -> ValueType? {
+  /// A variable's type may have `optional(TYPE)` and `optional(TYPE, DEFAULT)`, as from Nomad 2.1 on. In `convert`,
+  /// which is where `any` is allowed, only the former is accepted, and the attribute is still required.
+  private mutating func attribute(_ name: String, _ expression: Expression, allowsAny: Bool) -> ValueType.Attribute? {
     guard case .call(let call) = expression.kind, call.name == "optional" else {
-      return type(from: expression, allowsAny: allowsAny)
+      return type(from: expression, allowsAny: allowsAny).map { .init(name: name, type: $0) }
     }
-    guard allowsAny else {
+    guard (1...(allowsAny ? 1 : 2)).contains(call.arguments.count) else {
+      let expected = allowsAny ? "only one argument: the attribute type" : "the attribute type, and perhaps a default"
       diagnose(
-        "Invalid type specification", "Optional attribute modifier is only for type constraints, not for exact types.",
-        call.nameRange)
-      return nil
-    }
-    guard call.arguments.count == 1 else {
-      diagnose(
-        "Invalid type specification", "Optional attribute modifier expects only one argument: the attribute type.",
+        "Invalid type specification", "Optional attribute modifier expects \(expected).",
         call.startRange.upperBound - 1..<call.closeRange.upperBound)
       return nil
     }
-    return type(from: call.arguments[0], allowsAny: true)
+    guard let type = type(from: call.arguments[0], allowsAny: allowsAny) else { return nil }
+    guard call.arguments.count == 2 else { return .init(name: name, type: type, fallback: allowsAny ? nil : .null) }
+    let written = call.arguments[1]
+    let before = unknownNames
+    unknownNames = .reject
+    defer { unknownNames = before }
+    do {
+      // Defaults within defaults multiply, so the result counts against the evaluation's limits.
+      let fallback = try value(of: written, in: Scope()).converted(to: type)
+      return .init(name: name, type: type, fallback: charged(fallback, written.range))
+    } catch {
+      diagnose(
+        "Invalid default value for optional attribute",
+        "This default value is not compatible with the attribute's type constraint: \(error.text).", written.range)
+      return nil
+    }
   }
 }

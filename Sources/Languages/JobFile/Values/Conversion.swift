@@ -79,7 +79,7 @@ extension Value {
     for (index, element) in elements.enumerated() {
       converted.append(try Self.inside("element \(index)", element, target))
     }
-    return (converted, target)
+    return (converted, target.withoutFallbacks)
   }
 
   private func map(of type: ValueType) throws(ConversionError) -> Value {
@@ -96,7 +96,7 @@ extension Value {
       converted.append(
         Member(name: member.name, value: try Self.inside("element \"\(member.name)\"", member.value, target)))
     }
-    return .map(converted, of: target)
+    return .map(converted, of: target.withoutFallbacks)
   }
 
   /// Attributes that the type does not name are dropped.
@@ -104,6 +104,10 @@ extension Value {
     let members = members ?? []
     var converted: [Member] = []
     for attribute in attributes {
+      if let fallback = attribute.fallback, members[attribute.name] ?? .null == .null {
+        converted.append(Member(name: attribute.name, value: fallback))
+        continue
+      }
       guard let value = members[attribute.name] else {
         throw ConversionError("attribute \"\(attribute.name)\" is required")
       }

@@ -13,6 +13,20 @@ indirect enum ValueType: Hashable, Sendable {
   struct Attribute: Hashable, Sendable {
     var name: String
     var type: ValueType
+    /// What a conversion puts in the place of a missing or null attribute; `nil` if the attribute is required.
+    var fallback: Value?
+  }
+
+  /// The type that a value has after its conversion to this one, when no attribute is optional any more.
+  var withoutFallbacks: ValueType {
+    switch self {
+    case .any, .bool, .number, .string: self
+    case .list(let element): .list(element.withoutFallbacks)
+    case .set(let element): .set(element.withoutFallbacks)
+    case .map(let element): .map(element.withoutFallbacks)
+    case .tuple(let elements): .tuple(elements.map(\.withoutFallbacks))
+    case .object(let attributes): .object(attributes.map { Attribute(name: $0.name, type: $0.type.withoutFallbacks) })
+    }
   }
 
   /// As messages name it: `list of string`, but `tuple` and `object` without their parts.
