@@ -9,12 +9,13 @@ import Wire
 import Workload
 
 extension SettingBlock {
-  /// The table of settings: all keys of Nomad's agents up to release 2.0, and those that nomadd adds.
+  /// The table of settings: all keys of Nomad's agents up to release 2.1, and those that nomadd adds.
   static let agent = SettingBlock(
     general + logging + blocks + unsupportedProtections,
-    ignoredSilently: ["disable_update_check", "disable_anonymous_signature", "syslog_facility"],
+    ignoredSilently: ["disable_update_check", "disable_anonymous_signature", "syslog_facility", "http_disable_http2"],
     ignoredWithWarning: [
       "enable_syslog", "log_include_location", "plugin", "sentinel", "reporting", "rpc", "eventlog",
+      "http_disable_websocket_origin_check",
     ])
 
   private static let unsupportedProtections = [

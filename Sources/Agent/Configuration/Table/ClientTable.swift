@@ -10,7 +10,7 @@ extension SettingBlock {
     ignoredWithWarning: [
       "cpu_disable_dmidecode", "client_min_port", "client_max_port", "gc_parallel_destroys",
       "bridge_network_subnet_ipv6", "alloc_mounts_dir", "users", "fingerprint",
-      "disable_allocation_hook_metrics", "common_plugin_dir", "log_file",
+      "disable_allocation_hook_metrics", "common_plugin_dir", "log_file", "selinux",
     ])
 
   private static let node: [Setting] = [
@@ -34,6 +34,9 @@ extension SettingBlock {
     Setting("meta", .meta, \.client.node.meta, "Values that constraints and tasks can use."),
     Setting("options", .pairs, \.driverOptions, "[Options of drivers](#options-of-drivers).").secret,
     Setting("cgroup_parent", refused: .except(["", "nomad.slice", "/nomad"]), "has its own parent for control groups"),
+    Setting(
+      "default_ineligible", refused: .equals(true),
+      "registers a new node as eligible, so keep work off it with a `node_pool` of its own"),
     Setting("nomad_service_discovery", .overridableBoolean, "").withoutEffect("every client can register services"),
     Setting("intro_token", .text, \.introduction.token, "The introduction token that a new client registers with.")
       .secret,
