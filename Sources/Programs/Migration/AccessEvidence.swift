@@ -7,7 +7,9 @@ struct AccessEvidence {
   /// Addresses of agents, for want of those of callers.
   private var agentHosts: [String] = []
 
-  private static let name = #"((?:[\w.-]|\{\{[^{}]*\}\}|\$\{[\w.]*\})+)"#
+  /// It takes in the tags of templates, so that the part before one is not mistaken for a whole name.
+  private static let name = #"((?:\{\{[^{}]*\}\}|\$\{[^{}]*\}|\[\[[^\]]*\]\]|<%[^>]*>|[\w.$%-])+)"#
+  private static let wholeName: TextSearch = #"^[a-z][a-z\d-]*(\.[a-z\d-]+)+$"#
   private static let searches = [
     #"NOMAD_ADDR\W{1,20}https?://"# + name, "https?://" + name + ":4646",
     #"(?m)(?:Host\(.|server_name +|urlprefix-|https?://)(nomad(?:-ui)?\."# + name + ")",
@@ -25,7 +27,8 @@ struct AccessEvidence {
 
   /// Prints `trusted_networks` and `http_api_hosts` for the agents that lack them.
   func advise(_ agents: [CheckedAgent], in report: inout MigrationReport) {
-    let names = hosts.filter { IPAddress($0) == nil && $0.contains(".") && $0.first?.isLetter == true }.withoutRepeats
+    let names = hosts.filter(Self.wholeName.matches).withoutRepeats
+    let hasUnfilledName = hosts.contains { $0.contains("$") || !MigrationReport.isFilledIn($0) }
     let networks = (hosts + agentHosts).compactMap { host -> String? in
       guard let address = IPAddress(host), address.isPrivate, !address.isLoopback, case .v4(let bits) = address else {
         return nil
@@ -36,22 +39,27 @@ struct AccessEvidence {
       let api = agent.configuration.agent.api
       let isLocal = agent.configuration.bind.http.allSatisfy { $0.host == .address(.loopback) }
       if !api.hasACLs, api.trustedNetworks.isEmpty, api.operatorToken.isEmpty, !isLocal {
+        let advice =
+          networks.isEmpty
+          ? "list your networks in trusted_networks" : "correct this guess at your networks, and add it"
         report.add(
           .needsLine, agent.subject,
           "Without ACLs, only servers and the agent's own host may make changes. If you deploy from elsewhere, "
-            + "correct this guess at your networks, and add it at the top level of:",
-          lines: [Self.line("trusted_networks", networks.isEmpty ? ["10.0.0.0/24"] : networks)])
+            + "\(advice) at the top level of:", lines: networks.isEmpty ? [] : [Self.line("trusted_networks", networks)]
+        )
       }
       guard api.webUI.isEnabled, api.hosts.isEmpty else { continue }
-      if names.isEmpty {
-        report.add(
-          .differs, agent.subject, "If browsers open the web UI by a DNS name, add that name at the top level of:",
-          lines: [Self.line("http_api_hosts", ["nomad.example.com"])])
-      } else {
+      if !names.isEmpty {
         report.add(
           .needsLine, agent.subject, "For browsers to open the web UI by name, add this at the top level of:",
           lines: [Self.line("http_api_hosts", names)])
       }
+      guard names.isEmpty || hasUnfilledName else { continue }
+      let hint =
+        hasUnfilledName ? "A template fills in a name of the cluster; \(MigrationReport.askForRendered).\n" : ""
+      report.add(
+        .differs, agent.subject,
+        hint + "If browsers open the web UI by a DNS name, list it in http_api_hosts at the top level of:")
     }
   }
 

@@ -67,6 +67,9 @@ extension MigrationCheck {
     guard node["Attributes"]?.text("kernel.name") == "linux" else {
       return report.add(.blocks, subject, "nomadd runs only on Linux; this node can stay a Nomad client")
     }
+    if IntendedDifference.armArchitecture.matches(node["Attributes"]?.text("cpu.arch") ?? "") {
+      report.add(.arm, subject)
+    }
     guard !known.contains(node.text("ID")), !settingsFiles.contains(where: \.hasRole) else { return }
     do {
       // A node chooses its own address, so it gets no token unless the operator names it.

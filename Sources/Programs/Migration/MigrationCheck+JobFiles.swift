@@ -5,6 +5,9 @@ import JobFile
 
 /// A job in the form of the API.
 struct FoundJob {
+  /// The heading of the jobs that are made up in order to check a volume.
+  static let volumes = "Volumes"
+
   var subject: String
   var posted: JSONObject
   /// What it is listed under if it works.

@@ -37,6 +37,9 @@ extension MigrationCheck {
       for mode in posted.groups.compactMap({ $0.networks.first?.mode }) where mode.hasPrefix("cni/") {
         report.add(.differs, found.subject, "Refused until a client has the network \(mode.quoted) in cni_config_dir:")
       }
+      for each in IntendedDifference.all where found.heading != FoundJob.volumes && each.concerns(rehearsal.job) {
+        report.add(each, found.subject)
+      }
       for group in rehearsal.job.groups {
         for task in group.tasks where DriverKeys.all[task.driver] != nil {
           check(task, in: group, of: found)
@@ -99,6 +102,11 @@ extension MigrationCheck {
     }
     guard let best else { return refuse(job, "A \(task.driver) task would fail: \(failure)", isCertain: true) }
     for each in best.missing {
+      guard MigrationReport.isFilledIn(each.entry ?? "") else {
+        let text = "The client's \(each.setting) must allow a value that is not known; "
+        report.add(.unchecked, job.subject, text + MigrationReport.askForRendered)
+        continue
+      }
       guard Placeholders.occur(in: each.present.joined()) else {
         permissions.append((each, best.client, job.subject))
         continue

@@ -46,6 +46,9 @@ struct MigrationCheck {
       case .volume:
         let keys = Dictionary(Self.volumeMode.all(in: document.text).map { ($0[1], $0[2]) }) { first, _ in first }
         addVolume(document.path, type: keys["type"], access: keys["access_mode"], attachment: keys["attachment_mode"])
+        for each in IntendedDifference.all where each.concerns(volumeFile: document.text) {
+          report.add(each, document.path)
+        }
       case nil: break
       }
     }
@@ -76,7 +79,7 @@ struct MigrationCheck {
     ]
     let task: JSONValue = ["Name": "user", "Driver": "docker", "Config": ["image": "user"]]
     let group: JSONValue = ["Name": "user", "Tasks": [task], "Volumes": ["volume": volume]]
-    jobs.append(FoundJob(subject: subject, posted: ["ID": "user", "TaskGroups": [group]], heading: "Volumes"))
+    jobs.append(FoundJob(subject: subject, posted: ["ID": "user", "TaskGroups": [group]], heading: FoundJob.volumes))
   }
 
   private mutating func checkPolicy(_ file: RepositoryFile) {

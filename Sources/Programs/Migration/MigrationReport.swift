@@ -1,3 +1,5 @@
+import Configuration
+
 /// What the check has found, and how it is printed.
 struct MigrationReport {
   /// From harmless to fatal, which is also the order of printing: the worst stays on the screen.
@@ -18,10 +20,28 @@ struct MigrationReport {
     var lines: [String]
   }
 
-  private var recorded: [Entry] = []
+  /// The remedy for whatever a template hides.
+  static let askForRendered = "check the rendered files, or the running cluster"
+  private static let templateTag: TextSearch = #"\{\{|\$\{|\[\[|<%"#
 
+  private var recorded: [Entry] = []
+  private var hasSeriousDifference = false
+
+  /// Whether a text can go into a configuration as it is.
+  static func isFilledIn(_ text: String) -> Bool { !Placeholders.occur(in: text) && !templateTag.matches(text) }
+
+  /// Lines that could not be pasted are never printed: the subject then counts as not checked.
   mutating func add(_ verdict: Verdict, _ subject: String, _ reason: String, lines: [String] = []) {
+    let text = lines.joined(separator: "\n")
+    guard lines.isEmpty || Self.isFilledIn(text) && (try? Block(parsing: Array(text.utf8), path: "line")) != nil else {
+      return add(.unchecked, subject, "Needs a line whose values are not known; \(Self.askForRendered)")
+    }
     recorded.append(Entry(verdict: verdict, subject: subject, reason: reason, lines: lines))
+  }
+
+  mutating func add(_ difference: IntendedDifference, _ subject: String) {
+    add(.differs, difference.isCommon ? "all such jobs" : subject, difference.text)
+    if difference.isSerious { hasSeriousDifference = true }
   }
 
   /// A file is checked several times if it has branches or serves several agents, and works only if it always does.
@@ -56,7 +76,8 @@ struct MigrationReport {
   private var conclusion: String {
     if has(.blocks) { return "You cannot move everything: change what blocks, or keep it on Nomad." }
     if has(.unchecked) { return "Nothing that was checked blocks the move, but not everything could be checked." }
-    return has(.needsLine) ? "You can move after adding the lines above." : "You can move."
+    let permission = has(.needsLine) ? "You can move after adding the lines above" : "You can move"
+    return permission + (hasSeriousDifference ? ", but what works differently can keep some jobs from running." : ".")
   }
 
   private func has(_ verdict: Verdict) -> Bool { recorded.contains { $0.verdict == verdict } }

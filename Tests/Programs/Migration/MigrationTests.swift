@@ -1,3 +1,5 @@
+import Configuration
+import Foundation
 import Testing
 
 @testable import Migration
@@ -160,5 +162,86 @@ import Testing
     #expect(text.contains(#"trusted_networks = ["192.168.7.0/24"]"#))
     #expect(text.contains(#"http_api_hosts = ["nomad.lab.test"]"#))
     #expect(!check(files).text.contains("trusted_networks"))
+  }
+
+  @Test func `the compatibility page has the table of differences`() throws {
+    let page = URL(filePath: #filePath).deletingLastPathComponent().appending(
+      path: "../../../docs/reference/compatibility.md")
+    let head = "| | Nomad | nomadd |\n|---|---|---|\n"
+    let text = try String(contentsOf: page, encoding: .utf8)
+    let start = try #require(text.firstRange(of: head)).upperBound
+    let end = try #require(text[start...].firstRange(of: "\n\n")).lowerBound
+    let rows = IntendedDifference.all.map { "| \($0.topic) | \($0.nomad) | \($0.nomadd) |" }.joined(separator: "\n")
+    if ProcessInfo.processInfo.environment["UPDATE"] != nil {
+      return try (String(text[..<start]) + rows + text[end...]).write(to: page, atomically: true, encoding: .utf8)
+    }
+    let isCurrent = text[start..<end] == rows
+    #expect(isCurrent, "run UPDATE=1 make test FILTER=MigrationTests")
+  }
+
+  @Test func `a difference is named for the jobs that it concerns, and no others`() {
+    func volume(_ mode: String) -> String {
+      "volume \"v\" {\ntype = \"csi\"\nsource = \"v\"\naccess_mode = \"\(mode)\"\nattachment_mode = \"file-system\"\n}"
+    }
+    func arch(_ operation: String, _ value: String) -> String {
+      "constraint {\nattribute = \"${attr.cpu.arch}\"\noperator = \"\(operation)\"\nvalue = \"\(value)\"\n}"
+    }
+    let harmless = [
+      "b.hcl": job(group: volume("multi-node-multi-writer")), "c.hcl": job(task: arch("!=", "arm64")),
+      "d.hcl": job(group: arch("=", "amd64")),
+    ]
+    let plain = check(harmless).text
+    #expect(plain.hasSuffix("You can move.") && plain.contains("json-file") && !plain.contains("seccomp"), "\(plain)")
+    for (text, end) in [
+      (job(group: volume("single-node-writer")), "`volume detach`"), (job(task: arch("=", "arm64")), "try one first"),
+    ] {
+      let result = check(harmless.merging(["a.hcl": text]) { $1 })
+      #expect(result.status == 0 && result.text.contains(end + "\n  - a.hcl\n\n"), "\(result.text)")
+      #expect(result.text.hasSuffix("can keep some jobs from running."))
+    }
+    let limited = "name = \"v\"\ntype = \"host\"\nplugin_id = \"mkdir\"\ncapacity_max = \"1G\"\ncapability {\n}"
+    #expect(check(["v.hcl": limited]).text.contains("reserved and enforced"))
+  }
+
+  @Test(arguments: [
+    #"{{ env "NOMAD_META_domain" }}"#, "${var.domain}", "lab.$TLD", "lab.[[ .tld ]]", "lab<%= @n %>.test", "__DOMAIN__",
+  ])
+  func `every printed line can be pasted`(domain: String) throws {
+    let files = [
+      "proxy.yml": "a: Host(`nomad.\(domain)`)\nb: Host(`nomad.whole.test`)",
+      "a.hcl": job(config: #"devices = [{ host_path = "/dev/{{ disk }}" }, { host_path = "/dev/sda" }]"#),
+    ]
+    let result = check(files, agent: "server { enabled = true }\nclient { enabled = true }")
+    let lines = result.text.numberedLines.filter { $0.hasPrefix("    ") }.joined(separator: "\n")
+    _ = try Block(parsing: Array(lines.utf8), path: "pasted")
+    #expect(lines.contains(#"http_api_hosts = ["nomad.whole.test"]"#) && lines.contains("/dev/sda"), "\(result.text)")
+    #expect(!lines.contains("disk") && !lines.contains("trusted_networks"))
+    #expect(result.status == 3 && result.text.contains("rendered files"))
+  }
+
+  @Test(arguments: ["a = [", #"a = "{{ b }}""#, #"a = "unfilled0x""#])
+  func `a line that cannot be pasted is withheld`(line: String) {
+    var report = MigrationReport()
+    report.add(.needsLine, "a.hcl", "Add:", lines: [line])
+    #expect(report.exitStatus == 3 && !report.text.contains(line))
+  }
+
+  @Test func `the settings of Nomad 2 are known`() {
+    let accepted = """
+      http_disable_http2 = true
+      http_disable_websocket_origin_check = true
+      client {
+        default_ineligible = false
+        selinux { label_task_sockets = true }
+      }
+      """
+    let result = check([:], agent: Self.agent + accepted)
+    #expect(result.status == 0 && result.text.contains("selinux") && result.text.contains("origin_check"))
+    let refused = check([:], agent: Self.agent + "client { default_ineligible = true }")
+    #expect(refused.status == 2 && refused.text.contains("registers a new node as eligible"))
+  }
+
+  @Test func `a client may advertise no address for the ports of a server`() {
+    #expect(check([:], agent: "client { enabled = true }\nadvertise { rpc = \"0.0.0.0\" }").status == 0)
   }
 }
