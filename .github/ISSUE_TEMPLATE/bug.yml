@@ -29,11 +29,12 @@ body:
       description: Leave empty if there are none.
       placeholder: two servers with Nomad 1.1.2
   - type: textarea
-    id: quorum
+    id: archive
     attributes:
-      label: Output of `nomad operator quorum`
-      description: Works on any server, even without a leader. For a client, use `nomad agent-info`.
-      render: text
+      label: Archive of `nomad operator debug`
+      description: >-
+        Drop the file here. The command works even without a leader. The archive has no secrets, but it has the names
+        and addresses of your hosts and jobs, so look through it first.
   - type: textarea
     id: logs
     attributes:

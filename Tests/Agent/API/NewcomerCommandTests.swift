@@ -10,7 +10,7 @@ import Testing
     ("jbo status", 127, #"Unknown command "nomad jbo"; did you mean "nomad job"?"#),
     ("job stauts", 1, #"Unknown command "nomad job stauts"; did you mean "nomad job status"?"#),
     ("job list", 1, #"did you mean "nomad job status"?"#), ("frobnicate", 127, #"Unknown command "nomad frobnicate"."#),
-    ("operator debug", 1, #""nomad operator debug" is not available"#),
+    ("queue status", 1, #""nomad queue" is not available"#),
     ("volume snapshot", 1, #""nomad volume snapshot" is not available"#),
     ("status", 1, "Hint: No agent listens on 127.0.0.1:4646. Start one ('nomadd --dev'"),
     (

@@ -17,7 +17,7 @@ struct Dispatcher {
       + ObjectCommands.all + NodePoolCommands.all + VariableCommands.all + RootKeyCommands.all + VolumeCommands.all
       + ImageCommands.all + NetworkCommands.all
       + TLSCommands.all + InvitationCommands.all + LoginCommand.all + IngressCommands.all
-      + ClusterCommands.all + [RelayCommand.make()]
+      + ClusterCommands.all + [RelayCommand.make(), DebugCommand.make()]
       + TokenCommands.all + PolicyCommands.all + RoleCommands.all + AuthMethodCommands.all + BindingRuleCommands.all
   }
 
@@ -156,7 +156,7 @@ struct Dispatcher {
     "setup": "", "operator client-state": "",
     "operator utilization": "", "operator snapshot redact": "",
     "volume snapshot": "",
-    "operator debug": " See 'nomad operator quorum', 'nomad agent-info' and 'nomad monitor'.",
+    "queue": "", "operator snapshot filter": "", "operator raft migrate-backend": " nomadd has only one log store.",
     "operator raft info": " See 'nomad agent-info'.", "operator raft logs": "",
     "operator raft state": " See 'nomad operator snapshot state'.",
     "monitor export": " Read the agent's log_file, or run 'journalctl -u nomadd'.",

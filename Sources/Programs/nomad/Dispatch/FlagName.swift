@@ -59,6 +59,7 @@ enum FlagName: String, CustomStringConvertible {
   case domain
   case dryrun
   case dryRun = "dry-run"
+  case duration
   case e
   case earlyReturn = "early-return"
   case email
@@ -111,6 +112,7 @@ enum FlagName: String, CustomStringConvertible {
   case loginToken = "login-token"
   case logLevel = "log-level"
   case m
+  case maxNodes = "max-nodes"
   case maxPause = "max-pause"
   case maxRetry = "max-retry"
   case maxTokenTTL = "max-token-ttl"
@@ -130,6 +132,7 @@ enum FlagName: String, CustomStringConvertible {
   case new
   case noColor = "no-color"
   case node
+  case nodeClass = "node-class"
   case noDeadline = "no-deadline"
   case nodeID = "node-id"
   case nodeName = "node-name"

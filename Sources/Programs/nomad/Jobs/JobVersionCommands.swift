@@ -5,11 +5,12 @@ import HTTP
 enum JobVersionCommands {
   static var all: [Subcommand] {
     let name = Option(.name, .string, "<name>", "Tag name.")
+    let start = Subcommand(
+      words: ["job", "start"], synopsis: "Start a stopped job", usage: "[options] <job>",
+      help: "Starts the latest version of a stopped job.", options: [JobCommands.detach, JobCommands.verbose],
+      run: Self.start)
     return [
-      Subcommand(
-        words: ["job", "start"], synopsis: "Start a stopped job", usage: "[options] <job>",
-        help: "Starts the latest version of a stopped job.", options: [JobCommands.detach, JobCommands.verbose],
-        run: start),
+      start, start.alias("start"),
       Subcommand(
         words: ["job", "tag", "apply"], synopsis: "Save a job version by applying a tag to it",
         usage: "[options] -name <name> <job>", help: "Tags a job version. Tagged versions are retained.",
