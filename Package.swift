@@ -108,7 +108,7 @@ let package = Package(
     module("Model/History", ["Workload"]),
     module("Model/JobRules", ["JobSchema"]),
     module("Model/IngressRecords", ["JSON"]),
-    module("Model/Diagnostics", ["ACL", "CSI", "IngressRecords", "JobRules", "Workload"]),
+    module("Model/Diagnostics", ["ACL", "CSI", "History", "IngressRecords", "JobRules", "Workload"]),
 
     module("Protocols/Gossip", ["MessagePack", "Metrics"]),
     module("Protocols/Membership", ["Gossip", "Patterns"]),
@@ -234,6 +234,7 @@ let package = Package(
     tests("Agent/Configuration", ["Configuration"], excluding: ["CommandLines.txt"]),
 
     tests("Programs/Command", ["HTTP", "Policies", "nomad"], excluding: ["Corpus"]),
+    tests("Programs/Daemon", ["Daemon"]),
     tests("Programs/Ingress", ["Ingress"]),
     tests("Programs/Migration", ["Migration"]),
     tests("Programs/SetUp", ["SetUp"]),

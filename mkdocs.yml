@@ -63,6 +63,7 @@ nav:
       - docs/guide/clients.md
       - docs/guide/observe.md
       - docs/guide/logs.md
+      - docs/guide/history.md
       - docs/guide/recover.md
       - docs/guide/rebuild.md
       - docs/guide/upgrade.md

@@ -20,6 +20,7 @@ enum RouteTable {
     ("Volumes", APIRequest.volumeRoutes),
     ("Images", ImageRoutes.all),
     ("The overview", APIRequest.overviewRoutes + LogRoutes.all),
+    ("The timeline", APIRequest.timelineRoutes),
     ("The region", APIRequest.clusterRoutes),
     ("The agent", APIRequest.agentRoutes),
     ("Operating the servers", APIRequest.operatorRoutes),

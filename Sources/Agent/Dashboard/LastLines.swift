@@ -2,6 +2,7 @@ import ACL
 import API
 import Base
 import Diagnostics
+import History
 import Wire
 
 /// The last log lines of the tasks that have diagnostics, from standard error or, if that has none from the time of
@@ -42,8 +43,6 @@ struct LastLines {
   private let options: QueryOptions
 
   private static let diagnosticsMax = 20
-  private static let linesMax = 5
-  private static let lineLengthMax = 300
   private static let tail: Int64 = 4096
   private static let timeout = Interval.seconds(5)
   /// The minimum interval between two fetches for one diagnostic, however fast its task crashes.
@@ -105,13 +104,8 @@ struct LastLines {
     }
     defer { fetches[key] = fetch }
     let all = fetch.stream?.take(update) ?? []
-    let lines = all.suffix(100).filter { $0.time == 0 || $0.time / 1_000_000 >= fetch.since }.map {
-      Self.plain($0.text)
-    }
-    for line in lines where line.contains(where: { $0 != " " }) {
-      // Drop duplicates, because a restarting task prints the same lines each time.
-      fetch.lines = (fetch.lines.filter { $0 != line } + [line]).suffix(Self.linesMax)
-    }
+    let lines = all.suffix(100).filter { $0.time == 0 || $0.time / 1_000_000 >= fetch.since }.map(\.text)
+    fetch.lines = LastWords(fetch.lines + lines).lines
     guard let ending = fetch.stream?.ending else { return false }
     outbox.cancel(ticket)
     fetch.stream = nil
@@ -135,25 +129,6 @@ struct LastLines {
       outbox.cancel(fetches[key]?.stream?.ticket)
       fetches[key]?.stream = nil
     }
-  }
-
-  /// Strips colours and other control characters from a line, and truncates it to `lineLengthMax` characters.
-  static func plain(_ line: String) -> String {
-    var text = String.UnicodeScalarView()
-    var rest = line.unicodeScalars.prefix(1000)
-    while let scalar = rest.popFirst() {
-      if scalar == "\u{1B}", rest.first == "[" {
-        // A CSI sequence, such as a colour, which ends with the first character from 0x40 up.
-        rest = rest.dropFirst().drop { $0.value < 0x40 }.dropFirst()
-      } else if scalar == "\u{1B}", rest.first == "]" {
-        // An OSC sequence (a window title or a hyperlink), which ends with BEL or with ESC and a backslash.
-        rest = rest.drop { $0 != "\u{7}" && $0 != "\u{1B}" }
-        if rest.starts(with: "\u{1B}\\".unicodeScalars) { rest = rest.dropFirst(2) }
-      } else if scalar == "\t" || (scalar.properties.generalCategory != .control && !scalar.properties.isBidiControl) {
-        text.append(scalar == "\t" ? " " : scalar)
-      }
-    }
-    return text.count > lineLengthMax ? String(text.prefix(lineLengthMax)) + "…" : String(text)
   }
 }
 

@@ -66,8 +66,7 @@ struct NomadLists: Sendable {
     for deployment in try list(.deploymentList, .deployments) as [Deployment] { scan.add(deployment) }
     for evaluation in try list(.evalList, .evaluations) as [Evaluation] { scan.add(evaluation) }
     for allocation in allocations { scan.add(allocation) }
-    let byID = Dictionary(allocations.map { ($0.id, $0) }) { first, _ in first }
-    var overview = scan.finish(try cluster(of: region), withNodes: seesNodes) { byID[$0] }
+    var overview = scan.finish(try cluster(of: region), withNodes: seesNodes)
     for method in [RPCMethod.nodeList, .jobList, .deploymentList, .evalList, .allocationList] {
       guard let reply = replies[method] else { continue }
       overview.index = max(overview.index, try QueryMeta(decoding: reply.bytes).index)

@@ -43,6 +43,9 @@ static const struct page_file files[] = {
   {"pages/allocation.js", (const unsigned char[]){
 #embed "Files/pages/allocation.js" suffix(,)
   0}},
+  {"pages/history.js", (const unsigned char[]){
+#embed "Files/pages/history.js" suffix(,)
+  0}},
   {"pages/https.js", (const unsigned char[]){
 #embed "Files/pages/https.js" suffix(,)
   0}},

@@ -58,6 +58,8 @@ extension RPCMethod {
       .management
     case .namespaceListNamespaces, .searchPrefixSearch, .searchFuzzySearch, .eventStream, .hostVolumeList: .filtered
     case .nomaddOverview: .filtered
+    case .nomaddTimeline: .filtered
+    case .nomaddShareTimeline: .server
     // Taking a backup can delete the oldest one, so the right to save snapshots is not enough.
     case .nomaddBackup, .nomaddConfigureBackups: .management
     case .nomaddBackupStatus: .server

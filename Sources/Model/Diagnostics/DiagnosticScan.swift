@@ -50,7 +50,7 @@ public struct DiagnosticScan {
     expiries += Expiry.all(in: text).map { (machine, $0) }
   }
 
-  /// `list-jobs` shows the job's row, and `read-job` also its diagnostics, services and activity.
+  /// `list-jobs` shows the job's row, and `read-job` also its diagnostics and services.
   public mutating func add(_ job: JobOutline) {
     scanCost += Self.rowCost
     if rights.allows(anyOf: [.listJobs, .readJob], in: job.key.namespace) {
@@ -122,10 +122,10 @@ public struct DiagnosticScan {
   /// Adds a volume claim, unless its job was left out of the scan.
   public mutating func add(_ claim: VolumeClaim) { jobs[claim.job]?.claims.append(claim) }
 
-  /// Builds the overview, except for `index`, `asOf` and `grants`. `allocation` looks up an added allocation. Pass
+  /// Builds the overview, except for `index`, `asOf` and `grants`. Pass
   /// `withNodes: false` if the nodes could not be listed, so that their absence is not reported.
   public func finish(
-    _ cluster: Overview.Cluster, withNodes: Bool = true, allocation: @escaping (AllocationID) -> Allocation?
+    _ cluster: Overview.Cluster, withNodes: Bool = true
   ) -> Overview {
     let (all, topLevel) = linkChildren()
     let directory = NodeDirectory(nodes, positions: nodePositions)
@@ -162,8 +162,7 @@ public struct DiagnosticScan {
     if max(topLevel.count, nodes.count) > Overview.rowsMax {
       overview.limits = "Only the first \(Overview.rowsMax) jobs and nodes are listed; the diagnostics cover all."
     }
-    overview.activity = RecentActivity(allocation: allocation)
-      .entries(jobs: all.filter(isReadable), nodes: nodes)
+    overview.changedAt = all.map { $0.changedAt.unixMilliseconds }.max() ?? 0
     overview.set(cluster)
     return overview
   }

@@ -98,6 +98,8 @@ final class JobObservations {
   /// The allocations that changed last, newest first.
   private(set) var recentAllocations: [Allocation] = []
 
+  var changedAt: WallTime { max(job.submitTime, recentAllocations.first?.modifyTime ?? job.submitTime) }
+
   private static let startGracePeriod = Interval.seconds(30)
   private static let placementGracePeriod = Interval.seconds(5)
   private static let recentMax = 4
@@ -423,8 +425,7 @@ final class JobObservations {
     guard job.type == .system, !isLive, job.details?.job.groups.contains(where: { $0.count > 0 }) == true else {
       return nil
     }
-    let since = max(job.submitTime, recentAllocations.first?.modifyTime ?? job.submitTime)
-    return now - since > Self.placementGracePeriod ? since : nil
+    return now - changedAt > Self.placementGracePeriod ? changedAt : nil
   }
 
   /// Whether the job is complete and an allocation has finished. The state is also `complete` if none ever ran.

@@ -48,8 +48,8 @@ public struct Overview: Record, Hashable, Sendable {
   public var jobs: [JobRow] = []
   /// By name.
   public var nodes: [NodeRow] = []
-  /// The newest first.
-  public var activity: [Activity] = []
+  /// When a job or an allocation last changed. This is not sent.
+  public internal(set) var changedAt: Int64 = 0
   /// How many records were read to build the overview. Callers that poll derive their interval from this.
   public var scanCost = 0
   /// The server lacks records that only Nomad's servers hold, so the caller has to scan their lists.
@@ -57,7 +57,6 @@ public struct Overview: Record, Hashable, Sendable {
 
   static let diagnosticsMax = 100
   static let rowsMax = 5000
-  static let activityMax = 30
 
   public init() {}
 
@@ -77,7 +76,6 @@ public struct Overview: Record, Hashable, Sendable {
     field("Notes", &notes, .omitEmpty)
     field("Jobs", &jobs)
     field("Nodes", &nodes)
-    field("Activity", &activity)
     field("Effort", &scanCost, .hidden)
     field("IsForeign", &needsNomadLists, .hidden)
   }
@@ -291,38 +289,6 @@ extension Overview {
       field.derived("Free", total.subtracting(reserved))
       field("Used", &used)
       field("Index", &index)
-    }
-  }
-
-  /// Something that happened. Subject and text make a sentence: `web[1]` `moved from pi2 to pi1: drain`.
-  public struct Activity: Record, Hashable, Sendable {
-    /// In Unix milliseconds.
-    public var at: Int64 = 0
-    /// Nil for a routine event.
-    public var severity: Diagnostic.Severity?
-    /// The two halves of the sentence.
-    public var subject = "", text = ""
-    /// The objects that the event is about; each is empty if it does not apply.
-    public var namespace = "", jobID = "", allocationID = "", nodeID = ""
-
-    public init() {}
-
-    init(_ subject: String, _ text: String, at time: WallTime, _ severity: Diagnostic.Severity? = nil) {
-      self.subject = subject
-      self.text = text
-      at = time.unixMilliseconds
-      self.severity = severity
-    }
-
-    public mutating func declare(_ field: inout Fields) {
-      field("At", &at)
-      field("Severity", &severity)
-      field("Subject", &subject)
-      field("Text", &text)
-      field("Namespace", &namespace)
-      field("JobID", &jobID)
-      field("AllocationID", &allocationID)
-      field("NodeID", &nodeID)
     }
   }
 }

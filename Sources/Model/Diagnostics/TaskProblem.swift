@@ -96,6 +96,21 @@ final class TaskProblem {
     }.max { $0.lastAt < $1.lastAt }
   }
 
+  /// Every failure among the events that the client has kept, with the end of the task's run before it.
+  static func allFailures(in allocation: Allocation) -> [(problem: TaskProblem, formerExit: WallTime?)] {
+    var found: [(problem: TaskProblem, formerExit: WallTime?)] = []
+    for (name, state) in allocation.taskStates() where state.hasFailed || state.restarts > 0 {
+      // A node can report any names.
+      guard allocation.group?.tasks.contains(where: { $0.name == name }) == true else { continue }
+      let events = state.decodedEvents()
+      for failure in failures(in: events, hasFailed: state.hasFailed) {
+        let formerExit = events[..<failure.position].last { $0.type == TaskEventType.terminated }?.time
+        found.append((TaskProblem(allocation, name, failure.problem, .failed, at: failure.time), formerExit))
+      }
+    }
+    return found
+  }
+
   /// An OOM kill within `longestProbation`, even if the task has recovered.
   static func recentMemoryKill(in allocation: Allocation, at now: ScanClock) -> TaskProblem? {
     guard now - allocation.modifyTime <= longestProbation, let taskProblem = last(in: allocation),

@@ -245,6 +245,9 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   case nomaddOverview = "Nomadd.Overview"
   /// A nomadd extension: a page of a search in a job's present and past logs.
   case nomaddSearchLogs = "Nomadd.SearchLogs"
+  /// A nomadd extension: what has happened in the region, and the exchange of that between servers.
+  case nomaddTimeline = "Nomadd.Timeline"
+  case nomaddShareTimeline = "Nomadd.ShareTimeline"
   /// A nomadd extension: an operator requests a backup, and servers exchange their backup status.
   case nomaddBackup = "Nomadd.Backup"
   case nomaddBackupStatus = "Nomadd.BackupStatus"

@@ -52,7 +52,9 @@ extension AgentShell {
       runner.nodeCredentials = configuration.nodeCredentials
       runner.serveAPI = { [unowned self] task, socket in serveAPI(to: task, at: socket) }
       runner.unclaimed = agent.client?.unclaimedAllocations ?? []
-      files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
+      let files = AllocationFiles(on: loop, settings: settings, runner: runner, receiver: self)
+      self.files = files
+      handlers.serve(.lastWords, with: files.lastWords)
       let home = (storage.keepsTasks ? configuration.dataDirectory : nil) ?? storage.taskDirectory
       let directory = configuration.volumesDirectory ?? home + "/host_volumes"
       let workers = VolumeWorkers(directory: directory, settings, runner: runner, on: loop) { [unowned self] in

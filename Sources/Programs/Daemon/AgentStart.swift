@@ -318,6 +318,7 @@ struct AgentStart {
     }
     var settings = serverConfiguration(id: id, resolved, restored)
     settings.region.keyring = keys.keyring
+    settings.timelineStore = TimelineFile(directory: storage.directory)
     if opened.isRejoining { settings.region.hasFormed = true }
     guard settings.region.tagsFit else {
       throw StartFailure(

@@ -32,7 +32,7 @@ enum OtherCommands {
           Option(.serverID, .string, "<server>", "Server to read logs from: name, ID or leader."),
           Option(.json, help: "Print log lines as JSON."),
         ], run: monitor),
-      StatusCommand.make(),
+      StatusCommand.make(), TimelineCommand.makeForCluster(),
       Subcommand(
         words: ["system", "gc"], synopsis: "Run the system garbage collection process", usage: "[options]",
         help: "Runs garbage collection now, ignoring the GC thresholds.", run: collectGarbage),

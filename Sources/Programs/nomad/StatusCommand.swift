@@ -20,6 +20,7 @@ enum StatusCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     guard let client = call.client() else { return 1 }
     guard let id = call.arguments.last else {
+      defer { TimelineCommand.printHint(call) }
       // Without a leader, skip the job list, whose request would only wait and fail.
       if !call.wantsJSONOrTemplate, !DiagnosticReport.print(client, call) { return 1 }
       return JobStatusCommand.list(client, call)

@@ -114,10 +114,11 @@ enum WebUI {
 }
 
 extension Invocation {
+  var showsHints: Bool { !["0", "f", "false"].contains(environment("NOMAD_CLI_SHOW_HINTS")?.lowercased() ?? "") }
+
   /// Prints a link to the matching UI page, if the agent has the UI and CLI hints enabled.
   func printUILink(_ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false) {
-    if ["0", "f", "false"].contains(environment("NOMAD_CLI_SHOW_HINTS")?.lowercased() ?? "") { return }
-    guard !client.address.isSocket, client.tunnel == nil else { return }
+    guard showsHints, !client.address.isSocket, client.tunnel == nil else { return }
     var agent = client
     agent.namespace = ""
     // The command already succeeded, so a failed request only drops the hint.

@@ -1,6 +1,7 @@
 import ACL
 import Base
 import Crypto
+import History
 import JobRules
 import RPC
 import Region
@@ -43,6 +44,8 @@ public struct ServerConfiguration: Sendable {
   public var alerts = AlertSettings()
   /// Delivers the notifications. Nil: this server sends none.
   public var alertReceiver: (any AlertReceiver)?
+  /// Keeps the timeline. Nil: this server records none.
+  public var timelineStore: (any TimelineStore)?
   /// How often servers compare their states, if anything has changed.
   public var stateCheckInterval = Interval.minutes(5)
 

@@ -37,6 +37,7 @@ public struct ServerMachine {
   var backups = BackupService()
   var pings = NodePingService()
   var alerts = AlertService()
+  var timeline = TimelineService()
   var catalogFeed = CatalogFeed()
   var separation = SeparationService()
   /// Health findings that are cached from one metrics scrape to the next.

@@ -22,6 +22,10 @@ extension StateStore {
       guard former?.contains(stored.secretID) == true else { throw .secretMismatchOnRegistration }
       request.event = Encoded(NodeEvent("Node secret replaced", at: now))
     }
+    let boots = [stored, node].compactMap { $0?.attribute(NodeIDTaken.bootAttribute) }
+    if boots.count == 2, boots[0] != boots[1], request.event.isEmptyValue {
+      request.event = Encoded(NodeEvent(NodeEvent.rebooted, at: now))
+    }
     if node.status.isEmpty { node.status = Node.initializing }
     // A restarted agent stays ready, since its tasks kept running. A node that was down must report that it is back.
     if node.status == Node.initializing, stored?.status == Node.ready { node.status = Node.ready }

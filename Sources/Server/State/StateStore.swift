@@ -245,6 +245,7 @@ public struct StateStore: Hashable, Sendable {
       for topic in topics { watches.wake(topic) }
       watches.recordChanges(records)
       watches.recordChanges(catalog)
+      watches.recordPurges(in: events)
     }
   }
 }

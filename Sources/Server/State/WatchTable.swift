@@ -51,6 +51,9 @@ public struct WatchTable: Sendable {
   /// Whether anybody has ever watched `.catalogFeed`. From then on, changes are kept for `takeCatalogChanges`.
   public private(set) var isCatalogFollowed = false
   private var catalogChanges: [CatalogChange] = []
+  /// Nil until the first `takeTimelineChanges`.
+  private var timelineChanges: [RecordChange]?
+  private var purged: [Job] = []
   /// The recent events, for subscribers of the event stream.
   public var eventBuffer = EventBuffer()
 
@@ -88,7 +91,26 @@ public struct WatchTable: Sendable {
   /// Starts or stops tracking changes.
   public mutating func trackChanges(_ isWanted: Bool) { changes = isWanted ? [] : nil }
 
-  mutating func recordChanges(_ records: [RecordChange]) { changes?.append(contentsOf: records) }
+  mutating func recordChanges(_ records: [RecordChange]) {
+    changes?.append(contentsOf: records)
+    timelineChanges?.append(contentsOf: records)
+  }
+
+  mutating func recordPurges(in events: [StateEvent]) {
+    guard timelineChanges != nil else { return }
+    for case .job(let job, true) in events { purged.append(job) }
+  }
+
+  /// Whether `takeTimelineChanges` would return anything.
+  public var hasTimelineChanges: Bool { timelineChanges?.isEmpty == false || !purged.isEmpty }
+
+  /// Removes and returns the changes and the purged jobs since the last call. The first call begins to track them.
+  public mutating func takeTimelineChanges() -> (records: [RecordChange], purged: [Job]) {
+    (exchange(&timelineChanges, with: []) ?? [], exchange(&purged, with: []))
+  }
+
+  /// Drops the purged jobs that `takeTimelineChanges` has not returned yet.
+  public mutating func forgetPurges() { purged = [] }
 
   /// Removes and returns the changes since the last call. Always empty unless they are tracked, as on the leader.
   public mutating func takeChanges() -> [RecordChange] {

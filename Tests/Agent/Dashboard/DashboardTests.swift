@@ -2,6 +2,7 @@ import API
 import Base
 import Diagnostics
 import HTTP
+import History
 import JSON
 import Testing
 import Wire
@@ -204,8 +205,8 @@ private struct Stage {
     let lines =
       stream.take(.bytes(Array(bytes[..<5]))) + stream.take(.bytes(Array(bytes[5...]))) + stream.take(.end(nil))
     #expect(lines.map(\.text) == ["one", "two", long, "y"])
-    #expect(LastLines.plain("\u{1B}[1;31mfatal\u{1B}[0m:\tno\u{7}") == "fatal: no")
-    #expect(LastLines.plain("\u{1B}]0;title\u{7}see \u{1B}]8;;http://x\u{1B}\\this\u{202E}") == "see this")
+    #expect(LastWords.plain("\u{1B}[1;31mfatal\u{1B}[0m:\tno\u{7}") == "fatal: no")
+    #expect(LastWords.plain("\u{1B}]0;title\u{7}see \u{1B}]8;;http://x\u{1B}\\this\u{202E}") == "see this")
   }
 
   @Test func `many small chunks arrive at once, and the last is incomplete`() {

@@ -33,6 +33,7 @@ def for_servers(place):
         ("Eval.Reap", {"Allocs": [allocation]}), ("Plan.Submit", {"Plan": {}}),
         ("ClientHostVolume.Delete", {"NodeID": node, "ID": "v"}), ("ClientCSI.NodeDetachVolume", {"NodeID": node}),
         ("Nomadd.Bootstrap", {}), ("Nomadd.CheckState", {}), ("Nomadd.BackupStatus", {}),
+        ("Nomadd.ShareTimeline", {}),
     ]
 
 

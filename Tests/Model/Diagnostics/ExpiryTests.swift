@@ -11,7 +11,7 @@ import Testing
   private func diagnostics(_ announced: [(String, String)], rights: Rights = .management) -> [Diagnostic] {
     var scan = DiagnosticScan(rights: rights, at: now)
     for (machine, text) in announced { scan.add(expiries: text, of: machine) }
-    return scan.finish(Overview.Cluster(), withNodes: false) { _ in nil }.diagnostics
+    return scan.finish(Overview.Cluster(), withNodes: false).diagnostics
   }
 
   @Test func `the warning begins weeks before the end, and not for a credential that a program replaces hourly`() {

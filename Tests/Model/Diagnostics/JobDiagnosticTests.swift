@@ -285,29 +285,17 @@ import Workload
     #expect(scene.diagnostic.commands.first == "nomad deployment resume d0000000")
   }
 
-  @Test mutating func `activity tells where an instance went and why`() throws {
-    scene.allocation(.lost, [.started(50)])
-    let lost = scene.allocations[0].id
-    try scene.node("pi2")
-    scene.allocation(.running, [.started(5)]) { $0.previousAllocation = lost }
-    #expect(
-      scene.overview().activity.map { "\($0.subject) \($0.text)" } == [
-        "api[0] moved from pi1 to pi2: its node went down", "api[0] was lost with pi1", "api[0] was placed on pi1",
-        "api was submitted",
-      ])
-  }
-
   @Test mutating func `a token sees only what it may`() {
     scene.allocation(.failed, [.started(9), .exited(8, 2)])
     func seen(_ namespace: String, _ capability: NamespaceCapability) -> [Int] {
       var rules = PolicyRules()
       rules.namespaces = [.init(namespace, [capability])]
       let overview = scene.overview(for: Rights(merging: [rules]))
-      return [overview.jobs.count, overview.diagnostics.count, min(1, overview.activity.count), overview.nodes.count]
+      return [overview.jobs.count, overview.diagnostics.count, overview.nodes.count]
     }
-    #expect(seen("default", .readJob) == [1, 1, 1, 0])
-    #expect(seen("default", .listJobs) == [1, 0, 0, 0])
-    #expect(seen("other", .readJob) == [0, 0, 0, 0])
+    #expect(seen("default", .readJob) == [1, 1, 0])
+    #expect(seen("default", .listJobs) == [1, 0, 0])
+    #expect(seen("other", .readJob) == [0, 0, 0])
   }
 
   @Test mutating func `the verdicts are bounded, and the worst come first`() throws {

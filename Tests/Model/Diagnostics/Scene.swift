@@ -104,7 +104,7 @@ struct Scene {
   }
 
   func overview(for rights: Rights = .management) -> Overview {
-    scan(for: rights).finish(cluster) { id in allocations.first { $0.id == id } }
+    scan(for: rights).finish(cluster)
   }
 
   var healthReport: HealthReport { scan(for: .management).healthReport(cluster, backups: []) }

@@ -21,7 +21,8 @@ function fetchModule(name) {
 
 /** Prefetches all page modules, so that pages open at once, even if the agent becomes unreachable. */
 export const fetchPages = () =>
-  ['job', 'allocation', 'node', 'servers', 'run', 'https', 'services', 'variables', 'volumes'].forEach(fetchModule);
+  ['job', 'allocation', 'node', 'servers', 'run', 'https', 'services', 'variables', 'volumes', 'history']
+    .forEach(fetchModule);
 
 const page = (module, view = module) => (...names) => {
   fetchModule(module);
@@ -64,6 +65,7 @@ const ROUTES = [
   ['topology', nodes],
   ['clients/:/*', page('node')],
   ['servers/*', page('servers')],
+  ['history', page('history')],
   ['https', page('https')],
   ['public', page('services', 'publicPage')],
   ['services', page('services')],

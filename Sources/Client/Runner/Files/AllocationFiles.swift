@@ -18,8 +18,8 @@ public protocol FileReceiver: AnyObject {
 /// Serves allocation files, logs, resource usage, disk snapshots and `alloc exec` sessions. Files are read on the
 /// loop's thread pool, one chunk at a time, and only as fast as the readers consume them.
 public final class AllocationFiles {
-  private let loop: Loop
-  private let allocations: String
+  let loop: Loop
+  let allocations: String
   private let runner: TaskRunner
   /// The speed of one core.
   private let megahertz: Int64

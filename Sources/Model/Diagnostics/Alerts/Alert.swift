@@ -84,7 +84,7 @@ public struct Alert: Hashable, Sendable {
 extension String {
   /// Jobs and nodes supply part of an alert's text. With a control character they could forge a line, control the
   /// receiver's terminal, or end the environment variable that a command gets.
-  fileprivate var withoutControls: String {
+  var withoutControls: String {
     String(UnicodeScalarView(unicodeScalars.map { $0.isControl ? " " : $0 }))
   }
 

@@ -42,6 +42,8 @@ public struct NodeEvent: Record, Hashable, Sendable {
   public static let registered = "Node registered"
   /// The message for a known node that registers again.
   public static let reregistered = "Node re-registered"
+  /// The message for a node that registers with another boot ID than before. nomadd only.
+  public static let rebooted = "Node rebooted"
   /// The message for a node whose heartbeat did not come in time.
   public static let heartbeatMissed = "Node heartbeat missed"
   /// The message for a ready node that answers none of the leader's pings. nomadd only.

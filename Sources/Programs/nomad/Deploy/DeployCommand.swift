@@ -1,6 +1,7 @@
 import Base
 import Flags
 import HTTP
+import History
 import Ingress
 import IngressRecords
 import Workload
@@ -225,7 +226,7 @@ struct DeployCommand {
 
 extension SubmissionView {
   /// The commit is a comment among a version's variables, where it changes no task and follows a revert.
-  fileprivate static let commitPrefix = "# commit "
+  fileprivate static let commitPrefix = TimelineEntry.commitPrefix
 
   var commit: String? {
     guard variables.hasPrefix(Self.commitPrefix) else { return nil }

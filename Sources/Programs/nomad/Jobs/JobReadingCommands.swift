@@ -172,6 +172,7 @@ enum JobHistoryCommand {
       }
       if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(shown.json) }
       call.console.print(texts.joined(separator: "\n\n"))
+      TimelineCommand.printHint(job: match.id, in: match.client.namespace, call)
       return 0
     }
   }

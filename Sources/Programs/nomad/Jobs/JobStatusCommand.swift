@@ -21,11 +21,16 @@ enum JobStatusCommand {
     }
     guard let client = call.client() else { return 1 }
     guard let argument = call.arguments.first else { return list(client, call) }
-    guard let match = JobLookup.find(argument, client, call) else { return 1 }
+    guard let match = JobLookup.find(argument, client, call) else {
+      // The job may have been stopped and collected.
+      TimelineCommand.printHint(job: argument, in: client.namespace, call)
+      return 1
+    }
     return call.attempt("Error querying job") {
       let job = try match.client.get(match.path, as: JobView.self)
       if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(.array([try report(match, call)])) }
       let code = try JobStatusReport(job: job, match: match, call: call).print()
+      TimelineCommand.printHint(job: match.id, in: match.client.namespace, call)
       call.printUILink(
         "View job details and metrics", page: WebUI.page(ofJob: match.id, in: match.client.namespace), client)
       return code

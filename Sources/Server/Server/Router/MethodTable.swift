@@ -28,6 +28,10 @@ extension RPCMethod {
     case .nomaddUseJoinToken: .leader(needsRootKey: true, JoinService.record)
     case .nomaddOverview:
       .anyReplica(ReadRow(traits: [.isDiagnostic, .ignoresTokenWithoutState], prepare: OverviewReads.overview))
+    case .nomaddTimeline:
+      .agent { server, request, effects in try server.timeline.read(request, &server.core, &effects) }
+    case .nomaddShareTimeline:
+      .everyServer { server, request, effects in try server.timeline.exchange(request, &server.core, &effects) }
     case .agentHost: .agent { server, request, effects in try server.describeHost(request, &effects) }
     case .agentMonitor:
       .stream(.pieces) { streams, request, core, effects in streams.monitor(request, &core, &effects) }

@@ -28,7 +28,7 @@ enum OverviewReads {
       [cluster, raftCluster = core.region.raft.cluster] in
       var overview = scan(query, cluster, raftCluster: raftCluster, expiring: servers)
       if lacksState, query.caller.identity != .unchecked { overview.grants.identity = "unknown" }
-      if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.activity.first?.at ?? 0 }
+      if cluster.state != .ready { overview.asOf = lastContact?.unixMilliseconds ?? overview.changedAt }
       overview.add(backups)
       return EncodedFields(reply: .overview, overview)
     }
@@ -58,7 +58,7 @@ enum OverviewReads {
     if !needsNomadLists, !grants.node.isEmpty || rights.allows(anyOf: [.listJobs, .readJob], in: "*") {
       scan.addRecords(of: state, zones: query.configuration.timeZones, at: query.now)
     }
-    var overview = scan.finish(grants.showsServers ? cluster : cluster.redacted, allocation: state.allocation)
+    var overview = scan.finish(grants.showsServers ? cluster : cluster.redacted)
     overview.add(VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: rights, at: query.now))
     overview.add(diagnostics: CSIReads.diagnostics(in: state, rights: rights, at: query.now))
     overview.add(diagnostics: OwnTables.diagnostics(in: state, rights: rights))

@@ -97,6 +97,9 @@ extension ServerMachine {
     visit(
       { $0.alerts.deadline($0.core) },
       { server, event, effects in server.alerts.handle(event, &server.core, &effects) })
+    visit(
+      { $0.timeline.deadline($0.core) },
+      { server, event, effects in server.timeline.handle(event, &server.core, &effects) })
   }
 
   mutating func notifyServices(_ event: ServiceEvent, _ effects: inout Effects) {

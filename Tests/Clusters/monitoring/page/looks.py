@@ -32,6 +32,7 @@ def pages(cluster):
         ("node", f"clients/{cluster.node_id('atlas')}", "raw_exec"), ("servers", "servers", "server3"),
         ("services", "services", "public"), ("service", "services/web@default", "atlas"),
         ("variables", "variables", "nomad/jobs/web"), ("variable", "variables/var/nomad/jobs/web@default", "DB_USER"),
+        ("timeline", "history", "QUEUE_URL"), ("job-timeline", "jobs/worker@default/history", "exited with code 3"),
         ("https", "https", "nomad ingress init"),
         ("volumes", "storage", "volume status"), ("access", "settings/tokens", "no ACLs"),
     ]

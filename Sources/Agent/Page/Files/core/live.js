@@ -58,8 +58,8 @@ function apply({Type, Overview: next, GoneJobs = [], GoneNodes = []}) {
   next.Nodes = merged(nodes, next.Nodes, GoneNodes, base.Nodes, (a, b) => byName(a.Name, b.Name));
   // A restarted agent has no state until there is a leader, so keep showing the previous overview.
   if (next.Cluster.State !== 'ready' && !next.Index && previous?.Index) {
-    const {Index, Jobs, Nodes, Activity, Totals, Rights} = previous;
-    Object.assign(next, {Index, Jobs, Nodes, Activity, Totals, Rights, isRemembered: true});
+    const {Index, Jobs, Nodes, Totals, Rights} = previous;
+    Object.assign(next, {Index, Jobs, Nodes, Totals, Rights, isRemembered: true});
     next.AsOf = previous.AsOf || state.confirmedAt;
   }
   if (state.connection !== 'live' || next.Cluster.State !== previous.Cluster.State) state.epoch++;

@@ -16,7 +16,7 @@ import {instanceSection} from '../parts/instances.js';
 import {logView, pastLogs} from '../parts/logs.js';
 import {jobStatus, publicLinks} from '../parts/rows.js';
 import {isPinned, togglePin} from '../parts/scope.js';
-import {jobTimeline} from '../parts/timeline.js';
+import {jobTimeline, shortCommit} from '../parts/timeline.js';
 import {trafficSection} from '../parts/traffic.js';
 import {verdictList} from '../parts/verdicts.js';
 import {anchor, button, code, command, download, empty, facts, filterChoice, guarded, heading, linkButton, loaded,
@@ -174,6 +174,12 @@ function past(job) {
 const author = version => version.SubmittedBy === 'Bootstrap Token' ? 'Management token'
   : version.SubmittedBy || (version.NomadTokenID ? `token ${short(version.NomadTokenID)}` : '');
 
+/** The commit that `nomad deploy` has recorded as a comment among a version's variables. */
+function commit(job, {Version}) {
+  const key = within(job, path`job/${job.ID}/submission`, {version: Version});
+  return load(key, '', () => actions.submission(job, Version)).data?.Variables?.match(/^# commit (.+)/)?.[1];
+}
+
 /** The fields to ignore when checking whether a version is a revert to an earlier one. */
 const BOOKKEEPING = [
   'Version', 'Stable', 'Status', 'StatusDescription', 'SubmitTime', 'SubmittedBy', 'NomadTokenID', 'VersionTag',
@@ -195,6 +201,7 @@ const isTelling = text => !/^Deployment (is (running|paused)|completed successfu
 /** A job version with its deployment's outcome. `earlier` are the versions before it, the newest first. */
 function release(job, version, deployment, earlier, diff) {
   const {Version, Stop, Stable, VersionTag} = version;
+  const source = commit(job, version);
   const images = new Set(version.TaskGroups.flatMap(group => group.Tasks.map(task => task.Config?.image)));
   // Stopping and starting a job also repeats an earlier version, but is not a revert.
   const same = !Stop && !earlier[0]?.Stop && earlier.find(each => content(each) === content(version));
@@ -205,6 +212,7 @@ function release(job, version, deployment, earlier, diff) {
       isRestart(version) && tag('restart'),
       Stop && tag('stopped'), same && tag(`back to v${same.Version}`), VersionTag && tag(VersionTag.Name),
       quiet(when(version.SubmitTime)), author(version) !== '' && quiet(`by ${author(version)}`),
+      source && quiet('commit ', h('code', {title: source}, shortCommit(source))),
       h('.actions', Version !== job.Version && actionButton(actions.revertJob(job, Version)))),
     h('p.summary', [...images].map(image => image && h('code', String(image))),
       deployment && isTelling(deployment.StatusDescription) && quiet(deployment.StatusDescription)),

@@ -3,12 +3,14 @@ import {every, load} from '../core/api.js';
 import {h} from '../core/dom.js';
 import {byName, megahertz, short} from '../core/format.js';
 import {nodeRow} from '../core/live.js';
+import {period, periodPicker} from '../core/period.js';
 import {link, path, withQuery} from '../core/router.js';
 import {state} from '../core/store.js';
 import * as actions from '../parts/actions.js';
 import {actionButton} from '../parts/dialog.js';
 import {instanceSection} from '../parts/instances.js';
 import {RESOURCES, cpuFormat, nodeStatus} from '../parts/rows.js';
+import {timelineSection} from '../parts/timeline.js';
 import {verdictList} from '../parts/verdicts.js';
 import {command, empty, heading, loaded, section, status, table, when} from '../parts/widgets.js';
 
@@ -59,13 +61,15 @@ function details(node) {
         {title: 'State', cell: ([, {Healthy, Detected}]) =>
           Healthy ? status('good', 'Healthy') : Detected ? status('bad', 'Unhealthy') : status('idle', 'Absent')},
         {title: 'Why', class: 'text', cell: ([, driver]) => !driver.Healthy && driver.HealthDescription},
-      ], {key: ([name]) => name})),
-      section('Events', null, h('ol.card.timeline',
-        [...node.Events ?? []].reverse().map(event => h('li', h('p', event.Message), when(event.Timestamp)))))),
+      ], {key: ([name]) => name}))),
     section('Attributes', null, table('Attributes', attributes, [
       {title: 'Name', cell: ([name]) => h('code', name)}, {title: 'Value', class: 'text', cell: ([, value]) => value},
     ], {key: ([name]) => name, size: 10})));
 }
+
+/** The last few events, for servers that keep no timeline. */
+const events = node => h('ol.card.timeline',
+  [...node?.Events ?? []].reverse().map(event => h('li', h('p', event.Message), when(event.Timestamp))));
 
 function buttons(row) {
   if (row.Status === 'down') return actionButton(actions.purgeNode(row));
@@ -93,6 +97,8 @@ export function node(id) {
       member: 'NodeID', value: row.ID, namespace: '*', stamp: row.Index, count: row.Allocations,
       path: path`node/${row.ID}/allocations`,
     }),
+    periodPicker(),
+    timelineSection({node_id: row.ID}, period(), [['timeline', `-node=${short(row.ID)}`]], events(whole.data)),
     loaded(whole, details),
     command(actions.nomad({}, 'node status', short(row.ID))),
   ];

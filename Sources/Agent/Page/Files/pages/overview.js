@@ -1,7 +1,7 @@
 // The overview page and the job and node lists. All three use only the data from the overview's socket.
 import {h} from '../core/dom.js';
 import {capital, cores, number, plural, sum} from '../core/format.js';
-import {allocationLink, jobLink, link, nodeLink, parameter} from '../core/router.js';
+import {link, parameter} from '../core/router.js';
 import {capability, has, isLimited, lack, visible} from '../core/session.js';
 import {state} from '../core/store.js';
 import {startJobs, stopJobs, toPlan} from '../parts/actions.js';
@@ -10,9 +10,10 @@ import {actionButton} from '../parts/dialog.js';
 import {icon} from '../parts/icons.js';
 import {RESOURCES, jobKind, jobState, jobTable, legend, meter, nodeTable, urgency} from '../parts/rows.js';
 import {inNamespace, isQuietJob, namespaceMenu, pinnedFirst, usersFirst} from '../parts/scope.js';
-import {TONES, verdictList} from '../parts/verdicts.js';
+import {activity} from '../parts/timeline.js';
+import {verdictList} from '../parts/verdicts.js';
 import {anchor, empty, filterChoice, filterField, filtered, guarded, heading, hidden, linkButton, notice, section,
-  spoken, tag, when} from '../parts/widgets.js';
+  tag, when} from '../parts/widgets.js';
 
 const runButton = () =>
   guarded(lack(toPlan({Namespace: '*'})), {class: 'primary', href: link('jobs/run')}, icon('plus'), 'Run a job');
@@ -35,20 +36,12 @@ const readiness = ({Cluster, Totals}) => Cluster.State === 'ready'
   ? `${number(Totals.ReadyNodes)} of ${plural(Totals.Nodes, 'node')} ready`
   : Totals.Nodes > 0 && `${plural(Totals.Nodes, 'node')}, state unknown`;
 
-function activity({At, Severity, Subject, Text, Namespace, JobID, AllocationID, NodeID}) {
-  const place = AllocationID ? allocationLink(AllocationID)
-    : JobID ? jobLink({ID: JobID, Namespace}) : NodeID ? nodeLink(NodeID) : link('servers');
-  return h('li', {key: `${At} ${Subject} ${Text}`, class: TONES[Severity]},
-    h('p', Severity && spoken(`${Severity}: `), anchor(place, Subject), ' ', Text), when(At));
-}
-
 export function overview() {
-  const {Cluster, Backups, Totals, Verdicts, Jobs, Nodes, Activity, Limits, Index} = state.overview;
+  const {Cluster, Backups, Totals, Verdicts, Jobs, Nodes, Limits, Index} = state.overview;
   const isReady = Cluster.State === 'ready', readsNodes = has({node: 'read'});
   const backedUpAt = Math.max(0, ...Backups.map(backup => backup.At)), volumes = state.overview.VolumeBackups;
   const {rows, more} = usersFirst(inNamespace(Jobs), isQuietJob, 'job');
   const folded = Jobs.filter(job => isQuietJob(job) && !rows.includes(job)).map(job => job.Key);
-  const events = Activity.filter(each => each.Severity || !folded.includes(`${each.JobID}@${each.Namespace}`));
   return [
     heading({title: 'Overview', actions: runButton(), details: [
       isReady ? Cluster.Leader && `Leader ${Cluster.Leader}` : 'No leader',
@@ -72,8 +65,7 @@ export function overview() {
         section('Jobs', namespaceMenu(Jobs), rows.length || !Jobs.every(isQuietJob)
           ? jobTable(pinnedFirst(leading(rows)), {size: FIRST_JOBS, isBrief: true}) : noJobs(), more),
         readsNodes && section('Nodes', legend(), nodeTable(Nodes, {size: 10, isBrief: true}))),
-      section('Activity', null, events.length
-        ? h('ol.card.timeline', events.slice(0, 12).map(activity)) : empty('Nothing has happened yet'))),
+      activity(each => each.Severity || !folded.includes(`${each.JobID}@${each.Namespace}`))),
   ];
 }
 

@@ -11,6 +11,7 @@ const PATHS = {
   idle: `${RING}M5.5 8h5`,
   overview: 'M1.5 8.5h3l2-5.5 3 10 2-4.5h3',
   jobs: 'M8 1.75l5.75 3v6.5L8 14.25l-5.75-3v-6.5zM2.5 5L8 8l5.5-3M8 8v6',
+  history: 'M2 8a6 6 0 1 0 1.9-4.4L2 5.5M2 2.25V5.5h3.25M8 5v3l2.25 1.5',
   https: 'M3 7h10v7H3zM5.25 7V4.75a2.75 2.75 0 0 1 5.5 0V7M8 9.75v1.5',
   nodes: 'M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h.01M4.5 11.25h.01',
   servers: 'M6 1.75h4v4H6zM1.5 10.25h4v4h-4zM10.5 10.25h4v4h-4zM8 5.75V8M3.5 10.25V8h9v2.25',

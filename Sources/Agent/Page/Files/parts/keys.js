@@ -15,6 +15,7 @@ export const PLACES = [
   {name: 'Jobs', key: 'j', paths: ['jobs', 'allocations', 'exec', 'evaluations', 'deployments']},
   {name: 'HTTPS', key: 't', paths: ['https']},
   {name: 'Nodes', key: 'c', paths: ['clients', 'topology']},
+  {name: 'History', key: 'y', paths: ['history'], isFurther: true},
   {name: 'Servers', key: 's', paths: ['servers'], isFurther: true},
   {name: 'Services', key: 'e', paths: ['services', 'public'], isFurther: true},
   {name: 'Variables', key: 'v', paths: ['variables'], isFurther: true},

@@ -1,0 +1,272 @@
+import Base
+import History
+import JobRules
+import Wire
+import Workload
+
+/// Derives entries of the timeline from records that have changed. Keys and times come from the records alone, so
+/// every server makes the same entries, also when it reads a record again.
+public struct TimelineScan: Sendable {
+  /// The crash of a task that had started, with the request for its last words.
+  public typealias Crash = (entry: TimelineEntry, request: LastWordsRequest)
+
+  public private(set) var entries: [TimelineEntry] = []
+  public private(set) var crashes: [Crash] = []
+  private let index: UInt64
+  private let isFirst: Bool
+
+  /// What was written up to the log's `index` has been scanned before, and may be skipped. Nil begins the first scan
+  /// of a state, which takes only the current version of each job, because comparing all would delay every start.
+  public init(after index: UInt64?) {
+    self.index = index ?? 0
+    isFirst = index == nil
+  }
+
+  // MARK: Jobs
+
+  /// Adds the new ones among a job's versions, which have the newest first. `source` finds the file of a version.
+  public mutating func add(versions: [Job], source: (UInt64) -> JobSource?) {
+    for (position, job) in versions.prefix(isFirst ? 1 : .max).enumerated()
+    where job.jobModifyIndex > index && job.parentID.isEmpty {
+      let earlier = versions.dropFirst(position + 1)
+      var entry = TimelineEntry(.change, "version/\(job.createIndex)/\(job.version)", of: job, at: job.submitTime)
+      entry.author = job.definition.author.name.forTimeline
+      Self.describe(job, after: earlier, in: &entry)
+      if entry.kind == .release, let variables = source(job.version)?.variables,
+        variables.hasPrefix(TimelineEntry.commitPrefix)
+      {
+        entry.commit = String(variables.dropFirst(TimelineEntry.commitPrefix.count).prefix { $0 != "\n" }).forTimeline
+      }
+      entries.append(entry)
+    }
+  }
+
+  private static func describe(_ job: Job, after earlier: ArraySlice<Job>, in entry: inout TimelineEntry) {
+    let previous = earlier.first.flatMap { $0.version + 1 == job.version ? $0 : nil }
+    let changes = previous.map { JobDiff(from: $0.definition, to: job.definition).changes } ?? []
+    if job.isStopped {
+      entry.text = "was stopped"
+    } else if job.isRestart {
+      entry.text = "was restarted"
+    } else if previous?.isStopped == true, changes.isEmpty {
+      entry.text = "was started again"
+    } else if !changes.isEmpty, changes.allSatisfy({ $0.name == "Count" }) {
+      let counts = changes.map { "from \($0.old) to \($0.new)" + ($0.owner.isEmpty ? "" : " (\($0.owner))") }
+      entry.text = "was scaled \(listed(counts))".forTimeline
+    } else {
+      entry.kind = .release
+      let same = earlier.dropFirst().first { $0.specification.isSame(as: job.specification) }
+      entry.text = same.map { "was reverted to version \($0.version)" } ?? "was released"
+      if !changes.isEmpty { entry.detail = "Changed: \(listed(changes.map(\.text))).".forTimeline }
+    }
+  }
+
+  /// Adds the removal of a job, unless it is only the collection of one that had ended.
+  public mutating func add(purged job: Job, at time: WallTime) {
+    guard job.parentID.isEmpty, !job.isStopped, job.status != JobStatus.dead.rawValue else { return }
+    var entry = TimelineEntry(.change, "purge/\(job.createIndex)", of: job, at: time)
+    entry.text = "was stopped and removed"
+    entries.append(entry)
+  }
+
+  /// Adds the outcome of a deployment that has succeeded or failed.
+  public mutating func add(_ deployment: Deployment) {
+    guard deployment.status == .successful || deployment.status == .failed else { return }
+    var entry = TimelineEntry(.outcome, "outcome/\(deployment.id)", of: deployment.jobKey, at: deployment.modifyTime)
+    entry.version = deployment.jobVersion
+    entry.text = deployment.status == .failed ? "failed to deploy" : "was deployed successfully"
+    if deployment.status == .failed {
+      entry.severity = Diagnostic.Severity.error.rawValue
+      entry.detail = deployment.statusDescription.asSentence.forTimeline
+    }
+    entries.append(entry)
+  }
+
+  // MARK: Instances
+
+  /// Adds the crashes of an allocation, and its end if it is a run that has succeeded.
+  public mutating func add(_ allocation: Allocation) {
+    guard let job = allocation.job else { return }
+    for (problem, formerExit) in TaskProblem.allFailures(in: allocation) {
+      let text = problem.predicate(isOngoing: false)
+      var entry = TimelineEntry(.crash, text, allocation, of: job, task: problem.task, at: problem.lastAt)
+      entry.severity = Diagnostic.Severity.error.rawValue
+      entry.detail = problem.detail.forTimeline
+      entries.append(entry)
+      if case .cannotStart = problem.problem { continue }
+      var request = LastWordsRequest()
+      request.allocationID = entry.allocationID
+      request.task = problem.task
+      request.since = max(formerExit?.unixMilliseconds ?? 0, entry.at - 600_000)
+      // The last output may be read after the task's end.
+      request.until = entry.at + 250
+      crashes.append((entry, request))
+    }
+    guard job.type.runsToCompletion, allocation.clientStatus == .complete, allocation.desiredStatus == .run,
+      !allocation.wasStoppedByDeadline, let end = allocation.taskStates().values.map(\.finishedAt.wall).max()
+    else { return }
+    entries.append(TimelineEntry(.run, "finished", allocation, of: job, at: end))
+  }
+
+  /// Adds that an allocation has taken the place of another, unless only a release is the reason. `node` is that of
+  /// the former.
+  public mutating func add(_ new: Allocation, replacing old: Allocation, on node: Node?) {
+    guard new.createIndex > index, let job = new.job else { return }
+    let reason: String
+    if old.clientStatus == .lost || old.clientStatus == .unknown {
+      reason = "Its node was down."
+    } else if old.preemptedBy != nil {
+      reason = "A job of higher priority needed the room."
+    } else if old.transition.migrates == true {
+      let drain = try? node?.lastDrain.decoded()
+      let isDrained = drain.map { $0.startedAt.wall <= new.createTime && $0.isRecent(at: new.createTime) } ?? false
+      reason = isDrained ? "Its node was drained." : "It was stopped by a command."
+    } else if old.job?.version != job.version {
+      return
+    } else {
+      reason = old.clientStatus == .failed ? "It had failed." : "It had stopped."
+    }
+    let hasMoved = old.nodeID != new.nodeID
+    let text = hasMoved ? "moved from \(old.nodeName) to \(new.nodeName)" : "was replaced"
+    var entry = TimelineEntry(.move, text.forTimeline, new, of: job, at: new.createTime)
+    entry.detail = reason
+    entry.formerNodeID = old.nodeID?.description ?? ""
+    if hasMoved { entry.place = "" }
+    entries.append(entry)
+  }
+
+  // MARK: Nodes
+
+  private static let nodeEvents: [String: String] = [
+    NodeEvent.registered: "joined", NodeEvent.reregistered: "came back", NodeEvent.reregisteredByHeartbeat: "came back",
+    NodeEvent.heartbeatMissed: "went down", NodeEvent.markedEligible: "was made eligible",
+    NodeEvent.markedIneligible: "was made ineligible", NodeEvent.drainSet: "began to drain",
+    NodeEvent.drainDisabled: "stopped draining", NodeEvent.drainComplete: "finished draining",
+    NodeEvent.stoppedAnswering: "stopped answering", NodeEvent.answersAgain: "answers again",
+    NodeEvent.rebooted: "was rebooted",
+  ]
+
+  /// Adds a node's events. A reboot is also added to each job that it has interrupted, among the node's `allocations`.
+  public mutating func add(_ node: Node, allocations: () -> [Allocation]) {
+    for event in (try? node.events.decoded()) ?? [] where !event.time.isZero {
+      // The event of the first registration has no index.
+      guard max(event.createIndex, node.createIndex) > index else { continue }
+      let time = event.time.wall
+      let text = Self.nodeEvents[event.message] ?? "reported: \(event.message)".forTimeline
+      let key = "node/\(node.id)/\(event.createIndex)/\(text.checksum)"
+      var entry = TimelineEntry(.node, key: key, at: time.unixMilliseconds, scope: TimelineEntry.Scope.nodes)
+      entry.subject = node.name.forTimeline
+      entry.text = text
+      entry.nodeID = "\(node.id)"
+      if [NodeEvent.heartbeatMissed, NodeEvent.stoppedAnswering, NodeEvent.rebooted].contains(event.message) {
+        entry.severity = Diagnostic.Severity.warning.rawValue
+      }
+      entries.append(entry)
+      guard event.message == NodeEvent.rebooted else { continue }
+      for allocation in allocations() where !allocation.isTerminal && allocation.createIndex < event.createIndex {
+        guard let job = allocation.job else { continue }
+        var interruption = TimelineEntry(.node, key, of: job, at: time)
+        interruption.text = "was interrupted by a reboot of \(entry.subject)"
+        interruption.severity = entry.severity
+        interruption.nodeID = entry.nodeID
+        entries.append(interruption)
+      }
+    }
+  }
+}
+
+extension TimelineEntry {
+  fileprivate init(_ kind: Kind, _ name: String, of job: JobKey, at time: WallTime) {
+    self.init(
+      kind, key: "\(name)/\(job.namespace)/\(job.id)", at: time.unixMilliseconds, scope: Scope.jobs(in: job.namespace))
+    namespace = job.namespace
+    jobID = job.id
+    subject = job.id.forTimeline
+  }
+
+  fileprivate init(_ kind: Kind, _ name: String, of job: Job, at time: WallTime) {
+    let id = job.parentID.isEmpty ? job.key.id : job.parentID
+    self.init(kind, name, of: JobKey(namespace: job.key.namespace, id: id), at: time)
+    if job.parentID.isEmpty { version = job.version }
+  }
+
+  /// One of the repetitions that are counted together.
+  fileprivate init(
+    _ kind: Kind, _ text: String, _ allocation: Allocation, of job: Job, task: String = "", at time: WallTime
+  ) {
+    let node = allocation.nodeID?.description ?? ""
+    let likeness = [text, allocation.groupName, task, node].joined(separator: "\n").checksum
+    self.init(
+      kind, "\(kind.rawValue)/\(time.unixMilliseconds / Self.bucket)/\(job.version)/\(likeness)", of: job, at: time)
+    if job.groups.count > 1 { subject += "." + allocation.groupName }
+    if !task.isEmpty, allocation.group?.tasks.count != 1 { subject += "/" + task }
+    subject = subject.forTimeline
+    self.text = text
+    self.task = task
+    allocationID = "\(allocation.id)"
+    nodeID = node
+    place = allocation.nodeName.forTimeline
+  }
+}
+
+extension LastDrain {
+  /// A drain ends when the last instance has stopped, which can be just before its replacement is placed.
+  fileprivate func isRecent(at time: WallTime) -> Bool {
+    status == "draining" || time - updatedAt.wall < Interval.minutes(1)
+  }
+}
+
+extension JobDiff {
+  fileprivate struct Difference {
+    /// The group or task, if there are several.
+    let owner: String
+    let name: String
+    var old = "", new = ""
+
+    /// Only values that are no secrets are shown, because the timeline outlives a job that is purged.
+    var text: String {
+      let showsValues = ["image", "Count", "CPU", "MemoryMB", "MemoryMaxMB"].contains(name)
+      let values = showsValues && !old.isEmpty && !new.isEmpty ? " from \(old) to \(new)" : ""
+      return name + (owner.isEmpty ? "" : " of \(owner)") + values
+    }
+  }
+
+  /// What the author has changed, where most blocks count as one change.
+  fileprivate var changes: [Difference] {
+    var found: [Difference] = []
+    func add(_ fields: [Field], _ objects: [Object], of owner: String) {
+      for field in fields where field.change != .none && !Self.isBookkeeping(field.name) {
+        found.append(Difference(owner: owner, name: field.name, old: field.old, new: field.new))
+      }
+      for object in objects where object.change != .none {
+        guard object.name != "Config", object.name != "Resources" else {
+          add(object.fields, object.objects, of: owner)
+          continue
+        }
+        found.append(Difference(owner: owner, name: object.name))
+      }
+    }
+    add(fields, objects, of: "")
+    for group in groups {
+      let name = groups.count > 1 ? group.name : ""
+      guard group.change != .added, group.change != .deleted else {
+        found.append(Difference(owner: "", name: "group \(group.name)"))
+        continue
+      }
+      add(group.fields, group.objects, of: name)
+      for task in group.tasks { add(task.fields, task.objects, of: group.tasks.count > 1 ? task.name : name) }
+    }
+    return found
+  }
+
+  private static func isBookkeeping(_ name: String) -> Bool {
+    ["Stop", "NomadTokenID", "SubmittedBy", "Meta[nomadd_restart]"].contains(name)
+  }
+}
+
+extension String {
+  /// Jobs and nodes supply most of an entry's text, so it is bounded and cannot control a terminal.
+  var forTimeline: String { clipped(toBytes: 600).withoutControls }
+
+  fileprivate var checksum: UInt32 { CRC32.checksum(Array(utf8).bytes) }
+}

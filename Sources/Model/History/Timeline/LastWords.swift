@@ -1,0 +1,67 @@
+import Base
+import Wire
+import Workload
+
+extension NodeCall<LastWordsRequest, LastWords> {
+  /// Has a node read what a task wrote before it ended.
+  public static let lastWords = Self("LastWords", patience: .seconds(10))
+}
+
+/// The run of a task whose last lines are wanted.
+public struct LastWordsRequest: NodeCallRequest, Hashable {
+  public var nodeID = ""
+  public var allocationID = "", task = ""
+  /// Lines from other times belong to other runs. In Unix milliseconds by the node's clock.
+  public var since: Int64 = 0, until: Int64 = 0
+
+  public var effect: NodeCallHeader.Effect? { nil }
+
+  public init() {}
+
+  public mutating func declare(_ field: inout Fields) {
+    field("AllocID", &allocationID)
+    field("NodeID", &nodeID)
+    field("Since", &since)
+    field("Task", &task)
+    field("Until", &until)
+  }
+}
+
+/// The last lines of a run of a task, from standard error or, if that has none, from standard output.
+public struct LastWords: Record, Hashable, Sendable {
+  /// The oldest first.
+  public private(set) var lines: [String] = []
+
+  private static let linesMax = 5
+  private static let lineLengthMax = 300
+
+  public init() {}
+
+  /// Keeps the last few lines that are not blank, as `plain` text and each only once.
+  public init(_ all: [String]) {
+    for line in all.suffix(100).map(Self.plain) where line.contains(where: { $0 != " " }) {
+      lines = (lines.filter { $0 != line } + [line]).suffix(Self.linesMax)
+    }
+  }
+
+  public mutating func declare(_ field: inout Fields) { field("Lines", &lines) }
+
+  /// Strips colours and other control characters from a line, and truncates it to `lineLengthMax` characters.
+  public static func plain(_ line: String) -> String {
+    var text = String.UnicodeScalarView()
+    var rest = line.unicodeScalars.prefix(1000)
+    while let scalar = rest.popFirst() {
+      if scalar == "\u{1B}", rest.first == "[" {
+        // A CSI sequence, such as a colour, which ends with the first character from 0x40 up.
+        rest = rest.dropFirst().drop { $0.value < 0x40 }.dropFirst()
+      } else if scalar == "\u{1B}", rest.first == "]" {
+        // An OSC sequence (a window title or a hyperlink), which ends with BEL or with ESC and a backslash.
+        rest = rest.drop { $0 != "\u{7}" && $0 != "\u{1B}" }
+        if rest.starts(with: "\u{1B}\\".unicodeScalars) { rest = rest.dropFirst(2) }
+      } else if scalar == "\t" || (scalar.properties.generalCategory != .control && !scalar.properties.isBidiControl) {
+        text.append(scalar == "\t" ? " " : scalar)
+      }
+    }
+    return text.count > lineLengthMax ? String(text.prefix(lineLengthMax)) + "…" : String(text)
+  }
+}

@@ -1,0 +1,85 @@
+import Base
+import Diagnostics
+import History
+import Testing
+import Wire
+import Workload
+
+@Suite struct TimelineScanTests {
+  private var scene: Scene
+  private var scan = TimelineScan(after: 0)
+
+  init() throws {
+    scene = try Scene()
+    try scene.job("api")
+  }
+
+  private var said: [String] {
+    scan.entries.map { [$0.subject, $0.text, $0.place, $0.detail].filter { !$0.isEmpty }.joined(separator: " | ") }
+  }
+
+  @Test mutating func `versions say what they did, and a release has its commit but no values of settings`() throws {
+    try scene.job("api", count: 3, version: 1)
+    try scene.job("api", count: 3, version: 2, #""Meta":{"password":"hunter2"},"#)
+    try scene.job("api", count: 3, version: 3)
+    try scene.job("api", count: 3, version: 4, #""Stop":true,"#)
+    try scene.job("api", count: 3, version: 5)
+    var versions = scene.jobs + scene.versions
+    for position in versions.indices { versions[position].jobModifyIndex = versions[position].modifyIndex }
+    var source = JobSource()
+    source.variables = "# commit 0123abcd\nx = 1"
+    scan.add(versions: versions) { $0 == 2 ? source : nil }
+    #expect(
+      said.reversed() == [
+        "api | was released", "api | was scaled from 1 to 3", "api | was released | Changed: Meta[password].",
+        "api | was reverted to version 1 | Changed: Meta[password].", "api | was stopped", "api | was started again",
+      ])
+    #expect(scan.entries.map(\.commit) == ["", "", "", "0123abcd", "", ""])
+  }
+
+  @Test mutating func `a kill for lack of memory names the limit, and a requested restart is no crash`() {
+    let events: [TaskEvent] = [
+      .started(90), .at(80, "Restart Signaled"), .exited(79, 130), .restarting(79), .started(70),
+      .exited(20, 137, isOutOfMemory: true), .restarting(20), .started(5),
+    ]
+    scene.allocation(.running, restarts: 2, events)
+    scan.add(scene.allocations[0])
+    #expect(said == ["api | ran out of memory | pi1 | Its limit is 256 MB."])
+    #expect(scan.crashes.map(\.request.since) == [Scene.ago(79).unixMilliseconds])
+  }
+
+  @Test mutating func `a move says where an instance went and why, and a release is no move`() throws {
+    scene.allocation(.lost)
+    scene.allocation(.complete)
+    try scene.node("pi2")
+    try scene.job("api", version: 1)
+    scene.allocation(.running)
+    for old in scene.allocations.prefix(2) { scan.add(scene.allocations[2], replacing: old, on: scene.nodes[0]) }
+    #expect(said == ["api | moved from pi1 to pi2 | Its node was down."])
+  }
+
+  @Test mutating func `a reboot is in the timeline of the jobs that ran on the node`() {
+    scene.allocation(.running)
+    scene.allocation(.complete)
+    var node = scene.nodes[0]
+    node.append(NodeEvent(NodeEvent.rebooted, at: Scene.now), at: 50)
+    scan.add(node) { [all = scene.allocations] in all }
+    #expect(said == ["pi1 | was rebooted", "api | was interrupted by a reboot of pi1"])
+    #expect(scan.entries.map(\.scope) == ["nodes", "jobs/default"])
+  }
+
+  @Test mutating func `a problem is one entry from its beginning to its end, also under a new leader`() {
+    scene.allocation(.failed, [.started(9), .exited(8, 2)])
+    let problems = scene.healthReport.diagnostics
+    var tracker = ProblemTracker()
+    // What only one scan sees is not recorded.
+    #expect(tracker.observe(problems, at: Scene.ago(200)).isEmpty && tracker.observe([], at: Scene.ago(195)).isEmpty)
+    _ = tracker.observe(problems, at: Scene.ago(100))
+    let begun = tracker.observe(problems, at: Scene.ago(95))
+    #expect(begun.map(\.isOngoing) == [true] && tracker.observe(problems, at: Scene.ago(90)).isEmpty)
+    var next = ProblemTracker(continuing: begun)
+    let ended = next.observe([], at: Scene.ago(60))
+    #expect(ended.map(\.key) == begun.map(\.key) && ended.map(\.isOngoing) == [false])
+    #expect(ended.map { $0.until - $0.at } == [40_000])
+  }
+}
