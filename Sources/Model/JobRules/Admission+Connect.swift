@@ -2,56 +2,118 @@ import Base
 import JSON
 import JobSchema
 
-/// Consul Connect: implicit proxies.
+/// What Consul Connect adds to a job, as recorded from Nomad 1.11.3 (Tests/Model/JobRules/Corpus/connect.jsonl).
 extension Admission {
-  /// A service with a sidecar gets a port for it and a task that runs Envoy.
-  func addConnectSidecars(_ job: inout JobDefinition) {
+  /// A service with a sidecar gets a port for it and a task that runs Envoy. A native one marks its task.
+  func addConnectTasks(_ job: inout JobDefinition) {
+    let (name, id, meta) = (job.name, job.id, job[json: \.meta])
     job.changeEach(\.groups) { group in
-      for service in group.services {
-        guard let connect = service.connect, connect.has(\.sidecarService) else { continue }
-        let name = "connect-proxy-" + service.name
-        guard !group.tasks.contains(where: { $0.name == name }) else { continue }
-        Self.addPort(name, to: &group)
-        let proxy = Self.proxyTask(named: name, service: service.name)
-        var task = Self.overrides(connect.sidecarTask).filled(from: proxy)
-        task.resources = task.resources.filled(from: proxy.resources)
-        task.logs = task.logs.filled(from: proxy.logs)
-        task.restartPolicy = group.restartPolicy
-        Self.prepareIdentity(&task.identity)
-        // `stored()` fills in the defaults of all fields that are still unset.
-        group.tasks.append(task.stored())
+      // Validation later rejects a sidecar in a group that does not have exactly one network.
+      guard group.services.contains(where: { $0.has(\.connect) }), !group.networks.isEmpty else { return }
+      let known = [
+        "NOMAD_JOB_NAME": name, "NOMAD_JOB_ID": id, "NOMAD_GROUP_NAME": group.name, "NOMAD_REGION": settings.region,
+        "NOMAD_ALLOC_INDEX": "0",
+      ]
+      let groupMeta = group[json: \.meta]
+      func value(of variable: Substring) -> String? {
+        let key = String(variable.trimmingPrefix("NOMAD_META_"))
+        let value = key == variable ? known[key] : groupMeta[key]?.string ?? meta[key]?.string
+        // A longer value makes no valid name, and must not be copied into every service.
+        return value.flatMap { $0.utf8.count <= 63 ? $0 : nil }
       }
-    }
-  }
-
-  /// A check with `expose` reaches its service through the proxy, which needs a path for it.
-  func exposeChecks(_ job: inout JobDefinition) {
-    job.changeEach(\.groups) { group in
-      let networks = group.networks
-      group.changeEach(\.services) { service in
-        let exposed = service.checks.filter { $0.isExposed }
-        guard !exposed.isEmpty, let sidecar = service.connect?.sidecarService else { return }
-        let port = networks.flatMap(\.ports).first { $0.label == service.port }
-        let local = port.map { Int64($0.to > 0 ? $0.to : $0.value) } ?? Int64(service.port) ?? 0
-        var proxy = sidecar.proxy ?? JobBlock().stored()
-        var expose = proxy.expose ?? JobBlock()
-        for check in exposed {
-          let path = JobBlock<ExposedPathFields> {
-            $0.listenerPort = check.port
-            $0.localPort = local
-            $0.path = check.path
-            $0.scheme = check.scheme
-          }
-          if !expose.paths.contains(path) { expose.paths.append(path) }
+      var services = group.services
+      for index in services.indices {
+        if services[index].connect?.has(\.sidecarService) == true {
+          // The names of the task and the port are made of the service's, so they cannot wait for the client.
+          services[index].name = NameParts.filled(into: services[index].name, with: value)
+          Self.addSidecar(of: services[index], to: &group)
+          Self.exposeChecks(of: &services[index], in: &group)
+        } else if services[index].connect?.isNative == true {
+          Self.markNativeTask(of: &services[index], in: &group)
         }
-        proxy.expose = expose
-        service.connect?.sidecarService?.proxy = proxy
       }
+      group.services = services
     }
   }
 
-  /// The task fields that a `sidecar_task` block sets.
-  private static func overrides(_ block: JSONValue) -> JobTask {
+  /// Any `sidecar_task` block has the defaults of an ordinary task, which then replace those of the proxy.
+  static func prepareSidecarTask(of service: inout ServiceBlock) {
+    guard let block = service.connect?.sidecarTask.object else { return }
+    var task = JobTask(block)
+    task.fill(\.killTimeout, .seconds(5))
+    task.fill(\.shutdownDelay, .zero)
+    task.fill(\.resources, JobBlock())
+    task.fill(\.logs, JobBlock())
+    service.connect?.sidecarTask = .object(ConnectFields.sidecarTaskSchema.stored(task.tree, isDraft: false))
+  }
+
+  /// The port to which the proxy passes exposed checks; nil if the job does not tell it.
+  static func localPort(of service: ServiceBlock, in group: JobGroup) -> Int64? {
+    let label = service.port
+    let port = group.networks.flatMap(\.ports).first { $0.label == label }
+    return (port.map { Int64($0.value) } ?? Int64(label)).flatMap { $0 > 0 ? $0 : nil }
+  }
+
+  private static func addSidecar(of service: ServiceBlock, to group: inout JobGroup) {
+    guard let connect = service.connect else { return }
+    var tasks = group.tasks
+    let drivers = tasks.map { $0.driver }
+    let driver = drivers.contains("podman") && !drivers.contains("docker") ? "podman" : "docker"
+    var fresh = proxyTask(for: service.name, driver: driver)
+    fresh.restartPolicy = group.restartPolicy
+    if connect.sidecarService?.port.isEmpty == true { addPort(fresh.name, to: &group) }
+    // A job that was stored before has the task already.
+    let position = tasks.firstIndex { $0.kind == fresh.kind } ?? tasks.count
+    if position == tasks.count { tasks.append(fresh) }
+    var task = overriding(tasks[position], with: connect.sidecarTask)
+    prepareIdentity(&task.identity)
+    // `stored()` fills in the defaults of all fields that are still unset.
+    tasks[position] = task.stored()
+    group.tasks = tasks
+  }
+
+  private static func markNativeTask(of service: inout ServiceBlock, in group: inout JobGroup) {
+    if service.task.isEmpty, group.tasks.count == 1 { service.task = group.tasks[0].name }
+    let (name, kind) = (service.task, "connect-native:" + service.name)
+    service.changeEach(\.checks) { if $0.task.isEmpty { $0.task = name } }
+    group.changeEach(\.tasks) { if $0.name == name { $0.kind = kind } }
+  }
+
+  /// A check with `expose` reaches its service through the proxy, which needs a path and a port for it.
+  private static func exposeChecks(of service: inout ServiceBlock, in group: inout JobGroup) {
+    guard service.checks.contains(where: \.needsExposedPath), let local = localPort(of: service, in: group) else {
+      return
+    }
+    var proxy = service.connect?.sidecarService?.proxy ?? JobBlock().stored()
+    var expose = proxy.expose ?? JobBlock()
+    let name = service.name
+    service.changeEach(\.checks) { check in
+      guard check.needsExposedPath else { return }
+      if check.port.isEmpty {
+        check.port = "svc_\(name)_ck_\(suffix(for: check))"
+        addPort(check.port, to: &group)
+      }
+      let path = JobBlock<ExposedPathFields> {
+        $0.listenerPort = check.port
+        $0.localPort = local
+        $0.path = check.path
+        $0.scheme = check.scheme
+      }.stored()
+      if !expose.paths.contains(path) { expose.paths.append(path) }
+    }
+    proxy.expose = expose
+    service.connect?.sidecarService?.proxy = proxy
+  }
+
+  /// Six hexadecimal digits of FNV-1a, the same at each submission. Nomad's are other digits.
+  private static func suffix(for check: CheckBlock) -> String {
+    let bytes = [check.name, check.path, check.scheme].joined(separator: "\0").utf8
+    let hash = bytes.reduce(2_166_136_261 as UInt32) { ($0 ^ UInt32($1)) &* 16_777_619 }
+    return String(String(hash >> 8 | 1 << 24, radix: 16).dropFirst())
+  }
+
+  /// The proxy's task with the fields that a `sidecar_task` block sets.
+  private static func overriding(_ proxy: JobTask, with block: JSONValue) -> JobTask {
     var task = JobTask(block.object ?? JSONObject())
     // Drop task fields that `sidecar_task` does not declare: their types were not checked when the job was read.
     task.tree.members.removeAll { TaskFields.schema.has($0.name) && !ConnectFields.sidecarTaskSchema.has($0.name) }
@@ -60,21 +122,29 @@ extension Admission {
       task[json: field] = .null
     }
     // Copying into an empty task drops the null members.
-    return JobTask().filled(from: task)
+    var merged = JobTask().filled(from: task).filled(from: proxy)
+    if merged.driver != proxy.driver {
+      merged.config = task.config
+    } else if let given = task.config.object, let defaults = proxy.config.object {
+      let names = Set(given.members.map(\.name))
+      merged.config = .object(
+        JSONObject(members: given.members + defaults.members.filter { !names.contains($0.name) }).sorted)
+    }
+    return merged
   }
 
   private static func addPort(_ label: String, to group: inout JobGroup) {
-    // Validation later rejects a group that does not have exactly one network.
-    guard var network = group.networks.first else { return }
+    var network = group.networks[0]
+    guard !network.dynamicPorts.contains(where: { $0.label == label }) else { return }
     // `to = -1` maps the port to the same number inside the network namespace.
     network.dynamicPorts.append(PortBlock { ($0.label, $0.to) = (label, -1) })
     group.networks[0] = network.stored()
   }
 
-  private static func proxyTask(named name: String, service: String) -> JobTask {
+  private static func proxyTask(for service: String, driver: String) -> JobTask {
     JobTask { task in
-      task.name = name
-      task.driver = "docker"
+      task.name = "connect-proxy-" + service
+      task.driver = driver
       task.kind = "connect-proxy:" + service
       task.config = [
         "args": [
@@ -102,4 +172,8 @@ extension Admission {
       task.shutdownDelay = .seconds(5)
     }
   }
+}
+
+extension JobBlock<CheckFields> {
+  var needsExposedPath: Bool { self.isExposed && ["http", "grpc"].contains(self.type) && self.path.hasPrefix("/") }
 }

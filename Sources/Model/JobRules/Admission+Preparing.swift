@@ -23,6 +23,7 @@ extension Admission {
       let count = group.has(\.count) ? group[exact: \.count] : 1
       group.change(\.scaling) { Self.prepareScaling(&$0, type: "horizontal", least: count, target: target) }
       if !isDraft { group.changeEach(\.services) { Self.prepareService(&$0, names: names, namespace: namespace) } }
+      if group.services.contains(where: { $0.has(\.connect) }) { group.changeEach(\.services, Self.prepareSidecarTask) }
       Self.dropUnknownVolumes(&group)
       group.changeEach(\.tasks) { task in
         names.task = task.name
@@ -79,7 +80,10 @@ struct NameParts {
   /// Group services use the word `group` here.
   var task = "group"
 
-  func filled(into name: String) -> String {
+  func filled(into name: String) -> String { Self.filled(into: name) { self[$0] } }
+
+  /// Replaces each `${VARIABLE}` that has a value.
+  static func filled(into name: String, with value: (Substring) -> String?) -> String {
     guard name.utf8.contains(UInt8(ascii: "$")) else { return name }
     var rest = Substring(name)
     var result = ""
@@ -89,18 +93,18 @@ struct NameParts {
       rest = rest[start.lowerBound...]
       guard let end = rest.firstIndex(of: "}") else { break }
       let reference = rest[...end]
-      result += self[reference] ?? String(reference)
+      result += value(reference.dropFirst(2).dropLast()) ?? String(reference)
       rest = rest[rest.index(after: end)...]
     }
     return result + rest
   }
 
-  private subscript(reference: Substring) -> String? {
-    switch reference {
-    case "${JOB}": job
-    case "${TASKGROUP}": group
-    case "${TASK}": task
-    case "${BASE}": "\(job)-\(group)-\(task)"
+  private subscript(variable: Substring) -> String? {
+    switch variable {
+    case "JOB": job
+    case "TASKGROUP": group
+    case "TASK": task
+    case "BASE": "\(job)-\(group)-\(task)"
     default: nil
     }
   }

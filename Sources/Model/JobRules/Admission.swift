@@ -37,8 +37,7 @@ public struct Admission: Sendable {
   /// Idempotent, so it may also be used for jobs that other servers have already prepared.
   public func admitted(_ given: JobDefinition, isMerged: Bool = false) -> JobDefinition {
     var job = prepared(isMerged ? withJobDefaults(given) : merged(given)).stored()
-    addConnectSidecars(&job)
-    exposeChecks(&job)
+    addConnectTasks(&job)
     addImpliedConstraints(&job)
     addImplicitIdentities(&job)
     return job

@@ -141,10 +141,18 @@ import Workload
     #expect(server.state.allocations(of: key).count == 1)
   }
 
-  @Test func `a gateway hears that Connect is missing, not a task`() throws {
-    let service: JSONValue = ["Name": "s", "Connect": ["Gateway": ["Proxy": [:], "Mesh": [:]]]]
-    let job = registration(group: ["Networks": [["Mode": "bridge"]], "Services": [service], "Tasks": []])
-    #expect(try LoneServer().refusal(.jobRegister, job).contains("needs Consul Connect"))
+  @Test func `gateways and transparent proxies are refused by name, even with a client of Nomad`() throws {
+    let server = try LoneServer()
+    try server.addNode(isOurs: false, attributes: ["consul.version": "1.20.0"])
+    let parts: [(String, JSONValue)] = [
+      ("gateway", ["Gateway": ["Proxy": [:], "Mesh": [:]]]),
+      ("transparent_proxy", ["SidecarService": ["Proxy": ["TransparentProxy": [:]]]]),
+    ]
+    for (block, connect) in parts {
+      let service: JSONValue = ["Name": "s", "Connect": connect]
+      let job = registration(group: ["Networks": [["Mode": "bridge"]], "Services": [service], "Tasks": []])
+      #expect(try server.refusal(.jobRegister, job).contains("needs Consul Connect's \(block)"))
+    }
   }
 
   @Test(arguments: [false, true]) func `only a client of Nomad runs Connect`(isOurs: Bool) throws {

@@ -54,6 +54,9 @@ extension Validation {
       let port = service.port
       list.add("service[\(number)] \(name.quoted) validation failed", Self.errors(inService: service))
       list.add("service \(name.quoted) is duplicate", if: !known.insert("\(name):\(port)").inserted)
+      list.add(
+        "service \(name.quoted) cannot have \"connect\" block, only services defined in a \"group\" block can",
+        if: service.has(\.connect))
       if !port.isEmpty, service.addressMode != "driver" { portUses.append((port, name)) }
       var checks: Set<String> = []
       for check in service.checks {
@@ -95,6 +98,7 @@ extension Validation {
     list.add(
       "Service \(name) kind must be one of consul service kind or empty",
       if: provider == "consul" && !kinds.contains(service.kind))
+    list.add(errors(inConnectOf: service).texts)
     for check in service.checks {
       let subject = "Check \(check.name) invalid: "
       let types = provider == "nomad" ? ["tcp", "http"] : ["grpc", "tcp", "http", "script"]
@@ -155,24 +159,5 @@ extension Validation {
     let bytes = Array(plain.utf8)
     return (1...63).contains(bytes.count) && bytes.first != UInt8(ascii: "-") && bytes.last != UInt8(ascii: "-")
       && bytes.allSatisfy { $0.isLetterOrDigit || $0 == UInt8(ascii: "-") }
-  }
-
-  static func connectErrors(_ group: JobGroup) -> [String] {
-    let isUsed = group.services.contains { $0.connect?.has(\.sidecarService) == true }
-    guard isUsed else { return [] }
-    let name = group.name.quoted
-    let networks = group.networks
-    guard networks.count == 1 else {
-      return [
-        "connect sidecar: must have exactly one network for Consul Connect: group \(name) has "
-          + "\(networks.count) networks"
-      ]
-    }
-    let mode = networks.first?.mode ?? ""
-    if mode == "bridge" || mode.hasPrefix("cni/") { return [] }
-    return [
-      "connect sidecar: invalid network mode for Consul Connect: group \(name) uses network mode \(mode.quoted); "
-        + "must be \"bridge\" or \"cni/*\""
-    ]
   }
 }

@@ -94,6 +94,16 @@ extension Validation {
       "SecretsMB value (\(secrets)) cannot be larger than MemoryMB value (\(memory))", if: secrets > max(0, memory))
     list.add("SecretsMB value (\(secrets)) cannot be negative", if: secrets < 0)
     list.add("Cores value (\(cores)) cannot be negative", if: cores < 0)
+    for (number, device) in resources.devices.enumerated() {
+      var errors = ErrorList()
+      errors.add(
+        "device name must be given as one of the following: type, vendor/type, or vendor/type/name",
+        if: device.name.isEmpty)
+      for (number, constraint) in device.constraints.enumerated() where constraint.operand.hasPrefix("distinct_") {
+        errors.add("Constraint \(number + 1) validation failed: using unsupported operand \(constraint.operand.quoted)")
+      }
+      list.add("device \(number + 1) failed validation", errors)
+    }
     if let affinity = resources.numa?.affinity {
       list.add(
         "numa affinity must be one of none, prefer, or require",

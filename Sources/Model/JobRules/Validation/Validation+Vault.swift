@@ -33,6 +33,9 @@ extension Validation {
       errors.add(
         "\(provider) provider cannot use the env block",
         if: ["nomad", "vault"].contains(provider) && !secret.environment.isEmpty)
+      errors.add(
+        "custom plugin provider \(provider) cannot use the config block",
+        if: !["", "nomad", "vault"].contains(provider) && secret.config.object?.members.isEmpty == false)
       list.add("Secret \(name.quoted) is invalid", errors)
     }
     return list

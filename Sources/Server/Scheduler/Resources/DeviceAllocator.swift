@@ -22,7 +22,7 @@ struct DeviceAllocator {
     var best: (device: AllocatedDevice, preference: Double)?
     for deviceGroup in node.devices where demand.accepts(deviceGroup.kind, deviceGroup.attributes) {
       let held = occupancy.deviceIDs(of: deviceGroup.kind)
-      let free = deviceGroup.ids.filter { !held.contains($0) }
+      let free = deviceGroup.ids.filter { !held.contains($0) && demand.accepts(instance: $0) }
       cost += 1000 + 50 * (occupancy.devices.count + held.count + deviceGroup.ids.count)
       let preference = demand.preference(for: deviceGroup.kind, deviceGroup.attributes)
       guard free.count >= demand.count, preference > best?.preference ?? -.infinity else { continue }

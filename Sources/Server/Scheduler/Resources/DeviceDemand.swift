@@ -5,12 +5,20 @@ struct DeviceDemand {
   let name: String
   let count: Int
   private let constraints: [Constraint]
+  /// The IDs that each constraint on `${device.ids}` allows.
+  private let instanceLists: [Set<String>]
   private let affinities: [Affinity]
 
   init(_ request: RequestedDevice) {
     name = request.name
-    count = max(request.count, 1)
-    constraints = request.constraints
+    count = request.has(\.count) ? request.count : 1
+    func namesInstances(_ constraint: Constraint) -> Bool {
+      constraint.left == "${device.ids}" && constraint.operand.hasPrefix("set_contains")
+    }
+    constraints = request.constraints.filter { !namesInstances($0) }
+    instanceLists = request.constraints.filter(namesInstances).map {
+      Set($0.right.split(separator: ",").map { String($0.trimmingSpaces) })
+    }
     affinities = request.affinities
   }
 
@@ -22,8 +30,11 @@ struct DeviceDemand {
   func accepts(_ stock: NodeKind.DeviceInventory) -> Bool { accepts(stock.kind, stock.attributes) }
 
   func accepts(_ kind: DeviceKind, _ attributes: NameMap<DeviceAttribute>) -> Bool {
-    kind.matches(name) && constraints.allSatisfy { DeviceCondition($0, kind, attributes).isSatisfied }
+    // As in Nomad, a request for no device is never placed.
+    count > 0 && kind.matches(name) && constraints.allSatisfy { DeviceCondition($0, kind, attributes).isSatisfied }
   }
+
+  func accepts(instance id: String) -> Bool { instanceLists.allSatisfy { $0.contains(id) } }
 
   /// Affinity score of this kind of device, from -1 to 1.
   func preference(for kind: DeviceKind, _ attributes: NameMap<DeviceAttribute>) -> Double {

@@ -16,6 +16,8 @@ enum RequiredFeature: Hashable {
   case signal(String)
   case feature(NomadOnlyFeature)
   case storageMode(String)
+  /// A part of Consul Connect for which a server would have to do more than ours do, so that no node helps.
+  case meshPart(String)
 
   private static let builtInDrivers = ["docker", "podman", "exec", "raw_exec"]
   private static let builtInNetworks = ["", "host", "bridge", "none"]
@@ -43,6 +45,10 @@ enum RequiredFeature: Hashable {
     for volume in group.volumes.values where volume.type == "csi" {
       if volume.attachmentMode != "file-system" { features.append(.storageMode(volume.attachmentMode)) }
       if !CSIClaim.accessModes.contains(volume.accessMode) { features.append(.storageMode(volume.accessMode)) }
+    }
+    for connect in group.services.compactMap({ $0.connect }) {
+      if connect.has(\.gateway) { features.append(.meshPart("gateway")) }
+      if connect.sidecarService?.proxy?.has(\.transparent) == true { features.append(.meshPart("transparent_proxy")) }
     }
     features += NomadOnlyFeature.needed(byServicesOf: group).map { .feature($0) }
     // Admission appends the constraint with the tasks' signals. The scheduler still checks any others.
@@ -76,7 +82,7 @@ enum RequiredFeature: Hashable {
     case .feature(.connect): isNomad && node.attributes["consul.version"] != nil
     case .signal(let name): node.attributes["os.signals"]?.split(separator: ",").contains { $0 == name } ?? true
     case .feature: isNomad
-    case .storageMode: false
+    case .storageMode, .meshPart: false
     }
   }
 
@@ -96,6 +102,9 @@ enum RequiredFeature: Hashable {
     case .secretProvider(let name):
       "the secret provider \(name.quoted), \(lacking); use \"nomad\" or \"vault\", or add a Nomad client that has it"
     case .feature(.connect): "Consul Connect, \(lacking); do without it, or add a Nomad client with Consul"
+    case .meshPart(let block):
+      "Consul Connect's \(block), which nomadd's servers do not support, even with Nomad's clients; "
+        + (block == "gateway" ? "run the gateway as an ordinary task, or use the ingress" : "list upstreams instead")
     case .signal(let name): "the signal \(name.quoted), which no node of this region knows; write it like \"SIGHUP\""
     case .feature(.template(let name)):
       "the template function \(name.quoted), \(lacking); "
