@@ -51,6 +51,7 @@ nav:
       - docs/guide/backups.md
       - docs/guide/network.md
       - docs/guide/separation.md
+      - docs/guide/connect.md
       - docs/guide/discovery.md
       - docs/guide/ingress.md
       - docs/guide/page.md

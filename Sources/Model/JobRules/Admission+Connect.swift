@@ -26,7 +26,7 @@ extension Admission {
         if services[index].connect?.has(\.sidecarService) == true {
           // The names of the task and the port are made of the service's, so they cannot wait for the client.
           services[index].name = NameParts.filled(into: services[index].name, with: value)
-          Self.addSidecar(of: services[index], to: &group)
+          if !settings.omitsSidecars { Self.addSidecar(of: services[index], to: &group) }
           Self.exposeChecks(of: &services[index], in: &group)
         } else if services[index].connect?.isNative == true {
           Self.markNativeTask(of: &services[index], in: &group)

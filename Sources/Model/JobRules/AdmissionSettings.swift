@@ -34,6 +34,8 @@ public struct AdmissionSettings: Sendable {
   public var consulServiceIdentity = DefaultIdentity(), consulTaskIdentity = DefaultIdentity()
   /// From the scheduler's configuration.
   public var allowsMemoryOversubscription = false
+  /// Whether the private network does the work of Connect's sidecars, so that a job gets no task or port for them.
+  public var omitsSidecars = false
 
   public init() {}
 }

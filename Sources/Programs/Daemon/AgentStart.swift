@@ -400,6 +400,9 @@ struct AgentStart {
     let consul = configuration.client.rules.consul.isConfigured ? ConsulMachine.unavailable : ConsulMachine.substitute
     node.attributes += configuration.groupNetworks.attributes + [consul, VolumePlugins.builtIn]
     node.attributes += configuration.discovery.attributes
+    if configuration.server.privateNetwork != nil, consul == ConsulMachine.substitute {
+      node.attributes.append(SidecarPorts.attribute)
+    }
     node.attributes += ["nomad", "vault"].map { NodeAttribute("plugins.secrets.\($0).version", "1.0.0") }
     node.network?.groupModes = configuration.groupNetworks.modes
     var result = configuration.client

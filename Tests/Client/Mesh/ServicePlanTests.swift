@@ -199,3 +199,34 @@ private struct Region {
     #expect(region.plan.refusal(from: region.input.subnet.container(2), to: destination) == expected)
   }
 }
+
+@Suite struct SidecarRulesTests {
+  /// Where the upstream `db` of the job `web` leads.
+  private func targets(_ region: inout Region) throws -> [Substring] {
+    region.follow()
+    let upstream = (service: "db", listener: try #require(SocketAddress("127.0.0.1:5432")))
+    let rules = SidecarRules(of: JobKey(id: "web"), at: "10.92.0.2", upstreams: [upstream], inbound: [:])
+    return rules.script(in: region.plan).split(separator: "\n").filter { $0.contains("dport 5432") }
+      .compactMap { $0.split(separator: " ").last }
+  }
+
+  @Test func `an upstream leads to its own job first, and never into another namespace`() throws {
+    var region = try Region()
+    func stable(_ job: String) -> String { "\(region.plan.routes.first { $0.job.id == job }?.address ?? ""):80" }
+    region.run("db", of: JobKey(namespace: "guests", id: "squatter"), at: "10.92.3.2", on: 1)
+    #expect(try targets(&region) == [])
+    region.run("db", at: "10.92.3.3", on: 1)
+    #expect(try targets(&region).map(String.init) == [stable("shop")])
+    region.run("db", of: JobKey(id: "web"), at: "10.92.3.4", on: 1)
+    #expect(try targets(&region).map(String.init) == [stable("web")])
+  }
+
+  @Test func `instances with different ports are listed`() throws {
+    var region = try Region()
+    region.run("db", at: "10.92.3.2", on: 1)
+    region.run("db", at: "10.92.5.2", on: 2)
+    #expect(try targets(&region).count == 1)
+    region.shard.instances[1].registration.port = 81
+    #expect(try targets(&region) == ["10.92.3.2:80", "10.92.5.2:81"])
+  }
+}

@@ -72,15 +72,19 @@ struct ResolvedService: Hashable, Sendable {
     jobID = preparation.job.specification.key.id
     let usesCanaryTags = preparation.allocation.health?.isCanary == true && !block.canaryTags.isEmpty
     tags = (usesCanaryTags ? block.canaryTags : block.tags).map(text)
-    let custom = text(block.address)
-    guard !block.has(\.connect) else {
+    let hasProxy = block.has(\.connect)
+    guard !hasProxy || Self.standsInForSidecar(of: block, preparation) else {
       throw TaskFailure(.validation, "service \(name.quoted): this client does not support Consul Connect")
     }
-    var mode = block.addressMode
+    // Callers would reach a sidecar whatever address the service has, so they reach its group.
+    let custom = hasProxy ? "" : text(block.address)
+    var mode = hasProxy ? "alloc" : block.addressMode
     let isAutomatic = mode.isEmpty || mode == "auto"
-    let privateTarget = { (label: String) in
-      isAutomatic && custom.isEmpty
-        ? preparation.privateTarget(of: label, named: task.isEmpty ? block.task : task) : nil
+    let privateTarget = { (label: String) -> TaskPreparation.PrivateTarget? in
+      hasProxy
+        ? .group
+        : isAutomatic && custom.isEmpty
+          ? preparation.privateTarget(of: label, named: task.isEmpty ? block.task : task) : nil
     }
     if case .container(let server)? = privateTarget(label) { awaitedTask = server }
     if isAutomatic {
@@ -90,7 +94,7 @@ struct ResolvedService: Hashable, Sendable {
     // Consul would fill in the address of the node.
     let fallback = block.provider == "nomad" ? nil : preparation.host.attributes["unique.network.ip-address"]
     address = [custom, found.host].first { !$0.isEmpty } ?? fallback ?? ""
-    port = found.port
+    port = hasProxy ? preparation.servicePort(of: block, label: label) : found.port
     // A custom address may be another host's, and `port_map` hides the container's port.
     if port > 0, custom.isEmpty, !block.tags.contains(Self.earlyTag), preparation.task.config["port_map"] == nil {
       let mapped = preparation.ports.last { $0.label == label }?.to ?? 0
@@ -120,6 +124,12 @@ struct ResolvedService: Hashable, Sendable {
       checks.append(defined)
     }
     if block.provider != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
+  }
+
+  private static func standsInForSidecar(of block: ServiceBlock, _ preparation: TaskPreparation) -> Bool {
+    let attributes = preparation.host.attributes
+    return block.connect?.has(\.sidecarService) == true && attributes[SidecarPorts.attribute.name] != nil
+      && attributes["consul.datacenter"] == nil && !preparation.group.tasks.contains { $0.kind.hasPrefix("connect-") }
   }
 
   /// These maps become JSON objects, where each key is compared with the others.

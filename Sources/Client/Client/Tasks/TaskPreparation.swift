@@ -83,6 +83,7 @@ struct TaskPreparation {
     result.secretsMB = task.resources.secretsMB
     result.memoryMaxMB = allocated.memoryMaxMB
     result.network = network.group
+    result.sidecarPorts = sidecarPorts(with: groupVariables)
     result.pushedImage = ImageReference(of: task, in: allocation.jobKey.namespace)
     result.jobIndex = job.jobModifyIndex
     result.labels = labels
@@ -225,6 +226,7 @@ struct TaskPreparation {
     list["NOMAD_NAMESPACE"] = job.specification.key.namespace
     addPorts(to: &list)
     add(meta: [optionalMeta, job.meta, group.meta], to: &list)
+    addUpstreams(to: &list)
     return list
   }
 

@@ -81,6 +81,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var privateAddress: IPAddress?
   /// The task is not started again once it has succeeded, like the main task of a batch job or a prestart task.
   public var runsOnce = false
+  /// Nil unless the private network stands in for the Connect sidecars of the group.
+  public var sidecarPorts: SidecarPorts?
   /// The job and node values that the driver's configuration may select as container labels.
   public var labels: NameMap<String> = [:]
   /// The group's ports.

@@ -9,7 +9,7 @@ enum ExampleCommands {
       help: "Writes an example job file, by default example.nomad.hcl, or converts a Compose file.",
       options: [
         Option(.short, help: "Omit comments."),
-        Option(.connect, help: "Write a Consul service mesh example. Requires Nomad clients."),
+        Option(.connect, help: "Write a Consul service mesh example."),
         Option(.template, .string, "<name>", "Use the template in the variable nomad/job-templates/<name>."),
         Option(.listTemplates, help: "List the available templates."),
         Option(.tutorial, help: "Write the tutorial's files: PostgreSQL, and an application behind HTTPS."),
@@ -152,7 +152,7 @@ enum ExampleCommands {
     """
 
   private static let connectText = """
-    # Requires Consul, and clients that run HashiCorp Nomad.
+    # Requires the private network, or else Consul and clients that run HashiCorp Nomad.
     job "mesh" {
       group "cache" {
         shutdown_delay = "5s"

@@ -31,6 +31,10 @@ struct FeasibilityChecker {
     // microseconds.
     var constraints = job.constraints + group.constraints + group.tasks.flatMap { $0.constraints }
     constraints += NomadOnlyFeature.constraints(for: group)
+    if NomadOnlyFeature.omitsSidecars(group) {
+      constraints.append(Constraint(left: "${attr.nomadd.upstreams}", operand: "is_set", right: ""))
+      constraints.append(Constraint(left: "${attr.consul.datacenter}", operand: "is_not_set", right: ""))
+    }
     if job.specification.order.ends(group.name) {
       constraints.append(Constraint(left: "${attr.\(GroupOrder.attribute.name)}", operand: "is_set", right: ""))
     }

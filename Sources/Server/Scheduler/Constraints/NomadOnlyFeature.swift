@@ -10,8 +10,15 @@ public enum NomadOnlyFeature: Hashable, Sendable {
   /// The features that the group's services need.
   public static func needed(byServicesOf group: JobGroup) -> [Self] {
     let services = group.allServices
-    return (services.contains { $0.has(\.connect) } ? [.connect] : [])
+    return (services.contains { $0.has(\.connect) } && !omitsSidecars(group) ? [.connect] : [])
       + (services.contains { $0.addressMode == "alloc_ipv6" } ? [.ipv6Address] : [])
+  }
+
+  /// Whether the group was stored without its Connect sidecars, whose work is then left to the private network.
+  public static func omitsSidecars(_ group: JobGroup) -> Bool {
+    let blocks = group.allServices.compactMap { $0.connect }
+    return !blocks.isEmpty && blocks.allSatisfy { $0.has(\.sidecarService) }
+      && !group.tasks.contains { $0.kind.hasPrefix("connect-") }
   }
 
   /// The features that a task needs, apart from its services. O(bytes of its templates).

@@ -29,6 +29,8 @@ struct PrivateNetworkRound: Sendable {
     var onHost: [String: TaskProcesses]
     var due: NetworkChecks
     var services = ServiceRound.Input()
+    /// The tasks with `sidecarPorts` that were found running since the last round.
+    var recovered: [TaskSpecification] = []
   }
 
   let host: PrivateHost
@@ -45,6 +47,7 @@ struct PrivateNetworkRound: Sendable {
   /// How to open the public ports of tasks on the host's network, if the host's own firewall blocks any.
   private(set) var advice: NetworkFault?
   var services = ServiceRound()
+  private(set) var sidecars = SidecarRound()
 
   private var rules = LoadedFirewall()
   /// The subnet for which the last round has succeeded.
@@ -67,6 +70,7 @@ struct PrivateNetworkRound: Sendable {
     key = saved.key
     newPorts = [:]
     failure = nil
+    for task in input.recovered + input.starting { sidecars.add(task) }
     if let subnet = saved.subnet(ofNode: input.node.id, in: host.network) {
       let due = built.take() == subnet && input.starting.isEmpty ? input.due : [.tick, .devices, .passes]
       if due.contains(.tick) { findListeningPorts(of: input.onHost) }
@@ -77,6 +81,7 @@ struct PrivateNetworkRound: Sendable {
         if due.contains(.passes) { rules.pass(host) }
         if due.contains(.devices) { try host.makeBridge(for: subnet) }
         try services.handleLoaded(checksDevices: due.contains(.devices))
+        if let plan = services.loaded { sidecars.follow(plan) }
         built = subnet
       } catch {
         failure = NetworkFault(.hostError, error.text)

@@ -54,6 +54,7 @@ public final class PrivateNetworkShell {
   /// Whether a server has sent the catalog in this run.
   private var hasCatalog = false
   private var waiting: [(task: TaskSpecification, resume: (Result<IPAddress?, TaskFailure>) -> Void)] = []
+  private var recovered: [TaskSpecification] = []
   private var tunnel: TunnelRound
   /// Nil until the rules have had their first round, which must come before the tunnel.
   private var tunnelInput: TunnelRound.Input?
@@ -156,6 +157,7 @@ public final class PrivateNetworkShell {
 
   /// Gives a running task its lease again, if that was lost.
   func recover(_ task: TaskSpecification) {
+    if task.sidecarPorts != nil { recovered.append(task) }
     guard let subnet else { return }
     defer {
       saved.leases.identify(task.id.leaseName, as: task.identity, in: subnet, isRecovered: true)
@@ -224,7 +226,8 @@ public final class PrivateNetworkShell {
     }
     services.unreached = unreachedNodes
     let input = PrivateNetworkRound.Input(
-      saved: saved, node: node, starting: admitted.map(\.task), onHost: onHost, due: due, services: services)
+      saved: saved, node: node, starting: admitted.map(\.task), onHost: onHost, due: due, services: services,
+      recovered: exchange(&recovered, with: []))
     if subnet != nil { services.catalog = nil }
     isRunning = true
     isStale = false
@@ -235,6 +238,9 @@ public final class PrivateNetworkShell {
       return round
     } completion: { [self] (finished: PrivateNetworkRound) in
       guard !isClosed else { return }
+      for (path, text) in finished.sidecars.failures where round.sidecars.failures[path] == nil {
+        warn("\(path): \(text)")
+      }
       round = finished
       saved.key = round.key
       finishServices()
@@ -251,6 +257,7 @@ public final class PrivateNetworkShell {
         let fault = round.failure ?? (task.usesHostNetwork ? nil : round.services.fault)
         let reason =
           fault?.description ?? (isFull ? "all 253 addresses for containers are in use; add a node" : nil)
+          ?? task.network.flatMap { round.sidecars.failures[$0.path] }
         resume(
           reason.map { .failure(TaskFailure(.setup, "private network: \($0)", isFinal: false)) } ?? .success(address))
       }

@@ -22,7 +22,7 @@ struct ServiceRound: Sendable {
   var sweep: FlowSweep?
 
   private var wanted: (plan: ServicePlan, rules: String)?
-  private var loaded: ServicePlan?
+  private(set) var loaded: ServicePlan?
   private var ended: Set<String> = []
   /// When each refusal was last seen.
   private var refusals: [NetworkRefusal: Instant] = [:]

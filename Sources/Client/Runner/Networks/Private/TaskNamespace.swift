@@ -49,7 +49,7 @@ struct TaskNamespace {
     try PrivateHost.run(["ip", "link", "set", name, "type", "bridge_slave", "hairpin", "on"])
   }
 
-  fileprivate func run(_ words: [String], _ input: String = "") throws(TaskFailure) {
+  func run(_ words: [String], _ input: String = "") throws(TaskFailure) {
     try PrivateHost.run(["nsenter", "--net=\(path)"] + words, input)
   }
 

@@ -284,6 +284,8 @@ struct JobAdmitter: Sendable {
   private func canonicalizeAndValidate(
     _ given: JobDefinition, isMerged: Bool, adding warnings: [String] = []
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
+    var admission = admission
+    admission.settings.omitsSidecars = hasNetwork && ConnectWithoutConsul.applies(to: given, in: state)
     var job = admission.admitted(given, isMerged: isMerged)
     // The HTTP API sets the region, but a direct RPC caller could name another, which would end up in workload
     // identities.
@@ -302,6 +304,10 @@ struct JobAdmitter: Sendable {
     validationResult.warnings += AmbiguousNames.warnings(for: job, in: state)
     validationResult.warnings += SeparationService.warnings(for: job, by: submitter, hasNetwork: hasNetwork, in: state)
     var errors = validationResult.errors + PublicPorts.refusals(of: job) + JobAccess.problems(in: job)
+    if admission.settings.omitsSidecars {
+      errors += ConnectWithoutConsul.refusals(of: job)
+      validationResult.warnings += ConnectWithoutConsul.warnings(for: job, isSeparated: state.separation.isClosed)
+    }
     let onHost = HostNetworkUse(of: job, by: submitter, hasNetwork: hasNetwork, in: state)
     validationResult.warnings += onHost.warnings
     errors += onHost.errors + GroupOrder.problems(in: job)

@@ -25,7 +25,9 @@ package struct JobRehearsal {
     let admitter = JobAdmitter(StateStore(), configuration, at: WallTime(unixNanoseconds: 0), seed: 0)
     var found: [String] = []
     if case .validationResult(let errors, _) = try admitter.validate(request) { found = errors }
-    job = Admission(settings: configuration.admission).admitted(posted)
+    var settings = configuration.admission
+    settings.omitsSidecars = configuration.privateNetwork != nil
+    job = Admission(settings: settings).admitted(posted)
     let missing = RequiredFeature.refusal(of: job, in: admitter.state)
     missingFeature = missing
     errors = found.filter { $0 != missing }

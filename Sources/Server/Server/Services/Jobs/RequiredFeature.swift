@@ -101,7 +101,9 @@ enum RequiredFeature: Hashable {
         + "or put its configuration into a client's cni_config_dir first"
     case .secretProvider(let name):
       "the secret provider \(name.quoted), \(lacking); use \"nomad\" or \"vault\", or add a Nomad client that has it"
-    case .feature(.connect): "Consul Connect, \(lacking); do without it, or add a Nomad client with Consul"
+    case .feature(.connect):
+      "Consul Connect, \(lacking); add a Nomad client with Consul. In a region without Consul, the private network "
+        + "of `nomadd init` serves sidecar_service and upstreams"
     case .meshPart(let block):
       "Consul Connect's \(block), which nomadd's servers do not support, even with Nomad's clients; "
         + (block == "gateway" ? "run the gateway as an ordinary task, or use the ingress" : "list upstreams instead")
