@@ -65,6 +65,7 @@ nav:
       - docs/guide/observe.md
       - docs/guide/logs.md
       - docs/guide/history.md
+      - docs/guide/usage.md
       - docs/guide/recover.md
       - docs/guide/rebuild.md
       - docs/guide/upgrade.md

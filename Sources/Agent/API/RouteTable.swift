@@ -19,6 +19,7 @@ enum RouteTable {
     ("Clients: tasks, files and logs", APIRequest.clientRoutes),
     ("Volumes", APIRequest.volumeRoutes),
     ("Images", ImageRoutes.all),
+    ("Usage", UsageRoutes.all),
     ("The overview", APIRequest.overviewRoutes + LogRoutes.all),
     ("The timeline", APIRequest.timelineRoutes),
     ("The region", APIRequest.clusterRoutes),

@@ -82,6 +82,9 @@ static const struct page_file files[] = {
   {"parts/backups.js", (const unsigned char[]){
 #embed "Files/parts/backups.js" suffix(,)
   0}},
+  {"parts/charts.js", (const unsigned char[]){
+#embed "Files/parts/charts.js" suffix(,)
+  0}},
   {"parts/colours.js", (const unsigned char[]){
 #embed "Files/parts/colours.js" suffix(,)
   0}},
@@ -132,6 +135,9 @@ static const struct page_file files[] = {
   0}},
   {"parts/traffic.js", (const unsigned char[]){
 #embed "Files/parts/traffic.js" suffix(,)
+  0}},
+  {"parts/usage.js", (const unsigned char[]){
+#embed "Files/parts/usage.js" suffix(,)
   0}},
   {"parts/verdicts.js", (const unsigned char[]){
 #embed "Files/parts/verdicts.js" suffix(,)

@@ -6,16 +6,8 @@ enum CgroupUsage {
   /// Also returns `cpu.user_time` and `cpu.system_time`, in hundredths of a second, which are not published as metrics.
   static func counters(groups: String, mark: String, read: (String) -> String?) -> [(name: String, value: Double)] {
     func file(_ controller: Substring, _ name: String) -> [Substring] {
-      // Each line is `ID:CONTROLLERS:PATH`. The line for cgroups v2 lists no controllers.
-      let lines = groups.split(separator: "\n").filter { $0.contains(mark) }
-        .map { $0.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false) }.filter { $0.count == 3 }
-      let line = lines.first { $0[1].split(separator: ",").contains(controller) } ?? lines.first { $0[1].isEmpty }
-      guard let line else { return [] }
-      let root = line[1].isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
-      // The process may be in a child cgroup, so the path is cut after the task's own cgroup.
-      let parts = String(line[2]).pathParts
-      let path = parts.prefix((parts.firstIndex { $0.contains(mark) } ?? 0) + 1).joined(separator: "/")
-      return read("\(root)/\(path)/\(controller).\(name)")?.split(whereSeparator: \.isWhitespace) ?? []
+      directory(of: controller, groups: groups, mark: mark).flatMap { read("\($0)/\(controller).\(name)") }?
+        .split(whereSeparator: \.isWhitespace) ?? []
     }
     func bytes(_ name: String) -> Double? { file("memory", name).first.flatMap { Double($0) } }
     func value(_ name: Substring, _ words: [Substring]) -> Double? {
@@ -37,6 +29,19 @@ enum CgroupUsage {
       ("cpu.throttled_time", throttled ?? value("throttled_time", cpu)),
     ]
     return figures.compactMap { name, value in value.map { (name, $0) } }
+  }
+
+  /// The directory with a controller's files for the cgroup whose path contains `mark`; nil if `groups` names none.
+  static func directory(of controller: Substring, groups: String, mark: String) -> String? {
+    // Each line is `ID:CONTROLLERS:PATH`. The line for cgroups v2 lists no controllers.
+    let lines = groups.split(separator: "\n").filter { $0.contains(mark) }
+      .map { $0.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false) }.filter { $0.count == 3 }
+    let line = lines.first { $0[1].split(separator: ",").contains(controller) } ?? lines.first { $0[1].isEmpty }
+    guard let line else { return nil }
+    let root = line[1].isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(controller)"
+    // The process may be in a child cgroup, so the path is cut after the task's own cgroup.
+    let parts = String(line[2]).pathParts
+    return root + "/" + parts.prefix((parts.firstIndex { $0.contains(mark) } ?? 0) + 1).joined(separator: "/")
   }
 
   /// Empty for a task without its own cgroup. The first process may be a launcher that stays outside.

@@ -116,6 +116,7 @@ public final class TaskRunner {
   private let hooks: HookRunner
   public let diskWatch: FullDiskWatch
   private lazy var memory = MemoryRanks(on: loop)
+  public let usage: UsageRecorder
   private let interpreters: InterpreterQueue
   /// The tasks whose `config` is being evaluated. `stop` is a directive that waits until the task is recovered.
   private var awaitingConfig: [TaskID: (task: TaskSpecification, isRecovered: Bool, stop: TaskDirective?)] = [:]
@@ -185,6 +186,7 @@ public final class TaskRunner {
     try records.requireCurrentFormat()
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
+    usage = UsageRecorder(settings, on: loop)
     hooks = HookRunner(on: loop, settings: settings, removal: removal) { id, outcome in report(id, .hook(outcome)) }
     diskWatch = FullDiskWatch(settings, on: loop, report: report)
     interpreters = InterpreterQueue(settings, on: loop, report: report)
@@ -242,6 +244,7 @@ public final class TaskRunner {
     removal.warn = warn
     logs.warn = warn
     cores.warn = warn
+    usage.warn = warn
     networkWatch.warn = warn
     networkWatch.repair.warn = warn
     dns.warn = warn
@@ -467,6 +470,7 @@ public final class TaskRunner {
     records.close()
     removal.close()
     cores.close()
+    usage.close()
     probe?.close()
     networkWatch.close()
     for check in checks.values { check.cancel() }
@@ -534,6 +538,7 @@ public final class TaskRunner {
         unconfined.remove(id)
         cores.remove(id)
         memory.set(given, processes: nil)
+        usage.handleEnd(of: id, outcome)
         dns.remove(id)
         let hasFailed = if case .failed = outcome { true } else { false }
         privateNetwork?.release(id, hasFailed: hasFailed || given.copy != nil)
@@ -541,6 +546,7 @@ public final class TaskRunner {
       case .started, .recovered:
         cores.update()
         memory.set(given, processes: tasks[id]?.processes)
+        usage.handleRunning(given, processes: tasks[id]?.processes, isRecovered: isRecovered)
         if given.copy == nil { privateNetwork?.handleRunning(given, processes: tasks[id]?.processes) }
       case .paused(let isFrozen): if pauses.explains(id, isFrozen: isFrozen) { return }
       case .network, .message, .hook, .checked, .openPorts, .probed, .consulStatuses, .notWritten: break

@@ -109,6 +109,8 @@ extension RPCMethod {
 
     // Allocations.
     case .allocationGetAllocation: .anyOf([.namespace([.readJob], of: .allocation), .node])
+    case .nomaddJobUsage, .nomaddTaskUsage: .namespace([.readJob])
+    case .nomaddNodeUsage: .level(.read, on: .node)
     case .allocationGetServiceRegistrations, .clientAllocationsChecks, .allocationsChecks, .clientAllocationsStats,
       .allocationsStats:
       .namespace([.readJob], of: .allocation)

@@ -274,6 +274,10 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   /// A nomadd extension: every `NodeCall` that has no method of its own.
   case hostCall = "Host.Call"
   case clientHostCall = "ClientHost.Call"
+  /// A nomadd extension: the usage that nodes have recorded of a job and of themselves, and their tasks' latest sample.
+  case nomaddJobUsage = "Nomadd.JobUsage"
+  case nomaddNodeUsage = "Nomadd.NodeUsage"
+  case nomaddTaskUsage = "Nomadd.TaskUsage"
 
   /// The `Service.Method` text.
   public var name: String { rawValue }

@@ -74,6 +74,10 @@ extension AgentShell {
       handlers.serve(.resolveImage, with: runner.prefetcher.resolve)
       handlers.serve(.imageWork) { [blobs = runner.blobs] order, answer in blobs.perform(order) { answer(.success($0)) }
       }
+      runner.usage.open(storage.taskDirectory + "/usage.db", boot: HostSystem.bootID)
+      handlers.serve(.readUsage, with: runner.usage.read)
+      handlers.serve(.sampleTasks, with: runner.usage.sampleTasks)
+      handlers.serve(.keepTraffic, with: runner.usage.keep)
       volumes = VolumePlugins(
         volumes: directory,
         plugins: configuration.volumePluginDirectory ?? (configuration.dataDirectory ?? home) + "/host_volume_plugins",

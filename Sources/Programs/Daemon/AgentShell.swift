@@ -159,7 +159,8 @@ final class AgentShell: LoopDelegate {
   /// Samples the host's resource usage, and registers the node again if its resource pressure has changed.
   private func sampleHost(at now: Moment) {
     let before = host.pressure.text
-    host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
+    let sample = host.sample(directory: clientStorage.map(configuration.allocationsDirectory), at: now)
+    runner?.usage.record(host: sample)
     updatePressureAttribute(after: before, at: now)
   }
 
@@ -217,7 +218,7 @@ final class AgentShell: LoopDelegate {
     agent.setAttributes(text.isEmpty ? [] : [NodeAttribute(Pressure.attribute, text)], of: .pressure, at: now)
   }
 
-  private var nextSample: Instant? { configuration.isClient ? host.history.deadline : nil }
+  private var nextSample: Instant? { configuration.isClient ? host.nextSample : nil }
 
   func signal(_ signal: LoopSignal) {
     switch signal {

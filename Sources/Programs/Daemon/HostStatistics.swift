@@ -1,9 +1,10 @@
 import Base
-import Dashboard
 import Diagnostics
 import Glibc
+import History
 import Metrics
 import Reactor
+import Runner
 import Wire
 
 /// The host's resource usage, in the fields of Nomad's `HostStats`. It is read from `/proc` on request, and every few
@@ -60,7 +61,10 @@ struct HostStatistics {
   private var ticks: [String: Ticks] = [:]
   private var cpuUsages: [CPUUsage] = []
   private var cpuSampledAt: Instant?
-  private(set) var history = UsageHistory()
+  /// When to call `sample` next.
+  private(set) var nextSample = Instant.start
+  /// All processors' ticks at the last `sample`. Requests for statistics have intervals of their own.
+  private var sampledTicks: Ticks?
   /// Which of the host's resources are nearly exhausted.
   var pressure = Pressure()
   /// Prevents concurrent measurements of the host volumes, so that a hanging file system blocks one thread at most.
@@ -68,19 +72,32 @@ struct HostStatistics {
   /// The value of `FormerCopy.attribute`.
   var formerCopies = ""
 
-  /// Adds a sample to `history` and `pressure`. `directory` is where the agent's data is stored, if anywhere.
-  mutating func sample(directory: String?, at now: Moment) {
+  /// Measures the host, and updates `pressure`. `directory` is where the agent's data is stored, if anywhere. The
+  /// result is nil the first time, which only begins the count of processor time, and if `/proc` cannot be read.
+  mutating func sample(directory: String?, at now: Moment) -> UsagePoint? {
+    nextSample = now.instant + UsageRecorder.interval
     refreshCPUUsages(at: now.instant)
     let memory = Self.memory()
     func bytes(_ name: String) -> UInt64 { memory.first { $0.0 == name }?.1 ?? 0 }
     let disk = directory.flatMap { Self.disk(device: "", mountPoint: $0) }
-    let used = Overview.Amounts(
-      cpu: Int64(megahertz), memoryMB: Int64(bytes("Used") >> 20), diskMB: Int64((disk?.used ?? 0) >> 20))
-    history.add(used, at: now)
     recordUsage(disk)
     // Both values are 0 if `/proc/meminfo` cannot be read, as when the agent is out of descriptors.
-    guard bytes("Available") > 0, bytes("Total") > 0 else { return }
+    guard bytes("Available") > 0, bytes("Total") > 0 else { return nil }
     pressure.recordUsage(.memory, percent: 100 - Double(bytes("Available")) * 100 / Double(bytes("Total")))
+    let present = ticks.values.reduce(Ticks()) {
+      Ticks(user: $0.user &+ $1.user, system: $0.system &+ $1.system, idle: $0.idle &+ $1.idle)
+    }
+    defer { sampledTicks = present }
+    guard let before = sampledTicks, present.total > before.total else { return nil }
+    let idle = (Double(present.idle) - Double(before.idle)) / Double(present.total - before.total)
+    let cores = Double(ticks.count)
+    var point = UsagePoint(
+      sampledAt: now.wall, cpu: cores * min(max(0, 1 - idle), 1), memory: Int64(clamping: bytes("Used")))
+    point.seconds = Int64(UsageRecorder.interval.seconds)
+    (point.cpuLimit, point.memoryLimit) = (cores, Int64(clamping: bytes("Total")))
+    point.disk = Int64(clamping: disk?.used ?? 0)
+    point.diskLimit = Int64(clamping: disk.map { $0.used &+ $0.available } ?? 0)
+    return point
   }
 
   /// Records a measurement of the file system that holds the allocations.
@@ -108,7 +125,6 @@ struct HostStatistics {
         field.derived("Timestamp", now.wall)
         field.derived("Uptime", Self.uptime)
       }
-      outer.derived(ReplyField.history.name, history.samples)
     }.pack(with: QueryMeta(), into: &reply)
   }
 

@@ -33,6 +33,7 @@ public struct ServerMachine {
   var volumes = VolumeService()
   var volumeData = VolumeDataService()
   var csi = CSIService()
+  var traffic = TrafficArchiver()
   var images = ImageService()
   var backups = BackupService()
   var pings = NodePingService()

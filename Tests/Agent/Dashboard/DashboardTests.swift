@@ -247,13 +247,4 @@ private struct Stage {
     let pieces = [text[..<65_536], text[65_536...]].flatMap { StreamChunk(payload: Array($0)).packed }
     #expect((stream.take(.bytes(pieces)) + stream.take(.end(nil))).count == count)
   }
-
-  @Test mutating func `usage is kept for fifteen minutes`() {
-    var history = UsageHistory()
-    for _ in 0..<200 {
-      history.add(Overview.Amounts(), at: stage.now)
-      stage.wait(history.deadline - stage.now.instant)
-    }
-    #expect(history.samples.last?.at == history.samples[0].at + 15 * 60_000)
-  }
 }

@@ -15,6 +15,7 @@ PACKAGES = {
     "rclone": "rclone debian", "seaweedfs": "seaweedfs 4.18 weed",
     "compose": "docker-compose 5.5.1",
     "gunicorn": "gunicorn 23.0.0 gunicorn pypi django==5.2.7 psycopg2-binary==2.9.10",
+    "debian_prometheus": "prometheus debian", "node_exporter": "prometheus-node-exporter debian",
 }
 # The paths of these are directories, with the files that installing them would add to this machine.
 PACKAGES |= {

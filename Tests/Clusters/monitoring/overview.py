@@ -104,7 +104,6 @@ def verdicts(options):
     for command in ("alloc logs", "alloc restart", "job history", "job periodic force", "deployment promote"):
         client.run(options.cli, re.search(rf"\$ nomad ({command} .*)", printed)[1].split())
     viewer.until(lambda viewer: "canary" not in words(viewer.overview))
-    expect(first.ask(f"client/usage?node_id={cluster.node_id('birch')}")[0]["MemoryMB"] > 0, True)
 
     logs = connect(client, "/v1/logs/web")
     expect(lines(logs, 3, "listening on port"), [f"web.app[{index}]" for index in range(3)])

@@ -161,6 +161,7 @@ import Workload
       Set(unaudited) == [
         .jobPlan, .jobValidate, .operatorServerHealth, .variablesRenewLock, .nomaddListImages, .nomaddUploadImage,
         .aclOIDCAuthURL, .nomaddSearchLogs,
+        .nomaddJobUsage, .nomaddNodeUsage, .nomaddTaskUsage,
       ])
     for method in RPCMethod.allCases where method.isAudited {
       if case .anyReplica = method.row { Issue.record("\(method.name) only reads") }

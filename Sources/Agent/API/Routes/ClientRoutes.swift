@@ -10,9 +10,6 @@ extension APIRequest {
   static let clientRoutes: [Route] = [
     Route(.any, "/v1/client/stats", .rpc(.clientStatsStats, statistics), "Shows a node's resource usage."),
     Route(
-      .get, "/v1/client/usage", .rpc(.clientStatsStats, usage),
-      "Shows a node's resource usage over the last 15 minutes (nomadd only)."),
-    Route(
       .delete, "/v1/client/former-copy", .rpc(.clientAllocationsCollectAll, deleteFormerCopy),
       "Begins to delete the former copy `name` of a volume."),
     Route(
@@ -79,10 +76,6 @@ extension APIRequest {
 
   private func statistics() throws(APIFailure) -> RouteAction {
     try callNode(node(), .member(.hostStats, .any, .none, missing: nil))
-  }
-
-  private func usage() throws(APIFailure) -> RouteAction {
-    try callNode(node(), .member(.history, .rows(.any), .none, missing: nil))
   }
 
   private func renewIdentity() throws(APIFailure) -> RouteAction {

@@ -39,8 +39,6 @@ public struct ReplyField: Sendable {
   public static let evaluations = Self(name: "Evaluations")
   /// The entries of a directory in an allocation.
   public static let files = Self(name: "Files")
-  /// The recent samples of a host's usage.
-  public static let history = Self(name: "History")
   /// A host's current usage.
   public static let hostStats = Self(name: "HostStats")
   /// The caller that a token stands for.

@@ -19,7 +19,7 @@ enum JobCommands {
     return [
       action, action.alias("action"), run, run.alias("run", isHidden: false), plan, plan.alias("plan"), status, stop,
       stop.alias("stop", isHidden: false), inspect, inspect.alias("inspect"), validate, validate.alias("validate"),
-      DeployCommand.make(), JobRemoveCommand.make(), TimelineCommand.makeForJob(),
+      DeployCommand.make(), JobRemoveCommand.make(), TimelineCommand.makeForJob(), UsageCommands.job,
       JobHistoryCommand.make(), JobRestartCommand.make(), JobLogsCommand.make(),
       JobExecCommand.make(), PortForwardCommand.make(),
     ] + JobChangeCommands.all + JobListCommands.all + JobVersionCommands.all + ScalingCommands.all + ExampleCommands.all

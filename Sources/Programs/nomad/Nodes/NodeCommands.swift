@@ -6,7 +6,7 @@ import HTTP
 enum NodeCommands {
   static var all: [Subcommand] {
     [
-      NodeStatusCommand.make(words: ["node", "status"]),
+      NodeStatusCommand.make(words: ["node", "status"]), UsageCommands.node,
       NodeStatusCommand.make(words: ["node-status"], isHidden: true),
       drainCommand(["node", "drain"]), drainCommand(["node-drain"], isHidden: true),
       Subcommand(

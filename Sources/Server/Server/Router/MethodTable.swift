@@ -312,6 +312,11 @@ extension RPCMethod {
       .leader { server, request, effects in try ImageResolution.begin(request, &server.core, &effects) }
     case .clientImageWork: .client(as: .imageWork)
 
+    // MARK: Usage
+    case .nomaddJobUsage: .leader { server, request, effects in try UsageReads.job(request, &server.core, &effects) }
+    case .nomaddNodeUsage: .leader { server, request, effects in try UsageReads.node(request, &server.core, &effects) }
+    case .nomaddTaskUsage: .leader { server, request, effects in try UsageReads.tasks(request, &server.core, &effects) }
+
     // MARK: Other calls to nodes
     case .clientHostCall: .client(as: .hostCall)
 

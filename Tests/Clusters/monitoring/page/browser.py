@@ -35,7 +35,7 @@ window.endAiming = () => {
 };
 """
 # The page polls these, and a poll can cross the end of its allocation, its node or the leader.
-POLLS = r"/v1/client/(usage|allocation/[^/]+/(stats|checks))\b.* status of (404|500)"
+POLLS = r"/v1/(usage|client/allocation/[^/]+/(stats|checks))\b.* status of (404|500)"
 AUDIT = pathlib.Path(__file__).with_name("audit.js")
 
 

@@ -26,6 +26,7 @@ def pages(cluster):
         ("periodic", "jobs/backup@default", "Runs daily"), ("logs", "jobs/web@default/logs", "slow query"),
         ("versions", "jobs/api@default/versions", "MemoryMB"),
         ("history", "jobs/database@default/evaluations", "16384"),
+        ("usage", "jobs/web@default/history?since=1h", "on average"),
         ("definition", "jobs/web@default/definition", "raw_exec"), ("edit", "jobs/web@default/edit", "spread"),
         ("allocation", f"allocations/{worker}", "Exit Code: 3"), ("files", f"allocations/{web}/fs/main", "local"),
         ("shell", f"allocations/{web}/shell", "Shift+Tab"), ("nodes", "clients", "cedar"),

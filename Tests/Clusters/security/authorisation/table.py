@@ -31,6 +31,7 @@ INCLUDED = {
 ALL = {*IN_NAMESPACE, *VARIABLES, *INCLUDED, *sum(INCLUDED.values(), []), "pool:read", "pool:write", "pool:delete"}
 # The thing that a path is about, by how it begins.
 THINGS = {
+    "usage/job": "<+job>", "usage/node": "<node>",
     "job": "<+job>", "allocation": "<+alloc>", "client": "<alloc>", "evaluation": "<eval>", "node/pool": "<+pool>",
     "deployment": "<+deployment>", "scaling": "<scaling>", "service": "<+service>", "var": "<+var>", "node": "<+node>",
     "namespace": "default", "acl/token": "<+token>", "acl/policy": "<+policy>", "acl/role": "<+role>",

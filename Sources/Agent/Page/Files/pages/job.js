@@ -9,6 +9,7 @@ import {jobLink, link, parameter, path, qualified, serviceLink, setParameters, v
 import {lack} from '../core/session.js';
 import {state} from '../core/store.js';
 import * as actions from '../parts/actions.js';
+import {jobCharts, jobFigures} from '../parts/charts.js';
 import {scalingRemark} from '../parts/consequences.js';
 import {actionButton} from '../parts/dialog.js';
 import {diffView} from '../parts/diff.js';
@@ -139,6 +140,7 @@ function summary(job) {
     deployment && !['successful', 'failed', 'cancelled'].includes(deployment.Status) &&
       deploymentView(job, deployment, verdicts),
     relations(job),
+    jobFigures(job, jobRow(job)),
     trafficSection(jobRow(job)),
     section('Groups', null, groupTable(job)),
     isParent(job) ? section('Latest runs', null, runTable(job)) : instances(job),
@@ -162,7 +164,7 @@ function past(job) {
   return [
     periodPicker(),
 
-    // Charts.
+    jobCharts(job, chosen),
 
     jobTimeline(job, chosen),
 

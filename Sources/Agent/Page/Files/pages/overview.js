@@ -8,7 +8,8 @@ import {startJobs, stopJobs, toPlan} from '../parts/actions.js';
 import {addNodeButton} from '../parts/admin.js';
 import {actionButton} from '../parts/dialog.js';
 import {icon} from '../parts/icons.js';
-import {RESOURCES, jobKind, jobState, jobTable, legend, meter, nodeTable, urgency} from '../parts/rows.js';
+import {RESOURCES, jobKind, jobState, jobTable, legend, nodeTable, resourceTile, urgency}
+  from '../parts/rows.js';
 import {inNamespace, isQuietJob, namespaceMenu, pinnedFirst, usersFirst} from '../parts/scope.js';
 import {activity} from '../parts/timeline.js';
 import {verdictList} from '../parts/verdicts.js';
@@ -118,8 +119,7 @@ function capacity(nodes) {
     const [title, name, usual] = resource;
     const format = name === 'CPU' && nodes.every(node => node.CoreMHz)
       ? amount => cores(amount / all.Total.CPU * sum(nodes, node => node.Total.CPU / node.CoreMHz)) : usual;
-    return h('.card.tile', h('h2', title),
-      h('p', h('strong', format(all.Reserved[name])), ` of ${format(all.Total[name])} reserved`), meter(all, resource));
+    return resourceTile(all, [title, name, format]);
   }));
 }
 

@@ -8,6 +8,7 @@ import {capability, has} from '../core/session.js';
 import {settled} from '../core/store.js';
 import {toReadLogs} from './actions.js';
 import {portView} from './rows.js';
+import {MEASURES, added, samples, useCell} from './usage.js';
 import {anchor, filterChoice, filterField, filtered, loaded, section, spoken, status, table, tag, when}
   from './widgets.js';
 
@@ -116,7 +117,20 @@ function liveColumns(rows) {
   ];
 }
 
-const columns = (isOfJob, rows) => [
+/** What each instance on a node uses. One answer of the node covers them all. */
+function useColumns(node) {
+  const tasks = Map.groupBy(samples('*', {node_id: node}), task => task.AllocID);
+  const use = each => added(each.ClientStatus === 'running' && tasks.get(each.ID) || []);
+  return MEASURES.map(([name, format]) => tasks.size > 0 && {
+    title: name, class: 'number', order: each => -use(each)[name], cell(each) {
+      const all = use(each);
+      return all.Instances > 0 &&
+        useCell(format(all[name]), format(all[`${name}Reserved`]), name === 'Memory' && all.tone);
+    },
+  });
+}
+
+const columns = (isOfJob, rows, source) => [
   {title: 'Instance', order: each => each.Name, cell: each => [
     anchor(allocationLink(each.ID), isOfJob ? each.Name.slice(each.JobID.length + 1) : instanceName(each)),
     h('small.mono', short(each.ID)), each.DeploymentStatus?.Canary && tag('canary', 'busy'),
@@ -127,7 +141,7 @@ const columns = (isOfJob, rows) => [
   isOfJob
     ? {title: 'Node', order: each => each.NodeName, cell: each => anchor(nodeLink(each.NodeID), each.NodeName)}
     : {title: 'Job', cell: each => anchor(jobLink({ID: each.JobID, Namespace: each.Namespace}), each.JobID)},
-  ...isOfJob ? liveColumns(rows) : [],
+  ...isOfJob ? liveColumns(rows) : useColumns(source.value),
   {title: 'Version', class: 'number', cell: each => `v${each.JobVersion ?? each.Job?.Version ?? 0}`},
   {title: 'Created', class: 'number minor', order: each => each.CreateTime, cell: each => when(each.CreateTime)},
   {title: '', class: 'end', cell: each => [
@@ -165,7 +179,7 @@ export function instanceSection(title, source) {
     const rows = filtered((all ?? []).filter(view.test), each => `${each.Name} ${each.NodeName} ${each.ID}`)
       .sort((a, b) => byName(a.Name, b.Name) || b.CreateIndex - a.CreateIndex);
     return [
-      table(title, rows, columns(isOfJob, rows), {none: 'No instances'}),
+      table(title, rows, columns(isOfJob, rows, source), {none: 'No instances'}),
       isLarge && all.length >= MANY &&
         h('p.note', `These are ${MANY} of about ${number(source.count)}. The filter searches all of them.`),
       isOfJob && recentEvents(all ?? []),

@@ -1,12 +1,13 @@
 // The job and node tables, used on the overview page and on the list pages.
 import {h} from '../core/dom.js';
-import {capital, cores, megabytes, megahertz, number, relative} from '../core/format.js';
+import {bytes, capital, cores, megabytes, megahertz, number, relative} from '../core/format.js';
 import {jobLink, nodeLink, serviceLink} from '../core/router.js';
 import {jobRow} from '../core/live.js';
 import {has} from '../core/session.js';
 import {state} from '../core/store.js';
 import {toReadLogs} from './actions.js';
 import {isPinned} from './scope.js';
+import {added, samples, strain, useCell} from './usage.js';
 import {anchor, loaded, quiet, spoken, squares, status, table, tag} from './widgets.js';
 
 export const JOB_TONES = {
@@ -96,7 +97,16 @@ function instances(job) {
     job.State === 'complete' ? `${number(Complete)} done` : runningOf(job));
 }
 
-export const jobTable = (jobs, {size, isBrief}) => table('Jobs', jobs, [
+/** The jobs, each with `Use` if all its running instances have a sample: a part would be taken for the whole. */
+function withUse(jobs) {
+  const tasks = Map.groupBy(samples('*'), task => `${task.ParentID || task.JobID}@${task.Namespace}`);
+  return jobs.map(job => {
+    const all = added(tasks.get(job.Key) ?? []);
+    return {...job, Use: all.Instances > 0 && all.Instances >= job.Running ? all : null};
+  });
+}
+
+export const jobTable = (jobs, {size, isBrief}) => table('Jobs', withUse(jobs), [
   {title: 'Job', order: job => job.ID, cell: job => [
     anchor(jobLink(job), job.ID), job.Namespace !== 'default' && tag(job.Namespace),
     isPinned(job) && tag('pinned'), jobKind(job) !== 'service' && h('small', jobKind(job)),
@@ -104,10 +114,11 @@ export const jobTable = (jobs, {size, isBrief}) => table('Jobs', jobs, [
   {title: 'State', order: urgency, cell: jobStatus},
   {title: 'Instances', order: job => job.Running, cell: instances},
   !isBrief && {title: 'Version', class: 'number minor', cell: job => `v${job.Version}`},
-  !isBrief && {title: 'CPU', class: 'number minor', order: job => job.CPU,
-    cell: job => job.CPU > 0 && megahertz(job.CPU)},
-  {title: 'Memory', class: 'number minor', order: job => job.MemoryMB,
-    cell: job => job.MemoryMB > 0 && megabytes(job.MemoryMB)},
+  !isBrief && {title: 'CPU', class: 'number minor', order: job => job.Use?.CPU ?? 0, cell: ({Use, CPU}) =>
+    Use ? useCell(cores(Use.CPU), cores(Use.CPUReserved)) : CPU > 0 && useCell(null, megahertz(CPU))},
+  {title: 'Memory', class: 'number minor', order: job => job.Use?.Memory ?? 0, cell: ({Use, MemoryMB}) =>
+    Use ? useCell(bytes(Use.Memory), bytes(Use.MemoryReserved), Use.tone)
+      : MemoryMB > 0 && useCell(null, megabytes(MemoryMB))},
   {title: 'Services', cell: job => publicLinks(job)[0] ??
     job.Services.slice(0, 2).map(({Name}) => h('a.address', {href: serviceLink(Name, job.Namespace)}, Name))},
   {title: '', class: 'end', cell: job => has(toReadLogs(job)) &&
@@ -141,9 +152,18 @@ export function meter({Total, Reserved, Used}, [, name, format]) {
   const words = show => `${Used ? `${show(Used)} used, ` : ''}${show(Reserved)} reserved`;
   const title = `${words(amounts => format(amounts[name]))}, of ${format(Total[name])}`;
   return h('.meter', {title, class: share(Reserved) > 90 && 'full'},
-    h('.bar', h('i.reserved', {style: {width: `${share(Reserved)}%`}}),
+    h('.bar', {class: Used && strain(share(Used) / 100)}, h('i.reserved', {style: {width: `${share(Reserved)}%`}}),
       Used && h('i.used', {style: {width: `${share(Used)}%`}})),
     h('small', words(amounts => `${Math.round(share(amounts))}%`)));
+}
+
+/** A large figure of what is in use on whole nodes, or of what is reserved if that is not known. */
+export function resourceTile(amounts, resource) {
+  const {Total, Reserved, Used} = amounts, [title, name, format] = resource;
+  const tone = Used && strain(Used[name] / (Total[name] || 1));
+  return h('.card.tile', h('h2', title, h('small', format(Total[name]))),
+    h('p', h('strong', {class: tone}, format((Used ?? Reserved)[name])),
+      Used ? ` used, ${format(Reserved[name])} reserved` : ' reserved'), meter(amounts, resource));
 }
 
 export const legend = () => h('.legend', {'aria-hidden': true},
