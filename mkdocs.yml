@@ -68,6 +68,7 @@ nav:
       - docs/guide/usage.md
       - docs/guide/recover.md
       - docs/guide/rebuild.md
+      - docs/guide/reboot.md
       - docs/guide/upgrade.md
       - docs/guide/change-over.md
       - docs/guide/load-test.md

@@ -6,9 +6,9 @@ extension EndToEnd {
   /// The operator's commands, in Nomad's layout.
   @Suite struct Commands {
     static let memberHeader = [
-      "Name", "Address", "Port", "Status", "Leader", "Raft Version", "Build", "Datacenter", "Region",
+      "Name", "Address", "Port", "Status", "Leader", "Raft Version", "Build", "Datacenter", "Region", "nomadd",
     ]
-    static let nodeHeader = ["ID", "Node Pool", "DC", "Name", "Class", "Drain", "Eligibility", "Status"]
+    static let nodeHeader = ["ID", "Node Pool", "DC", "Name", "Class", "nomadd", "Drain", "Eligibility", "Status"]
     static let peerHeader = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"]
 
     @Test func `commands show the cluster in Nomad's layout`() async throws {

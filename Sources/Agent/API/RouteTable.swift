@@ -25,6 +25,7 @@ enum RouteTable {
     ("The region", APIRequest.clusterRoutes),
     ("The agent", APIRequest.agentRoutes),
     ("Operating the servers", APIRequest.operatorRoutes),
+    ("Reboots", RebootRoutes.all),
     ("Root keys", APIRequest.keyringRoutes),
     ("Access control", APIRequest.aclRoutes),
     ("Nomad Enterprise", APIRequest.enterpriseRoutes),

@@ -62,6 +62,8 @@ extension RPCMethod {
     case .nomaddShareTimeline: .server
     // Taking a backup can delete the oldest one, so the right to save snapshots is not enough.
     case .nomaddBackup, .nomaddConfigureBackups: .management
+    // A reboot pauses jobs of all namespaces, and its record names them.
+    case .nomaddReboot, .nomaddRebootStatus: .management
     case .nomaddBackupStatus: .server
     case .namespaceGetNamespace: .namespace(.all, of: .namespace)
 
@@ -85,7 +87,7 @@ extension RPCMethod {
     case .jobScale: .namespace([.submitJob, .scaleJob])
     case .nomaddPlanRestart: .namespace([.readJob])
     // With these rights, `job restart -reschedule` replaces the same allocations one by one.
-    case .nomaddRestartJob: .allOf([.namespace([.allocLifecycle]), .namespace([.readJob])])
+    case .nomaddRestartJob, .nomaddSpreadJob: .allOf([.namespace([.allocLifecycle]), .namespace([.readJob])])
     case .jobScaleStatus: .namespace([.readJob, .readJobScaling])
     case .scalingListPolicies:
       .anyOf([.namespace([.listScalingPolicies]), .allOf([.namespace([.listJobs]), .namespace([.readJob])])])

@@ -13,7 +13,7 @@ extension RPCMethod {
     // These methods are privileged, but change nothing. A renewal only keeps a lock whose acquisition is recorded.
     case .jobPlan, .variablesList, .variablesRead, .variablesRenewLock, .namespaceGetNamespaces, .agentProfile,
       .operatorRaftGetConfiguration, .operatorSnapshotSave, .aclListTokens, .aclGetTokens, .aclGetAuthMethod,
-      .aclGetAuthMethods, .aclListBindingRules, .aclGetBindingRule, .aclGetBindingRules:
+      .aclGetAuthMethods, .aclListBindingRules, .aclGetBindingRule, .aclGetBindingRules, .nomaddRebootStatus:
       false
     // The push is recorded, and fixes the content of its chunks.
     case .nomaddUploadImage: false
@@ -50,6 +50,8 @@ extension RPCMethod {
     case .nodeUpdateDrain: ["node": "NodeID", "deadline": "DrainStrategy.Deadline"]
     case .nodeEvaluate, .nodeDeregister, .nodeMetaApply, .nodeIdentityRenew: ["node": "NodeID"]
     case .clientAllocationsCollectAll, .allocationsCollectAll: ["node": "NodeID", "copy": "NomaddFormerCopy"]
+    case .nomaddReboot: ["node": "NodeID", "all": "All", "dry_run": "DryRun", "cancel": "Cancel"]
+    case .nomaddSpreadJob: ["namespace": "Namespace", "job": "JobID"]
     case .nodeBatchDeregister: ["node": "NodeIDs"]
     case .nodePoolUpsertNodePools: ["node_pool": "NodePools.Name"]
     case .nodePoolDeleteNodePools: ["node_pool": "Names"]

@@ -30,6 +30,8 @@ public struct Diagnostic: Record, Hashable, Sendable {
     case nodeAwaited = "node-awaited"
     case nodeDraining = "node-draining"
     case nodeIneligible = "node-ineligible"
+    case rebooting
+    case rebootStopped = "reboot-stopped"
     case driverUnhealthy = "node-driver-unhealthy"
     case diskFull = "node-disk-full"
     case memoryFull = "node-memory-full"

@@ -55,6 +55,7 @@ struct NodeObservations {
     row.name = node.name
     row.address = outline.address
     row.version = outline.version
+    row.nomaddVersion = outline.nomaddVersion
     row.datacenter = node.datacenter
     row.pool = node.nodePool.isEmpty ? "default" : node.nodePool
     row.status = node.status

@@ -76,7 +76,7 @@ public struct JobOutline: Record, Sendable {
 public struct NodeOutline: Record, Sendable {
   /// A stub has most of a node's fields, under the same names.
   var node = Node()
-  var address = "", version = ""
+  var address = "", version = "", nomaddVersion = ""
   var isDraining = false
 
   public init() {}
@@ -85,12 +85,14 @@ public struct NodeOutline: Record, Sendable {
     self.node = node
     address = node.address
     version = node.version
+    nomaddVersion = node.nomaddVersion
     isDraining = node.isDraining
   }
 
   public mutating func declare(_ field: inout Fields) {
     field("Address", &address)
     field("Drain", &isDraining)
+    field("NomaddVersion", &nomaddVersion)
     field("Version", &version)
     field.embed(&node)
   }

@@ -29,6 +29,8 @@ extension Overview {
       public var isStalled = false
       /// A description of the server's problem; empty for none.
       public var note = ""
+      /// The release of nomadd that it runs; empty for Nomad, and if that is not known.
+      public var nomaddVersion = ""
 
       public init() {}
 
@@ -41,6 +43,7 @@ extension Overview {
         field("IsReachable", &isReachable)
         field("IsStalled", &isStalled)
         field("Note", &note)
+        field("NomaddVersion", &nomaddVersion, .omitEmpty)
       }
     }
 

@@ -248,6 +248,8 @@ extension Overview {
   public struct NodeRow: Record, Hashable, Sendable {
     /// As the node registered them; `version` is that of its agent.
     public var id = "", name = "", address = "", datacenter = "", pool = "", version = ""
+    /// The release of nomadd that it runs; empty for Nomad's client.
+    public var nomaddVersion = ""
     /// As in `Node.status`.
     public var status = ""
     /// Whether a drain is under way, and whether the node takes new allocations.
@@ -277,6 +279,7 @@ extension Overview {
       field("Datacenter", &datacenter)
       field("Pool", &pool)
       field("Version", &version)
+      field("NomaddVersion", &nomaddVersion, .omitEmpty)
       field("Status", &status)
       field("IsDraining", &isDraining)
       field("IsEligible", &isEligible)

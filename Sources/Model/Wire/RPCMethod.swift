@@ -254,6 +254,10 @@ public enum RPCMethod: String, CaseIterable, Sendable {
   /// A nomadd extension: the dry run of a job's rolling restart, and the restart itself.
   case nomaddPlanRestart = "Nomadd.PlanRestart"
   case nomaddRestartJob = "Nomadd.RestartJob"
+  /// A nomadd extension: reboots of hosts, and one step in moving a job's instances apart.
+  case nomaddReboot = "Nomadd.Reboot"
+  case nomaddRebootStatus = "Nomadd.RebootStatus"
+  case nomaddSpreadJob = "Nomadd.SpreadJob"
   /// A nomadd extension: the nodes of the private network.
   case nomaddNetworkMembers = "Nomadd.NetworkMembers"
   /// A nomadd extension: backups, moves and restores of volumes, and the leader's calls to clients for them.

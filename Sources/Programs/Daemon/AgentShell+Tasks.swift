@@ -70,6 +70,7 @@ extension AgentShell {
       runner.logs.present = { [unowned self] in agent.client?.loggedAllocations ?? [] }
       handlers.serve(.searchLogs, with: runner.logs.search)
       handlers.serve(.volumeWork, with: workers.perform)
+      handlers.serve(.reboot) { [unowned self] order, answer in HostReboot.perform(order, on: loop, answer: answer) }
       handlers.serve(.fetchImages, with: runner.prefetcher.fetch)
       handlers.serve(.resolveImage, with: runner.prefetcher.resolve)
       handlers.serve(.imageWork) { [blobs = runner.blobs] order, answer in blobs.perform(order) { answer(.success($0)) }

@@ -232,11 +232,9 @@ final class AgentShell: LoopDelegate {
     }
   }
 
-  /// systemd sends the same signal for a restart of the unit as for a shutdown, so query its state. systemd 252 reports
-  /// `stopping` from the moment at which a shutdown, reboot or kexec is queued.
+  /// systemd sends the same signal for a restart of the unit as for a shutdown, so query its state.
   private var isHostShuttingDown: Bool {
-    guard configuration.isClient, agent.settings.hasServiceManager else { return false }
-    return ProgramCall(["systemctl", "is-system-running"], within: .seconds(5)).output == Array("stopping\n".utf8)
+    configuration.isClient && agent.settings.hasServiceManager && HostReboot.isShuttingDown
   }
 
   /// Called after each iteration of the event loop. Executes the state machine's effects and sets the next timer.

@@ -341,6 +341,7 @@ struct AgentStart {
     var result = configuration.server
     result.region.id = id
     result.region.build = NomadVersion.compatible
+    result.region.release = ProgramVersion.own
     result.region.gossipAdvertise = resolved.advertiseSerf
     result.region.rpcAdvertise = resolved.advertiseRPC
     if !resolved.bindSerf.host.isUnspecified { result.region.ownGossipAddresses = [resolved.bindSerf] }
@@ -451,6 +452,8 @@ struct AgentStart {
       NodeAttribute.nomaddMarker, NodeAttribute("unique.hostname", HostSystem.name),
       NodeAttribute(PushedImage.attribute, NomadVersion.architecture), VolumeOrder.companionsAttribute,
       NodeAttribute.fetchesImages, NodeAttribute.keepsHistory,
+      NodeAttribute(Node.nomaddVersionAttribute, ProgramVersion.own),
+      NodeAttribute(RebootAbility.attribute, HostReboot.ability.rawValue),
     ]
     if let boot = HostSystem.bootID { list.append(NodeAttribute(NodeIDTaken.bootAttribute, boot)) }
     return list

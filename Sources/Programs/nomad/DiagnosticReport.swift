@@ -16,6 +16,7 @@ enum DiagnosticReport {
     let omitted = overview.totals.diagnostics - Int64(diagnostics.count)
     if omitted > 0 { call.console.print("... and \(omitted) more\n") }
     for note in overview.notes { call.console.print("Note on \(note.withoutControls())\n") }
+    printVersions(of: overview, call.console)
     printLastBackup(of: overview.backups, at: now, call.console)
     printLastBackup(of: overview.volumeBackups, at: now, call.console)
     if overview.cluster.state == "ready" { return true }
@@ -38,6 +39,18 @@ enum DiagnosticReport {
       call.console.print(text(of: diagnostic, at: overview.now, call.console))
     }
     return overview.jobs.first { $0.key == job + "@" + namespace }?.state
+  }
+
+  /// Shows how far an upgrade has come. Prints nothing while all agents have the same version.
+  private static func printVersions(of overview: OverviewView, _ console: Console) {
+    let byVersion = Dictionary(grouping: overview.agents) { $0.version }
+    guard byVersion.count > 1 else { return }
+    let parts = byVersion.sorted { $0.key > $1.key }.map { version, agents in
+      let names = Set(agents.map { $0.name }).sorted()
+      let hosts = names.prefix(5).joined(separator: ", ") + (names.count > 5 ? " and \(names.count - 5) more" : "")
+      return "\(version.isEmpty ? "Nomad" : "nomadd " + version) on \(hosts)"
+    }
+    console.print("Versions: \(parts.joined(separator: "; ").withoutControls())\n")
   }
 
   private static func printLastBackup(of backups: [BackupView], at now: Int64, _ console: Console) {

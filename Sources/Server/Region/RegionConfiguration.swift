@@ -18,6 +18,8 @@ public struct RegionConfiguration: Sendable {
   public var build: String
   /// The source revision of this build; may be empty.
   public var revision: String = ""
+  /// nomadd's own version, whereas `build` is the Nomad release that peers see; may be empty.
+  public var release: String = ""
 
   /// The advertised gossip address; its host with the port of `rpcAdvertise` is the Raft address too.
   public var gossipAdvertise: SocketAddress

@@ -41,6 +41,7 @@ public struct ServerMachine {
   var timeline = TimelineService()
   var catalogFeed = CatalogFeed()
   var separation = SeparationService()
+  var reboots = RebootService()
   /// Health findings that are cached from one metrics scrape to the next.
   var scrapedHealth = HealthCache.Shared()
   /// Requests that did not fit into the budget of their turn, that is, one iteration of the event loop.
@@ -225,6 +226,7 @@ public struct ServerMachine {
         || keyring.startQueuedWork(&core, &effects) || drainWatches(&effects) || serveFromBacklog(&effects)
       if worked || volumes.advance(&planning, &core, &effects) { continue }
       if volumeData.advance(volumes, &images, &planning, &core, &effects) { continue }
+      if reboots.advance(&nodes, &planning, &core, &effects) { continue }
       // All entries of this turn have been proposed, so they are replicated as one batch.
       if core.region.raft.hasUnsentProposals {
         core.region.raft.sendProposals(at: core.now.instant, effects: &effects)

@@ -36,6 +36,7 @@ extension APIRequest {
     Route(
       .write, "/v1/job/*id/rolling-restart", .rpc(.nomaddRestartJob, restart),
       "Replaces its allocations, or each `group`'s, in a deployment (nomadd only)."),
+    RebootRoutes.spreadJob,
     Route(.write, "/v1/job/*id/stable", .rpc(.jobStable, markStable), "Marks a version as stable, or not."),
     Route(
       [.write, .delete], "/v1/job/*id/versions/:name/tag", .rpc(.jobTagVersion, tag),

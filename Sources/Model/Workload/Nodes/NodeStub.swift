@@ -55,6 +55,7 @@ public struct NodeStub: Record, Sendable {
     field.derived("NodeClass", whole.nodeClass)
     field.derived("NodePool", whole.nodePool, .omitEmpty)
     field.derived("NodeResources", wanted.resources ? whole.capacity : Encoded(), .sparseInJSON)
+    field.derived("NomaddVersion", whole.nomaddVersion, .omitEmpty)
     field.derived("ReservedResources", wanted.resources ? whole.reservation : Encoded(), .sparseInJSON)
     field.derived("SchedulingEligibility", whole.eligibility)
     field.derived("Status", whole.status)

@@ -11,6 +11,8 @@ package final class NodeView: ObjectView, IndexedView, Identifiable {
   package var httpAddr: String { json.text("HTTPAddr") }
   package var tlsEnabled: Bool { json.flag("TLSEnabled") }
   package var version: String { json.text("Version") }
+  /// Only in a list; empty for Nomad's client.
+  package var nomaddVersion: String { json.text("NomaddVersion") }
   package var status: String { json.text("Status") }
   package var schedulingEligibility: String { json.text("SchedulingEligibility") }
   package var drain: Bool { json.flag("Drain") }

@@ -12,6 +12,11 @@ package final class OverviewView: ObjectView {
   package var backups: [BackupView] { json.views("Backups") }
   package var cluster: OverviewClusterView { json.view("Cluster") }
   package var jobs: [OverviewJobView] { json.views("Jobs") }
+  /// The servers and the nodes, each with its version of nomadd, which is empty for Nomad.
+  package var agents: [(name: String, version: String)] {
+    (cluster.json.rows("Servers") + json.rows("Nodes")).filter { ["alive", "ready"].contains($0.text("Status")) }
+      .map { ($0.text("Name"), $0.text("NomaddVersion")) }
+  }
 }
 
 package final class OverviewTotalsView: ObjectView {

@@ -6,6 +6,7 @@ enum FlagName: String, CustomStringConvertible {
   case additionalDomain = "additional-domain"
   case additionalIpaddress = "additional-ipaddress"
   case address
+  case again
   case all
   case allAllocs = "all-allocs"
   case alloc
@@ -24,6 +25,7 @@ enum FlagName: String, CustomStringConvertible {
   case c
   case ca
   case caCert = "ca-cert"
+  case cancel
   case caPath = "ca-path"
   case capitalH = "H"
   case capitalX = "X"

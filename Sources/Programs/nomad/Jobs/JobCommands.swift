@@ -21,7 +21,7 @@ enum JobCommands {
       stop.alias("stop", isHidden: false), inspect, inspect.alias("inspect"), validate, validate.alias("validate"),
       DeployCommand.make(), JobRemoveCommand.make(), TimelineCommand.makeForJob(), UsageCommands.job,
       JobHistoryCommand.make(), JobRestartCommand.make(), JobLogsCommand.make(),
-      JobExecCommand.make(), PortForwardCommand.make(),
+      JobExecCommand.make(), PortForwardCommand.make(), JobSpreadCommand.make(),
     ] + JobChangeCommands.all + JobListCommands.all + JobVersionCommands.all + ScalingCommands.all + ExampleCommands.all
   }
 }

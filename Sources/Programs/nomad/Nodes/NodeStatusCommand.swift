@@ -71,6 +71,7 @@ enum NodeStatusCommand {
       for (row, cell) in ([title] + nodes.map(value)).enumerated() { rows[row].insert(cell, at: column) }
     }
     insert("Node Pool", at: 1) { $0.nodePool }
+    if nodes.contains(where: { !$0.nomaddVersion.isEmpty }) { insert("nomadd", at: 5) { $0.nomaddVersion } }
     if call.flags.bool(.os) { insert("OS", at: 5) { $0.attributes.json.text("os.name") } }
     if call.flags.bool(.allocs) {
       rows[0].append("Running Allocs")

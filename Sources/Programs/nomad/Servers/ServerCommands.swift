@@ -89,14 +89,16 @@ enum ServerCommands {
 
   private static func standardTable(_ members: [MemberView], _ leaders: Set<String>) -> String {
     let header = ["Name", "Address", "Port", "Status", "Leader", "Raft Version", "Build", "Datacenter", "Region"]
-    return table(
-      [header]
-        + members.map {
-          [
-            $0.name, $0.address, $0.port, $0.status, "\(isLeader($0, leaders))",
-            $0.tags.raftVersion, $0.tags.build, $0.tags.datacenter, $0.tags.region,
-          ]
-        }, emptyCell: "")
+    let rows: [[String]] = members.map {
+      [
+        $0.name, $0.address, $0.port, $0.status, "\(isLeader($0, leaders))",
+        $0.tags.raftVersion, $0.tags.build, $0.tags.datacenter, $0.tags.region,
+      ]
+    }
+    // The column comes last, so that scripts find Nomad's in their places.
+    let versions = members.map(\.tags.nomaddVersion)
+    guard versions.contains(where: { !$0.isEmpty }) else { return table([header] + rows, emptyCell: "") }
+    return table(zip([header] + rows, ["nomadd"] + versions).map { $0 + [$1.isEmpty ? "-" : $1] }, emptyCell: "")
   }
 
   private static func tagList(_ member: MemberView) -> String {

@@ -25,6 +25,8 @@ struct PendingWrites {
     case drain(NodeID)
     /// The removal of a node, which a registration would undo.
     case nodeRemoval(NodeID)
+    /// The record of reboots, and what its last step has changed.
+    case reboot
     /// Which subnets of the private network are free.
     case subnets
     case namespace(String)

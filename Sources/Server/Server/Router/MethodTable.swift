@@ -52,6 +52,11 @@ extension RPCMethod {
     case .operatorSchedulerSetConfiguration: .leader(OperatorService.setScheduler)
     case .operatorServerHealth: .leader(OperatorService.health)
     case .operatorUpgradeCheckVault: .read(of: .allocations, OperatorService.checkVaultUpgrade)
+    case .nomaddReboot:
+      .leader(needsRootKey: true) { server, request, effects in
+        try server.reboots.serve(request, &server.planning, &server.core, &effects)
+      }
+    case .nomaddRebootStatus: .read(of: .secrets, RebootService.status)
     case .nomaddBackup: .agent { server, request, _ in try server.backups.backUpNow(request, &server.core) }
     case .nomaddBackupStatus:
       .everyServer { server, request, effects in try server.backups.exchange(request, &server.core, &effects) }
@@ -125,6 +130,7 @@ extension RPCMethod {
     case .jobScale: .leader { server, request, effects in try server.jobs.scale(request, &server.core, &effects) }
     case .jobDispatch: .leader { server, request, effects in try server.jobs.dispatch(request, &server.core, &effects) }
     case .nomaddPlanRestart: .read(of: .allocations, RestartPlan.read)
+    case .nomaddSpreadJob: .leader { server, request, effects in try SpreadPlan.serve(&server, request, &effects) }
     case .nomaddRestartJob:
       .leader { server, request, effects in try server.jobs.restart(request, &server.core, &effects) }
     case .jobStable: .leader(JobService.markStable)

@@ -16,6 +16,10 @@ enum OverviewReads {
     let state = query.state
     let lacksState = core.lacksState
     var cluster = core.region.cluster
+    for (position, server) in cluster.servers.enumerated() {
+      let entry = core.region.directory.local.first { "\($0.address)" == server.address }
+      cluster.servers[position].nomaddVersion = entry?.release ?? ""
+    }
     if lacksState, cluster.state == .ready { cluster.state = .leaderless }
     let lastContact = core.region.raft.lastContact(at: core.now.instant).flatMap { $0 > .zero ? query.now - $0 : nil }
     let counts = state.workCounts
@@ -62,6 +66,8 @@ enum OverviewReads {
     overview.add(VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: rights, at: query.now))
     overview.add(diagnostics: CSIReads.diagnostics(in: state, rights: rights, at: query.now))
     overview.add(diagnostics: OwnTables.diagnostics(in: state, rights: rights))
+    overview.add(diagnostics: RebootService.diagnostics(in: state, rights: rights))
+    if readsJobs { overview.notes += SpreadPlan.notes(in: state, rights: rights) }
     if query.configuration.privateNetwork != nil { SeparationService.complete(&overview, from: state, rights: rights) }
     overview.index = state.lastIndex
     overview.grants = grants

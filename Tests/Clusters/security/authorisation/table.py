@@ -49,7 +49,7 @@ EXCEPTIONS = {
 # The keys to send to the routes that refuse unknown ones, which they do before the token is checked.
 STRICT_BODIES = {
     "acl/token": ["AccessorID"], "acl/policy": ["Name"], "acl/role": ["ID"], "acl/auth-method": ["Name"],
-    "acl/binding-rule": ["ID"], "acl/identity": [], "volume": [],
+    "acl/binding-rule": ["ID"], "acl/identity": [], "volume": [], "operator/reboot": [],
 }
 PAGE_SOCKETS = ("/v1/overview/live", "/v1/logs/*id")
 Row = collections.namedtuple("Row", "verb path needs answerer")

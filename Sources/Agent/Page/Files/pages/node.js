@@ -55,7 +55,7 @@ export function node(id) {
   return [
     heading({title: row.Name, trail, badge: nodeStatus(row), actions: buttons(row), details: [
       h('code', short(row.ID)), row.Address, `Datacenter ${row.Datacenter}`, `Pool ${row.Pool}`,
-      row.Version && `Works as Nomad ${row.Version}`,
+      row.NomaddVersion && `nomadd ${row.NomaddVersion}`, row.Version && `Works as Nomad ${row.Version}`,
     ]}),
     verdictList(state.overview.Verdicts.filter(verdict => verdict.NodeID === row.ID && !verdict.JobID)),
     isUp && h('.tiles', RESOURCES.map(([title, name, format]) =>

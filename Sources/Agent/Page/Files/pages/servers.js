@@ -22,6 +22,7 @@ function seat(server, cluster, health) {
     h('header', icon('nodes'), h('h2', server.Name), tag(role, server.IsLeader && 'busy')),
     h('p', status(isWell ? 'good' : server.Status === 'left' ? 'idle' : 'bad',
       isWell || server.Status === 'left' ? capital(server.Status) : 'Unreachable'), h('code', server.Address)),
+    server.NomaddVersion && facts([['Version', `nomadd ${server.NomaddVersion}`]]),
     health && facts([
       ['Log index', number(health.LastIndex)], ['Term', health.LastTerm],
       [health.Healthy ? 'Healthy since' : 'Unhealthy since', when(health.StableSince)],

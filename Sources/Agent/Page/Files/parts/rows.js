@@ -172,6 +172,8 @@ export const legend = () => h('.legend', {'aria-hidden': true},
 export const nodeTable = (nodes, {size, isBrief}) => table('Nodes', nodes, [
   {title: 'Node', order: node => node.Name, cell: node => anchor(nodeLink(node.ID), node.Name)},
   {title: 'State', order: node => `${node.Status} ${!node.IsDraining} ${node.IsEligible}`, cell: nodeStatus},
+  !isBrief && {title: 'Version', order: node => node.NomaddVersion ?? '', class: 'minor',
+    cell: node => node.NomaddVersion ?? `Nomad ${node.Version}`},
   !isBrief && {title: 'Place', order: node => `${node.Datacenter} ${node.Pool}`, class: 'minor',
     cell: node => h('span.count', node.Address, h('small', node.Datacenter),
       node.Pool !== 'default' && tag(node.Pool))},

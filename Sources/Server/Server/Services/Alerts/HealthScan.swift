@@ -39,6 +39,7 @@ final class HealthScan: Sendable {
   private var storageDiagnostics: [Diagnostic] {
     VolumeBackupObservations(in: state, raftCluster: raftCluster, rights: .management, at: now).diagnostics
       + OwnTables.diagnostics(in: state, rights: .management)
+      + RebootService.diagnostics(in: state, rights: .management).filter { $0.kind == .rebootStopped }
       + CSIReads.diagnostics(in: state, rights: .management, at: now)
   }
 

@@ -75,7 +75,7 @@ struct JobAdmitter: Sendable {
         case .nodePool(let name): current.nodePool(name) == state.nodePool(name)
         // Admission does not read these records.
         case .dispatch, .report, .drain, .namespaceUse, .nodePoolUse, .rootKeyUse, .token, .accessRules, .purge,
-          .oneTimeToken, .joinToken, .nodeRemoval, .subnets, .ending, .anything:
+          .oneTimeToken, .joinToken, .nodeRemoval, .subnets, .ending, .reboot, .anything:
           true
         }
       }
