@@ -6,7 +6,8 @@ import JobSchema
 extension Admission {
   /// A service with a sidecar gets a port for it and a task that runs Envoy. A native one marks its task.
   func addConnectTasks(_ job: inout JobDefinition) {
-    let (name, id, meta) = (job.name, job.id, job[json: \.meta])
+    guard job.groups.contains(where: { group in group.services.contains { $0.has(\.connect) } }) else { return }
+    let (name, id, meta) = (job.name, job.id, job.meta)
     job.changeEach(\.groups) { group in
       // Validation later rejects a sidecar in a group that does not have exactly one network.
       guard group.services.contains(where: { $0.has(\.connect) }), !group.networks.isEmpty else { return }
@@ -14,10 +15,10 @@ extension Admission {
         "NOMAD_JOB_NAME": name, "NOMAD_JOB_ID": id, "NOMAD_GROUP_NAME": group.name, "NOMAD_REGION": settings.region,
         "NOMAD_ALLOC_INDEX": "0",
       ]
-      let groupMeta = group[json: \.meta]
+      let groupMeta = group.meta
       func value(of variable: Substring) -> String? {
         let key = String(variable.trimmingPrefix("NOMAD_META_"))
-        let value = key == variable ? known[key] : groupMeta[key]?.string ?? meta[key]?.string
+        let value = key == variable ? known[key] : groupMeta[key] ?? meta[key]
         // A longer value makes no valid name, and must not be copied into every service.
         return value.flatMap { $0.utf8.count <= 63 ? $0 : nil }
       }

@@ -32,6 +32,7 @@ struct ExpansionLimits {
     let exposed = proxied.flatMap { $0.checks }.filter { $0.isExposed }
     let partitions = Set(tasks.compactMap { $0.consul?.partition })
     try Self.limit(proxied.count, "Connect sidecars", in: "a group")
+    try Self.limit(group.services.count { $0.connect?.isNative == true }, "native Connect services", in: "a group")
     try Self.limit(exposed.count, "exposed checks", in: "a group")
     try Self.limit(partitions.count, "Consul partitions", in: "a group")
     try add(group[json: \.restartPolicy].encodedByteCount, times: tasks.count + proxied.count)
