@@ -11,7 +11,7 @@ import Workload
 
 extension MigrationCheck {
   private static let allocation = AllocationID(high: 1, low: 1)
-  private static let interpolation: TextSearch = #"\$\{[^{}]*\}"#
+  private static let interpolation: TextSearch = #"\$\{[^{}]*\}|\{\{[^{}]*\}\}"#
   /// The part of a message that names the task or group. Without it, jobs with one cause are listed together.
   private static let taskName: TextSearch = #"^(job|(task "[^"]*" (of|in) )?group "[^"]*"):? "#
   private static let whiteSpace: TextSearch = #"\s+(\* )?"#

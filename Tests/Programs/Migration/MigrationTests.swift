@@ -215,7 +215,7 @@ import Testing
     let lines = result.text.numberedLines.filter { $0.hasPrefix("    ") }.joined(separator: "\n")
     _ = try Block(parsing: Array(lines.utf8), path: "pasted")
     #expect(lines.contains(#"http_api_hosts = ["nomad.whole.test"]"#) && lines.contains("/dev/sda"), "\(result.text)")
-    #expect(!lines.contains("disk") && !lines.contains("trusted_networks"))
+    #expect(!lines.contains("disk") && !lines.contains("privileged") && !lines.contains("trusted_networks"))
     #expect(result.status == 3 && result.text.contains("rendered files"))
   }
 
