@@ -2,6 +2,7 @@
 import base64
 import json
 import pathlib
+import re
 import tarfile
 
 from harness import eventually, expect, expect_in, sandbox, wait
@@ -86,7 +87,8 @@ def test_bug_report(options):
         leaks = [line for line in text.splitlines() if any(s in line for s in ("PLANTED", GOSSIP_KEY, node.token))]
         expect((name, leaks), (name, []))
     expect_in(files["allocations.json"], '"shop0"', '"failed"', '"Driver Failure"')
-    expect_in(files["overview.json"], '"Kind"', "shop0")
+    expect_in(files["overview.json"], '"Kind"', "shop0", '"Summary": "[omitted]"')
+    expect(re.search(r'"NomaddVersion": "\d', files["overview.json"]) is not None, True)
     expect(json.loads(files["raft.json"])["Servers"][0]["Leader"], True)
 
     expect_in(node.run(options.cli, [*debug, "-node-id=nowhere"], status=1), "no node matches")

@@ -14,9 +14,9 @@ enum DebugFilter {
     Subject Subsystem JobID JobType ParentID ChildID Group TaskGroup Task Service AllocationID VolumeID EvalID
     FollowupEvalID NextAllocation PrevAllocID PrevNodeID PlacedCanaries DeploymentID TriggeredBy PreviousEval NextEval
     BlockedEval DesiredStatus ClientStatus Timestamp StartedAt FinishedAt LastRestart WaitUntil
-    RequireProgressBy ForceDeadline
-    build nomadd region dc id role port rpc_addr raft_vsn expect bootstrap nonvoter
-    nomad.version nomadd.push kernel.name kernel.version os.name os.version os.cgroups.version cpu.arch
+    RequireProgressBy ForceDeadline NomaddVersion Pool
+    build nomadd nomadd_version cluster region dc id role port rpc_addr raft_vsn expect bootstrap nonvoter
+    nomad.version nomadd.version nomadd.push kernel.name kernel.version os.name os.version os.cgroups.version cpu.arch
     driver.docker.version driver.podman.version
     host datacenter namespace job task_group task alloc_id node_id node_pool node_class node_status peer_id method
     """)
@@ -29,16 +29,16 @@ enum DebugFilter {
     """
     @timestamp @level @module alloc_id eval_id node_id deployment_id volume_id job_id job namespace task node server
     peer member leader id address from to term index tally method duration period attempts count signal type
-    exit_code failed
+    exit_code failed code
     """)
   /// These parts of an agent never handle jobs or tasks, so their lines are kept whole.
   private static let clusterModules = words("raft serf memberlist autopilot")
 
-  static func state(_ value: JSONValue) -> JSONValue { keeping(harmlessTexts, of: value) ?? .null }
+  static func state(_ value: JSONValue) -> JSONValue { keeping(harmlessTexts, of: value) }
 
   /// The explanations of a quorum are about servers alone.
   static func quorum(_ value: JSONValue) -> JSONValue {
-    keeping(harmlessTexts.union(["Summary", "Explanation", "Remedy", "Note"]), of: value) ?? .null
+    keeping(harmlessTexts.union(["Summary", "Explanation", "Remedy", "Note"]), of: value)
   }
 
   /// The agent's version and counters, without its settings.
@@ -60,20 +60,18 @@ enum DebugFilter {
     return .object(result)
   }
 
-  /// `name` is that of the nearest field. Nil if nothing of the value may stay.
-  private static func keeping(_ texts: Set<String>, of value: JSONValue, named name: String = "") -> JSONValue? {
+  /// `name` is that of the nearest field.
+  private static func keeping(_ texts: Set<String>, of value: JSONValue, named name: String = "") -> JSONValue {
     switch value {
     case .string(let text) where sentences.contains(name): return opening(of: text)
-    case .string: return texts.contains(name) ? value : nil
-    case .array(let elements):
-      let kept = elements.compactMap { keeping(texts, of: $0, named: name) }
-      return kept.isEmpty && !elements.isEmpty ? nil : .array(kept)
+    case .string(let text): return text.isEmpty || texts.contains(name) ? value : "[omitted]"
+    case .array(let elements): return .array(elements.map { keeping(texts, of: $0, named: name) })
+    case .object where freeFormObjects.contains(name): return "[omitted]"
     case .object(let object):
-      guard !freeFormObjects.contains(name) else { return nil }
-      let kept = object.members.compactMap { member in
-        keeping(texts, of: member.value, named: member.name).map { JSONObject.Member(name: member.name, value: $0) }
+      let members = object.members.map {
+        JSONObject.Member(name: $0.name, value: keeping(texts, of: $0.value, named: $0.name))
       }
-      return .object(JSONObject(members: kept))
+      return .object(JSONObject(members: members))
     default: return value
     }
   }
