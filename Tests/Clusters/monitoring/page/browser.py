@@ -36,6 +36,8 @@ window.endAiming = () => {
 """
 # The page polls these, and a poll can cross the end of its allocation, its node or the leader.
 POLLS = r"/v1/(usage|client/allocation/[^/]+/(stats|checks))\b.* status of (404|500)"
+# A poll of the timeline can also cross the end of the agent or of the token.
+POLLS += r"|/v1/timeline\b.*(net::ERR_|status of 403)"
 AUDIT = pathlib.Path(__file__).with_name("audit.js")
 
 

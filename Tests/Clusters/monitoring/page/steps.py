@@ -254,6 +254,8 @@ def search(browser, cluster, folder):
     browser.go("jobs/app@default")
     browser.click("shop/db")
     browser.sees("password")
+    # A release looks for its commit in its source, which this job lacks.
+    return "job/idle/submission.* status of 404"
 
 
 @CHECKS.add
