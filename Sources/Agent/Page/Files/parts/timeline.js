@@ -81,12 +81,12 @@ export function timelineSection(filter, {since, until, isOpen}, words, otherwise
   const result = load(withQuery('timeline', {...filter, since, until: !isOpen && until}), isOpen ? every(5) : '');
   const given = periodParameters(), [nomad, ...operands] = words;
   const options = Object.entries(given).filter(([, value]) => value).map(([name, value]) => `-${name}=${value}`);
-  return section('Timeline', null, answered(result, ({Entries, Omissions}) => [
+  const entries = section('Timeline', null, answered(result, ({Entries, Omissions}) => [
     result.error && notice('warn', `This may be out of date: ${result.error.message}`),
     Omissions.map(omissionView),
     Entries.length > 0 ? entryList(Entries) : empty('Nothing is recorded for this period'),
-    command(commandLine('nomad', nomad, options, operands)),
   ], otherwise));
+  return [entries, result.data && command(commandLine('nomad', nomad, options, operands))];
 }
 
 /** The runs of a periodic or parameterized job are in the timeline of their parent. */
