@@ -12,6 +12,7 @@ import time
 
 from harness import eventually, expect, expect_in, marks, passed, sandbox, wait
 from harness.agent import Refusal, fetch
+from harness.engines import Engine
 from monitoring.page.cluster import NODE, SERVER, agent, job_file, run, running
 
 MB, MINUTE, DAY = 1 << 20, 60_000, 86_400_000
@@ -122,6 +123,30 @@ def test_usage(options):
             expect(ash.ask(f"usage/job/leak?{query}"), "a refusal")
         except Refusal as refusal:
             expect(refusal.status, 400)
+
+
+@marks.docker
+@marks.nightly
+def test_drivers(options):
+    """Each driver's task holds 20 MB and spins, and is then killed at its limit."""
+    Engine()
+    ash = start(options)
+    script = ("dd if=/dev/zero bs=20M count=1 | (while [ ! -e /local/end ]; do :; done; "
+              "dd if=/dev/zero of=/dev/null bs=200M count=1); exit 137")
+    drivers = {"docker": 'image = "busybox:1"\n', "exec": ""}
+    for name, config in drivers.items():
+        text = job_file(name, script, memory=64).replace("raw_exec", name)
+        run(ash, text.replace("config {", "config {\n" + config))
+    for name in drivers:
+        def measured():
+            sums = total(ash, name)
+            expect((sums, 20 * MB <= sums["MemoryPeak"] < 30 * MB, 0 < sums["CPUPeak"] < 1.2), (sums, True, True))
+
+        eventually(measured, 180, 1)
+        (ash.data / f"alloc/{running(ash, name)[0]['ID']}/main/local/end").touch()
+        eventually(lambda: expect((total(ash, name)["Kills"] > 0, total(ash, name)["MemoryPeak"]), (True, 64 * MB)), 90)
+        ash.ask(f"job/{name}", method="DELETE")
+        passed(f"A task of {name} is measured, and its kill shows")
 
 
 def resident_mb(process, field="VmRSS"):
