@@ -104,7 +104,7 @@ struct NodeRebootCommand {
         guard call.system.now() - answeredAt < patience else {
           throw ClientError(text: "the outcome is unknown (\(error.text)); look at the host's console")
         }
-        text = "No answer from \(client.address); trying again."
+        text = "No answer from \(client.address.authority); trying again."
       }
       if text != shown, !text.isEmpty { say("==> " + text) }
       shown = text
