@@ -18,11 +18,13 @@ struct RebootServers: Sendable {
   var voterCount: Int { all.count(where: \.isVoter) }
 
   /// A host may also run a server as a second agent, under another name.
-  func on(_ node: Node) -> [Server] { all.filter { $0.name == node.name || $0.address == node.address } }
+  func on(_ node: Node) -> [Server] {
+    all.filter { $0.name == node.name || (!$0.address.isEmpty && $0.address == node.address) }
+  }
 
   /// Why the servers cannot do without the node's host now; nil if they can, or if there is only one voter.
   func obstacle(toRebooting node: Node) -> String? {
-    if let sick = all.first(where: { !$0.isHealthy }) {
+    if all.count > 1, let sick = all.first(where: { !$0.isHealthy }) {
       return "the server \(sick.name) is not healthy; 'nomad operator autopilot health' shows why"
     }
     let left = voterCount - on(node).count(where: \.isVoter)
