@@ -21,7 +21,7 @@ enum RouteTable {
     ("Images", ImageRoutes.all),
     ("Usage", UsageRoutes.all),
     ("The overview", APIRequest.overviewRoutes + LogRoutes.all),
-    ("The timeline", APIRequest.timelineRoutes),
+    ("The timeline", TimelineRoutes.all),
     ("The region", APIRequest.clusterRoutes),
     ("The agent", APIRequest.agentRoutes),
     ("Operating the servers", APIRequest.operatorRoutes),

@@ -48,7 +48,7 @@ public struct Overview: Record, Hashable, Sendable {
   public var jobs: [JobRow] = []
   /// By name.
   public var nodes: [NodeRow] = []
-  /// When a job or an allocation last changed. This is not sent.
+  /// When a job or an allocation last changed.
   public internal(set) var changedAt: Int64 = 0
   /// How many records were read to build the overview. Callers that poll derive their interval from this.
   public var scanCost = 0
@@ -76,6 +76,7 @@ public struct Overview: Record, Hashable, Sendable {
     field("Notes", &notes, .omitEmpty)
     field("Jobs", &jobs)
     field("Nodes", &nodes)
+    field("ChangedAt", &changedAt, .hidden)
     field("Effort", &scanCost, .hidden)
     field("IsForeign", &needsNomadLists, .hidden)
   }

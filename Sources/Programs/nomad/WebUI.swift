@@ -116,8 +116,11 @@ enum WebUI {
 extension Invocation {
   var showsHints: Bool { !["0", "f", "false"].contains(environment("NOMAD_CLI_SHOW_HINTS")?.lowercased() ?? "") }
 
-  /// Prints a link to the matching UI page, if the agent has the UI and CLI hints enabled.
-  func printUILink(_ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false) {
+  /// Prints a link to the matching UI page, if the agent has the UI and CLI hints enabled. `onNomadd` prints
+  /// further hints, which do not apply to Nomad's agents.
+  func printUILink(
+    _ text: String, page: String, _ client: APIClient, endsParagraph: Bool = false, onNomadd: () -> Void = {}
+  ) {
     guard showsHints, !client.address.isSocket, client.tunnel == nil else { return }
     var agent = client
     agent.namespace = ""
@@ -132,5 +135,6 @@ extension Invocation {
     let link = console.styled("\(client.address.text)/ui/\(page)", .blue)
     let lines = (console.usesColor ? "\n" : "\n\n") + "\(head) \(link)\n" + (endsParagraph ? "\n" : "")
     console.print(bytes: Array(lines.utf8), to: .error)
+    if isNomadd { onNomadd() }
   }
 }

@@ -22,10 +22,7 @@ extension StateStore {
       guard former?.contains(stored.secretID) == true else { throw .secretMismatchOnRegistration }
       request.event = Encoded(NodeEvent("Node secret replaced", at: now))
     }
-    let boots = [stored, node].compactMap { $0?.attribute(NodeIDTaken.bootAttribute) }
-    if boots.count == 2, boots[0] != boots[1], request.event.isEmptyValue {
-      request.event = Encoded(NodeEvent(NodeEvent.rebooted, at: now))
-    }
+    if request.event.isEmptyValue, node.hasRebooted(since: stored) { request.event = Encoded(.reboot(at: now)) }
     if node.status.isEmpty { node.status = Node.initializing }
     // A restarted agent stays ready, since its tasks kept running. A node that was down must report that it is back.
     if node.status == Node.initializing, stored?.status == Node.ready { node.status = Node.ready }
@@ -98,6 +95,17 @@ extension StateStore {
       return true
     } ? found : nil
   }
+}
+
+extension Node {
+  fileprivate func hasRebooted(since stored: Node?) -> Bool {
+    guard let former = stored?.attribute(NodeIDTaken.bootAttribute) else { return false }
+    return attribute(NodeIDTaken.bootAttribute).map { $0 != former } ?? false
+  }
+}
+
+extension NodeEvent {
+  fileprivate static func reboot(at time: WallTime) -> NodeEvent { NodeEvent(rebooted, at: time) }
 }
 
 /// The attributes that distinguish two agents with the same node ID.

@@ -243,9 +243,7 @@ public struct StateStore: Hashable, Sendable {
 
     func wake(_ watches: inout WatchTable) {
       for topic in topics { watches.wake(topic) }
-      watches.recordChanges(records)
-      watches.recordChanges(catalog)
-      watches.recordPurges(in: events)
+      watches.recordChanges(records, catalog, events)
     }
   }
 }

@@ -91,13 +91,11 @@ public struct WatchTable: Sendable {
   /// Starts or stops tracking changes.
   public mutating func trackChanges(_ isWanted: Bool) { changes = isWanted ? [] : nil }
 
-  mutating func recordChanges(_ records: [RecordChange]) {
+  mutating func recordChanges(_ records: [RecordChange], _ catalog: [CatalogChange], _ events: [StateEvent]) {
     changes?.append(contentsOf: records)
-    timelineChanges?.append(contentsOf: records)
-  }
-
-  mutating func recordPurges(in events: [StateEvent]) {
+    if isCatalogFollowed { catalogChanges += catalog }
     guard timelineChanges != nil else { return }
+    timelineChanges?.append(contentsOf: records)
     for case .job(let job, true) in events { purged.append(job) }
   }
 
@@ -117,10 +115,6 @@ public struct WatchTable: Sendable {
     guard let gathered = changes, !gathered.isEmpty else { return [] }
     changes = []
     return gathered
-  }
-
-  mutating func recordChanges(_ changes: [CatalogChange]) {
-    if isCatalogFollowed { catalogChanges += changes }
   }
 
   /// Removes and returns the changes since the last call, oldest first.

@@ -3,20 +3,20 @@ import History
 import Wire
 
 /// What has happened in the region (docs/guide/history.md).
-extension APIRequest {
-  static let timelineRoutes: [Route] = [
+enum TimelineRoutes {
+  static let all: [Route] = [
     Route(
-      .get, "/v1/timeline", .rpc(.nomaddTimeline, timeline),
+      .get, "/v1/timeline", .rpc(.nomaddTimeline) { request in { () throws(APIFailure) in try list(request) } },
       "Lists what happened between `since` and `until`, optionally to one `job` or `node_id` (nomadd only).")
   ]
 
-  private func timeline() throws(APIFailure) -> RouteAction {
-    var request = TimelineRequest()
-    request.since = text("since")
-    request.until = text("until")
-    request.jobID = text("job")
-    request.nodeID = text("node_id")
-    request.limit = try value("limit", status: 400) ?? request.limit
-    return try read(.whole(Timeline.shape, .none), request)
+  private static func list(_ request: APIRequest) throws(APIFailure) -> RouteAction {
+    var body = TimelineRequest()
+    body.since = request.text("since")
+    body.until = request.text("until")
+    body.jobID = request.text("job")
+    body.nodeID = request.text("node_id")
+    body.limit = try request.value("limit", status: 400) ?? body.limit
+    return try request.read(.whole(Timeline.shape, .none), body)
   }
 }

@@ -30,9 +30,9 @@ enum JobStatusCommand {
       let job = try match.client.get(match.path, as: JobView.self)
       if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(.array([try report(match, call)])) }
       let code = try JobStatusReport(job: job, match: match, call: call).print()
-      TimelineCommand.printHint(job: match.id, in: match.client.namespace, call)
       call.printUILink(
-        "View job details and metrics", page: WebUI.page(ofJob: match.id, in: match.client.namespace), client)
+        "View job details and metrics", page: WebUI.page(ofJob: match.id, in: match.client.namespace), client
+      ) { TimelineCommand.printHint(job: match.id, in: match.client.namespace, call) }
       return code
     }
   }

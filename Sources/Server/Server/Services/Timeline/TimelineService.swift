@@ -74,7 +74,7 @@ struct TimelineService: Service {
     scanDue = nil
     isScanning = true
     core.offLoop("timeline", in: .bulk) {
-      state.timelineScan(of: changes.records, after: index)
+      TimelineScan.of(changes.records, in: state, after: index)
     } then: { server, scan, effects in
       server.timeline.isScanning = false
       server.timeline.write(scan.entries, &server.core)
@@ -229,9 +229,9 @@ struct TimelineService: Service {
   }
 }
 
-extension StateStore {
+extension TimelineScan {
   /// Derives the entries of the changes after the log's `index` or, if that is nil, of all records.
-  func timelineScan(of changes: [RecordChange], after index: UInt64?) -> TimelineScan {
+  fileprivate static func of(_ changes: [RecordChange], in state: StateStore, after index: UInt64?) -> TimelineScan {
     var jobs: Set<JobKey> = []
     var nodes: Set<NodeID> = []
     var deployments: Set<DeploymentID> = []
@@ -248,20 +248,22 @@ extension StateStore {
     var scan = TimelineScan(after: index)
     func add(_ allocation: Allocation) {
       scan.add(allocation)
-      guard let old = allocation.previousAllocation.flatMap({ self.allocation($0) }) else { return }
-      scan.add(allocation, replacing: old, on: old.nodeID.flatMap { node(NodeID($0)) })
+      guard let old = allocation.previousAllocation.flatMap({ state.allocation($0) }) else { return }
+      scan.add(allocation, replacing: old, on: old.nodeID.flatMap { state.node(NodeID($0)) })
     }
     if index == nil {
-      forEachJob { jobs.insert($0.key) }
-      forEachNode { nodes.insert($0.id) }
-      forEachDeployment { deployments.insert($0.id) }
-      forEachAllocation(add)
+      state.forEachJob { jobs.insert($0.key) }
+      state.forEachNode { nodes.insert($0.id) }
+      state.forEachDeployment { deployments.insert($0.id) }
+      state.forEachAllocation(add)
     } else {
       for id in allocations.keys.sorted() { allocations[id].map(add) }
     }
-    for key in jobs.sorted() { scan.add(versions: versions(of: key)) { submission(of: key, version: $0)?.source } }
-    for id in deployments.sorted() { deployment(id).map { scan.add($0) } }
-    for id in nodes.sorted() { node(id).map { scan.add($0) { self.allocations(on: id) } } }
+    for key in jobs.sorted() {
+      scan.add(versions: state.versions(of: key)) { state.submission(of: key, version: $0)?.source }
+    }
+    for id in deployments.sorted() { state.deployment(id).map { scan.add($0) } }
+    for id in nodes.sorted() { state.node(id).map { scan.add($0) { state.allocations(on: id) } } }
     return scan
   }
 }
