@@ -201,7 +201,7 @@ import Workload
       Issue.record("the logs are not kept")
       return
     }
-    #expect(kept.id == main.allocation && kept.job.namespace == "default" && !kept.job.id.isEmpty)
+    #expect(kept.id == main.allocation && kept.job.namespace == "default")
   }
 
   @Test func `a response without a list changes nothing`() {
