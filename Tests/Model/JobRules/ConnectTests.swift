@@ -9,6 +9,7 @@ import Testing
   static let known = [
     "task-name-taken": "Nomad gives the sidecar a random name; here the two tasks of one name are refused",
     "expose-plain": "without a connect block, expose has only ever been a warning here",
+    "restart": "an empty consul block of a group keeps its empty cluster here, which means \"default\" too",
     "native-tasks": "refused in other words",
   ]
 

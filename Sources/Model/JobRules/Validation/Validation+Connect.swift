@@ -47,7 +47,8 @@ extension Validation {
         continue
       }
       list.add(
-        "Consul Connect service name \(service.name.quoted) in group \(name.quoted) must not contain uppercase characters",
+        "Consul Connect service name \(service.name.quoted) in group \(name.quoted) "
+          + "must not contain uppercase characters",
         if: service.name.contains(where: \.isUppercase))
       if let check = service.checks.first(where: \.needsExposedPath), Admission.localPort(of: service, in: group) == nil
       {
