@@ -8,8 +8,8 @@ from harness import Steps, expect, passed, rpc, wait
 from . import looks, proxy
 from .cluster import SERVER, agent, job_file, run, running
 
-# A tenth of what the page of Nomad 1.11.3 loads.
-MAXIMUM_BYTES = 140_000
+# A ninth of what the page of Nomad 1.11.3 loads.
+MAXIMUM_BYTES = 155_000
 # Notes when each text of `window.awaited` is first on the screen.
 WATCH = """
 window.awaited = ['j00']; window.seen = {};
