@@ -13,6 +13,7 @@ import Testing
     "keyring": ("\"awskms\" { }", "\"aead\" { }"),
     "ui.content_security_policy": ("{ img_src = [\"'none'\"] }", "{ img_src = [\"'self'\", \"data:\"] }"),
     "client.cgroup_parent": ("= \"limited.slice\"", "= \"nomad.slice\""),
+    "client.default_ineligible": ("= true", "= false"),
     "consul.name": ("= \"other\"", "= \"default\""), "vault.name": ("= \"other\"", "= \"default\""),
     "server.default_scheduler_config.reject_job_registration": ("= true", "= false"),
   ]

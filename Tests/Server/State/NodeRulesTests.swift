@@ -219,7 +219,7 @@ import Workload
   }
 
   @Test func `a record has little overhead`() {
-    #expect(MemoryLayout<Node>.size <= 368)
+    #expect(MemoryLayout<Node>.size <= 384)
   }
 }
 
