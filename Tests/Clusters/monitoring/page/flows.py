@@ -342,7 +342,7 @@ def nodes(browser, cluster, folder):
     wait("the batch job", lambda: running(cluster.first, "chore"))
     browser.go("clients")
     browser.click(name)
-    browser.has(".chart polyline", 3)
+    browser.sees("at the peak", scope=".charts")
     browser.sees("web.app[", scope="table")
     browser.act("Drain", f"nomad node drain -enable -deadline=60m {identifier[:8]}")
     browser.sees("Draining", scope=".heading")
