@@ -91,6 +91,10 @@ def test_logs(options):
 
     second.kill()
     expect_in(nomad("job", "logs", "-grep=PANIC", "web", status=1), "PANIC again", "Warning: Node second")
+    # The timeline has the crash on that node, and so remembers it.
+    lost = next(each["ID"] for each in first.ask("nodes") if each["Name"] == "second")
+    first.ask(f"node/{lost}/purge", method="PUT")
+    eventually(lambda: expect_in(nomad("job", "logs", "-grep=PANIC", "web"), "has left the cluster"))
 
 
 @marks.manual

@@ -13,28 +13,35 @@ extension AllocationFiles {
     }
     loop.submitWork(in: .replies) { [allocations] () -> LastWords in
       let errors = Self.lastWords(request, of: allocation, on: "stderr", in: allocations)
-      return errors.lines.isEmpty ? Self.lastWords(request, of: allocation, on: "stdout", in: allocations) : errors
+      let output = Self.lastWords(request, of: allocation, on: "stdout", in: allocations)
+      // Many programs warn on standard error as they start, and log all else on standard output.
+      let isStale = !output.words.lines.isEmpty && output.lastTime > errors.lastTime + 10_000
+      return errors.words.lines.isEmpty || isStale ? output.words : errors.words
     } completion: {
       completion(.success($0))
     }
   }
 
+  /// `lastTime` is in Unix milliseconds.
   private static func lastWords(
     _ request: LastWordsRequest, of allocation: AllocationID, on stream: String, in allocations: String
-  ) -> LastWords {
+  ) -> (words: LastWords, lastTime: Int64) {
     var tail = FileRequest(
       allocation, .log(task: request.task, stream: stream), offset: Int64(FileReader.chunkBytes), isFromEnd: true)
     tail.limit = tail.offset
     tail.wantsTimes = true
     var reader = FileReader(tail, in: allocations)
     var text: [UInt8] = []
+    var lastTime: Int64 = 0
     while case .content(let payload) = reader.next(), let output = TimedOutput(payload: payload) {
       let ends = output.times.dropFirst().map(\.offset) + [output.text.count]
       for (part, end) in zip(output.times, ends) {
         let time = part.time / 1_000_000
-        if time >= request.since, time <= request.until { text += output.text[part.offset..<end] }
+        guard time >= request.since, time <= request.until else { continue }
+        text += output.text[part.offset..<end]
+        lastTime = time
       }
     }
-    return LastWords(text.split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) })
+    return (LastWords(text.split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) }), lastTime)
   }
 }

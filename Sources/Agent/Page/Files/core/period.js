@@ -41,7 +41,7 @@ export function setPeriod(since, until = '') {
   choices++;
   // A step in the browser's history, so that Back undoes a zoom.
   history.pushState(null, '', location.href);
-  setParameters({since: timeText(since), until: timeText(until)});
+  setParameters({since: timeText(since), until: timeText(until), logs_until: ''});
 }
 
 /** The value of a `datetime-local` field, which is in the browser's zone. */

@@ -38,7 +38,7 @@ const readiness = ({Cluster, Totals}) => Cluster.State === 'ready'
   : Totals.Nodes > 0 && `${plural(Totals.Nodes, 'node')}, state unknown`;
 
 export function overview() {
-  const {Cluster, Backups, Totals, Verdicts, Jobs, Nodes, Limits, Index} = state.overview;
+  const {Cluster, Backups, Totals, Verdicts, Jobs, Nodes, Notes, Limits, Index} = state.overview;
   const isReady = Cluster.State === 'ready', readsNodes = has({node: 'read'});
   const backedUpAt = Math.max(0, ...Backups.map(backup => backup.At)), volumes = state.overview.VolumeBackups;
   const {rows, more} = usersFirst(inNamespace(Jobs), isQuietJob, 'job');
@@ -67,6 +67,7 @@ export function overview() {
           ? jobTable(pinnedFirst(leading(rows)), {size: FIRST_JOBS, isBrief: true}) : noJobs(), more),
         readsNodes && section('Nodes', legend(), nodeTable(Nodes, {size: 10, isBrief: true}))),
       activity(each => each.Severity || !folded.includes(`${each.JobID}@${each.Namespace}`))),
+    (Notes ?? []).map(note => notice('info', note)),
   ];
 }
 

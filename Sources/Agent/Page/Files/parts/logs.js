@@ -218,8 +218,9 @@ function problems(log) {
 
 /** A phone shows only the search field, until the user asks for the rest. */
 function toolbar(job, view, lines, {tasks, found, controls, actions}) {
+  const remark = found?.token ? '# Earlier lines are missing. The command below the log prints them all.\n' : '';
   const save = () => download(`${job.ID.replaceAll('/', '-')}.log`,
-    lines.map(line => `${fullTime(line)} ${sourceName(job, line.source)} ${line.source.Stream} ${line.text}\n`)
+    remark + lines.map(line => `${fullTime(line)} ${sourceName(job, line.source)} ${line.source.Stream} ${line.text}\n`)
       .join(''));
   return h('.toolbar.log-tools', {class: view.hasOptions && 'open'},
     h('input.filter', {
@@ -298,9 +299,10 @@ export function logView(job, {tasks, allocation, controls, family = job}) {
 }
 
 /** The output of `job` in a period of `core/period.js`. Of a job that is gone, only `ID` and `Namespace` are needed. */
-export function pastLogs(job, {since, until}) {
+export function pastLogs(job, {since, until: end}) {
   if (lack(toReadLogs(job))) return section('Logs', null, hidden('read-logs'));
   const view = keep('past log view', newView), {grep, matcher} = filter();
+  const chosen = new Date(parameter('logs_until')).getTime(), until = chosen > since && chosen < end ? chosen : end;
   const found = searched(job, view, {
     since: Math.round(since), until: Math.round(until), task: parameter('task'), type: stream(), grep,
     ignore_case: Boolean(grep),
@@ -309,6 +311,8 @@ export function pastLogs(job, {since, until}) {
   return section('Logs', null, h('.logs.past',
     toolbar(job, view, found.lines, {tasks, found}),
     searchProblems(found),
+    until < end && notice('info', `These lines end with the crash, at ${moment(until)}. `,
+      button(() => setParameters({logs_until: ''}), 'Show later lines')),
     box(job, view, found.lines, {matcher, found, none: nothingFound(found, grep)}),
     h('.toolbar', quiet(searchSummary(found, found.lines, grep)),
       command(nomad(job, 'job logs', ...selection(grep), `-since=${timeText(since)}`, `-until=${timeText(until)}`,

@@ -12,10 +12,11 @@ const MINUTE = 60000;
 /** What is shown before and after an entry that is chosen. A cause comes before its effect. */
 const BEFORE = 30 * MINUTE, AFTER = 10 * MINUTE;
 
-/** The parameters of the period around an entry. */
-const around = ({At, Until, IsOngoing}) => ({
+/** The parameters of the period around an entry. The logs end at a crash, or its successor's lines would hide it. */
+const around = ({Kind, At, Until, IsOngoing}) => ({
   since: timeText(Math.floor((At - BEFORE) / MINUTE) * MINUTE),
   until: IsOngoing || Until + AFTER > now() ? '' : timeText(Math.ceil((Until + AFTER) / MINUTE) * MINUTE),
+  logs_until: Kind === 'crash' && timeText(At + 2000),
 });
 
 /** The page that shows an entry's moment: the history of its job, or else of its node or of the cluster. */

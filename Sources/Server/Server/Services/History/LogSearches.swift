@@ -25,7 +25,7 @@ enum LogSearches {
     share.linesMax = min(search.linesMax, linesTotal / shares)
     share.bytesMax = min(search.bytesMax, bytesTotal / shares)
     let (caller, began) = (request.caller, query.now.unixNanoseconds / 1000)
-    NodeCall.searchLogs.survey(share, &core, &effects) { server, survey, _ in
+    let finish: Continuation<NodeSurvey<LogPage>> = { server, survey, _ in
       server.core.offLoop("logs", in: .replies) {
         var page = LogPage(merging: survey.answers.map(\.reply), for: search)
         page.omissions = omissions(of: survey)
@@ -35,6 +35,8 @@ enum LogSearches {
         server.core.respond(caller, &effects, with: page)
       }
     }
+    let naming = TimelineService.namingDepartedNodes(of: search.job, since: search.from.time / 1000, finish)
+    NodeCall.searchLogs.survey(share, &core, &effects, then: naming)
   }
 
   /// Checks the request. `namespace` is the one in which the caller's rights were checked.

@@ -168,3 +168,36 @@ private final class SurveyRun<Request: NodeCallRequest, Reply: Record & Sendable
     return result
   }
 }
+
+extension TimelineService {
+  /// Wraps `finish`, so that its survey also names the nodes that have run the job since `time`, in Unix milliseconds,
+  /// and that the servers have forgotten. Only the timeline still knows of them.
+  static func namingDepartedNodes<Reply>(
+    of job: JobKey, since time: Int64, _ finish: @escaping Continuation<NodeSurvey<Reply>>
+  ) -> Continuation<NodeSurvey<Reply>> {
+    { server, survey, effects in
+      guard server.core.configuration.timelineStore != nil, !job.id.isEmpty else {
+        return finish(&server, survey, &effects)
+      }
+      var query = TimelineQuery()
+      query.until = server.core.now.wall.unixMilliseconds
+      query.since = max(time, query.until - Period.retention.nanoseconds / 1_000_000)
+      query.jobID = job.id
+      query.scopes = [TimelineEntry.Scope.jobs(in: job.namespace)]
+      server.timeline.withStore(&server.core) { [query] (store: any TimelineStore) -> Set<String> in
+        // A timeline that cannot be read must not keep the nodes' answers from their reader.
+        let entries = (try? store.read(query).get().entries) ?? []
+        return Set(entries.flatMap { [$0.nodeID, $0.formerNodeID] })
+      } then: { server, ids, effects in
+        let state = server.core.replica.state
+        let departed = (ids ?? []).sorted().compactMap { try? NodeID($0) }.filter { state.node($0) == nil }
+        var survey = survey
+        survey.omissions += departed.prefix(SurveyLimits.namedMax).map { id in
+          SurveyedNode(id: id, name: String("\(id)".prefix(8)))
+            .omission(.expired, "has run this job and has left the cluster, so its history is missing")
+        }
+        finish(&server, survey, &effects)
+      }
+    }
+  }
+}

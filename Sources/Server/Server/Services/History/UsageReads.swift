@@ -73,7 +73,7 @@ enum UsageReads {
     var asked = UsageQuery()
     (asked.job, asked.period) = (job, period)
     let keptSince = (query.now.unixNanoseconds - Period.retention.nanoseconds) / 1_000_000
-    NodeCall.readUsage.survey(asked, of: nodes, first: first, &core, &effects) { server, survey, _ in
+    let finish: Continuation<NodeSurvey<UsageAnswer<UsageReport>>> = { server, survey, _ in
       respond(caller, &server.core) {
         var report = UsageReport(covering: period)
         let (parts, omissions) = survey.decoded()
@@ -87,6 +87,8 @@ enum UsageReads {
         return report.packed
       }
     }
+    let naming = TimelineService.namingDepartedNodes(of: job, since: period.since, finish)
+    NodeCall.readUsage.survey(asked, of: nodes, first: first, &core, &effects, then: naming)
   }
 
   private static func respond(
