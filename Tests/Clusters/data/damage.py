@@ -56,8 +56,8 @@ def files(agent):
         # No agent reads its audit log; the suite `access` damages that.
         if parts[0] == "audit":
             continue
-        # No start depends on history, and SQLite's journals come and go. The suite `usage` damages this file.
-        if path.name.startswith("usage.db"):
+        # No start depends on history, and SQLite's journals come and go. Its own suites damage these files.
+        if path.name.startswith(("usage.db", "timeline.db")):
             continue
         if path.parent.name in ("snapshots", "backups", "allocations", "tasks"):
             folder = "/".join(parts[:-1])
