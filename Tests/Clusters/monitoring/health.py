@@ -235,8 +235,13 @@ def logs(server, name="chat", change=str):
         file = folder / f"alloc/logs/main.{'stdout' if number % 2 else 'stderr'}.0"
         wait("the line", lambda: f"word{number}" in file.read_text())
 
+    def lines(*options):
+        """Other parts lose nodes, of which a search warns."""
+        process = server.begin(command, ["job", "logs", *options, name])
+        return process, (line for line in process.stdout if not line.startswith("Warning: Node "))
+
     def words(*options):
-        return [line.split()[-1] for line in server.run(command, ["job", "logs", *options, name]).splitlines()]
+        return [line.split()[-1] for line in lines(*options)[1]]
 
     for number in (1, 2, 3):
         say(number)
@@ -247,10 +252,10 @@ def logs(server, name="chat", change=str):
     expect(words(f"-since={middle}"), ["word4", "word5"])
     expect(words("-since=1h", "-stderr"), ["word2", "word4"])
     expect_in(server.run(command, ["job", "logs", "-task=none", name], status=1), "no such task")
-    follower = server.begin(command, ["job", "logs", "-f", "-stderr", f"-since={middle}", name])
-    expect_in(follower.stdout.readline(), "Z app[", "main stderr | word4")
+    follower, followed = lines("-f", "-stderr", f"-since={middle}")
+    expect_in(next(followed), "Z app[", "main stderr | word4")
     say(6)
-    expect_in(follower.stdout.readline(), "word6")
+    expect_in(next(followed), "word6")
     follower.terminate()
     server.ask(f"job/{name}", method="DELETE")
 
