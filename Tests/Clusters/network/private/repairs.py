@@ -28,7 +28,7 @@ DATABASE = f"""group "db" {{
       task     = "db"
       command  = "/bin/sh"
       args     = ["-c", "[ ! -e /local/sick ] || exit 2"]
-      interval = "6s"
+      interval = "12s"
       timeout  = "6s"
     }}
   }}
@@ -147,7 +147,7 @@ def restarts_of_docker_are_not_blamed_on_the_job(site):
     # The instance is still withdrawn.
     within(30, "its own job finds it", lambda: expect(reached(host, {"db:5432"}, "plain"), {"db:5432"}))
     host.run(f"{inside('db')} rm /local/sick")
-    within(5, "two passes, in less than one interval", lambda: expect(len(host.api("/v1/service/db")), 1))
+    within(11, "two passes, in less than one interval", lambda: expect(len(host.api("/v1/service/db")), 1))
     allocations = host.api("/v1/job/open/allocations")
     expect({each["ID"] for each in allocations}, before)
     for each in allocations:
