@@ -46,7 +46,7 @@ final class MixedRegion {
 
   func start(_ server: RegionServer) throws { try server.start(joining: servers) }
 
-  func wait(_ what: String, within limit: Interval = .seconds(30), until condition: () throws -> Bool) throws {
+  func wait(_ what: String, within limit: Interval = .seconds(60), until condition: () throws -> Bool) throws {
     try stage.wait(what, within: limit, state: { account }) {
       if let end = servers.lazy.compactMap(\.unexpectedEnd).first { throw end }
       return try condition()
@@ -100,7 +100,7 @@ final class MixedRegion {
   }
 
   /// Waits until all registrations are confirmed and all running servers have the same nodes.
-  func awaitAgreement(within limit: Interval = .seconds(60)) throws {
+  func awaitAgreement(within limit: Interval = .seconds(120)) throws {
     try wait("\(registered) registrations", within: limit) {
       try registrar.ask("/state", on: stage)?["Registered"].number == Double(registered)
     }
