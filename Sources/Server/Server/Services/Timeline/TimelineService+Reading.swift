@@ -140,7 +140,7 @@ extension TimelineService {
     guard var reading = readings[caller] else { return }
     switch answer {
     case .reply(let bytes): reading.answers.append((name, bytes))
-    case .refused(let text) where text.contains("can't find"):
+    case .refused(let text) where RPCErrorCode(parsing: text) == .unknownMethod:
       reading.failures.append((name, .unsupported, "it needs an upgrade"))
     case .refused(let text): reading.failures.append((name, .failed, text))
     case .none: reading.failures.append((name, .silent, "it does not answer"))
