@@ -120,6 +120,7 @@ nav:
       - docs/ARCHITECTURE.md
       - docs/internals/requests.md
       - docs/internals/flows.md
+      - docs/internals/map.md
       - docs/internals/glossary.md
       - docs/internals/access.md
       - docs/internals/client.md
