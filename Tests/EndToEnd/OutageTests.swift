@@ -12,7 +12,14 @@ extension EndToEnd {
         let servers = try await cluster.formed()
         let leader = try await cluster.leader(of: servers)
         let victim = try #require(servers.first { $0 !== leader })
+        // A server that makes or deletes a file meanwhile would make the removal fail.
+        let process = try #require(victim.process)
+        process.send(signal: SIGSTOP)
+        var stop = unsafe siginfo_t()
+        let hasStopped = unsafe waitid(P_PID, id_t(process.pid), &stop, WSTOPPED) == 0
+        try #require(hasStopped)
         try FileManager.default.removeItem(atPath: victim.settings.dataDirectory)
+        process.send(signal: SIGCONT)
         #expect(try await victim.end(within: .seconds(15)) == .exited(1))
         #expect(victim.errorText.contains("the data directory is gone"), "\(victim.errorText)")
         #expect(victim.log.components(separatedBy: "the data directory is gone").count == 2)
