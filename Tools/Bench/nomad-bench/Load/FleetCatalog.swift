@@ -18,6 +18,10 @@ final class FleetCatalog {
   private var hostCount = 0
   private var rowCount = 0
 
+  /// A real client takes up to this long to receive and apply a change. Without it, all would ask again in the same
+  /// instant, and a server would answer them in one turn.
+  private static let lagMax = Interval.milliseconds(20)
+
   private var loop: BenchLoop { fleet.loop }
 
   /// Runs the loop until the first copy is there. Precondition: there is a client.
@@ -88,7 +92,8 @@ final class FleetCatalog {
       }
       let index = changes.hasMore ? known : cursor.index
       progress.moveClient(from: known, to: index, at: loop.now)
-      loop.after(pause(afterBytes: byteCount)) { [weak self] in self?.follow(cursor, knowing: index, as: client) }
+      let wait = pause(afterBytes: byteCount) + loop.random.interval(.zero, Self.lagMax)
+      loop.after(wait) { [weak self] in self?.follow(cursor, knowing: index, as: client) }
     }
   }
 
