@@ -5,8 +5,7 @@ import Diagnostics
 import History
 import Wire
 
-/// The last log lines of the tasks that have diagnostics, from standard error or, if that has none from the time of
-/// the problem, standard output.
+/// The last log lines of the tasks that have diagnostics, from the stream that `LastWords.prefersOutput` chooses.
 struct LastLines {
   private struct Fetch {
     /// Identifies the run of the task that the lines come from. It changes when the task restarts.
@@ -14,6 +13,10 @@ struct LastLines {
     var request: TailRequest
     var stream: LogStream?
     var lines: [String] = []
+    /// Of the last of `lines`, in Unix milliseconds; 0 from Nomad's clients, which record no times.
+    var lastTime: Int64 = 0
+    /// What standard error had, while standard output is read.
+    var errors: (excerpt: Excerpt, time: Int64)?
     /// The deadline of the open stream or, without a stream, the earliest time to open the next.
     var until: Instant
     /// 0 after a success.
@@ -104,24 +107,30 @@ struct LastLines {
     }
     defer { fetches[key] = fetch }
     let all = fetch.stream?.take(update) ?? []
-    let lines = all.suffix(100).filter { $0.time == 0 || $0.time / 1_000_000 >= fetch.since }.map(\.text)
-    fetch.lines = LastWords(fetch.lines + lines).lines
+    let lines = all.suffix(100).filter { $0.time == 0 || $0.time / 1_000_000 >= fetch.since }
+    fetch.lines = LastWords(fetch.lines + lines.map(\.text)).lines
+    fetch.lastTime = lines.last.map { $0.time / 1_000_000 } ?? fetch.lastTime
     guard let ending = fetch.stream?.ending else { return false }
     outbox.cancel(ticket)
     fetch.stream = nil
     fetch.until = outbox.now.instant + Self.fetchIntervalMin
-    guard fetch.lines.isEmpty else {
-      byDiagnostic[key] = Excerpt(lines: fetch.lines, stream: fetch.request.stream)
+    let read =
+      fetch.lines.isEmpty
+      ? nil : (excerpt: Excerpt(lines: fetch.lines, stream: fetch.request.stream), time: fetch.lastTime)
+    if fetch.request.stream == "stderr" {
+      fetch.errors = read
+      fetch.request.stream = "stdout"
+      open(&fetch, &outbox)
+      return false
+    }
+    let prefersOutput = LastWords.prefersOutput(writtenAt: read?.time, toErrorsWrittenAt: fetch.errors?.time)
+    if let chosen = prefersOutput ? read : fetch.errors {
+      byDiagnostic[key] = chosen.excerpt
       fetch.triesLeft = 0
       return true
     }
-    if fetch.request.stream == "stderr" {
-      fetch.request.stream = "stdout"
-      open(&fetch, &outbox)
-    } else if case .success = ending {
-      return byDiagnostic.removeValue(forKey: key) != nil
-    }
-    return false
+    guard case .success = ending else { return false }
+    return byDiagnostic.removeValue(forKey: key) != nil
   }
 
   mutating func stop(_ outbox: inout DashboardOutbox) {

@@ -8,6 +8,8 @@ package struct ClientError: Error {
   package var code: Code
   /// The HTTP status, if the error was made from a response.
   package var status: Int?
+  /// What a server has said in refusing a request as invalid, without the status around it; nil for other errors.
+  package private(set) var refusal: String?
 
   package init(text: String, code: Code = .other, status: Int? = nil) {
     self.text = text
@@ -32,5 +34,6 @@ extension ClientError {
     self.init(
       text: "Unexpected response code: \(response.status) (\(message))",
       code: Code(status: response.status, message: message), status: response.status)
+    if response.status == 400 { refusal = message }
   }
 }

@@ -462,6 +462,20 @@ def broken_first(server):
 
 
 @PARTS.add
+def last_words(server):
+    """A warning from the start of a task is not shown as what it said last"""
+    script = 'echo "this option is deprecated" >&2; sleep 15; echo "the queue is full"; exit 1'
+    patient = 'restart {\n attempts = 5\n delay = "10m"\n interval = "2h"\n}'
+    run(server, job_file("queue", script, memory=32, group=patient))
+
+    def lines(path, key):
+        return [each["Lines"] for each in server.ask(path)[key] if each["Subject"] == "queue" and each["Lines"]]
+
+    eventually(lambda: expect(lines("overview", "Verdicts"), [["the queue is full"]]), 120, 1)
+    eventually(lambda: expect(lines("timeline", "Entries"), [["the queue is full"]]), 60, 1)
+
+
+@PARTS.add
 def prestart(server):
     """A prestart task that does not end is named, also when it runs for the second time"""
     task = """task "wait" {

@@ -91,10 +91,14 @@ def test_logs(options):
 
     second.kill()
     expect_in(nomad("job", "logs", "-grep=PANIC", "web", status=1), "PANIC again", "Warning: Node second")
-    # The timeline has the crash on that node, and so remembers it.
+    # Only the timeline remembers the node now, also for a job that has left no trace there.
     lost = next(each["ID"] for each in first.ask("nodes") if each["Name"] == "second")
     first.ask(f"node/{lost}/purge", method="PUT")
-    eventually(lambda: expect_in(nomad("job", "logs", "-grep=PANIC", "web"), "has left the cluster"))
+    run(first, job_file("quiet", group=ON % "first"))
+    for job in ("web", "quiet"):
+        eventually(lambda: expect_in(nomad("job", "logs", "-all", job), "Node second has left the cluster"))
+    expect_in(nomad("job", "logs", "mistyped", status=1), "No job")
+    expect_in(nomad("timeline", "-node=second", status=1), "No node(s) with name")
 
 
 @marks.manual

@@ -68,6 +68,25 @@ import Workload
     #expect(scan.entries.map(\.scope) == ["nodes", "jobs/default"])
   }
 
+  @Test mutating func `a node that returns after it was forgotten joins a second time`() {
+    var node = scene.nodes[0]
+    node.append(NodeEvent(NodeEvent.registered, at: Scene.now), at: 0)
+    for index: UInt64 in [5, 900] {
+      node.createIndex = index
+      scan.add(node) { [] }
+    }
+    #expect(said == ["pi1 | joined", "pi1 | joined"] && Set(scan.entries.map(\.key)).count == 2)
+  }
+
+  @Test(arguments: [true, false]) mutating func `a node's removal is not taken for its recovery`(isKnown: Bool) {
+    scene.nodes[0].status = Node.down
+    let problems = scene.healthReport.diagnostics.filter { $0.kind == .nodeDown }
+    var tracker = ProblemTracker()
+    for seconds: Int64 in [20, 10] { _ = tracker.observe(problems, at: Scene.ago(seconds)) }
+    let ended = tracker.observe([], at: Scene.now) { _ in isKnown }
+    #expect(ended.map { $0.text.contains("was removed from the cluster") } == [!isKnown])
+  }
+
   @Test mutating func `a problem is one entry from its beginning to its end, also under a new leader`() {
     scene.allocation(.failed, [.started(9), .exited(8, 2)])
     let problems = scene.healthReport.diagnostics

@@ -14,18 +14,17 @@ extension AllocationFiles {
     loop.submitWork(in: .replies) { [allocations] () -> LastWords in
       let errors = Self.lastWords(request, of: allocation, on: "stderr", in: allocations)
       let output = Self.lastWords(request, of: allocation, on: "stdout", in: allocations)
-      // Many programs warn on standard error as they start, and log all else on standard output.
-      let isStale = !output.words.lines.isEmpty && output.lastTime > errors.lastTime + 10_000
-      return errors.words.lines.isEmpty || isStale ? output.words : errors.words
+      let prefersOutput = LastWords.prefersOutput(writtenAt: output.lastTime, toErrorsWrittenAt: errors.lastTime)
+      return prefersOutput ? output.words : errors.words
     } completion: {
       completion(.success($0))
     }
   }
 
-  /// `lastTime` is in Unix milliseconds.
+  /// `lastTime` is in Unix milliseconds; nil if there are no lines.
   private static func lastWords(
     _ request: LastWordsRequest, of allocation: AllocationID, on stream: String, in allocations: String
-  ) -> (words: LastWords, lastTime: Int64) {
+  ) -> (words: LastWords, lastTime: Int64?) {
     var tail = FileRequest(
       allocation, .log(task: request.task, stream: stream), offset: Int64(FileReader.chunkBytes), isFromEnd: true)
     tail.limit = tail.offset
@@ -42,6 +41,7 @@ extension AllocationFiles {
         lastTime = time
       }
     }
-    return (LastWords(text.split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) }), lastTime)
+    let words = LastWords(text.split(separator: UInt8(ascii: "\n")).map { String(decoding: $0, as: UTF8.self) })
+    return (words, words.lines.isEmpty ? nil : lastTime)
   }
 }

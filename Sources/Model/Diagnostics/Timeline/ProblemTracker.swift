@@ -27,8 +27,10 @@ public struct ProblemTracker: Sendable {
   }
 
   /// Takes all current diagnostics, and returns the entries that are to be written. A problem that only one scan has
-  /// seen is left out.
-  public mutating func observe(_ diagnostics: [Diagnostic], at time: WallTime) -> [TimelineEntry] {
+  /// seen is left out. `knowsNode` tells whether the servers still have the node of that ID.
+  public mutating func observe(
+    _ diagnostics: [Diagnostic], at time: WallTime, knowsNode: (String) -> Bool = { _ in true }
+  ) -> [TimelineEntry] {
     let now = time.unixMilliseconds
     problems = problems.filter { now - $0.value.entry.until <= Self.relapseMax }
     var due: [TimelineEntry] = []
@@ -59,6 +61,9 @@ public struct ProblemTracker: Sendable {
       guard var problem = problems[key], problem.entry.isOngoing else { continue }
       problem.entry.until = now
       problem.entry.isOngoing = false
+      if problem.entry.scope == TimelineEntry.Scope.nodes, !knowsNode(problem.entry.nodeID) {
+        problem.entry.text += " This ended only because the node was removed from the cluster."
+      }
       problems[key] = problem.writtenAt == nil ? nil : problem
       if problem.writtenAt != nil { due.append(problem.entry) }
     }

@@ -120,7 +120,7 @@ public struct TimelineScan: Sendable {
     } else if old.transition.migrates == true {
       let drain = try? node?.lastDrain.decoded()
       let isDrained = drain.map { $0.startedAt.wall <= new.createTime && $0.isRecent(at: new.createTime) } ?? false
-      reason = isDrained ? "Its node was drained." : "It was stopped by a command."
+      reason = isDrained ? "Its node was drained." : "A command has moved it, or a reboot has spread the job again."
     } else if old.job?.version != job.version {
       return
     } else {
@@ -150,10 +150,11 @@ public struct TimelineScan: Sendable {
   public mutating func add(_ node: Node, allocations: () -> [Allocation]) {
     for event in (try? node.events.decoded()) ?? [] where !event.time.isZero {
       // The event of the first registration has no index.
-      guard max(event.createIndex, node.createIndex) > index else { continue }
+      let eventIndex = max(event.createIndex, node.createIndex)
+      guard eventIndex > index else { continue }
       let time = event.time.wall
       let text = Self.nodeEvents[event.message] ?? "reported: \(event.message)".forTimeline
-      let key = "node/\(node.id)/\(event.createIndex)/\(text.checksum)"
+      let key = "node/\(node.id)/\(eventIndex)/\(text.checksum)"
       var entry = TimelineEntry(.node, key: key, at: time.unixMilliseconds, scope: TimelineEntry.Scope.nodes)
       entry.subject = node.name.forTimeline
       entry.text = text

@@ -27,7 +27,7 @@ public struct LastWordsRequest: NodeCallRequest, Hashable {
   }
 }
 
-/// The last lines of a run of a task, from standard error or, if that has none, from standard output.
+/// The last lines of a run of a task, from the stream that `prefersOutput` chooses.
 public struct LastWords: Record, Hashable, Sendable {
   /// The oldest first.
   public private(set) var lines: [String] = []
@@ -45,6 +45,14 @@ public struct LastWords: Record, Hashable, Sendable {
   }
 
   public mutating func declare(_ field: inout Fields) { field("Lines", &lines) }
+
+  /// Whether standard output says more about a task's end than standard error. The times are those of each stream's
+  /// last line, in Unix milliseconds; nil if it has none. Many programs warn on standard error as they start, and log
+  /// all else on standard output.
+  public static func prefersOutput(writtenAt output: Int64?, toErrorsWrittenAt errors: Int64?) -> Bool {
+    guard let errors else { return true }
+    return output.map { $0 - 10_000 > errors } ?? false
+  }
 
   /// Strips colours and other control characters from a line, and truncates it to `lineLengthMax` characters.
   public static func plain(_ line: String) -> String {

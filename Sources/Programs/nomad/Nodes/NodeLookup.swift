@@ -37,7 +37,8 @@ enum NodeLookup {
   ) -> Outcome {
     let nodes: [NodeView]
     do throws(ClientError) {
-      nodes = try matches(argument, client)
+      // Only Nomad's own commands must answer an unknown name with its complaint about an invalid ID.
+      nodes = try prefersReady && !Identifier(argument).mayBeID ? named(argument, client) : matches(argument, client)
     } catch {
       call.console.error("\(failure): \(error.text)")
       return .failed

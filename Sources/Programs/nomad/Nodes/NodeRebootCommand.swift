@@ -41,7 +41,7 @@ struct NodeRebootCommand {
       guard let id = NodeLookup.fullID(call.arguments.first ?? "", client, call) else { return 1 }
       return try command.reboot(id)
     } catch {
-      call.console.error("Error: \(error.text)")
+      call.console.error("Error: \(error.refusal ?? error.text)")
       if error.status == 501 || (error.status == 404 && call.arguments.isEmpty) {
         call.console.printHint("Nomad and nomadd 0.1.0 cannot reboot hosts. Upgrade the agents first.")
       }

@@ -170,8 +170,8 @@ private final class SurveyRun<Request: NodeCallRequest, Reply: Record & Sendable
 }
 
 extension TimelineService {
-  /// Wraps `finish`, so that its survey also names the nodes that have run the job since `time`, in Unix milliseconds,
-  /// and that the servers have forgotten. Only the timeline still knows of them.
+  /// Wraps `finish`, so that its survey also names the nodes that the servers have forgotten, and that were still there
+  /// at `time`, in Unix milliseconds. Only the timeline knows of them, and not whether the job ran there quietly.
   static func namingDepartedNodes<Reply>(
     of job: JobKey, since time: Int64, _ finish: @escaping Continuation<NodeSurvey<Reply>>
   ) -> Continuation<NodeSurvey<Reply>> {
@@ -179,22 +179,36 @@ extension TimelineService {
       guard server.core.configuration.timelineStore != nil, !job.id.isEmpty else {
         return finish(&server, survey, &effects)
       }
-      var query = TimelineQuery()
-      query.until = server.core.now.wall.unixMilliseconds
-      query.since = max(time, query.until - Period.retention.nanoseconds / 1_000_000)
-      query.jobID = job.id
-      query.scopes = [TimelineEntry.Scope.jobs(in: job.namespace)]
-      server.timeline.withStore(&server.core) { [query] (store: any TimelineStore) -> Set<String> in
+      var ofNodes = TimelineQuery()
+      ofNodes.until = server.core.now.wall.unixMilliseconds
+      ofNodes.since = max(time, ofNodes.until - Period.retention.nanoseconds / 1_000_000)
+      ofNodes.scopes = [TimelineEntry.Scope.nodes]
+      // A node that is purged while it runs has no entry of its own.
+      var ofJob = ofNodes
+      ofJob.jobID = job.id
+      ofJob.scopes = [TimelineEntry.Scope.jobs(in: job.namespace)]
+      let exists = server.core.replica.state.job(job) != nil
+      server.timeline.withStore(&server.core) { [ofJob, ofNodes] (store: any TimelineStore) -> [String: String] in
         // A timeline that cannot be read must not keep the nodes' answers from their reader.
-        let entries = (try? store.read(query).get().entries) ?? []
-        return Set(entries.flatMap { [$0.nodeID, $0.formerNodeID] })
-      } then: { server, ids, effects in
+        func entries(_ query: TimelineQuery) -> [TimelineEntry] { (try? store.read(query).get().entries) ?? [] }
+        var names: [String: String] = [:]
+        for id in entries(ofJob).flatMap({ [$0.nodeID, $0.formerNodeID] }) { names[id] = String(id.prefix(8)) }
+        // A name that no job has had must not look like a job whose history is lost.
+        guard exists || !names.isEmpty else { return [:] }
+        for entry in entries(ofNodes) where entry.kind == .node { names[entry.nodeID] = entry.subject }
+        return names
+      } then: { server, names, effects in
         let state = server.core.replica.state
-        let departed = (ids ?? []).sorted().compactMap { try? NodeID($0) }.filter { state.node($0) == nil }
+        let departed = (names ?? [:]).sorted { $0.key < $1.key }.compactMap { id, name in
+          (try? NodeID(id)).flatMap { state.node($0) == nil ? SurveyedNode(id: $0, name: name) : nil }
+        }
         var survey = survey
-        survey.omissions += departed.prefix(SurveyLimits.namedMax).map { id in
-          SurveyedNode(id: id, name: String("\(id)".prefix(8)))
-            .omission(.expired, "has run this job and has left the cluster, so its history is missing")
+        survey.omissions += departed.prefix(SurveyLimits.namedMax).map {
+          $0.omission(.expired, "has left the cluster, so what it kept of this job is missing")
+        }
+        if departed.count > SurveyLimits.namedMax {
+          let more = departed.count - SurveyLimits.namedMax
+          survey.omissions.append(Omission(.expired, "\(more) more nodes have left the cluster with their history."))
         }
         finish(&server, survey, &effects)
       }

@@ -177,9 +177,12 @@ struct TimelineService: Service {
     leadership?.checkDue = core.now.instant + pause
     guard let scan = HealthScan(core) else { return }
     leadership?.problems = nil
-    core.offLoop("problems", in: .bulk) { [now = core.now.wall] () -> (ProblemTracker, [TimelineEntry]) in
+    core.offLoop("problems", in: .bulk) {
+      [now = core.now.wall, state = core.replica.state] () -> (ProblemTracker, [TimelineEntry]) in
       var problems = problems
-      let entries = problems.observe(scan.report().diagnostics, at: now)
+      let entries = problems.observe(scan.report().diagnostics, at: now) { id in
+        (try? NodeID(id)).map { state.node($0) != nil } ?? true
+      }
       return (problems, entries)
     } then: { server, result, effects in
       guard server.timeline.leadership?.term == term else { return }
