@@ -4,10 +4,12 @@ import JobSchema
 
 /// What Consul Connect adds to a job, as recorded from Nomad 1.11.3 (Tests/Model/JobRules/Corpus/connect.jsonl).
 extension Admission {
-  /// A service with a sidecar gets a port for it and a task that runs Envoy. A native one marks its task.
-  func addConnectTasks(_ job: inout JobDefinition) {
+  /// A service with a sidecar gets a port for it and a task that runs Envoy. An ingress gateway gets only the
+  /// task, and a native service marks its own.
+  func addConnectTasks(_ job: inout JobDefinition, previous: () -> JobDefinition?) {
     guard job.groups.contains(where: { group in group.services.contains { $0.has(\.connect) } }) else { return }
     let (name, id, meta) = (job.name, job.id, job.meta)
+    let storedGroups = Dictionary((previous()?.groups ?? []).map { ($0.name, $0) }) { first, _ in first }
     job.changeEach(\.groups) { group in
       // Validation later rejects a sidecar in a group that does not have exactly one network.
       guard group.services.contains(where: { $0.has(\.connect) }), !group.networks.isEmpty else { return }
@@ -28,7 +30,10 @@ extension Admission {
           // The names of the task and the port are made of the service's, so they cannot wait for the client.
           services[index].name = NameParts.filled(into: services[index].name, with: value)
           if !settings.omitsSidecars { Self.addSidecar(of: services[index], to: &group) }
-          Self.exposeChecks(of: &services[index], in: &group)
+          Self.exposeChecks(of: &services[index], in: &group, previous: storedGroups[group.name])
+        } else if IngressGateway(services[index]) != nil {
+          services[index].name = NameParts.filled(into: services[index].name, with: value)
+          Self.addGateway(of: &services[index], to: &group)
         } else if services[index].connect?.isNative == true {
           Self.markNativeTask(of: &services[index], in: &group)
         }
@@ -56,17 +61,36 @@ extension Admission {
   }
 
   private static func addSidecar(of service: ServiceBlock, to group: inout JobGroup) {
-    guard let connect = service.connect else { return }
+    var task = envoyTask("proxy", for: service, in: group, image: "${meta.connect.sidecar_image}")
+    task.lifecycle = JobBlock {
+      $0.hook = .prestart
+      $0.isSidecar = true
+    }
+    if service.connect?.sidecarService?.port.isEmpty == true { addPort(task.name, to: &group) }
+    add(task, of: service, to: &group)
+  }
+
+  private static func addGateway(of service: inout ServiceBlock, to group: inout JobGroup) {
+    guard let gateway = IngressGateway(service) else { return }
+    let isOnHost = group.networks[0].mode == "host"
+    service.connect?.gateway = gateway.stored(onHostNetwork: isOnHost)
+    var task = envoyTask("ingress", for: service, in: group, image: "${meta.connect.gateway_image}")
+    if isOnHost, var config = task.config.object {
+      config.put("network_mode", "host")
+      task.config = .object(config)
+    }
+    if gateway.restrictsTLS {
+      task.constraints.append(Constraint(left: "${attr.consul.version}", operand: "semver", right: ">= 1.11.2"))
+    }
+    add(task, of: service, to: &group)
+  }
+
+  private static func add(_ fresh: JobTask, of service: ServiceBlock, to group: inout JobGroup) {
     var tasks = group.tasks
-    let drivers = tasks.map { $0.driver }
-    let driver = drivers.contains("podman") && !drivers.contains("docker") ? "podman" : "docker"
-    var fresh = proxyTask(for: service.name, driver: driver)
-    fresh.restartPolicy = group.restartPolicy
-    if connect.sidecarService?.port.isEmpty == true { addPort(fresh.name, to: &group) }
     // A job that was stored before has the task already.
     let position = tasks.firstIndex { $0.kind == fresh.kind } ?? tasks.count
     if position == tasks.count { tasks.append(fresh) }
-    var task = overriding(tasks[position], with: connect.sidecarTask)
+    var task = overriding(tasks[position], with: service.connect?.sidecarTask ?? .null)
     prepareIdentity(&task.identity)
     // `stored()` fills in the defaults of all fields that are still unset.
     tasks[position] = task.stored()
@@ -81,17 +105,22 @@ extension Admission {
   }
 
   /// A check with `expose` reaches its service through the proxy, which needs a path and a port for it.
-  private static func exposeChecks(of service: inout ServiceBlock, in group: inout JobGroup) {
+  private static func exposeChecks(of service: inout ServiceBlock, in group: inout JobGroup, previous: JobGroup?) {
     guard service.checks.contains(where: \.needsExposedPath), let local = localPort(of: service, in: group) else {
       return
     }
     var proxy = service.connect?.sidecarService?.proxy ?? JobBlock().stored()
     var expose = proxy.expose ?? JobBlock()
     let name = service.name
+    let prefix = "svc_\(name)_ck_"
+    // Nomad makes up other labels, and a new label would replace the allocations. So a check keeps the one that it has.
+    let stored = (previous?.services ?? []).filter { $0.name == name }.flatMap { $0.checks }
+    var labelled = stored.filter { $0.port.hasPrefix(prefix) }.map { (suffix: suffix(for: $0), label: $0.port) }
     service.changeEach(\.checks) { check in
       guard check.needsExposedPath else { return }
       if check.port.isEmpty {
-        check.port = "svc_\(name)_ck_\(suffix(for: check))"
+        let own = suffix(for: check)
+        check.port = labelled.firstIndex { $0.suffix == own }.map { labelled.remove(at: $0).label } ?? prefix + own
         addPort(check.port, to: &group)
       }
       let path = JobBlock<ExposedPathFields> {
@@ -142,26 +171,25 @@ extension Admission {
     group.networks[0] = network.stored()
   }
 
-  private static func proxyTask(for service: String, driver: String) -> JobTask {
-    JobTask { task in
-      task.name = "connect-proxy-" + service
-      task.driver = driver
-      task.kind = "connect-proxy:" + service
+  private static func envoyTask(_ role: String, for service: ServiceBlock, in group: JobGroup, image: String) -> JobTask
+  {
+    let drivers = group.tasks.map { $0.driver }
+    return JobTask { task in
+      task.name = "connect-\(role)-\(service.name)"
+      task.driver = drivers.contains("podman") && !drivers.contains("docker") ? "podman" : "docker"
+      task.kind = "connect-\(role):\(service.name)"
+      task.restartPolicy = group.restartPolicy
       task.config = [
         "args": [
           "-c", "${NOMAD_SECRETS_DIR}/envoy_bootstrap.json", "-l", "${meta.connect.log_level}", "--concurrency",
           "${meta.connect.proxy_concurrency}", "--disable-hot-restart",
         ],
-        "image": "${meta.connect.sidecar_image}",
+        "image": .string(image),
       ]
       task.constraints = [
         Constraint(left: "${attr.consul.version}", operand: "semver", right: ">= 1.8.0"),
         Constraint(left: "${attr.consul.grpc}", operand: ">", right: "0"),
       ]
-      task.lifecycle = JobBlock {
-        $0.hook = .prestart
-        $0.isSidecar = true
-      }
       task.logs = JobBlock {
         $0.fileMB = 2
         $0.files = 2

@@ -24,11 +24,13 @@ extension Admission {
       group.change(\.scaling) { Self.prepareScaling(&$0, type: "horizontal", least: count, target: target) }
       if !isDraft { group.changeEach(\.services) { Self.prepareService(&$0, names: names, namespace: namespace) } }
       if group.services.contains(where: { $0.has(\.connect) }) { group.changeEach(\.services, Self.prepareSidecarTask) }
+      group.change(\.consul, Self.prepareConsul)
       Self.dropUnknownVolumes(&group)
       group.changeEach(\.tasks) { task in
         names.task = task.name
         target["Task"] = names.task
         task.changeEach(\.scalingPolicies) { Self.prepareScaling(&$0, type: "", least: 0, target: target) }
+        task.change(\.consul, Self.prepareConsul)
         guard !isDraft else { return }
         task.changeEach(\.services) { service in
           service.task = names.task
@@ -57,6 +59,10 @@ extension Admission {
       if check.name.isEmpty { check.name = "service: \"\(name)\" check" }
       if check.task.isEmpty { check.task = task }
     }
+  }
+
+  private static func prepareConsul(_ consul: inout JobBlock<ConsulFields>) {
+    if consul.cluster.isEmpty { consul.cluster = "default" }
   }
 
   /// Volumes of other types are silently dropped; a task that mounts one is then rejected.

@@ -32,12 +32,14 @@ public struct Admission: Sendable {
 
   /// The job as it is stored and as `GET /v1/job/:id` returns it, except for what only the state knows: indexes,
   /// version, status and times. `isMerged` says that the job was submitted or stored before, which saves merging its
-  /// blocks.
+  /// blocks. `previous` is the stored version, which is read only for a job with Consul Connect.
   ///
   /// Idempotent, so it may also be used for jobs that other servers have already prepared.
-  public func admitted(_ given: JobDefinition, isMerged: Bool = false) -> JobDefinition {
+  public func admitted(_ given: JobDefinition, isMerged: Bool = false, previous: () -> JobDefinition? = { nil })
+    -> JobDefinition
+  {
     var job = prepared(isMerged ? withJobDefaults(given) : merged(given)).stored()
-    addConnectTasks(&job)
+    addConnectTasks(&job, previous: previous)
     addImpliedConstraints(&job)
     addImplicitIdentities(&job)
     return job

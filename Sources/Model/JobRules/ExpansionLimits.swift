@@ -28,7 +28,7 @@ struct ExpansionLimits {
   /// `keyBytes` is the size of the job's ID and namespace, which the target of each scaling policy repeats.
   private mutating func add(_ group: JobGroup, jobName: String, keyBytes: Int) throws(JobShapeError) {
     let tasks = group.tasks
-    let proxied = group.services.filter { $0.connect?.has(\.sidecarService) == true }
+    let proxied = group.services.filter { $0.connect?.has(\.sidecarService) == true || IngressGateway($0) != nil }
     let exposed = proxied.flatMap { $0.checks }.filter { $0.isExposed }
     let partitions = Set(tasks.compactMap { $0.consul?.partition })
     try Self.limit(proxied.count, "Connect sidecars", in: "a group")

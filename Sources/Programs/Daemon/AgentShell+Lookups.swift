@@ -4,22 +4,26 @@ import Durable
 import Reactor
 import Server
 
-/// Performs a server's lookups outside the cluster: the ACL bootstrap reset file, and requests to issuers of JWTs.
+/// Performs a server's lookups outside the cluster: the ACL bootstrap reset file, and requests to issuers of JWTs and
+/// to Consul.
 extension AgentShell {
   func lookUp(_ lookup: Lookup) {
-    let directory = configuration.serverDirectory
-    loop.submitWork(in: .outside) { () -> Lookup.Answer in
-      switch lookup {
-      case .bootstrapReset:
+    switch lookup {
+    case .bootstrapReset:
+      perform(lookup) { [directory = configuration.serverDirectory] in
         Result { try directory.flatMap { try SmallFile($0 + "/acl-bootstrap-reset").read() } ?? [] }
           .mapError { RPCErrorMessage("\($0)") }
-      case .document(let url, let authorities):
-        Self.fetch(url, trusting: authorities, ["--fail", "--location", "--max-redirs", "5"])
-      case .exchange(let exchange): exchange.perform(Self.send)
       }
-    } completion: { [unowned self] in
-      agent.lookedUp(lookup, $0, at: loop.moment)
+    case .document(let url, let authorities):
+      perform(lookup) { Self.fetch(url, trusting: authorities, ["--fail", "--location", "--max-redirs", "5"]) }
+    case .exchange(let exchange): perform(lookup) { exchange.perform(Self.send) }
+    case .gateways(let entries):
+      writeToConsul(entries.bodies[...]) { [unowned self] in agent.lookedUp(lookup, $0, at: loop.moment) }
     }
+  }
+
+  private func perform(_ lookup: Lookup, _ work: @escaping @Sendable () -> Lookup.Answer) {
+    loop.submitWork(in: .outside, work) { [unowned self] in agent.lookedUp(lookup, $0, at: loop.moment) }
   }
 
   private static func send(_ call: CodeExchange.Call) throws(RPCErrorMessage) -> (status: Int, body: [UInt8]) {

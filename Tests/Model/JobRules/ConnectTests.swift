@@ -9,7 +9,6 @@ import Testing
   static let known = [
     "task-name-taken": "Nomad gives the sidecar a random name; here the two tasks of one name are refused",
     "expose-plain": "without a connect block, expose has only ever been a warning here",
-    "restart": "an empty consul block of a group keeps its empty cluster here, which means \"default\" too",
     "native-tasks": "refused in other words",
   ]
 
@@ -30,6 +29,24 @@ import Testing
       return (name, expected.filter { !errors.joined().contains($0) }.map { "\($0) | \(errors)" })
     }
     Corpus.check("Connect", results, known: Self.known)
+  }
+
+  @Test func `a job file that Nomad has stored changes nothing, not even the label of an exposed check`() throws {
+    for entry in Self.cases where Self.known[entry["name"]?.string ?? ""] == nil {
+      guard let groups = entry["groups"], let posted = entry["posted"]?.object else { continue }
+      let job = Admission().admitted(try Admission.read(posted)) { JobDefinition(["TaskGroups": groups]) }
+      #expect(Corpus.differences(groups, job[json: \.groups]) == [], "\(entry["name"]?.string ?? "")")
+    }
+  }
+
+  @Test func `an ingress gateway's entry says what Nomad's says`() throws {
+    let recorded = Self.cases.filter { $0["entry"] != nil }
+    #expect(recorded.count > 20)
+    for entry in recorded {
+      let job = try Admission().canonicalize(try #require(entry["posted"]?.object))
+      let gateway = try #require(IngressGateway(job.groups[0].services[0]))
+      #expect(Corpus.differences(entry["entry"], gateway.configurationEntry) == [], "\(entry["name"]?.string ?? "")")
+    }
   }
 
   @Test func `a stored job is stored unchanged, and so is one that an agent has passed on`() throws {

@@ -25,6 +25,7 @@ import Workload
 
   @Test func `what only Consul can do is refused by name`() throws {
     #expect(try validate(["Native": true]).contains("for native = true"))
+    #expect(try validate(["Gateway": ["Ingress": [:]]]).contains("for a gateway"))
     let upstream: JSONValue = ["DestinationName": "db", "LocalBindPort": 1, "Datacenter": "dc2"]
     #expect(try validate(["SidecarService": ["Proxy": ["Upstreams": [upstream]]]]).contains("upstream's datacenter"))
   }

@@ -29,6 +29,9 @@ final class LoneServer {
   /// Answers for an OIDC provider. Without one, exchanges wait in `heldExchanges`.
   var provider: CodeExchange.Send?
   var heldExchanges: [CodeExchange] = []
+  /// What Consul has been sent, and its answer if it refuses.
+  private(set) var consulEntries: [JSONValue] = []
+  var consulRefusal: String?
   private(set) var streamed: [UInt8] = []
   /// The lists that have begun to come in pieces. Nobody reads them.
   private(set) var stalledLists: [LocalStreamID] = []
@@ -199,6 +202,10 @@ final class LoneServer {
     case .lookUp(.exchange(let exchange)):
       guard let provider else { return heldExchanges.append(exchange) }
       machine.lookedUp(.exchange(exchange), exchange.perform(provider), at: now, effects: &effects)
+    case .lookUp(.gateways(let entries)):
+      consulEntries += entries.bodies
+      let answer: Lookup.Answer = consulRefusal.map { .failure(RPCErrorMessage($0)) } ?? .success([])
+      machine.lookedUp(.gateways(entries), answer, at: now, effects: &effects)
     case .lookUp(let lookup): machine.lookedUp(lookup, .success(lookups[lookup] ?? []), at: now, effects: &effects)
     case .encodeEvents(let work): machine.eventsEncoded(work.carryOut { $0 }, at: now, effects: &effects)
     case .answeredInChunks(_, let stream):

@@ -200,7 +200,7 @@ import Wire
     try begin()
     server.provider = nil
     let stranger = try #require(IPAddress("10.0.0.9"))
-    let flood = (0..<CodeExchanges.waitingMax + 3).map { _ in
+    let flood = (0..<LookupQueue.waitingMax + 3).map { _ in
       server.send(.aclOIDCCompleteAuth, request.changed(["Code": "invented"]), from: stranger)
     }
     #expect(outcome(of: flood[flood.count - 1]).contains("429") && server.heldExchanges.count == 2)

@@ -141,11 +141,12 @@ import Workload
     #expect(server.state.allocations(of: key).count == 1)
   }
 
-  @Test func `gateways and transparent proxies are refused by name, even with a client of Nomad`() throws {
+  @Test func `other gateways and transparent proxies are refused by name, even with a client of Nomad`() throws {
     let server = try LoneServer()
     try server.addNode(isOurs: false, attributes: ["consul.version": "1.20.0"])
     let parts: [(String, JSONValue)] = [
-      ("gateway", ["Gateway": ["Proxy": [:], "Mesh": [:]]]),
+      ("mesh gateway", ["Gateway": ["Proxy": [:], "Mesh": [:]]]),
+      ("terminating gateway", ["Gateway": ["Terminating": [:]]]),
       ("transparent_proxy", ["SidecarService": ["Proxy": ["TransparentProxy": [:]]]]),
     ]
     for (block, connect) in parts {

@@ -21,6 +21,11 @@ extension Validation {
     list.add(
       "Consul Connect must be exclusively native, make use of a sidecar, or represent a Gateway",
       if: [connect.isNative, hasSidecar, connect.has(\.gateway)].count { $0 } != 1)
+    if let gateway = connect.gateway {
+      let kinds = [gateway.has(\.ingress), gateway.has(\.terminating), gateway.has(\.mesh)]
+      list.add("One Consul Gateway Configuration must be set", if: kinds.count { $0 } != 1)
+      if let problem = IngressGateway(service)?.problem { list.add(problem) }
+    }
     guard connect.isNative else { return list }
     list.add("Service \(service.name) is Connect Native and requires setting the task", if: service.task.isEmpty)
     list.add("Service \(service.name) is Connect Native and requires setting the port", if: service.port.isEmpty)
@@ -40,7 +45,7 @@ extension Validation {
       guard let sidecar = service.connect?.sidecarService else {
         list.add(
           "task \(service.task) named by Consul Connect Native service \(place) does not exist",
-          if: !service.task.isEmpty && !tasks.contains(service.task))
+          if: service.connect?.isNative == true && !service.task.isEmpty && !tasks.contains(service.task))
         if let check = service.checks.first(where: { $0.isExposed }) {
           list.add("exposed service check \(place)->\(check.name) requires use of sidecar_proxy")
         }
@@ -65,24 +70,28 @@ extension Validation {
         break
       }
     }
-    let hasSidecar = services.contains { $0.connect?.has(\.sidecarService) == true }
-    return list.texts + (hasSidecar ? errors(inSidecarNetworkOf: group) : [])
+    if services.contains(where: { $0.connect?.has(\.sidecarService) == true }) {
+      return list.texts + errors(inNetworkOf: group, for: "sidecar")
+    }
+    let hasGateway = services.contains { $0.connect?.has(\.gateway) == true }
+    return list.texts + (hasGateway ? errors(inNetworkOf: group, for: "gateway") : [])
   }
 
-  private static func errors(inSidecarNetworkOf group: JobGroup) -> [String] {
+  private static func errors(inNetworkOf group: JobGroup, for proxy: String) -> [String] {
     let name = group.name.quoted
     let networks = group.networks
     guard networks.count == 1 else {
       return [
-        "connect sidecar: must have exactly one network for Consul Connect: group \(name) has "
+        "connect \(proxy): must have exactly one network for Consul Connect: group \(name) has "
           + "\(networks.count) networks"
       ]
     }
     let mode = networks.first?.mode ?? ""
-    if mode == "bridge" || mode.hasPrefix("cni/") { return [] }
+    let allowsHost = proxy == "gateway"
+    if mode == "bridge" || mode.hasPrefix("cni/") || allowsHost && mode == "host" { return [] }
     return [
-      "connect sidecar: invalid network mode for Consul Connect: group \(name) uses network mode \(mode.quoted); "
-        + "must be \"bridge\" or \"cni/*\""
+      "connect \(proxy): invalid network mode for Consul Connect: group \(name) uses network mode \(mode.quoted); "
+        + "must be \"bridge\"\(allowsHost ? ", \"host\"," : "") or \"cni/*\""
     ]
   }
 }

@@ -13,7 +13,7 @@ public final class ConnectFields: BlockFields {
   /// Whether the task supports Connect natively, and so needs no proxy.
   public let isNative = flag("Native", "native").zero
   /// Makes the service a gateway.
-  public let gateway = block("Gateway", "gateway", GatewayFields.self).passthrough
+  public let gateway = block("Gateway", "gateway", GatewayFields.self)
   /// Gives the service a proxy.
   public let sidecarService = block("SidecarService", "sidecar_service", SidecarServiceFields.self)
   /// Overrides fields of the proxy's task.
@@ -118,25 +118,26 @@ public final class GatewayFields: BlockFields {
   public static let declaration = BlockDeclaration(GatewayFields(), "ConsulGateway")
 
   /// The configuration of the gateway's proxy.
-  let proxy = value("Proxy", "proxy", .block(proxySchema))
+  public let proxy = value("Proxy", "proxy", .block(proxySchema))
   /// For traffic into the mesh.
-  let ingress = value("Ingress", "ingress", .block(ingressSchema))
+  public let ingress = value("Ingress", "ingress", .block(ingressSchema))
   /// For traffic out of the mesh.
-  let terminating = value("Terminating", "terminating", .block(terminatingSchema))
+  public let terminating = value("Terminating", "terminating", .block(terminatingSchema))
   /// For traffic between meshes.
-  let mesh = value("Mesh", "mesh", .block(BlockSchema("ConsulMeshConfigEntry", [])))
+  public let mesh = value("Mesh", "mesh", .block(BlockSchema("ConsulMeshConfigEntry", [])))
 
   private static let proxySchema = BlockSchema(
     "ConsulGatewayProxy",
     [
-      duration("ConnectTimeout", "connect_timeout"),
+      duration("ConnectTimeout", "connect_timeout").or(.seconds(5)),
       flag("EnvoyGatewayBindTaggedAddresses", "envoy_gateway_bind_tagged_addresses").zero,
       value("EnvoyGatewayBindAddresses", "envoy_gateway_bind_addresses", .labelledBlocks(addressSchema)),
       flag("EnvoyGatewayNoDefaultBind", "envoy_gateway_no_default_bind").zero,
       text("EnvoyDNSDiscoveryType", "envoy_dns_discovery_type").zero, tree("Config", "config"),
     ])
   private static let addressSchema = BlockSchema(
-    "ConsulGatewayBindAddress", [blockLabel("Name"), text("Address", "address").zero, integer("Port", "port").zero])
+    "ConsulGatewayBindAddress",
+    [blockLabel("Name").stage(.posted), text("Address", "address").zero, integer("Port", "port").zero])
   private static let ingressSchema = BlockSchema(
     "ConsulIngressConfigEntry",
     [value("TLS", "tls", .block(tlsSchema)), value("Listeners", "listener", .blocks(listenerSchema))])
@@ -152,7 +153,7 @@ public final class GatewayFields: BlockFields {
   private static let listenerSchema = BlockSchema(
     "ConsulIngressListener",
     [
-      integer("Port", "port").zero, text("Protocol", "protocol").zero,
+      integer("Port", "port").zero, text("Protocol", "protocol").zero.defaultIfEmpty("tcp"),
       value("Services", "service", .blocks(ingressServiceSchema)),
     ])
   private static let ingressServiceSchema = BlockSchema(
@@ -161,8 +162,9 @@ public final class GatewayFields: BlockFields {
       text("Name", "name").zero, texts("Hosts", "hosts"), value("TLS", "tls", .block(tlsSchema)),
       value("RequestHeaders", "request_headers", .block(headersSchema)),
       value("ResponseHeaders", "response_headers", .block(headersSchema)),
-      integer("MaxConnections", "max_connections"), integer("MaxPendingRequests", "max_pending_requests"),
-      integer("MaxConcurrentRequests", "max_concurrent_requests"),
+      integer("MaxConnections", "max_connections").optional,
+      integer("MaxPendingRequests", "max_pending_requests").optional,
+      integer("MaxConcurrentRequests", "max_concurrent_requests").optional,
     ])
   private static let headersSchema = BlockSchema(
     "ConsulHTTPHeaderModifiers", [textMap("Add", "add"), textMap("Set", "set"), texts("Remove", "remove")])

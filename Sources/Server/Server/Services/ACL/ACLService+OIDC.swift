@@ -60,7 +60,7 @@ extension ACLService {
     let exchange = CodeExchange(
       caller: request.caller, provider: provider, settings: settings, code: login.code, redirectURI: login.redirectURI,
       verifier: attempt.verifier)
-    guard let answer = try exchanges.takeAnswer(to: exchange, for: request, &core) else { return }
+    guard let answer = try exchanges.takeAnswer(to: .exchange(exchange), for: request, &core) else { return }
     guard let outcome = Self.parse(answer, "tokens", of: method, core, &effects) else {
       throw RequestError.coded(
         500, "failed to exchange token with provider: it does not answer; the leader's log says why")
@@ -69,7 +69,7 @@ extension ACLService {
     var jwt = try LoginJWT(outcome["id_token"]?.string ?? "", settings)
     let keys = Lookup.document(url: provider.keySetURL, authorities: settings.discoveryAuthorities)
     guard try verify(jwt, withKeysAt: keys, of: method, request, &core, &effects) else {
-      return exchanges.keep(answer, to: exchange, at: core.now.instant)
+      return exchanges.keep(answer, to: .exchange(exchange), at: core.now.instant)
     }
     try jwt.check(at: core.now.wall)
     try jwt.checkIDToken(nonce: attempt.nonce)

@@ -9,7 +9,8 @@ import Workload
 /// tokens, and replication from the authoritative region.
 struct ACLService: Service {
   var lookups = Lookups()
-  var exchanges = CodeExchanges()
+  /// Anybody can ask for an exchange with an invented code, and each that runs occupies a thread of the pool.
+  var exchanges = LookupQueue(runningMax: 2, refusal: "too many logins are waiting for their provider; try again")
   var replication = ACLReplication()
   /// Replaces the configuration's initial secrets, which follow from the CA that the server has started with.
   var rotatedSecrets: (management: String?, signIn: String?)?

@@ -2,7 +2,7 @@ import Base
 import RPC
 import State
 
-/// A file or URL that the I/O layer fetches for the server.
+/// Something outside the cluster that the I/O layer reads or asks for the server.
 public enum Lookup: Hashable, Sendable {
   /// The file `acl-bootstrap-reset` in the server's directory; no bytes if there is none.
   case bootstrapReset
@@ -10,6 +10,8 @@ public enum Lookup: Hashable, Sendable {
   case document(url: String, authorities: String)
   /// What `CodeExchange.perform` returns.
   indirect case exchange(CodeExchange)
+  /// Writes the entries to Consul, up to the first that fails; no bytes.
+  indirect case gateways(GatewayEntries)
 
   /// The bytes, or why there are none.
   public typealias Answer = Result<[UInt8], RPCErrorMessage>
@@ -75,9 +77,10 @@ extension ServerMachine {
   /// The answer to `.lookUp`.
   public mutating func lookedUp(_ lookup: Lookup, _ answer: Lookup.Answer, at now: Moment, effects: inout Effects) {
     core.advance(to: now)
-    if case .exchange(let exchange) = lookup {
-      acl.exchanges.finish(exchange, answer, &core)
-    } else {
+    switch lookup {
+    case .exchange: acl.exchanges.finish(lookup, answer, &core)
+    case .gateways: jobs.consulWrites.finish(lookup, answer, &core)
+    case .bootstrapReset, .document:
       let waiting = acl.lookups.finish(lookup, answer, &core)
       core.resume(waiting)
     }

@@ -63,6 +63,7 @@ enum ConnectWithoutConsul {
     guard !blocks.isEmpty else { return [] }
     var keys: Set<String> = []
     if blocks.contains(where: { $0.isNative }) { keys.insert("native = true") }
+    if blocks.contains(where: { $0.has(\.gateway) }) { keys.insert("a gateway") }
     if group.networks.first?.mode.hasPrefix("cni/") == true { keys.insert("a network other than \"bridge\"") }
     let proxies = blocks.compactMap { $0.sidecarService?.proxy }
     if !proxies.allSatisfy({ ["", "0.0.0.0", "127.0.0.1", "localhost"].contains($0.localAddress) }) {

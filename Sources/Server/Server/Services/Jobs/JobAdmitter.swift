@@ -17,6 +17,8 @@ struct JobDraft: Sendable {
   var file: JobSubmission?
   /// The evaluation's priority; 0 means the job's priority.
   var priority: Int64 = 0
+  /// What Consul must accept before the job is stored; see `GatewayEntries`.
+  var gatewayEntries: [JSONValue] = []
   /// For a dry run.
   var wantsDiff = false
   var nextLaunch: GoTime?
@@ -103,6 +105,7 @@ struct JobAdmitter: Sendable {
     draft.file = VersionService.submission(request.source, limit: sourceBytesMax, warnings: &warnings)
     for line in PublicPorts.notes(on: job, in: state) { warnings += (warnings.isEmpty ? "" : "\n") + line }
     draft.warnings = warnings
+    draft.gatewayEntries = GatewayEntries.bodies(of: job)
     draft.priority = request.evaluationPriority
     return .draft(draft)
   }
@@ -149,6 +152,7 @@ struct JobAdmitter: Sendable {
     if !refusals.isEmpty, !seesJob { refusals = ["version \(number) is no longer valid; read-job shows why"] }
     if !refusals.isEmpty { throw JobRejection(RequestError.list(refusals)) }
     var draft = try draft(reverted, isCopy: true)
+    draft.gatewayEntries = GatewayEntries.bodies(of: reverted)
     if seesJob { draft.warnings = warnings }
     return .draft(draft)
   }
@@ -286,7 +290,9 @@ struct JobAdmitter: Sendable {
   ) throws(JobRejection) -> (JobDefinition, errors: [String], warnings: String) {
     var admission = admission
     admission.settings.omitsSidecars = hasNetwork && ConnectWithoutConsul.applies(to: given, in: state)
-    var job = admission.admitted(given, isMerged: isMerged)
+    var job = admission.admitted(given, isMerged: isMerged) {
+      state.job(JobKey(namespace: given.namespace.isEmpty ? "default" : given.namespace, id: given.id))?.definition
+    }
     // The HTTP API sets the region, but a direct RPC caller could name another, which would end up in workload
     // identities.
     job.region = admission.settings.region
@@ -323,7 +329,7 @@ struct JobAdmitter: Sendable {
       errors.append("the identity \(identity.name.quoted) would be mistaken for the default one; give it another name")
     }
     errors += state.namespace(job.key.namespace)?.capabilities?.allViolations(by: job) ?? []
-    // A Connect gateway has no task of its own, so an error about a missing task would mislead.
+    // A mesh or terminating gateway gets no task, so an error about a missing task would mislead.
     let hasGateway = job.groups.contains { $0.tasks.isEmpty && $0.services.contains { $0.has(\.connect) } }
     if errors.isEmpty || hasGateway, let text = RequiredFeature.refusal(of: job, in: state) { errors = [text] }
     return (job, errors, validationResult.warningText)

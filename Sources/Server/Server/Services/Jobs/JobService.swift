@@ -18,6 +18,8 @@ struct JobService {
 
   /// Runs job admission. Its result, a draft, is a validated job that is ready to be written.
   var admissions = DraftQueue()
+  /// One job at a time, so that Consul gets the entries in the order in which the jobs are stored.
+  var consulWrites = LookupQueue(runningMax: 1, refusal: "too many jobs are waiting for Consul; try again")
 
   mutating func register(_ request: borrowing AuthorizedRequest, _ core: inout ServerCore, _ effects: inout Effects)
     throws
@@ -69,6 +71,11 @@ struct JobService {
     try request.from.requireResources(of: draft.job, isPosted: request.method == .jobRegister)
     try request.from.requireIngressPorts(of: draft.job, in: core.replica.state)
     try request.from.requireAutoRevert(of: draft.job, in: core.replica.state)
+    if !draft.gatewayEntries.isEmpty {
+      let entries = Lookup.gateways(GatewayEntries(caller: request.caller, bodies: draft.gatewayEntries))
+      guard let answer = try consulWrites.takeAnswer(to: entries, for: request, &core) else { return }
+      if case .failure(let error) = answer { throw JobRejection(error.text) }
+    }
     Self.store(draft, Trigger.jobRegister, for: request.caller, &core, &effects)
   }
 

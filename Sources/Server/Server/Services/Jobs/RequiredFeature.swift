@@ -47,7 +47,8 @@ enum RequiredFeature: Hashable {
       if !CSIClaim.accessModes.contains(volume.accessMode) { features.append(.storageMode(volume.accessMode)) }
     }
     for connect in group.services.compactMap({ $0.connect }) {
-      if connect.has(\.gateway) { features.append(.meshPart("gateway")) }
+      if connect.gateway?.has(\.mesh) == true { features.append(.meshPart("mesh gateway")) }
+      if connect.gateway?.has(\.terminating) == true { features.append(.meshPart("terminating gateway")) }
       if connect.sidecarService?.proxy?.has(\.transparent) == true { features.append(.meshPart("transparent_proxy")) }
     }
     features += NomadOnlyFeature.needed(byServicesOf: group).map { .feature($0) }
@@ -106,7 +107,7 @@ enum RequiredFeature: Hashable {
         + "of `nomadd init` serves sidecar_service and upstreams"
     case .meshPart(let block):
       "Consul Connect's \(block), which nomadd's servers do not support, even with Nomad's clients; "
-        + (block == "gateway" ? "run the gateway as an ordinary task, or use the ingress" : "list upstreams instead")
+        + (block.hasSuffix("gateway") ? "run the gateway as an ordinary task" : "list upstreams instead")
     case .signal(let name): "the signal \(name.quoted), which no node of this region knows; write it like \"SIGHUP\""
     case .feature(.template(let name)):
       "the template function \(name.quoted), \(lacking); "
