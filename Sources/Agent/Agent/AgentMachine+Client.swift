@@ -139,6 +139,13 @@ extension AgentMachine {
     client?.setDrivers(drivers, at: now.instant, effects: &effects)
   }
 
+  /// Reports a new fingerprint of the host's devices.
+  public mutating func setDevices(_ devices: [NodeResources.Devices], at now: Moment) {
+    guard var node = client?.configuration.node else { return }
+    node.devices = devices
+    setHost(node, at: now)
+  }
+
   /// The answer to `.newIdentityNeeded`.
   public mutating func adopt(nodeID: String, secretID: String, at now: Moment) {
     self.now = now

@@ -17,7 +17,8 @@ extension Settings {
     for named in block.items { try merge(plugin: named.key, named.value) }
   }
 
-  private mutating func merge(plugin name: String, _ body: ConfigurationValue) throws(ConfigurationError) {
+  private mutating func merge(plugin label: String, _ body: ConfigurationValue) throws(ConfigurationError) {
+    let name = DriverOption.pluginName(for: label)
     if case .list(let bodies) = body.kind {
       for body in bodies { try merge(plugin: name, body) }
       return
@@ -30,6 +31,9 @@ extension Settings {
     let prefix = name == "podman" ? "nomad-driver-" : ""
     let configs = items.filter { $0.key == "config" }
     let options = try readOptions(Self.flattened(configs, below: name), prefix: prefix)
+    if name == "usb", options.isEmpty {
+      warn(at: body.place, "plugin \(label.quoted) offers no device; set included_vendor_ids in its config { }")
+    }
     // An empty `config` replaces `client.options`, but not an earlier block.
     let isEmpty = configs.allSatisfy { $0.value.asBlock?.items.isEmpty == true }
     guard !configs.isEmpty, !isEmpty || plugins[prefix + name] == nil else { return }

@@ -230,7 +230,7 @@ public struct ClientMachine: Sendable {
     volumes = HostVolumes(&core)
   }
 
-  /// Registers the node as `node` describes it, after the host's name or addresses have changed.
+  /// Registers the node as `node` describes it, after the host's name, addresses or devices have changed.
   public mutating func setHost(_ node: NodeDescription, at now: Instant, effects: inout Effects) {
     guard advanceClock(at: now), heartbeats.updateHost(node, &core, &effects) else { return }
     dispatchRPCEvents(at: now, effects: &effects)

@@ -45,6 +45,7 @@ public struct RunnerSettings: Sendable {
   /// The drivers, users and privileges that the operator allows.
   public var restrictions = TaskRestrictions()
   public var docker = DockerSettings()
+  public var devices = DeviceSettings()
   /// The limits of the logs that outlive their allocations.
   public var keptLogs = KeptLogLimits()
   #if DEBUG

@@ -66,6 +66,10 @@ public final class TaskRunner {
   private let cores: SharedCores
   private var tasks: [TaskID: any DriverTask] = [:]
   private var probe: DriverProbe?
+  /// Finds the host's cards and USB devices.
+  public let devices: DeviceWatch
+  /// The runs whose devices are being looked for.
+  private var awaitingDevices: [TaskID: UInt64] = [:]
   private var checks: [Int: CheckProbe] = [:]
   private var checkCount = 0
   let pauses = TaskPauses()
@@ -112,6 +116,7 @@ public final class TaskRunner {
     try records.requireCurrentFormat()
     removal = AllocationRemoval(settings, on: loop)
     cores = SharedCores(settings, on: loop)
+    devices = DeviceWatch(settings, on: loop)
     usage = UsageRecorder(settings, on: loop)
     hooks = HookRunner(on: loop, settings: settings, removal: removal) { id, outcome in report(id, .hook(outcome)) }
     diskWatch = FullDiskWatch(settings, on: loop, report: report)
@@ -170,6 +175,7 @@ public final class TaskRunner {
     removal.warn = warn
     logs.warn = warn
     cores.warn = warn
+    devices.warn = warn
     usage.warn = warn
     networkWatch.warn = warn
     networkWatch.repair.warn = warn
@@ -203,7 +209,7 @@ public final class TaskRunner {
       } catch {
         return report(specification.id, .failed(error))
       }
-      admit(specification)
+      if specification.devices.isEmpty { admit(specification) } else { admitWithDevices(specification) }
     case .recover(var specification):
       // The servers may not know about the task's last restarts.
       if unclaimed.contains(specification.id.allocation), let run = TaskRecords(settings, specification.id).newestRun {
@@ -213,6 +219,7 @@ public final class TaskRunner {
       begin(specification, isRecovered: true)
     case .stop(let id, let signal, let limit):
       awaitingNetwork[id] = nil
+      awaitingDevices[id] = nil
       guard let task = tasks[id] else { return report(id, .lost) }
       task.stop(signal: signal, within: limit)
     case .signal(let id, let name): tasks[id]?.signal(name)
@@ -398,6 +405,7 @@ public final class TaskRunner {
     cores.close()
     usage.close()
     probe?.close()
+    devices.close()
     networkWatch.close()
     for check in checks.values { check.cancel() }
     checks = [:]
@@ -424,6 +432,18 @@ public final class TaskRunner {
       task.files.insert(file, at: 0)
     } else if let warning = HostResolver.complete(&task) {
       warn(warning)
+    }
+  }
+
+  /// Admits a task only if its devices are there, and its driver can hand them over.
+  private func admitWithDevices(_ task: TaskSpecification) {
+    awaitingDevices[task.id] = task.run
+    devices.grant(to: task) { [unowned self] result in
+      guard awaitingDevices[task.id] == task.run else { return }
+      awaitingDevices[task.id] = nil
+      var task = task
+      do throws(TaskFailure) { task.deviceGrant = try result.get() } catch { return report(task.id, .failed(error)) }
+      admit(task)
     }
   }
 

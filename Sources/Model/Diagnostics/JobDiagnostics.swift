@@ -125,6 +125,8 @@ struct JobDiagnostics {
       "Ask for less \(listed(amounts)), stop other jobs, or add a node."
     } else if metric.lacksPorts {
       "Use another port or a dynamic one, lower the count, or add a node."
+    } else if metric.lacksDevices {
+      "A device serves one task at a time. Stop the job that holds it, do without canaries, or add a device."
     } else if metric.nodesEvaluated == 0 {
       "Bring up a node that is eligible for the job, or change the job's datacenters or node pool."
     } else {

@@ -16,6 +16,8 @@ extension TaskEvent {
 extension PlacementMetric {
   /// Whether some node had no free port, or not the one that was asked for.
   var lacksPorts: Bool { dimensionExhausted.names.contains { $0.after("port") != nil } }
+  /// Whether the suitable devices of some node were all taken.
+  var lacksDevices: Bool { dimensionExhausted.names.contains { $0.hasPrefix("devices") } }
 }
 
 extension String {

@@ -13,6 +13,7 @@ extension AgentShell {
   func reload() {
     let failure = reloadConfiguration()
     findVolumePlugins()
+    runner?.devices.fingerprint()
     let callers = reloadCallers
     reloadCallers = []
     for call in callers { agent.reloaded(call, failure: failure, at: loop.moment) }

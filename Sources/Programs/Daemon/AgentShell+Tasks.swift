@@ -44,6 +44,7 @@ extension AgentShell {
     settings.docker.cpuTotal = configuration.node.cpu ?? HostDescription.megahertz * settings.docker.coreCount
     do throws(TaskFailure) {
       try settings.restrictions.apply(configuration.options)
+      try settings.devices.apply(configuration.options)
       try configureEngineAndNetworks(&settings)
       let runner = try TaskRunner(on: loop, settings: settings) { [unowned self] id, report in
         agent.handleTask(id, report, at: loop.moment)
@@ -87,6 +88,7 @@ extension AgentShell {
       syncServicesWithConsul()
       try connectVault()
       runner.watchFailures { [unowned self] text in agent.effects.log.log(.warn, "client", text) }
+      runner.devices.begin { [unowned self] in agent.setDevices($0, at: loop.moment) }
       runner.watchDrivers { [unowned self] in agent.setDrivers($0, at: loop.moment) }
     } catch {
       throw StartFailure(sentence: error.text)

@@ -42,6 +42,16 @@ struct IntendedDifference: Sendable {
       nomadd: "the job waits for [`volume detach`](../guide/csi.md#when-a-node-is-lost)",
       sign: .group { $0.volumes.contains { isExclusiveCSI($0.value) } }, isSerious: true),
     Self(
+      "NVIDIA cards", nomad: "a plugin finds them",
+      nomadd: "[built in](../guide/devices.md), without MIG or statistics; no real card was run, so try one first",
+      sign: .task { $0.resources.devices.contains { $0.name.split(separator: "/").prefix(2).contains("gpu") } },
+      isSerious: true),
+    Self(
+      "USB devices", nomad: "a plugin finds them",
+      nomadd:
+        "[built in](../guide/devices.md#usb-devices), with other IDs; the client needs its `plugin \"usb\"` block",
+      sign: .task { $0.resources.devices.contains { $0.name.split(separator: "/").prefix(2).contains("usb") } }),
+    Self(
       "changes from other hosts, without ACLs", nomad: "accepted",
       nomadd: "only from servers and [`trusted_networks`](../guide/open-clusters.md)"),
     Self(

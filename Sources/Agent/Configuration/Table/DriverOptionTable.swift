@@ -24,7 +24,7 @@ struct DriverOption: Sendable {
 
   /// Every key that Nomad documents for the drivers that nomadd has, and those that nomadd adds. Any other key in the
   /// block of such a driver is an error, because it may be a misspelt restriction.
-  static let all = client + rawExec + exec + docker + podman
+  static let all = client + rawExec + exec + docker + podman + devices
 
   /// The keys whose values are paths of secret files, which are hidden from tasks even if the key has no effect.
   static let unusedKeyFiles = ["docker.tls.key", "nomad-driver-podman.auth.config"]
@@ -98,6 +98,7 @@ struct DriverOption: Sendable {
         "docker.allow_devices",
         "Patterns for the devices that tasks may name. Default: graphics, video, sound, serial lines, `fuse`, `tun`."
       ).with(.allowlist),
+      plugin("docker.nvidia_runtime", "The runtime that gives containers their cards. Default: `nvidia`."),
       plugin("docker.allow_security_opts", "Patterns for `security_opt`, such as `seccomp=unconfined`.").with(.grant),
     ]
     + ["pid", "ipc", "uts", "userns", "cgroupns", "network"].map {
@@ -125,7 +126,7 @@ struct DriverOption: Sendable {
     ]
     + [
       "gc.dangling_containers.period", "gc.dangling_containers.creation_grace", "tls.cert", "tls.key", "tls.ca",
-      "nvidia_runtime", "infra_image", "infra_image_pull_timeout",
+      "infra_image", "infra_image_pull_timeout",
       "container_exists_attempts", "oom_score_adj", "windows_allow_insecure_container_admin",
     ].map { plugin("docker.\($0)", nil) }
 
@@ -140,6 +141,29 @@ struct DriverOption: Sendable {
     + ["socket.name", "recover_stopped", "client_http_timeout", "dns_servers", "networking.*"].map {
       plugin("nomad-driver-podman.\($0)", nil)
     }
+
+  private static let devices: [DriverOption] = [
+    flag("nomad-device-nvidia.enabled", "Offer the host's NVIDIA cards to tasks. Default: true."),
+    plugin("nomad-device-nvidia.ignored_gpu_ids", "The UUIDs of cards that are not offered, or their beginnings."),
+    plugin("nomad-device-nvidia.fingerprint_period", "How often the cards are looked at. Default: `1m`."),
+    plugin("nomad-device-nvidia.stats_period", nil),
+    flag("usb.enabled", "Offer USB devices to tasks. Default: true if another key of this plugin is set."),
+    plugin("usb.included_vendor_ids", "The only vendors that are offered, such as `[0x1cf1]`. Default: all."),
+    plugin("usb.excluded_vendor_ids", "Vendors that are not offered."),
+    plugin("usb.included_product_ids", "The only products that are offered. Default: all."),
+    plugin("usb.excluded_product_ids", "Products that are not offered."),
+    plugin("usb.fingerprint_period", "How often the USB devices are looked at. Default: `1m`."),
+    plugin("usb.mount_dev_nodes", nil),
+  ]
+
+  /// The name of a `plugin` block in this table. Nomad names a plugin after its file, so that of a device plugin varies:
+  /// `nvidia-gpu`, or `nomad-usb-device-plugin-linux-amd64`.
+  static func pluginName(for label: String) -> String {
+    let words = label.split { $0 == "-" || $0 == "_" }
+    // Plugins such as `nvidia-vgpu` share a card among tasks, and have other keys.
+    if words.contains("nvidia"), !words.contains("vgpu") { return "nomad-device-nvidia" }
+    return words.contains("usb") ? "usb" : label
+  }
 
   /// The same key in Podman's block; nil for a key that both drivers must share.
   private var forPodman: DriverOption? {

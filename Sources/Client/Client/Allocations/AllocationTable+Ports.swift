@@ -15,9 +15,9 @@ extension AllocationTable {
   /// Nil if the allocation has its ports already, or can take them now.
   func portConflict(of machine: AllocationMachine) -> PortConflict? {
     let ports = machine.allocation.claim.ports
-    guard !ports.isEmpty, !machine.hasEnded, !machine.holdsPorts else { return nil }
+    guard !ports.isEmpty, !machine.hasEnded, !machine.holdsResources else { return nil }
     var lasting: [Int] = []
-    for other in machines.values where (machine.mapsPorts || other.mapsPorts) && other.holdsPorts {
+    for other in machines.values where (machine.mapsPorts || other.mapsPorts) && other.holdsResources {
       let held = other.allocation.claim.ports
       guard let port = ports.first(where: { port in held.contains { overlaps(port, $0) } }) else { continue }
       if mayBeStopping(other) { return .temporary }
@@ -45,7 +45,7 @@ extension AllocationMachine {
   fileprivate var mapsPorts: Bool { !["", "host", "none"].contains(group.networks.first?.mode ?? "") }
 
   /// Whether the allocation is live and has requested its network or begun a task, even before an agent restart.
-  fileprivate var holdsPorts: Bool {
+  var holdsResources: Bool {
     guard !hasEnded else { return false }
     return network.phase != .unknown || network.group != nil
       || tasks.contains { ($0.phase != .waiting && !$0.isDead) || !$0.state.startedAt.isZero }

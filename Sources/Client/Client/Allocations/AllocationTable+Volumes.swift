@@ -26,16 +26,21 @@ extension AllocationTable {
   /// Says in an event why the tasks do not start, since the former writer may belong to another job.
   func reportFormerWriter(to machine: inout AllocationMachine, at now: Moment) {
     guard let writer = formerWriters(before: machine).filter(\.isStopping).map(\.id).min() else { return }
-    let type = "Waiting for volume"
     let text = "Waiting until allocation \("\(writer)".prefix(8)), which uses the same volume, has stopped"
-    for index in machine.tasks.indices where machine.tasks[index].state.decodedEvents().last?.type != type {
-      machine.tasks[index].addEvent(type, text, at: now)
-      machine.isChanged = true
-    }
+    machine.reportWait("Waiting for volume", text, at: now)
   }
 }
 
 extension AllocationMachine {
+  /// Gives each task this event, unless it is among its last two. A task may wait for a volume and for a device.
+  mutating func reportWait(_ type: String, _ text: String, at now: Moment) {
+    for index in tasks.indices where !tasks[index].state.decodedEvents().suffix(2).contains(where: { $0.type == type })
+    {
+      tasks[index].addEvent(type, text, at: now)
+      isChanged = true
+    }
+  }
+
   fileprivate var isStopping: Bool { mustStop || ending != nil }
 
   /// Whether a task's `config` has mounts. Only its driver knows their sources, so they are taken to be shared with the

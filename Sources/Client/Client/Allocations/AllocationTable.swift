@@ -331,6 +331,7 @@ struct AllocationTable: Sendable {
     machine.services.freeCheckSlots = freeSlots
     machine.services.withdrawsNomadServices = host.rules.withdrawsFailingServices
     reportFormerWriter(to: &machine, at: now)
+    reportDeviceHolder(to: &machine, at: now)
     machine.advance(context(of: machine), at: now, &effects, into: &directives)
     remainingBudget = machine.remainingBudget - (machine.isChanged ? machine.storingCost : 0)
     checks.update(machine, limit: host.rules.runningChecksMax, at: now.instant)
@@ -349,7 +350,8 @@ struct AllocationTable: Sendable {
     return AllocationMachine.Context(
       host: host, hasServerAnswered: hasServerAnswered && isCurrent(machine), lastContact: lastContact,
       isUnblocked: former.allSatisfy { machines[$0]?.hasEnded ?? true } && !awaitsPort(machine)
-        && formerWriters(before: machine).isEmpty && !awaitsReturnedDisk(machine),
+        && formerWriters(before: machine).isEmpty && !awaitsReturnedDisk(machine)
+        && deviceHolder(before: machine) == nil,
       isPreviousLocal: machine.allocation.previousAllocation.map { listed[$0] != nil || machines[$0] != nil } ?? false,
       isInCatalog: inCatalog.contains(machine.id), nextContact: nextContact,
       isIdentityUnconfirmed: isIdentityUnconfirmed, isNodeIDTaken: isNodeIDTaken,

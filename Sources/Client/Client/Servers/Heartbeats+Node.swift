@@ -10,9 +10,13 @@ public enum AttributeSource: CaseIterable, Sendable {
 
 /// Changes to the node's description or identity, which require a new registration.
 extension Heartbeats {
-  /// Applies a change of the host's name or addresses. Returns false if nothing has changed. Otherwise call
-  /// `restartRound` once the calls on the closed connections have failed.
+  /// Applies a change of the host's name, addresses or devices. If it returns true, call `restartRound` once the calls
+  /// on the closed connections have failed.
   mutating func updateHost(_ node: NodeDescription, _ core: inout ClientCore, _ effects: inout Effects) -> Bool {
+    if node.devices != core.configuration.node.devices {
+      core.configuration.node.devices = node.devices
+      markNodeChanged(core)
+    }
     let old = core.configuration.node
     let addresses = node.network?.addresses ?? []
     guard node != old else { return false }

@@ -55,7 +55,7 @@ struct TaskPreparation {
     if task.hasPrerequisites {
       addPrerequisites(machine.tasks.first { $0.task.name == task.name }?.rendered, to: &list)
     }
-    variables = taskVariables(over: list)
+    variables = addingDevices(to: taskVariables(over: addingDevices(to: list)))
     try meter.check()
   }
 
@@ -79,6 +79,7 @@ struct TaskPreparation {
     result.hasExposedPaths = hasExposedPaths
     result.cpu = allocated.cpu
     result.cores = allocated.cores
+    result.devices = allocated.devices
     result.memoryMB = memoryMB
     result.secretsMB = task.resources.secretsMB
     result.memoryMaxMB = allocated.memoryMaxMB
@@ -154,7 +155,11 @@ struct TaskPreparation {
       if template.block.setsEnvironment, !meter.admits(8 * text.utf8.count) { try meter.check() }
       for (name, value) in try TaskTemplate.variables(of: template, in: text) { list[name] = value }
     }
-    return list
+    return addingDevices(to: list)
+  }
+
+  private func addingDevices(to list: Variables) -> Variables {
+    allocated.devices.isEmpty ? list : list.merging(allocated.devices.variables(isIsolated: isIsolated)) { $1 }
   }
 
   /// Adds the tokens of Vault and Consul to `list`, and the values of the `secret` blocks to `secrets`.

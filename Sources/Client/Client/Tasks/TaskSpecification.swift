@@ -67,6 +67,10 @@ public struct TaskSpecification: Hashable, Sendable {
   public var cpu: Int64 = 0
   /// The CPU cores that are reserved for the task; empty for none.
   public var cores: [UInt16] = []
+  /// The devices that the scheduler has assigned to the task.
+  public var devices: [AllocatedDevice] = []
+  /// How a container gets `devices`, which the I/O layer fills in.
+  public var deviceGrant = DeviceGrant()
   /// The memory reserved for the task, in MiB.
   public var memoryMB: Int64 = 0
   /// 0: no more than `memoryMB`; -1: no limit.

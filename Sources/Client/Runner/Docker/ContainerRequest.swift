@@ -82,6 +82,7 @@ struct ContainerRequest {
     try adaptMountsToPodman(&host)
     try addSecurity(to: &host)
     try addOtherSettings(to: &host)
+    addGrantedDevices(to: &host)
     body.object["HostConfig"] = .object(host.object)
     if let network = try endpoint() { body.object["NetworkingConfig"] = ["EndpointsConfig": .object(network)] }
     return .object(body.object)

@@ -21,6 +21,8 @@ extension ComposeConverter {
   func writeTask(
     _ service: ComposeService, environment: [(name: String, text: String)], ports: [ComposePort], to task: inout JobText
   ) throws {
+    // The client chooses NVIDIA's runtime by itself for a task with a card.
+    if service.wantsDevices, service.value.peek("runtime")?.text == "nvidia" { service["runtime"]?.dismiss() }
     let resources = service["deploy"]?["resources"]
     let limit = try Self.megabytes(resources?["limits"]?["memory"] ?? service["mem_limit"])
     let reserved =
@@ -64,6 +66,7 @@ extension ComposeConverter {
     try task.block("resources") {
       $0.set("cpu", try megahertz(of: service))
       $0.set("memory", reserved)
+      try writeDevices(of: service, to: &$0)
     }
   }
 

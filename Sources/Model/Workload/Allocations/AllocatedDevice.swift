@@ -25,7 +25,7 @@ public struct AllocatedDevice: Record, Hashable, Sendable {
 }
 
 /// The name of a device kind: `nvidia/gpu/1080ti`.
-public struct DeviceKind: Record, Hashable, Sendable {
+public struct DeviceKind: Record, Hashable, Sendable, CustomStringConvertible {
   /// The maker, such as `nvidia`.
   public var vendor = ""
   /// The class of device, such as `gpu`.
@@ -45,6 +45,18 @@ public struct DeviceKind: Record, Hashable, Sendable {
     field("Name", &name)
     field("Type", &type)
     field("Vendor", &vendor)
+  }
+
+  public var description: String { "\(vendor)/\(type)/\(name)" }
+
+  /// Whether this is a GPU of NVIDIA, of any model.
+  public var isNvidiaCard: Bool { vendor == "nvidia" && type == "gpu" }
+
+  /// Whether a job's `type`, `vendor/type` or `vendor/type/name` can match a device that nomadd's client finds.
+  public static func isBuiltIn(_ request: String) -> Bool {
+    let parts = request.split(separator: "/", maxSplits: 2, omittingEmptySubsequences: false)
+    return request == "gpu" || request == "usb" || parts.starts(with: ["nvidia", "gpu"])
+      || parts.dropFirst().first == "usb"
   }
 
   /// Whether a job's `type`, `vendor/type` or `vendor/type/name` matches.

@@ -52,6 +52,8 @@ public struct NodeDescription: Hashable, Sendable {
   public var network: NodeNetwork?
   /// The node has no subnet of its private network yet, and so is not ready. Not sent.
   public var awaitsSubnet = false
+  /// The cards and USB devices that the client offers, healthy or not.
+  public var devices: [NodeResources.Devices] = []
   /// The task drivers that the client reports, healthy or not.
   public var drivers: [NodeDriver] = []
   /// `initializing` or `ready`
@@ -118,6 +120,7 @@ public struct NodeDescription: Hashable, Sendable {
     capacity.lastDynamicPort = dynamicPorts?.upperBound ?? 0
     capacity.networks = network?.resources ?? []
     capacity.interfaces = network?.interfaces ?? []
+    capacity.devices = devices
     capacity.processors = Encoded(bytes: topology.map { ["Topology": $0].packed } ?? [])
     return capacity
   }

@@ -24,14 +24,18 @@ public struct NodeResources: Hashable, Sendable {
     public var kind = DeviceKind()
     /// Healthy instances.
     public var ids: [String] = []
+    /// The unhealthy instances, each with the reason.
+    public var faults: NameMap<String> = [:]
     /// What constraints and affinities on devices can test, by name.
     public var attributes: NameMap<DeviceAttribute> = [:]
 
     private struct Instance: Record {
       var id = ""
       var isHealthy = false
+      var fault = ""
 
       mutating func declare(_ field: inout Fields) {
+        field("HealthDescription", &fault)
         field("Healthy", &isHealthy)
         field("ID", &id)
       }
@@ -41,8 +45,10 @@ public struct NodeResources: Hashable, Sendable {
 
     public mutating func declare(_ field: inout Fields) {
       field("Attributes", &attributes)
-      field.converted("Instances", ids.map { Instance(id: $0, isHealthy: true) }) {
-        ids = $0.filter(\.isHealthy).map(\.id)
+      let unhealthy = faults.map { Instance(id: $0.name, fault: $0.value) }
+      field.converted("Instances", ids.map { Instance(id: $0, isHealthy: true) } + unhealthy) { instances in
+        ids = instances.filter(\.isHealthy).map(\.id)
+        faults = NameMap(instances.filter { !$0.isHealthy }.map { (name: $0.id, value: $0.fault) })
       }
       field.embed(&kind)
     }

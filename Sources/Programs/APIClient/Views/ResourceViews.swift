@@ -18,6 +18,20 @@ package final class ResourcesView: ObjectView {
   package var memory: MemoryResourcesView { json.view("Memory") }
   package var disk: DiskResourcesView { json.view("Disk") }
   package var networks: [NetworkView] { json.views("Networks") }
+  package var devices: [DevicesView] { json.views("Devices") }
+}
+
+/// Devices of one model. A node has `instances`, and a task has `ids`.
+package final class DevicesView: ObjectView {
+  package var name: String { ["Vendor", "Type", "Name"].map { json.text($0) }.joined(separator: "/") }
+  package var ids: [String] { json.texts("DeviceIDs") }
+  package var instances: [DeviceInstanceView] { json.views("Instances") }
+}
+
+package final class DeviceInstanceView: ObjectView {
+  package var id: String { json.text("ID") }
+  package var isHealthy: Bool { json.flag("Healthy") }
+  package var fault: String { "unhealthy: " + json.text("HealthDescription") }
 }
 
 package final class CPUResourcesView: ObjectView {

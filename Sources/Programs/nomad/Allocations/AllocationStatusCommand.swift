@@ -253,6 +253,8 @@ private struct AllocationStatusOutput {
     let columns = [["CPU", cpu], ["Memory"] + memories, ["Disk", disk], ["Addresses"] + addresses]
     let rows = (0...max(memories.count, addresses.count)).map { row in columns.map { row < $0.count ? $0[row] : "" } }
     call.console.print("Task Resources:\n" + table(rows, emptyCell: ""))
+    let devices = resources.devices.flatMap { model in model.ids.map { [model.name, $0] } }
+    if !devices.isEmpty { call.console.print("\nDevices:\n" + table([["Device", "ID"]] + devices)) }
     if call.flags.bool(.stats), !usage.isNull { printStatistics(usage) }
   }
 

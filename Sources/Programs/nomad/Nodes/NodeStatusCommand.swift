@@ -149,6 +149,7 @@ enum NodeStatusCommand {
     if isVerbose { printDrivers(node, call) }
     printEvents(node, call, isVerbose: isVerbose)
     printResources(node, stats, NodeUsage(of: allocations, client), call)
+    if let devices = DeviceTable.text(of: node, allocations) { call.console.section("Devices", devices) }
     if call.flags.bool(.stats), let stats { printStatistics(stats, call) }
     list(allocations, call)
     if isVerbose {

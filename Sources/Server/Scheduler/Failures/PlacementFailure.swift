@@ -115,7 +115,10 @@ extension PlacementFailure.Reason: CustomStringConvertible {
       return "needs \(text), \(nearest) has \(found.map { "\"\($0)\"" } ?? "no such value")"
     case .driver(let name):
       return "needs the driver \"\(name)\", which is missing or not healthy on \(nearest)" + remedy(forDriver: name)
-    case .device(let name): return "needs the device \"\(name)\", \(nearest) does not have it or not enough of them"
+    case .device(let name):
+      let isUSB = name.split(separator: "/").prefix(2).contains("usb")
+      return "needs the device \"\(name)\", \(nearest) has too few that are healthy and meet its constraints; see "
+        + "'nomad node status'" + (isUSB ? ". A client offers only what its plugin \"usb\" allows" : "")
     case .networkMode(let mode): return "needs a network of mode \"\(mode)\", \(nearest) offers none"
     case .hostNetwork(let name, let port):
       return "port \"\(port)\" needs the host network \"\(name)\", \(nearest) does not have it"

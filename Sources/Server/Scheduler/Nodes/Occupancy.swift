@@ -22,8 +22,9 @@ struct Occupancy: Hashable, Sendable {
     devices.removeEach(claim.devices)
   }
 
+  /// The model is ignored, because a new driver may give a card in use another name.
   func deviceIDs(of kind: DeviceKind) -> Set<String> {
-    Set(devices.filter { $0.kind == kind }.flatMap(\.ids))
+    Set(devices.filter { $0.kind.vendor == kind.vendor && $0.kind.type == kind.type }.flatMap(\.ids))
   }
 }
 

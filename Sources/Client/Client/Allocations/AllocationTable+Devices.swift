@@ -1,0 +1,24 @@
+import Base
+import Workload
+
+/// Keeps a new allocation from a device until its former holder has ended. The servers assign a device again as soon as
+/// they have told its holder to stop, or have taken it for lost.
+extension AllocationTable {
+  /// The allocation that must end before `machine` starts. It has begun, so it does not wait in turn.
+  func deviceHolder(before machine: AllocationMachine) -> AllocationID? {
+    let wanted = machine.deviceIDs
+    guard !wanted.isEmpty, !machine.mustStop, !machine.hasEnded, !machine.holdsResources else { return nil }
+    return machines.values.filter { $0.holdsResources && $0.deviceIDs.contains(where: wanted.contains) }.map(\.id).min()
+  }
+
+  /// Says in an event why the tasks do not start.
+  func reportDeviceHolder(to machine: inout AllocationMachine, at now: Moment) {
+    guard let holder = deviceHolder(before: machine) else { return }
+    let text = "Waiting until allocation \("\(holder)".prefix(8)), which has the same device, has stopped"
+    machine.reportWait("Waiting for device", text, at: now)
+  }
+}
+
+extension AllocationMachine {
+  fileprivate var deviceIDs: [String] { allocation.claim.devices.flatMap(\.ids) }
+}

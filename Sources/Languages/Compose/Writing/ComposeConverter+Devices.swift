@@ -1,0 +1,54 @@
+import Base
+
+extension ComposeConverter {
+  /// Turns `gpus` and `deploy.resources.reservations.devices` into `device` blocks.
+  func writeDevices(of service: ComposeService, to resources: inout JobText) throws {
+    let reserved = service["deploy"]?["resources"]?["reservations"]?["devices"]?.elements ?? []
+    let requests = (service["gpus"]?.elements ?? []) + reserved
+    for request in requests {
+      let (driver, capabilities) = (request["driver"]?.text ?? "", request["capabilities"]?.texts ?? [])
+      let ids = request["device_ids"]?.texts ?? []
+      let isCard =
+        driver == "cdi"
+        ? ids.allSatisfy { $0.hasPrefix("nvidia.com/gpu=") }
+        : driver == "nvidia"
+          || driver.isEmpty && (capabilities.contains("gpu") || !reserved.contains { $0 === request })
+      guard isCard else {
+        request.dismiss()
+        note("This device is left out, since only NVIDIA's cards are scheduled. Add devices to config.", at: request)
+        continue
+      }
+      let names = ids.map { String($0.trimmingPrefix("nvidia.com/gpu=")) }
+      var count = names.contains("all") ? 0 : names.count
+      if let given = request["count"], given.text != "all" { count = try given.integer() }
+      if count < 1 {
+        note("The task gets one card, not all. For more, raise the count of its device block.", at: request)
+      }
+      let areUUIDs = !names.isEmpty && names.allSatisfy { $0.hasPrefix("GPU-") }
+      if count > 0, !names.isEmpty, !areUUIDs {
+        note("The scheduler chooses the cards. A constraint on ${device.ids} selects them by UUID.", at: request)
+      }
+      if capabilities.contains(where: { !$0.isOne(of: "gpu compute utility") }) {
+        note("For capabilities beyond compute and utility, set NVIDIA_DRIVER_CAPABILITIES in env.", at: request)
+      }
+      if service.count > 1 || services.contains(where: { $0 !== service && $0.wantsDevices }) {
+        note("Each instance gets cards of its own, and waits while none is free. Compose shares them.", at: request)
+      }
+      resources.block("device", "nvidia/gpu") { device in
+        device.set("count", max(1, count))
+        guard areUUIDs else { return }
+        device.block("constraint") {
+          $0.set("attribute", expression: #""${device.ids}""#)
+          $0.set("operator", "set_contains")
+          $0.set("value", names.joined(separator: ","))
+        }
+      }
+    }
+  }
+}
+
+extension ComposeService {
+  var wantsDevices: Bool {
+    value.peek("gpus") != nil || value.peek("deploy")?.peek("resources")?.peek("reservations")?.peek("devices") != nil
+  }
+}
