@@ -191,10 +191,11 @@ extension TimelineService {
       server.timeline.withStore(&server.core) { [ofJob, ofNodes] (store: any TimelineStore) -> [String: String] in
         // A timeline that cannot be read must not keep the nodes' answers from their reader.
         func entries(_ query: TimelineQuery) -> [TimelineEntry] { (try? store.read(query).get().entries) ?? [] }
-        var names: [String: String] = [:]
-        for id in entries(ofJob).flatMap({ [$0.nodeID, $0.formerNodeID] }) { names[id] = String(id.prefix(8)) }
+        let own = entries(ofJob).filter { $0.jobID == job.id }
         // A name that no job has had must not look like a job whose history is lost.
-        guard exists || !names.isEmpty else { return [:] }
+        guard exists || !own.isEmpty else { return [:] }
+        var names: [String: String] = [:]
+        for id in own.flatMap({ [$0.nodeID, $0.formerNodeID] }) { names[id] = String(id.prefix(8)) }
         for entry in entries(ofNodes) where entry.kind == .node { names[entry.nodeID] = entry.subject }
         return names
       } then: { server, names, effects in
