@@ -44,7 +44,13 @@ public struct IngressGateway {
     }
     var result = block
     result.proxy = .object(proxy)
-    return result.stored()
+    result = result.stored()
+    // Nomad keeps this map even if it is empty.
+    if !onHostNetwork, var stored = result.proxy.object, stored[keys[0]]?.isZero ?? true {
+      stored.put(keys[0], .object(JSONObject()))
+      result.proxy = .object(stored)
+    }
+    return result
   }
 
   // MARK: Validation
