@@ -9,6 +9,7 @@ extension Settings {
     "CONSUL_HTTP_TOKEN_FILE": "consul.token_file", "CONSUL_HTTP_AUTH": "consul.auth", "CONSUL_HTTP_SSL": "consul.ssl",
     "CONSUL_HTTP_SSL_VERIFY": "consul.verify_ssl", "CONSUL_CACERT": "consul.ca_file", "CONSUL_CAPATH": "consul.ca_path",
     "CONSUL_CLIENT_CERT": "consul.cert_file", "CONSUL_CLIENT_KEY": "consul.key_file",
+    "CONSUL_GRPC_ADDR": "consul.grpc_address", "CONSUL_GRPC_CACERT": "consul.grpc_ca_file",
     "CONSUL_TLS_SERVER_NAME": "consul.tls_server_name", "VAULT_CACERT": "vault.ca_file",
     "VAULT_CAPATH": "vault.ca_path", "VAULT_CLIENT_CERT": "vault.cert_file", "VAULT_CLIENT_KEY": "vault.key_file",
     "VAULT_TLS_SERVER_NAME": "vault.tls_server_name", "VAULT_SKIP_VERIFY": "vault.tls_skip_verify",
@@ -18,7 +19,7 @@ extension Settings {
   /// Variables that are safe to ignore: without them the agent has fewer privileges or verifies more. Nomad 1.11.3 does
   /// not take Vault's address from `VAULT_ADDR` either.
   static let unreadVariables = [
-    "CONSUL_NAMESPACE", "CONSUL_GRPC_ADDR", "CONSUL_GRPC_CACERT", "VAULT_ADDR", "VAULT_TOKEN", "DOCKER_CERT_PATH",
+    "CONSUL_NAMESPACE", "VAULT_ADDR", "VAULT_TOKEN", "DOCKER_CERT_PATH",
     "DOCKER_TLS_VERIFY",
   ]
 

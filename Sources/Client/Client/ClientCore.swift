@@ -233,7 +233,10 @@ struct ClientCore: Sendable {
   }
 
   var configuredMeta: NameMap<String> {
-    NameMap(configuration.node.meta.map { (name: $0.name, value: $0.value) })
+    let hasConsul = configuration.node.attributes.contains { $0.name == ConsulMachine.connectAttribute }
+    var meta = hasConsul ? ConnectSetup.defaultMeta : [:]
+    for each in configuration.node.meta { meta[each.name] = each.value }
+    return meta
   }
 
   var meta: NameMap<String> {

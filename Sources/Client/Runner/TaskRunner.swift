@@ -95,7 +95,10 @@ public final class TaskRunner {
   /// a container end with it.
   var unconfinedTaskEnded: (TaskID) -> Void = { _ in }
   /// The Consul agent with which services are registered. If nil, those registrations are dropped.
-  public var consul: ConsulAgent?
+  public var consul: ConsulAgent? {
+    didSet { connect = consul.map { ConnectTasks(settings, $0, on: loop) } }
+  }
+  private var connect: ConnectTasks?
   /// Nil unless the agent's `vault` block is enabled.
   public var vault: VaultConnection?
   /// Serves the Task API. It receives the listening descriptor of `secrets/api.sock`, or the error from opening it, and
@@ -209,7 +212,7 @@ public final class TaskRunner {
       } catch {
         return report(specification.id, .failed(error))
       }
-      if specification.devices.isEmpty { admit(specification) } else { admitWithDevices(specification) }
+      prepareConnect(for: specification)
     case .recover(var specification):
       // The servers may not know about the task's last restarts.
       if unclaimed.contains(specification.id.allocation), let run = TaskRecords(settings, specification.id).newestRun {
@@ -220,7 +223,10 @@ public final class TaskRunner {
     case .stop(let id, let signal, let limit):
       awaitingNetwork[id] = nil
       awaitingDevices[id] = nil
-      guard let task = tasks[id] else { return report(id, .lost) }
+      guard let task = tasks[id] else {
+        connect?.release(id)
+        return report(id, .lost)
+      }
       task.stop(signal: signal, within: limit)
     case .signal(let id, let name): tasks[id]?.signal(name)
     case .connect(let request): networks.connect(request)
@@ -417,6 +423,7 @@ public final class TaskRunner {
     for name in killingTasks ? FileTree.names(in: settings.allocations) : [] {
       TaskDirectory.unmountSecrets(in: "\(settings.allocations)/\(name)")
     }
+    connect?.close()
     consul?.close()
     vault?.close()
     images.tasks.close()
@@ -435,8 +442,19 @@ public final class TaskRunner {
     }
   }
 
+  /// Admits a task when it has the files that Consul Connect needs, if any.
+  private func prepareConnect(for task: TaskSpecification) {
+    guard let setup = task.connect, let connect else { return admitWithDevices(task) }
+    connect.prepare(setup, for: task.id) { [unowned self] result in
+      var task = task
+      do throws(TaskFailure) { task.files += try result.get() } catch { return report(task.id, .failed(error)) }
+      admitWithDevices(task)
+    }
+  }
+
   /// Admits a task only if its devices are there, and its driver can hand them over.
   private func admitWithDevices(_ task: TaskSpecification) {
+    guard !task.devices.isEmpty else { return admit(task) }
     awaitingDevices[task.id] = task.run
     devices.grant(to: task) { [unowned self] result in
       guard awaitingDevices[task.id] == task.run else { return }
@@ -480,6 +498,7 @@ public final class TaskRunner {
       switch outcome {
       case .exited, .failed, .lost:
         closeSocket?()
+        connect?.release(id)
         tasks[id] = nil
         unconfined.remove(id)
         cores.remove(id)
@@ -498,6 +517,10 @@ public final class TaskRunner {
       case .network, .message, .hook, .checked, .openPorts, .probed, .consulStatuses, .notWritten: break
       }
       report(id, outcome)
+    }
+    do throws(TaskFailure) { if let setup = given.connect { try connect?.openSocket(setup, for: id) } } catch {
+      guard isRecovered else { return finish(.failed(error)) }
+      warn("task \(id.task.quoted) of allocation \(id.allocation) cannot reach Consul: \(error.text)")
     }
     // A rootless engine may have no cpusets.
     if DriverCapabilities(of: given.driver).runsOnHost || !given.cores.isEmpty || getuid() == 0 {

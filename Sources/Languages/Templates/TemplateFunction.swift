@@ -35,7 +35,7 @@ struct TemplateFunction: Sendable {
     if disabled.contains(name) { return alwaysFailing("function is disabled") }
     if unsupported.contains(name) { return alwaysFailing("this function is not supported") }
     if needingConnect.contains(name) {
-      throw TemplateError("function \"\(name)\" needs Consul Connect, which is not supported")
+      throw TemplateError("function \"\(name)\" needs Consul Connect, which templates cannot use")
     }
     throw TemplateError("function \"\(name)\" not defined")
   }

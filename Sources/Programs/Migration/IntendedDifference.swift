@@ -52,6 +52,10 @@ struct IntendedDifference: Sendable {
         "[built in](../guide/devices.md#usb-devices), with other IDs; the client needs its `plugin \"usb\"` block",
       sign: .task { $0.resources.devices.contains { $0.name.split(separator: "/").prefix(2).contains("usb") } }),
     Self(
+      "Consul Connect's proxies", nomad: "supported",
+      nomadd: "[set up in the same way](../guide/connect-consul.md), but no Envoy has been run, so try one job first",
+      sign: .group { $0.services.contains { $0.connect?.isNative == false } }, isSerious: true),
+    Self(
       "changes from other hosts, without ACLs", nomad: "accepted",
       nomadd: "only from servers and [`trusted_networks`](../guide/open-clusters.md)"),
     Self(

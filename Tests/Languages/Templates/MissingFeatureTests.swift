@@ -15,8 +15,8 @@ import Workload
   }
 
   @Test func `servers refuse exactly the functions that clients lack`() {
-    #expect(TemplateFeatures.missingFunctions == Set(TemplateFunction.unsupported + TemplateFunction.disabled))
-    #expect(TemplateFeatures.connectFunctions == Set(TemplateFunction.needingConnect))
+    let lacking = TemplateFunction.unsupported + TemplateFunction.disabled + TemplateFunction.needingConnect
+    #expect(TemplateFeatures.missingFunctions == Set(lacking))
   }
 
   @Test func `servers refuse the steps of sockaddr that clients lack`() {
@@ -31,7 +31,7 @@ import Workload
   @Test func `a missing function is found anywhere in an action`() {
     #expect(missing(#"{{ "}}\"" | writeToFile "a" }}"#) == .template("writeToFile"))
     #expect(missing(#"{{/* " */}}{{- print '"' `\` (sprig_genCA "a" 1).Cert }}"#) == .template("sprig_genCA"))
-    #expect(missing("{{ plugin }} $$caRoots$$", left: "$$", right: "$$") == .connect)
+    #expect(missing("{{ plugin }} $$caRoots$$", left: "$$", right: "$$") == .template("caRoots"))
   }
 
   @Test(arguments: [

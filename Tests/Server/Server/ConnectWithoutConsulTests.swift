@@ -19,8 +19,15 @@ import Workload
     let served = try validate(sidecar, node: ["consul.version": "1.8.0+nomadd"])
     #expect(served.hasPrefix("error:  warnings") && served.contains("intentions do not apply"), "\(served)")
     #expect(try validate(sidecar, hasNetwork: false).contains("needs Consul Connect"))
-    let withConsul: [JSONObject] = [["consul.datacenter": "dc1"], ["consul.version": "0.0.0+unavailable"]]
-    for node in withConsul { #expect(try validate(sidecar, node: node).contains("needs Consul Connect")) }
+    let unable: [JSONObject] = [["consul.datacenter": "dc1"], ["nomadd.consul": "unreadable"]]
+    for node in unable { #expect(try validate(sidecar, node: node).contains("needs Consul Connect")) }
+    let able: [JSONObject] = [
+      ["consul.datacenter": "dc1", "consul.connect": "true"], ["consul.version": "0.0.0+unavailable"],
+    ]
+    for node in able {
+      let answer = try validate(sidecar, node: node)
+      #expect(answer.hasPrefix("error:  warnings") && !answer.contains("intentions"), "\(answer)")
+    }
   }
 
   @Test func `what only Consul can do is refused by name`() throws {

@@ -111,7 +111,10 @@ import Workload
   private static let tasks: [(fields: JSONObject, need: String)] = [
     (["Artifacts": [["GetterSource": "s3::https://s3.amazonaws.com/b/k"]]], "an artifact from S3"),
     (["Artifacts": [["GetterSource": "https://b.s3.amazonaws.com/k"]]], ""),
-    (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"{{- range connect "db" }}{{ end }}"#]]], "Consul Connect"),
+    (
+      ["Templates": [["DestPath": "a", "EmbeddedTmpl": #"{{- range connect "db" }}{{ end }}"#]]],
+      "the template function"
+    ),
     (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"connect {{/* connect */}}{{ .connect }}"#]]], ""),
     (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"{{ "a" | plugin }}"#]]], #"the template function "plugin""#),
     (["KillSignal": "SIGNONE"], #"the signal "SIGNONE""#), (["KillSignal": "SIGHUP"], ""),
@@ -156,12 +159,13 @@ import Workload
     }
   }
 
-  @Test(arguments: [false, true]) func `only a client of Nomad runs Connect`(isOurs: Bool) throws {
+  /// A client of 0.1.0 reports Consul's version, but not `consul.connect`.
+  @Test(arguments: [false, true]) func `a client of ours runs Connect if it says so`(saysSo: Bool) throws {
     let server = try LoneServer()
-    try server.addNode(isOurs: isOurs, attributes: ["consul.version": "1.20.0"])
+    try server.addNode(isOurs: true, attributes: saysSo ? ["consul.connect": "true"] : ["consul.version": "1.20.0"])
     let service: JSONValue = ["Name": "s", "PortLabel": "80", "Connect": ["SidecarService": [:]]]
     let job = registration(group: ["Networks": [["Mode": "bridge"]], "Services": [service]])
     let error = try server.call(.jobValidate, job)["Error"]?.string ?? ""
-    #expect(isOurs ? error.contains("needs Consul Connect") : error.isEmpty, "\(error)")
+    #expect(saysSo ? error.isEmpty : error.contains("needs Consul Connect"), "\(error)")
   }
 }

@@ -9,6 +9,18 @@ extension SettingBlock {
         "address", .text, \.client.rules.consul.addressText,
         "`host:port`, perhaps after `http://` or `https://`, or `unix:///path`. Default: `CONSUL_HTTP_ADDR`."
       ).shown(as: "Addr"),
+      Setting(
+        "grpc_address", .text, \.client.rules.consul.grpcAddressText,
+        "Consul's gRPC, for Envoy. Default: `CONSUL_GRPC_ADDR`, or the host of `address` and the port that Consul names."
+      ).shown(as: "GRPCAddr"),
+      Setting(
+        "grpc_ca_file", .text, \.client.rules.consul.grpcCAFile,
+        "The CAs that Envoy trusts there. Default: `CONSUL_GRPC_CACERT`."
+      ).shown(as: "GRPCCAFile"),
+      Setting(
+        "share_ssl", .overridableBoolean, \.client.rules.consul.sharesTLS,
+        "Connect-native tasks get copies of `ca_file`, `cert_file` and `key_file`."
+      ).shown(as: "ShareSSL"),
       Setting("token", .text, \.client.rules.consul.token, "Default: `CONSUL_HTTP_TOKEN`.").secret,
       Setting(
         "token_file", .text, \.client.rules.consul.tokenFile,
@@ -83,7 +95,7 @@ extension SettingBlock {
       Setting("allow_unauthenticated", .overridableBoolean, "")
         .withoutEffect("as in Nomad 1.11, those who submit jobs need no Consul token"),
     ],
-    ignoredWithWarning: ["grpc_address", "grpc_ca_file", "namespace", "share_ssl"])
+    ignoredWithWarning: ["namespace"])
 
   private static func consulIdentity(_ identity: DefaultIdentityKind) -> SettingBlock {
     SettingBlock(

@@ -49,6 +49,13 @@ extension AllocationServices {
     return nil
   }
 
+  /// The first service whose sidecar Consul cannot reach.
+  var sidecarProblem: (service: ResolvedService, text: String)? {
+    inConsul.first { consul.state(of: $0) != nil && consul.statuses[$0.id]?.isSidecarDown == true }.map {
+      ($0, "Consul cannot connect to the sidecar of the service \($0.name.quoted)")
+    }
+  }
+
   /// Whether Consul is unavailable or has not reported yet, in which case the allocation may still be serving.
   var awaitsConsul: Bool { registrationProblem != nil && refusal == nil }
 
@@ -85,7 +92,7 @@ extension AllocationServices {
     for service in inConsul where consul.state(of: service) != nil {
       if let text = consul.statuses[service.id]?.catalog?.problem(service: service.name) { return (service, text) }
     }
-    return exclusion
+    return exclusion ?? (isStarting ? nil : sidecarProblem)
   }
 
   /// Passes Consul's results on to the checks. It goes by `defined`, because an update may just have changed a service,

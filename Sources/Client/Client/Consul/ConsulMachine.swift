@@ -78,6 +78,7 @@ public struct ConsulMachine: Sendable {
   }
 
   private let isNamed: Bool
+  private let usesTLS: Bool
   /// The desired state. Nil until the first `announce`, and nothing is deregistered before that.
   private var announcement: ConsulAnnouncement?
   private var entries = NameMap<Entry>()
@@ -114,16 +115,6 @@ public struct ConsulMachine: Sendable {
   private var reported: [AllocationID: [String: ConsulStatus]] = [:]
   private var events: [Event] = []
 
-  /// The version that the node advertises in place of a real one. Servers place services without a `provider` only on
-  /// nodes with Consul 1.8 or later. The client can stand in for Consul, because it runs their checks and lists them in
-  /// the native catalog.
-  public static let substitute = NodeAttribute("consul.version", "1.8.0+nomadd")
-  /// A version that fails the Consul constraint on both Nomad's and nomadd's servers. If the attribute were absent,
-  /// nomadd's servers would waive the constraint.
-  public static let unavailable = NodeAttribute("consul.version", "0.0.0+unavailable")
-  /// The node has this attribute once Consul has been fingerprinted.
-  static let datacenterAttribute = "consul.datacenter"
-
   /// The time between rounds while a deployment or `check_restart` depends on Consul, or an expected Consul is down.
   /// `usualInterval` applies while there are other services or Consul is configured, and `idleInterval` otherwise.
   static let watchInterval = Interval.seconds(1)
@@ -136,7 +127,10 @@ public struct ConsulMachine: Sendable {
   private static let tagReversalsMax = 2
 
   /// `isNamed` is true if the operator has configured Consul, so that its absence is an error.
-  public init(isNamed: Bool) { self.isNamed = isNamed }
+  public init(isNamed: Bool, usesTLS: Bool = false) {
+    self.isNamed = isNamed
+    self.usesTLS = usesTLS
+  }
 
   /// When `nextCall` must be called next; nil while a call is under way.
   public var deadline: Instant? { step == nil ? nextRoundAt : nil }
@@ -214,13 +208,13 @@ public struct ConsulMachine: Sendable {
     switch (step, reply) {
     case (_, .failure(0, let reason)): fail(reason, at: now)
     case (.describing, .success(let answer)):
-      attributes = Self.attributes(of: answer["Config"] ?? .null)
+      attributes = Self.attributes(of: answer, usesTLS: usesTLS)
       nodeName = answer["Config"]?["NodeName"]?.string
       results.mayDiscardOutput = answer["DebugConfig"]?["DiscardCheckOutput"]?.bool != false
       listing = .listingServices
     // A token may have access to services without being allowed to read the agent.
     case (.describing, .failure(403, _)) where isNamed:
-      attributes = [Self.substitute]
+      attributes = [Self.substitute, Self.unreadable]
       nodeName = nil
       listing = .listingServices
     case (.listingServices, .success(.object(let listed))):
@@ -250,6 +244,7 @@ public struct ConsulMachine: Sendable {
     // After a failure, the next round shows what is left to do.
     case (.removingService(let id), _):
       services[id] = .none
+      services[id + ConsulService.sidecarSuffix] = .none
       withdrawn.remove(id)
       for (check, listed) in checks where listed["ServiceID"]?.string == id { checks[check] = .none }
       if case .failure(_, let message) = reply { events.append(.warning("cannot deregister \(id): \(message)")) }
@@ -314,7 +309,7 @@ public struct ConsulMachine: Sendable {
     for entry in entries.values where entry.isRevised && isRegistered(entry) {
       entries[entry.service.id]?.isRevised = false
     }
-    for entry in entries.values where entry.isAccepted && services[entry.service.id] == nil {
+    for entry in entries.values where entry.isAccepted && !hasAll(of: entry.service) {
       // Consul has lost the service, or it was deregistered externally.
       entries[entry.service.id] = Entry(service: entry.service)
     }
@@ -350,19 +345,6 @@ public struct ConsulMachine: Sendable {
     if failures == Self.failuresMax { events.append(.attributes([Self.unavailable])) }
   }
 
-  /// Nomad 1.11 places Consul services only on nodes with Consul 1.8 or later. This client also works with 1.7.3, so it
-  /// advertises `substitute` in place of an older version.
-  private static func attributes(of config: JSONValue) -> [NodeAttribute] {
-    guard let version = config["Version"]?.string else { return [substitute] }
-    let isOld = version.split(separator: ".").compactMap { Int($0) }.lexicographicallyPrecedes([1, 8])
-    return [
-      isOld ? substitute : NodeAttribute(substitute.name, version),
-      NodeAttribute(datacenterAttribute, config["Datacenter"]?.string ?? ""),
-      NodeAttribute("consul.server", "\(config["Server"]?.bool ?? false)"),
-      NodeAttribute("unique.consul.name", config["NodeName"]?.string ?? ""),
-    ]
-  }
-
   // MARK: Changes
 
   /// Removals come before registrations, because tasks wait for them before they stop. But a service that is being
@@ -374,7 +356,7 @@ public struct ConsulMachine: Sendable {
       if services[entry.service.id] != nil, let change = registration(of: entry, at: now) { return change }
     }
     for (id, listed) in services where entries[id] == nil || withdrawn.contains(id) {
-      guard announcement.owns(listed),
+      guard announcement.owns(listed), !isSidecar(id, listed),
         !announcement.undecided.contains(where: { id.hasPrefix(ResolvedService.idPrefix(of: $0)) }),
         !entries.values.contains(where: { isReplaced(id, by: $0.service) })
       else { continue }
@@ -396,6 +378,12 @@ public struct ConsulMachine: Sendable {
       return (.updatingCheck(id: id), Call(path: "check/update/\(id)", body: result))
     }
     return nil
+  }
+
+  /// Whether Consul has made the listed service of another, and will remove it with that. It inherits the `Meta`.
+  private func isSidecar(_ id: String, _ listed: JSONValue) -> Bool {
+    guard let parent = listed["Proxy"]?["DestinationServiceID"]?.string else { return false }
+    return id == parent + ConsulService.sidecarSuffix && services[parent] != nil
   }
 
   /// Whether the listed service `id` is the version of `service` from before an update. An ID contains the task and the
@@ -503,6 +491,8 @@ public struct ConsulMachine: Sendable {
     }
     let former = services[service.id]
     if isWhole { services[service.id] = .object(service.definition) }
+    // The next round shows what Consul has made of the sidecar.
+    if isWhole, let id = service.sidecarID, services[id] == nil { services[id] = [:] }
     // The states of the new checks are unknown until the next round.
     for id in ids where checks[id] == nil {
       checks[id] = ["ServiceID": .string(service.id)]
@@ -525,7 +515,12 @@ public struct ConsulMachine: Sendable {
   // MARK: Statuses
 
   private func matches(_ entry: Entry) -> Bool {
-    !entry.hasNewTags && services[entry.service.id].map(entry.service.isListed) == true
+    !entry.hasNewTags && hasAll(of: entry.service) && services[entry.service.id].map(entry.service.isListed) == true
+  }
+
+  /// Whether Consul lists the service and its sidecar, in any form.
+  private func hasAll(of service: ConsulService) -> Bool {
+    services[service.id] != nil && service.sidecarID.map { services[$0] != nil } != false
   }
 
   private func isRegistered(_ entry: Entry) -> Bool {
@@ -553,7 +548,11 @@ public struct ConsulMachine: Sendable {
     }
     // By the ID of the service, which is empty for a check of the whole node.
     var exclusions: [String: ConsulStatus.Exclusion] = [:]
+    var listeningSidecars: Set<String?> = []
     for (id, listed) in checks {
+      if listed["Name"]?.string == ConnectRegistration.listeningCheck, listed["Status"] == "passing" {
+        listeningSidecars.insert(listed["ServiceID"]?.string)
+      }
       guard let exclusion = ConsulStatus.Exclusion(listed, id: id) else { continue }
       exclusions[listed["ServiceID"]?.string ?? ""] = exclusion
     }
@@ -563,6 +562,8 @@ public struct ConsulMachine: Sendable {
       var status = ConsulStatus(revision: service.revision, lastRunNumber: service.lastRunNumber, state: state)
       if status.isRegistered { status.exclusion = exclusions[service.id] ?? exclusions[""] }
       if status.isRegistered { status.catalog = catalog.listingStatus(about: service) }
+      status.isSidecarDown =
+        status.isRegistered && service.checksSidecar && !listeningSidecars.contains(service.sidecarID)
       current[service.allocation, default: [:]][service.id] = status
     }
     for id in Set(current.keys).union(reported.keys).sorted() where current[id] != reported[id] {

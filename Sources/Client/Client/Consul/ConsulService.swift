@@ -38,6 +38,10 @@ struct ConsulService: Hashable, Sendable {
   /// The `Meta` key with a checksum of the job's tags, where others may override those. It shows whether the job has
   /// changed them since the registration, also to an agent that has restarted.
   static let tagsKey = "nomadd-tags"
+  /// The `Meta` key with a checksum of what a `connect` block adds, which Consul lists in another form.
+  private static let connectKey = "nomadd-connect"
+  /// Consul names the service that it makes of a `SidecarService` with this suffix.
+  static let sidecarSuffix = "-sidecar-proxy"
   /// The `Meta` key for the logo in Consul's web UI. It is dropped if the keys would exceed `metaKeysMax`.
   private static let sourceKey = "external-source"
   /// Consul 1.7.3 refuses a service with more keys.
@@ -47,8 +51,11 @@ struct ConsulService: Hashable, Sendable {
   /// Distinguishes this client's checks from those that others have added to its services.
   static let checkPrefix = "_nomad-check-"
 
-  /// `text` interpolates the variables in a string of the job.
-  init(_ service: ResolvedService, _ block: ServiceBlock, _ preparation: TaskPreparation, text: (String) -> String) {
+  /// `connect` is from `ConnectRegistration`. `text` interpolates the variables in a string of the job.
+  init(
+    _ service: ResolvedService, _ block: ServiceBlock, _ preparation: TaskPreparation, connect: JSONObject,
+    text: (String) -> String
+  ) {
     id = service.id
     allocation = service.owner.allocation
     identity = block.identity.map { identity in
@@ -68,6 +75,9 @@ struct ConsulService: Hashable, Sendable {
       if mayBeRejected { meta[text(key)] = .string(text(value)) }
     }
     meta[Self.ownerKey] = .string(preparation.host.nodeID)
+    if !connect.members.isEmpty {
+      meta[Self.connectKey] = .string(String(Self.checksum(JSONValue.object(connect).text()), radix: 16))
+    }
     if meta.members.count > Self.metaKeysMax, meta[Self.sourceKey] == "nomad" { meta[Self.sourceKey] = .none }
     if meta.members.count < Self.metaKeysMax, let mark = Self.installationMark(of: preparation.host) {
       meta[Self.installationKey] = .string(mark)
@@ -91,6 +101,7 @@ struct ConsulService: Hashable, Sendable {
       "Weights": weights,
     ]
     if !block.kind.isEmpty { definition["Kind"] = .string(block.kind) }
+    for member in connect.members { definition[member.name] = member.value }
     self.definition = definition
     var checks = NameMap<JSONObject>()
     var checkIDs = NameMap<String>()
@@ -116,7 +127,7 @@ struct ConsulService: Hashable, Sendable {
 
   /// The `Meta` entries that come from the job, as far as Consul would accept them.
   var jobMeta: NameMap<String> {
-    let ownKeys = [Self.ownerKey, Self.installationKey, Self.tagsKey, Self.sourceKey]
+    let ownKeys = [Self.ownerKey, Self.installationKey, Self.tagsKey, Self.connectKey, Self.sourceKey]
     var meta = NameMap<String>()
     for member in definition["Meta"]?.object?.members ?? [] where !ownKeys.contains(member.name) {
       guard let value = member.value.string, Self.isValidMeta(member.name, value) else { continue }
@@ -132,6 +143,14 @@ struct ConsulService: Hashable, Sendable {
   }
 
   var tags: JSONValue? { definition["Tags"] }
+  /// The ID of its sidecar's service, which Consul registers and removes together with this one; nil if it has none.
+  var sidecarID: String? { definition["Connect"]?["SidecarService"] == nil ? nil : id + Self.sidecarSuffix }
+  /// Whether Consul checks the port of its sidecar.
+  var checksSidecar: Bool {
+    definition["Connect"]?["SidecarService"]?["Checks"]?.array?.contains { $0["TCP"] != nil } == true
+  }
+  /// Whether one of its allocation's tasks is an Envoy that starts only after this registration.
+  var hasProxy: Bool { sidecarID != nil || definition["Proxy"] != nil }
   var allowsTagOverride: Bool { definition["EnableTagOverride"] == true }
 
   /// The value of `installationKey`. It is a checksum because anyone who may look up the service can read it.

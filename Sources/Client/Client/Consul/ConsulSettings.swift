@@ -1,9 +1,16 @@
 import Base
+import Wire
 
 /// The agent's `consul` block, and the environment variables that stand for its keys.
 public struct ConsulSettings: Hashable, Sendable {
   /// `host:port`, or a URL that `EndpointAddress` accepts.
   public var addressText = "127.0.0.1:8500"
+  /// `host:port` or `unix:///path` of Consul's gRPC, from which Envoy gets its configuration; empty for the default.
+  public var grpcAddressText = ""
+  /// The path of the CAs that Envoy trusts there; empty for those of `tls`.
+  public var grpcCAFile = ""
+  /// Whether the tasks of Connect-native services get the files and settings of `tls`.
+  public var sharesTLS = true
   /// Asks for TLS even if `addressText` does not begin with `https://`.
   public var usesTLS = false
   /// Used only for an address with TLS.
@@ -34,5 +41,27 @@ public struct ConsulSettings: Hashable, Sendable {
     if addressText.hasPrefix("unix://") || addressText.hasPrefix("https://") { return EndpointAddress(addressText) }
     let rest = addressText.trimmingPrefix("http://")
     return rest.contains("://") ? nil : EndpointAddress((usesTLS ? "https://" : "http://") + rest)
+  }
+
+  /// Where Consul serves gRPC: by default on the host of `address`, at the port that Consul has named. Nil if that is
+  /// not known, or if `grpcAddressText` is not a valid address.
+  public func grpcAddress(defaultPort: UInt16?) -> EndpointAddress? {
+    guard grpcAddressText.isEmpty else {
+      return EndpointAddress((grpcAddressText.contains("://") ? "" : "http://") + grpcAddressText)
+    }
+    guard let address, let defaultPort else { return nil }
+    let host = address.port == nil ? "127.0.0.1" : address.host
+    return EndpointAddress("http://\(host.contains(":") ? "[\(host)]" : host):\(defaultPort)")
+  }
+
+  /// The variables that give Consul's own command these settings of TLS. None of them holds a secret.
+  public var commandEnvironment: NameMap<String> {
+    let all: NameMap<String> = [
+      "CONSUL_CACERT": tls.caFile, "CONSUL_CAPATH": tls.caDirectory, "CONSUL_CLIENT_CERT": tls.certFile,
+      "CONSUL_CLIENT_KEY": tls.keyFile, "CONSUL_GRPC_CACERT": grpcCAFile,
+      "CONSUL_HTTP_SSL": "\(address?.usesTLS == true)", "CONSUL_HTTP_SSL_VERIFY": "\(tls.verifiesCertificate)",
+      "CONSUL_TLS_SERVER_NAME": tls.serverName,
+    ]
+    return NameMap(all.filter { !$0.value.isEmpty })
   }
 }

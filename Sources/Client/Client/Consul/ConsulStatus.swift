@@ -56,6 +56,8 @@ public struct ConsulStatus: Hashable, Sendable {
   let state: State
   /// Why Consul sends the instance no traffic, whatever its own checks say; nil if nothing else keeps it out.
   var exclusion: Exclusion?
+  /// Consul's check of the sidecar's port has not passed, so the mesh sends the instance nothing.
+  var isSidecarDown = false
   /// Whether Consul's servers have the service too; nil until they have been asked.
   var catalog: ConsulCatalog.ListingStatus?
 

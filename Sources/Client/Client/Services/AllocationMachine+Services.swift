@@ -75,7 +75,7 @@ struct AllocationServices: Sendable {
     for run in checks where run.check.request.kind == .script { outcomes[run.check.id] = run.outcome }
     return offered.compactMap { service in
       // Consul itself keeps traffic from a service whose checks have not passed.
-      if service.checks.isEmpty, awaitsPort(service) { return nil }
+      if service.checks.isEmpty, awaitsPort(service), service.consul?.hasProxy != true { return nil }
       var result = service.consul
       result?.isWatched = isAwaited || service.checks.contains { $0.restartLimit > 0 || isAwaitedAfterRestart($0.id) }
       result?.lastRunNumber = nextNumber
@@ -107,7 +107,7 @@ struct AllocationServices: Sendable {
     for run in checks where run.check.countsForHealth {
       if let problem = run.problem { return "\(run.check.name): \(problem)" }
     }
-    return nil
+    return sidecarProblem?.text
   }
 
   /// Why the allocation cannot take over from another yet, even if the last result of every check is a success.

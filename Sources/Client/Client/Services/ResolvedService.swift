@@ -21,6 +21,8 @@ struct ResolvedService: Hashable, Sendable {
   /// The task listens on one of these: the port's number on the host, or its `to`. Empty if the service does not wait
   /// for that.
   private(set) var socketPorts: Set<UInt16> = []
+  /// The name by which the `kind` of a Connect task refers to it; nil without a `connect` block.
+  let connectName: String?
   /// Nil for the provider "nomad".
   private(set) var consul: ConsulService?
 
@@ -37,6 +39,7 @@ struct ResolvedService: Hashable, Sendable {
     tags = []
     address = ""
     port = 0
+    connectName = nil
   }
 
   /// A task with its variables.
@@ -72,16 +75,15 @@ struct ResolvedService: Hashable, Sendable {
     jobID = preparation.job.specification.key.id
     let usesCanaryTags = preparation.allocation.health?.isCanary == true && !block.canaryTags.isEmpty
     tags = (usesCanaryTags ? block.canaryTags : block.tags).map(text)
-    let hasProxy = block.has(\.connect)
-    guard !hasProxy || Self.standsInForSidecar(of: block, preparation) else {
-      throw TaskFailure(.validation, "service \(name.quoted): this client does not support Consul Connect")
-    }
+    connectName = block.has(\.connect) ? block.name : nil
+    let isServedByKernel = Self.standsInForSidecar(of: block, preparation)
+    let connect = isServedByKernel ? [:] : try ConnectRegistration.members(of: block, id: id, preparation, text: text)
     // Callers would reach a sidecar whatever address the service has, so they reach its group.
-    let custom = hasProxy ? "" : text(block.address)
-    var mode = hasProxy ? "alloc" : block.addressMode
+    let custom = isServedByKernel ? "" : text(block.address)
+    var mode = isServedByKernel ? "alloc" : block.addressMode
     let isAutomatic = mode.isEmpty || mode == "auto"
     let privateTarget = { (label: String) -> TaskPreparation.PrivateTarget? in
-      hasProxy
+      isServedByKernel
         ? .group
         : isAutomatic && custom.isEmpty
           ? preparation.privateTarget(of: label, named: task.isEmpty ? block.task : task) : nil
@@ -94,7 +96,7 @@ struct ResolvedService: Hashable, Sendable {
     // Consul would fill in the address of the node.
     let fallback = block.provider == "nomad" ? nil : preparation.host.attributes["unique.network.ip-address"]
     address = [custom, found.host].first { !$0.isEmpty } ?? fallback ?? ""
-    port = hasProxy ? preparation.servicePort(of: block, label: label) : found.port
+    port = isServedByKernel ? preparation.servicePort(of: block, label: label) : found.port
     // A custom address may be another host's, and `port_map` hides the container's port.
     if port > 0, custom.isEmpty, !block.tags.contains(Self.earlyTag), preparation.task.config["port_map"] == nil {
       let mapped = preparation.ports.last { $0.label == label }?.to ?? 0
@@ -123,7 +125,7 @@ struct ResolvedService: Hashable, Sendable {
       defined.request.job = preparation.job.accessKey
       checks.append(defined)
     }
-    if block.provider != "nomad" { consul = ConsulService(self, block, preparation, text: text) }
+    if block.provider != "nomad" { consul = ConsulService(self, block, preparation, connect: connect, text: text) }
   }
 
   private static func standsInForSidecar(of block: ServiceBlock, _ preparation: TaskPreparation) -> Bool {
@@ -136,6 +138,7 @@ struct ResolvedService: Hashable, Sendable {
   private static func checkKeyCounts(of block: ServiceBlock) throws(TaskFailure) {
     let limit = 256
     var counts: [Int] = [block.meta.count, block.canaryMeta.count, block.taggedAddresses.count]
+    counts.append(block.connect?.sidecarService?.meta.count ?? 0)
     for check in block.checks { counts.append(check.headers.count) }
     guard block.provider != "nomad", counts.contains(where: { $0 > limit }) else { return }
     throw TaskFailure(

@@ -34,14 +34,21 @@ extension TaskPreparation {
         let (listener, local) = (innerPort(path.listenerPort), UInt16(clamping: path.localPort))
         if listener > 0, local > 0 { result.inbound[listener] = local }
       }
-      for upstream in proxy?.upstreams.array ?? [] where meter.admits(4096) {
-        let given = upstream["LocalBindAddress"]?.string ?? ""
-        let port = upstream["LocalBindPort"]?.integer ?? 0
-        guard let listener = SocketAddress("\(given.isEmpty ? "127.0.0.1" : given):\(port)") else { continue }
-        result.upstreams.append(.init(service: text(upstream["DestinationName"]?.string ?? ""), listener: listener))
-      }
     }
+    result.upstreams = upstreams(with: variables)
     return result
+  }
+
+  /// The group's upstreams, each at the address that its tasks dial.
+  private func upstreams(with variables: Variables) -> [SidecarPorts.Upstream] {
+    let text = interpolation(variables).replacing
+    return group.services.flatMap { $0.connect?.sidecarService?.proxy?.upstreams.array ?? [] }.compactMap { upstream in
+      guard meter.admits(4096), let port = UInt16(exactly: upstream["LocalBindPort"]?.integer ?? 0) else { return nil }
+      let host = IPAddress(text(upstream["LocalBindAddress"]?.string ?? "")).flatMap { $0.isUnspecified ? nil : $0 }
+      return SidecarPorts.Upstream(
+        service: text(upstream["DestinationName"]?.string ?? ""), listener: SocketAddress(host ?? .loopback, port: port)
+      )
+    }
   }
 
   /// The port on which a service with a sidecar listens in its group; 0 if it has none.
@@ -52,7 +59,7 @@ extension TaskPreparation {
 
   /// As in Nomad, a name with a dash gives one variable with the dash, and one with an underscore.
   func addUpstreams(to list: inout Variables) {
-    for upstream in sidecarPorts(with: list)?.upstreams ?? [] {
+    for upstream in upstreams(with: list) {
       for name in [upstream.service, Self.environmentName(upstream.service)] where meter.admits(8 * name.utf8.count) {
         list["NOMAD_UPSTREAM_IP_" + name] = "\(upstream.listener.host)"
         list["NOMAD_UPSTREAM_PORT_" + name] = "\(upstream.listener.port)"

@@ -43,6 +43,7 @@ public struct TaskCopy: Hashable, Sendable {
     task.copy = self
     // In the group's network, the group's ports and services would lead to the copy.
     task.network = nil
+    task.connect = nil
     task.ports = []
     task.ownPorts = []
     task.publicPorts = []

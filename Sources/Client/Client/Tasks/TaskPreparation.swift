@@ -24,6 +24,7 @@ struct TaskPreparation {
   private(set) var ports: [AllocatedPort] = []
   /// The values of the `secret` blocks, for `env`, `config` and artifacts.
   private var secrets: Variables = [:]
+  private var connect: ConnectSetup?
 
   typealias Variables = [String: String]
 
@@ -43,7 +44,7 @@ struct TaskPreparation {
     owner = machine.owner
     group = machine.group
     self.task = task
-    self.host = host
+    self.host = host.seen(by: task)
     guard let resources = allocation.resources() else {
       throw TaskFailure(.setup, "no task resources found on allocation")
     }
@@ -55,6 +56,7 @@ struct TaskPreparation {
     if task.hasPrerequisites {
       addPrerequisites(machine.tasks.first { $0.task.name == task.name }?.rendered, to: &list)
     }
+    connect = addConnect(machine.services, to: &list)
     variables = addingDevices(to: taskVariables(over: addingDevices(to: list)))
     try meter.check()
   }
@@ -99,6 +101,8 @@ struct TaskPreparation {
       task.environment[name] != nil || result.environment[name] != self.variables[name]
     }
     try addIdentity(to: &result)
+    result.connect = connect
+    if let file = connect.flatMap(tokenFile) { result.files.append(file) }
     if let file = task.dispatchPayload?.file, !file.isEmpty {
       var payload = TaskSpecification.File(path: "local/\(file)", bytes: job.payload)
       payload.owner = fileOwner
@@ -144,7 +148,7 @@ struct TaskPreparation {
   var driver: DriverCapabilities { DriverCapabilities(of: task.driver) }
   /// Containers see the directories at fixed paths; plain processes see the host paths.
   var isIsolated: Bool { driver.fileSystem != .host }
-  private var directory: String { "\(host.allocationsDirectory)/\(allocation.id)" }
+  var directory: String { "\(host.allocationsDirectory)/\(allocation.id)" }
 
   /// Includes the variables that the task's templates define.
   func variables(with rendered: [Int: String]) throws(TaskFailure) -> Variables {

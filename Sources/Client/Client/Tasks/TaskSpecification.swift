@@ -87,6 +87,8 @@ public struct TaskSpecification: Hashable, Sendable {
   public var runsOnce = false
   /// Nil unless the private network stands in for the Connect sidecars of the group.
   public var sidecarPorts: SidecarPorts?
+  /// Nil unless the task is a proxy of Consul Connect, or speaks Connect itself.
+  public var connect: ConnectSetup?
   /// The job and node values that the driver's configuration may select as container labels.
   public var labels: NameMap<String> = [:]
   /// The group's ports.

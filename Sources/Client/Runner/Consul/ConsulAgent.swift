@@ -10,6 +10,9 @@ public final class ConsulAgent {
   private let loop: Loop
   private let connection: ConsulConnection
   let reader: ConsulReader
+  /// The port on which Consul last said that it serves gRPC.
+  private(set) var grpcPort: UInt16?
+  var settings: ConsulSettings { connection.settings }
   private var machine: ConsulMachine
   private let notify: (ConsulMachine.Event) -> Void
   private var registeredServices = Series()
@@ -28,7 +31,7 @@ public final class ConsulAgent {
     self.connection = connection
     self.notify = notify
     reader = ConsulReader(connection, on: loop)
-    machine = ConsulMachine(isNamed: connection.settings.isConfigured)
+    machine = ConsulMachine(isNamed: connection.settings.isConfigured, usesTLS: connection.endpoint.address.usesTLS)
     if !connection.token.isEmpty { machine.handleNewToken() }
     advance(after: .zero)
   }
@@ -97,6 +100,9 @@ public final class ConsulAgent {
       if case .registered(let services, let checks) = event {
         registeredServices.add(Double(services), at: loop.now)
         registeredChecks.add(Double(checks), at: loop.now)
+      }
+      if case .attributes(let all) = event, let port = all.first(where: { $0.name == ConsulMachine.grpcAttribute }) {
+        grpcPort = UInt16(port.value)
       }
       notify(event)
     }

@@ -14,6 +14,9 @@ public final class ConsulConnection {
   /// Throws if the address, or a file that the settings name, is unusable.
   public init(_ settings: ConsulSettings, on loop: Loop) throws(TaskFailure) {
     guard let address = settings.address else { throw TaskFailure(.setup, "consul.address is not an address") }
+    guard settings.grpcAddress(defaultPort: 8502) != nil else {
+      throw TaskFailure(.setup, "consul.grpc_address is not an address; write it as host:port or unix:///path")
+    }
     self.settings = settings
     endpoint = HTTPEndpoint(address, settings.tls, block: "consul", answerBytesMax: 64 << 20, on: loop)
     endpoint.proxies = settings.proxies

@@ -6,7 +6,7 @@ import Records
 // default; `zero` makes the CLI send "", 0 or false for an unset field; `inPlace` lets allocations survive a change;
 // `diff` sets the position in a diff; `stage` says which forms of a job have the field; `passthrough` adds no defaults.
 
-/// A service's Consul Connect settings. Sidecars run only on Nomad clients; without Consul, upstreams need none.
+/// A service's Consul Connect settings. Without Consul, upstreams need no sidecar.
 public final class ConnectFields: BlockFields {
   public static let declaration = BlockDeclaration(ConnectFields(), "ConsulConnect")
 

@@ -3,15 +3,30 @@ import Workload
 
 /// A feature that Nomad clients have and nomadd clients lack, and that no node attribute or driver advertises.
 public enum NomadOnlyFeature: Hashable, Sendable {
-  case connect, ipv6Address, unsupportedArtifact
+  case ipv6Address, unsupportedArtifact
   /// The name of a template function, or a step of `sockaddr`.
   case template(String)
+  /// A part of Consul Connect. Our servers refuse it too, but may have taken over a job with it from Nomad's.
+  case meshPart(String)
 
   /// The features that the group's services need.
   public static func needed(byServicesOf group: JobGroup) -> [Self] {
     let services = group.allServices
-    return (services.contains { $0.has(\.connect) } && !omitsSidecars(group) ? [.connect] : [])
+    return services.compactMap { $0.connect }.flatMap(meshParts)
       + (services.contains { $0.addressMode == "alloc_ipv6" } ? [.ipv6Address] : [])
+  }
+
+  private static func meshParts(of connect: JobBlock<ConnectFields>) -> [Self] {
+    let parts: KeyValuePairs<String, Bool?> = [
+      "mesh gateway": connect.gateway?.has(\.mesh), "terminating gateway": connect.gateway?.has(\.terminating),
+      "transparent_proxy": connect.sidecarService?.proxy?.has(\.transparent),
+    ]
+    return parts.filter { $0.value == true }.map { .meshPart($0.key) }
+  }
+
+  /// Whether the group uses Connect in a way that only a node with Consul can run.
+  public static func needsConsulForConnect(_ group: JobGroup) -> Bool {
+    group.services.contains { $0.has(\.connect) } && !omitsSidecars(group)
   }
 
   /// Whether the group was stored without its Connect sidecars, whose work is then left to the private network.

@@ -9,12 +9,11 @@ struct TemplateFeatures {
   private let left: [UInt8]
   private let right: [UInt8]
 
-  static let connectFunctions: Set = ["connect", "caLeaf", "caRoots"]
   static let missingFunctions: Set = [
     "plugin", "writeToFile", "call", "spew_sdump", "peerings", "partitions", "exportedServices", "importedServices",
     "sprig_derivePassword", "sprig_encryptAES", "sprig_decryptAES", "sprig_buildCustomCert", "sprig_genPrivateKey",
     "sprig_genCA", "sprig_genCAWithKey", "sprig_genSelfSignedCert", "sprig_genSelfSignedCertWithKey",
-    "sprig_genSignedCert", "sprig_genSignedCertWithKey",
+    "sprig_genSignedCert", "sprig_genSignedCertWithKey", "connect", "caLeaf", "caRoots",
   ]
 
   /// The first arguments that these steps of a `sockaddr` pipeline can take.
@@ -60,7 +59,6 @@ struct TemplateFeatures {
         let end = rest.indices.first { !Self.isInWord(rest[$0]) || rest[$0...].starts(with: right) } ?? rest.endIndex
         word = String(decoding: rest[..<end].prefix(64).prefix { $0 != UInt8(ascii: ".") }, as: UTF8.self)
         rest = rest[end...]
-        if Self.connectFunctions.contains(word) { return .connect }
         if Self.missingFunctions.contains(word) { return .template(word) }
       } else {
         rest.removeFirst()

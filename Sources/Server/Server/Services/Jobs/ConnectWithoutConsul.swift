@@ -18,7 +18,9 @@ enum ConnectWithoutConsul {
     state.forEachNode { node in
       // A client of ours that has no Consul reports a stand-in version with this suffix.
       let isStandIn = node.attribute("consul.version")?.hasSuffix("+nomadd") ?? true
-      if !isStandIn || node.attribute("consul.datacenter") != nil { hasConsul = true }
+      if !isStandIn || (node.attribute("consul.datacenter") ?? node.attribute("nomadd.consul")) != nil {
+        hasConsul = true
+      }
     }
     return !hasConsul
   }

@@ -12,7 +12,7 @@ package struct JobRehearsal {
   /// The other reasons to refuse the job.
   package let errors: [String]
 
-  /// The job's namespace, node pool and CNI networks are taken to exist.
+  /// The job's namespace, node pool and CNI networks are taken to exist, and so is Consul, except in the private network.
   package init(_ posted: JobDefinition, on configuration: ServerConfiguration) throws(JobRejection) {
     var posted = posted
     posted.namespace = "default"
@@ -28,8 +28,8 @@ package struct JobRehearsal {
     var settings = configuration.admission
     settings.omitsSidecars = configuration.privateNetwork != nil
     job = Admission(settings: settings).admitted(posted)
-    let missing = RequiredFeature.refusal(of: job, in: admitter.state)
-    missingFeature = missing
-    errors = found.filter { $0 != missing }
+    missingFeature = RequiredFeature.refusal(of: job, in: admitter.state, given: [.connect])
+    let refusal = RequiredFeature.refusal(of: job, in: admitter.state)
+    errors = found.filter { $0 != refusal }
   }
 }

@@ -17,17 +17,17 @@ enum RequiredFeature: Hashable {
   case signal(String)
   case feature(NomadOnlyFeature)
   case storageMode(String)
-  /// A part of Consul Connect for which a server would have to do more than ours do, so that no node helps.
-  case meshPart(String)
+  /// A Consul agent beside a client that runs Connect.
+  case connect
 
   private static let builtInDrivers = ["docker", "podman", "exec", "raw_exec"]
   private static let builtInNetworks = ["", "host", "bridge", "none"]
   private static let signalsMax = 32
 
   /// Describes the first required feature that no node has; nil if there is none. Reads the nodes only if the job
-  /// requires such features.
-  static func refusal(of job: JobDefinition, in state: StateStore) -> String? {
-    var seen: Set<RequiredFeature> = []
+  /// requires such features. Those that are `given` count as present.
+  static func refusal(of job: JobDefinition, in state: StateStore, given: Set<Self> = []) -> String? {
+    var seen = given
     var unmet = job.isStopped ? [] : job.groups.flatMap(needs).filter { seen.insert($0.need).inserted }
     // All nodes support the same signals, but only their attributes list them, so the check needs at least one node.
     if state.nodeCount == 0 { unmet.removeAll { if case .signal = $0.need { true } else { false } } }
@@ -47,12 +47,8 @@ enum RequiredFeature: Hashable {
       if volume.attachmentMode != "file-system" { features.append(.storageMode(volume.attachmentMode)) }
       if !CSIClaim.accessModes.contains(volume.accessMode) { features.append(.storageMode(volume.accessMode)) }
     }
-    for connect in group.services.compactMap({ $0.connect }) {
-      if connect.gateway?.has(\.mesh) == true { features.append(.meshPart("mesh gateway")) }
-      if connect.gateway?.has(\.terminating) == true { features.append(.meshPart("terminating gateway")) }
-      if connect.sidecarService?.proxy?.has(\.transparent) == true { features.append(.meshPart("transparent_proxy")) }
-    }
     features += NomadOnlyFeature.needed(byServicesOf: group).map { .feature($0) }
+    if NomadOnlyFeature.needsConsulForConnect(group) { features.append(.connect) }
     // Admission appends the constraint with the tasks' signals. The scheduler still checks any others.
     let signals =
       group.constraints.last { $0.left == "${attr.os.signals}" && $0.operand == "set_contains" }?.right ?? ""
@@ -83,10 +79,14 @@ enum RequiredFeature: Hashable {
     case .deviceInExec: isNomad && !node.resources.devices.isEmpty
     case .network(let mode): node.resources.networkModes.contains(mode)
     case .secretProvider(let name): node.attributes["plugins.secrets.\(name).version"] != nil
-    case .feature(.connect): isNomad && node.attributes["consul.version"] != nil
+    // A client of ours whose Consul is down has only this version.
+    case .connect:
+      node.attributes["consul.connect"] != nil || node.attributes["consul.version"] == "0.0.0+unavailable"
+        || (isNomad && node.attributes["consul.version"] != nil)
+    // For these, a server would have to do more than ours do, so that no node helps.
+    case .storageMode, .feature(.meshPart): false
     case .signal(let name): node.attributes["os.signals"]?.split(separator: ",").contains { $0 == name } ?? true
     case .feature: isNomad
-    case .storageMode, .meshPart: false
     }
   }
 
@@ -106,10 +106,11 @@ enum RequiredFeature: Hashable {
         + "or put its configuration into a client's cni_config_dir first"
     case .secretProvider(let name):
       "the secret provider \(name.quoted), \(lacking); use \"nomad\" or \"vault\", or add a Nomad client that has it"
-    case .feature(.connect):
-      "Consul Connect, \(lacking); add a Nomad client with Consul. In a region without Consul, the private network "
-        + "of `nomadd init` serves sidecar_service and upstreams"
-    case .meshPart(let block):
+    case .connect:
+      "Consul Connect, which no node of this region has; give a client later than 0.1.0 a Consul agent, and a token "
+        + "with agent:read if that has ACLs. In a region without Consul, the private network of `nomadd init` serves "
+        + "sidecar_service and upstreams"
+    case .feature(.meshPart(let block)):
       "Consul Connect's \(block), which nomadd's servers do not support, even with Nomad's clients; "
         + (block.hasSuffix("gateway") ? "run the gateway as an ordinary task" : "list upstreams instead")
     case .signal(let name): "the signal \(name.quoted), which no node of this region knows; write it like \"SIGHUP\""
