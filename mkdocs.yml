@@ -48,6 +48,7 @@ nav:
       - docs/guide/database.md
       - docs/guide/volumes.md
       - docs/guide/csi.md
+      - docs/guide/devices.md
       - docs/guide/backups.md
       - docs/guide/network.md
       - docs/guide/separation.md

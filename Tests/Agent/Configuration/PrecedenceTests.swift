@@ -54,6 +54,16 @@ import Testing
     }
   }
 
+  @Test(arguments: [
+    ("nvidia", "nomad-device-nvidia"), ("nvidia-gpu", "nomad-device-nvidia"),
+    ("nomad-usb-device-plugin-linux-amd64-0.4.0", "usb"),
+  ])
+  func `a device plugin is known by any name of its file`(label: String, name: String) throws {
+    let options = try accepted("plugin \"\(label)\" { config { enabled = false } }", both).driverOptions
+    #expect(options.map(\.key) == [name + ".enabled"])
+    #expect(refusal("plugin \"\(label)\" { config { enable = false } }", both)?.contains("enabled") == true)
+  }
+
   @Test func `the blocks of a JSON list are separate`() throws {
     let text = #"{"plugin": {"docker": [{"config": {"allow_privileged": true}}, {"config": {"pids_limit": 7}}]}}"#
     #expect(try accepted(text, both).driverOptions.map(\.key) == ["docker.pids_limit"])

@@ -134,7 +134,7 @@ import Testing
   @Test(arguments: ["yes", "no", "on", ""])
   func `a switch of a driver that is neither true nor false stops the start`(word: String) throws {
     let switches = DriverOption.all.filter(\.isBoolean)
-    #expect(switches.count == 13)
+    #expect(switches.count == 15)
     for option in switches {
       let parts = try #require(option.pluginPath).split(separator: ".", maxSplits: 1)
       func plugin(_ value: String) -> String {

@@ -45,6 +45,14 @@ import Testing
     #expect(result.text.contains("Works: 3."))
   }
 
+  @Test(arguments: [("gpu", 0, "no real card"), ("1cf1/usb/0030", 0, "USB devices"), ("xilinx/fpga", 2, "a plugin")])
+  func `a device is named as a difference or as a blocker`(name: String, status: Int, text: String) {
+    let plugins = "plugin \"nomad-device-nvidia\" { config { enabled = true } }"
+    let result = check(["a.hcl": job(task: "resources {\ndevice \"\(name)\" {}\n}")], agent: Self.agent + plugins)
+    #expect(result.status == status && result.text.contains(text), "\(result.text)")
+    #expect(!result.text.contains("does not have this plugin"))
+  }
+
   @Test func `every setting that stops the agent is listed with its line`() {
     let result = check([:], agent: Self.agent + "keyring \"awskms\" {}\nodd = 1\nbind_addr = \"{{ GetOdd }}\"")
     #expect(result.status == 2 && !result.text.contains("Works:"))

@@ -15,6 +15,11 @@ import Workload
     #expect(["a", "b", "c"].filter { demand.accepts(instance: $0) } == ["b", "c"])
   }
 
+  @Test func `a card stays taken when its model gets another name`() {
+    let occupancy = Occupancy(devices: [AllocatedDevice(kind: card, ids: ["a"])])
+    #expect(occupancy.deviceIDs(of: DeviceKind(vendor: "nvidia", type: "gpu", name: "NVIDIA T4")) == ["a"])
+  }
+
   @Test func `a request for no device is never placed`() {
     #expect(!DeviceDemand(RequestedDevice(["Name": "gpu", "Count": 0])).accepts(card, [:]))
   }

@@ -118,7 +118,9 @@ import Workload
     (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"connect {{/* connect */}}{{ .connect }}"#]]], ""),
     (["Templates": [["DestPath": "a", "EmbeddedTmpl": #"{{ "a" | plugin }}"#]]], #"the template function "plugin""#),
     (["KillSignal": "SIGNONE"], #"the signal "SIGNONE""#), (["KillSignal": "SIGHUP"], ""),
-    (["Resources": ["Devices": [["Name": "gpu"]]]], #"a plugin for the device "gpu""#),
+    (["Resources": ["Devices": [["Name": "amd/gpu"]]]], #"a plugin for the device "amd/gpu""#),
+    (["Resources": ["Devices": [["Name": "gpu"], ["Name": "nvidia/gpu/T4"], ["Name": "1cf1/usb"]]]], ""),
+    (["Driver": "exec", "Resources": ["Devices": [["Name": "gpu"]]]], #"a device for the driver "exec""#),
   ]
 
   @Test(arguments: tasks) func `only what our clients lack is refused`(fields: JSONObject, need: String) throws {

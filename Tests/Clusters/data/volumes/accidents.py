@@ -111,7 +111,7 @@ def what_no_node_can_run_is_refused(region):
     cases = {
         'the driver "java"': 'task "t" { driver = "java" }',
         'did you mean "docker"?': 'task "t" { driver = "dokcer" }',
-        'the device "nvidia/gpu"': 'task "t" {\n%s\nresources {\ndevice "nvidia/gpu" {}\n}\n}',
+        'the device "xilinx/fpga"': 'task "t" {\n%s\nresources {\ndevice "xilinx/fpga" {}\n}\n}',
         'the secret provider "aws"': 'task "t" {\n%s\nsecret "s" {\nprovider = "aws"\npath = "p"\n}\n}',
         'the network "cni/mesh"': 'network { mode = "cni/mesh" }\ntask "t" {\n%s\n}',
         "block-device": 'volume "v" {\ntype = "csi"\nsource = "s"\naccess_mode = "single-node-writer"\n'

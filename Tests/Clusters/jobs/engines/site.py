@@ -79,6 +79,20 @@ PLUGINS = {
             logging { driver = "k8s-file" options { max-size = "33m" } }
           }
         }""",
+    "cards": """
+        plugin "nvidia-gpu" {
+          config {
+            ignored_gpu_ids    = ["GPU-ign"]
+            fingerprint_period = "1h"
+          }
+        }
+        plugin "nomad-usb-device-plugin" { config { included_vendor_ids = [0x1cf1] } }
+        plugin "docker" {
+          config {
+            nvidia_runtime = "cards"
+            allow_runtimes = ["cards"]
+          }
+        }""",
     "small": """
         plugin "docker" {
           config {

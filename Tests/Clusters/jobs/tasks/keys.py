@@ -396,7 +396,7 @@ def batch_work_ends_when_its_time_is_up(desk):
 @SIDE_BY_SIDE.add
 @shows("resources.device", "service.connect")
 def what_no_node_has_is_refused(desk):
-    expect_in(desk.run(task(FOREVER).replace("cpu = 20", 'device "gpu" {}'), status=1), 'the device "gpu"')
+    expect_in(desk.run(task(FOREVER).replace("cpu = 20", 'device "tpu" {}'), status=1), 'the device "tpu"')
     meshed = block("service", 'name = "meshed"', 'port = "80"', block("connect", "native = true"), 'task = "main"')
     expect_in(desk.run(BRIDGE_PORT + meshed + task(FOREVER), status=1), "needs Consul Connect")
 
