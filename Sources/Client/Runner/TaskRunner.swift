@@ -381,7 +381,8 @@ public final class TaskRunner {
 
   /// Fingerprints the drivers now and every 30 seconds; `report` receives all of them on any change.
   public func watchDrivers(_ report: @escaping ([NodeDriver]) -> Void) {
-    probe = DriverProbe(settings, on: loop) { [networkWatch] drivers in
+    probe = DriverProbe(settings, on: loop) { [networkWatch, devices] drivers in
+      devices.handleDriverChange()
       if getuid() == 0, drivers.contains(where: { $0.name == "docker" && $0.isHealthy }) { networkWatch.begin() }
       report(drivers)
     }

@@ -33,8 +33,14 @@ public final class DeviceWatch {
 
   /// Looks at the host now, and so also finds a first card that was added while the agent ran.
   public func fingerprint() {
+    timer.take()?.cancel()
     if awaitingCards.isEmpty { findCards { _ in } }
     findUSB { _ in }
+  }
+
+  /// An engine that has started after the agent, or again, may have a way to the cards now.
+  func handleDriverChange() {
+    if !cards.devices.isEmpty { fingerprint() }
   }
 
   /// Finds out how the task gets its devices. `completion` may be called at once.
@@ -103,8 +109,7 @@ public final class DeviceWatch {
 
   private func publish() {
     let devices = cards.offer(settings) + usb
-    timer?.cancel()
-    if !cards.devices.isEmpty || settings.devices.offersUSB {
+    if timer == nil, !cards.devices.isEmpty || settings.devices.offersUSB {
       timer = DelayedCall(on: loop, after: settings.devices.period) { [weak self] in self?.fingerprint() }
     }
     guard devices != reported else { return }

@@ -44,7 +44,7 @@ class DeviceSite(Site):
         home = sandbox.HOME
         shell("""mount -t tmpfs bus /sys/bus && mkdir /run/dev && mount -t tmpfs -o mode=755 dev /run/dev
             cp -ax /dev/. /run/dev && mount --rbind /dev/pts /run/dev/pts && mount --move /run/dev /dev""")
-        write(f"{home}/bin/nvidia-smi", f"#!/bin/sh\necho >> {home}/calls\nexec cat {home}/cards", 0o755)
+        write(f"{home}/bin/nvidia-smi", f"#!/bin/sh\necho >> {home}/calls\nexec cat {home}/listing", 0o755)
         write(f"{home}/runtime", RUNTIME, 0o755)
         write("/run/cdi/nvidia.json", json.dumps({"cdiVersion": "0.5.0", "kind": "nvidia.com/gpu", "devices": [
             {"name": card, "containerEdits": {"deviceNodes": [{"path": f"/dev/{card}", "hostPath": "/dev/zero"}]}}
@@ -58,8 +58,8 @@ class DeviceSite(Site):
         self.node_id = self.node.ask("nodes")[0]["ID"]
 
     def list_cards(self, cards):
-        write(self.home / "cards", "\n".join(f"{card}, {index}, [N/A], 550.54, Enabled, 15360, 70.00, 1590, 5001, "
-                                             + CARDS[card] for index, card in enumerate(cards)))
+        write(self.home / "listing", "\n".join(f"{card}, {index}, [N/A], 550.54, Enabled, 15360, 70.00, 1590, 5001, "
+                                               + CARDS[card] for index, card in enumerate(cards)))
 
     def add_cards(self):
         write("/sys/bus/pci/devices/0000:01:00.0/vendor", "0x10de")
