@@ -1,8 +1,8 @@
 import Base
 import Workload
 
-/// Keeps a new allocation from a device until its former holder has ended. The servers assign a device again as soon as
-/// they have told its holder to stop, or have taken it for lost.
+/// Keeps a new allocation from a device until its former holder has ended. The servers assign a device again in the
+/// plan that stops its holder, or when they have taken that for lost.
 extension AllocationTable {
   /// The allocation that must end before `machine` starts. It has begun, so it does not wait in turn.
   func deviceHolder(before machine: AllocationMachine) -> AllocationID? {

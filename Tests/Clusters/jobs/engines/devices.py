@@ -74,14 +74,16 @@ class DeviceSite(Site):
         models = self.node.ask(f"node/{self.node_id}")["NodeResources"]["Devices"] or []
         return {each["ID"]: each["Healthy"] for model in models for each in model["Instances"]}
 
-    def submit(self, name, device, script=HOLDER, meta=None, **more):
+    def submit(self, name, device, script=HOLDER, group="g", **more):
         task = container_task(script) | {"KillTimeout": 30 * 10**9} | more
         task["Resources"]["Devices"] = [{"Count": 1} | device]
-        self.node.ask("jobs", {"Job": {"ID": name, "Meta": meta, "TaskGroups": [{
-            "Name": "g", "Tasks": [task], "RestartPolicy": {"Attempts": 100, "Delay": 10**9}}]}})
+        self.node.ask("jobs", {"Job": {"ID": name, "TaskGroups": [{
+            "Name": group, "Tasks": [task], "RestartPolicy": {"Attempts": 100, "Delay": 10**9}}]}})
 
     def allocation(self, name):
-        return wait(f"the placement of {name}", lambda: self.node.ask(f"job/{name}/allocations"))[0]
+        """The job's newest allocation."""
+        placed = wait(f"the placement of {name}", lambda: self.node.ask(f"job/{name}/allocations"))
+        return max(placed, key=lambda each: each["CreateIndex"])
 
     def file(self, name, file="seen"):
         return self.node.data / "alloc" / self.allocation(name)["ID"] / "alloc/data" / file
@@ -128,11 +130,14 @@ def each_task_has_a_card_of_its_own(site):
 
 @STEPS.add
 def a_card_is_passed_on_only_when_its_holder_has_ended(site):
-    site.node.ask("job/first", method="DELETE")
-    site.says("third", "which has the same device")
-    site.file("first", "go").touch()
-    expect(site.seen("third"), ["GPU-aa"])
-    ended, started = (site.allocation(name)["ID"] for name in ("first", "third"))
+    site.node.ask("job/third", method="DELETE")
+    ended, release = site.allocation("first")["ID"], site.file("first", "go")
+    # A renamed group gets the card at once, and has no former allocation to wait for.
+    site.submit("first", {"Name": "gpu"}, group="renamed")
+    site.says("first", "which has the same device")
+    release.touch()
+    expect(site.seen("first"), ["GPU-aa"])
+    started = site.allocation("first")["ID"]
     times = eventually(lambda: [[event["Time"] for event in site.node.ask(f"allocation/{each}")["TaskStates"]["t"][
         "Events"] if event["Type"] == kind][0] for each, kind in ((ended, "Terminated"), (started, "Started"))])
     expect(times, sorted(times))
@@ -151,6 +156,8 @@ def a_task_waits_for_a_card_that_is_gone(site):
 
 @STEPS.add
 def a_reboot_keeps_the_assignment(site):
+    for name in ("first", "second"):
+        eventually(lambda: expect(site.allocation(name)["TaskStates"]["t"]["State"], "running"), 180)
     site.node.kill()
     for container in site.engine.containers():
         site.engine.request(f"/containers/{container}/kill", b"")
@@ -158,7 +165,7 @@ def a_reboot_keeps_the_assignment(site):
     shell(f"mount --bind {site.home}/boot_id /proc/sys/kernel/random/boot_id")
     site.list_cards(reversed(CARDS))
     site.node.start()
-    expect([site.seen("second", 3), site.seen("third", 2)], [["GPU-bb"] * 3, ["GPU-aa"] * 2])
+    expect([site.seen("second", 3), site.seen("first", 2)], [["GPU-bb"] * 3, ["GPU-aa"] * 2])
 
 
 def plug(port, vendor, number):
