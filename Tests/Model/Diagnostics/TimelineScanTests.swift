@@ -87,6 +87,14 @@ import Workload
     #expect(ended.map { $0.text.contains("was removed from the cluster") } == [!isKnown])
   }
 
+  @Test mutating func `a crash after which the task runs again is not also a problem`() {
+    scene.allocation(.running, [.started(9), .exited(8, 2), .restarting(8), .started(3)])
+    let problems = scene.healthReport.diagnostics
+    var tracker = ProblemTracker()
+    _ = tracker.observe(problems, at: Scene.ago(5))
+    #expect(problems.map(\.kind) == [.crashing] && tracker.observe(problems, at: Scene.now).isEmpty)
+  }
+
   @Test mutating func `a problem is one entry from its beginning to its end, also under a new leader`() {
     scene.allocation(.failed, [.started(9), .exited(8, 2)])
     let problems = scene.healthReport.diagnostics

@@ -35,9 +35,7 @@ public struct ProblemTracker: Sendable {
     problems = problems.filter { now - $0.value.entry.until <= Self.relapseMax }
     var due: [TimelineEntry] = []
     var present: Set<String> = []
-    // A kill for lack of memory and a drain have entries of their own.
-    for diagnostic in diagnostics.filter({ $0.kind != .outOfMemory && $0.kind != .nodeDraining }).prefix(
-      Self.problemsMax)
+    for diagnostic in diagnostics.filter({ !$0.recallsEvent }).prefix(Self.problemsMax)
     where present.insert(diagnostic.key).inserted {
       guard var problem = problems[diagnostic.key] else {
         problems[diagnostic.key] = Problem(entry: TimelineEntry(diagnostic, at: now))
@@ -68,6 +66,17 @@ public struct ProblemTracker: Sendable {
       if problem.writtenAt != nil { due.append(problem.entry) }
     }
     return due
+  }
+}
+
+extension Diagnostic {
+  /// Whether this only tells of an event that has an entry of its own. How long it is shown is no duration of a fault.
+  fileprivate var recallsEvent: Bool {
+    switch kind {
+    case .outOfMemory, .nodeDraining: true
+    case .crashing, .deploymentFailed: severity != .error
+    default: false
+    }
   }
 }
 

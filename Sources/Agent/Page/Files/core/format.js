@@ -24,7 +24,8 @@ function scaled(value, step, units) {
 export const bytes = value => scaled(value, 1024, ['B', 'KB', 'MB', 'GB', 'TB', 'PB']);
 export const megabytes = value => scaled(value, 1024, ['MB', 'GB', 'TB', 'PB']);
 export const megahertz = value => scaled(value, 1000, ['MHz', 'GHz', 'THz']);
-export const cores = count => plural(Number(count.toFixed(count < 1 ? 2 : 1)), 'core');
+export const cores = count => count > 0 && count < 0.005 ? '< 0.01 cores'
+  : plural(Number(count.toFixed(count < 1 ? 2 : 1)), 'core');
 
 /** Milliseconds since 1970, from any of the API's forms: RFC 3339, nanoseconds, milliseconds or seconds. */
 export function instant(time) {

@@ -233,10 +233,18 @@ const evaluations = job => loaded(read(job, '/evaluations'), list =>
 function releases(job, part) {
   const deployments = [...read(job, '/deployments').data ?? []].sort((a, b) => b.CreateIndex - a.CreateIndex);
   const isDiary = part === 'evaluations';
+  // The servers forget a deployment after an hour, but the timeline knows for a week that it has failed.
+  const past = !state.overview.Limits && load(within(job, 'timeline', {job: job.ID, since: '7d'}), '').data?.Entries;
+  for (const {Kind, Severity, Version, Detail, At} of past || []) {
+    if (Kind !== 'outcome' || !Severity) continue;
+    deployments.push({JobVersion: Version, Status: 'failed', StatusDescription: Detail, At});
+  }
   return [
     isDiary ? evaluations(job) : loaded(read(job, '/versions', {diffs: true}), ({Versions, Diffs}) =>
       Versions.map((version, index) => release(job, version,
-        deployments.find(each => each.JobVersion === version.Version), Versions.slice(index + 1), Diffs?.[index]))),
+        // A job that was purged and run again repeats its version numbers.
+        deployments.find(each => each.JobVersion === version.Version && !(each.At < instant(version.SubmitTime))),
+        Versions.slice(index + 1), Diffs?.[index]))),
     h('p', h('a.more', {href: jobLink(job, isDiary ? 'versions' : 'evaluations')},
       isDiary ? 'Back to the releases' : 'The scheduler’s evaluations')),
     command(actions.nomad(job, ...isDiary ? ['job status', '-evals'] : ['job history', '-p'], actions.operand(job.ID))),

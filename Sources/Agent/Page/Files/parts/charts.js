@@ -162,7 +162,8 @@ function usageSection(thing, place, {since, until, isOpen}, words) {
   const result = load(within(thing, place, {since, until: isOpen ? '' : until}), isOpen ? every(30) : '');
   const asked = periodParameters(), step = result.data?.Step;
   const legend = step && h('.legend', h('span', h('i.used'), 'average'),
-    h('span', h('i.reserved'), `peak of ${duration(step)}`), h('span', 'Drag to zoom'));
+    h('span', h('i.reserved'), `peak of ${duration(step)}`), h('span', '╌ limit'), h('span', '│ restart'),
+    h('span', 'Drag to zoom'));
   return section('Usage', legend, h('.stack.charts', loaded(result, report => [
     report.Omissions.map(({Text}) => notice('warn', Text)),
     report.Series.map(series => h('div', {key: `${series.Group} ${series.Task}`},

@@ -311,7 +311,7 @@ export function pastLogs(job, {since, until: end}) {
   return section('Logs', null, h('.logs.past',
     toolbar(job, view, found.lines, {tasks, found}),
     searchProblems(found),
-    until < end && notice('info', `These lines end with the crash, at ${moment(until)}. `,
+    until < end && notice('info', `These lines end with the event, at ${moment(until)}. `,
       button(() => setParameters({logs_until: ''}), 'Show later lines')),
     box(job, view, found.lines, {matcher, found, none: nothingFound(found, grep)}),
     h('.toolbar', quiet(searchSummary(found, found.lines, grep)),

@@ -12,11 +12,11 @@ const MINUTE = 60000;
 /** What is shown before and after an entry that is chosen. A cause comes before its effect. */
 const BEFORE = 30 * MINUTE, AFTER = 10 * MINUTE;
 
-/** The parameters of the period around an entry. The logs end at a crash, or its successor's lines would hide it. */
+/** The parameters of the period around an entry. The logs end at a crash or a reboot, which later lines would hide. */
 const around = ({Kind, At, Until, IsOngoing}) => ({
   since: timeText(Math.floor((At - BEFORE) / MINUTE) * MINUTE),
   until: IsOngoing || Until + AFTER > now() ? '' : timeText(Math.ceil((Until + AFTER) / MINUTE) * MINUTE),
-  logs_until: Kind === 'crash' && timeText(At + 2000),
+  logs_until: ['crash', 'node'].includes(Kind) && timeText(At + 2000),
 });
 
 /** The page that shows an entry's moment: the history of its job, or else of its node or of the cluster. */
@@ -86,6 +86,8 @@ export function timelineSection(filter, {since, until, isOpen}, words, otherwise
     result.error && notice('warn', `This may be out of date: ${result.error.message}`),
     Omissions.map(omissionView),
     Entries.length > 0 ? entryList(Entries) : empty('Nothing is recorded for this period'),
+    !given.since && h('p', h('a.more', {href: withQuery(location.pathname, {since: '7d'})},
+      'These are the last 24 hours. Show the week')),
   ], otherwise));
   return [entries, result.data && command(commandLine('nomad', nomad, options, operands))];
 }
