@@ -46,7 +46,7 @@ struct Converted {
 }
 
 @Suite struct ConversionTests {
-  @Test(arguments: [("", true), ("ports: ['81:81']", false)])
+  @Test(arguments: [("", true), ("ports: ['81:81']", false), ("gpus: all", false)])
   func `a release is reverted, and has a canary where two instances can run`(line: String, hasCanary: Bool) throws {
     let labels = "labels: ['traefik.http.routers.a.rule=Host(`a.example.com`)']\n    expose: [80]\n    "
     let text = try Converted(service: labels + line).text

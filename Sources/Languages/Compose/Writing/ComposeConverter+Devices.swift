@@ -32,7 +32,9 @@ extension ComposeConverter {
         note("For capabilities beyond compute and utility, set NVIDIA_DRIVER_CAPABILITIES in env.", at: request)
       }
       if service.count > 1 || services.contains(where: { $0 !== service && $0.wantsDevices }) {
-        note("Each instance gets cards of its own, and waits while none is free. Compose shares them.", at: request)
+        note(
+          "Each instance waits for cards of its own. To share one, replace the device block by runtime = \"nvidia\" in "
+            + "config, and set NVIDIA_VISIBLE_DEVICES.", at: request)
       }
       resources.block("device", "nvidia/gpu") { device in
         device.set("count", max(1, count))

@@ -33,7 +33,9 @@ struct ComposeRelease {
       let written = service.mounts.filter { !$0.isReadOnly }.map(\.volume)
       let isShared = written.allSatisfy { volume in partners.contains { $0.mounts.contains { $0.volume === volume } } }
       let isSafe = (!service.endpoints.isEmpty || !fronts.isEmpty) && (isShared || service.count > 1)
-      service.hasCanary = service["deploy"]?["update_config"]?["order"].map { $0.text == "start-first" } ?? isSafe
+      // A canary would wait for a second card.
+      let isUsual = isSafe && !service.wantsDevices
+      service.hasCanary = service["deploy"]?["update_config"]?["order"].map { $0.text == "start-first" } ?? isUsual
       for volume in written where service.hasCanary { volume.writers += 1 }
     }
   }
