@@ -57,6 +57,7 @@ nav:
       - docs/guide/ingress.md
       - docs/guide/page.md
       - docs/guide/consul.md
+      - docs/guide/connect-consul.md
       - docs/guide/vault.md
   - Operate:
       - docs/guide/troubleshooting.md

@@ -152,7 +152,7 @@ enum ExampleCommands {
     """
 
   private static let connectText = """
-    # Requires the private network, or else Consul and clients that run HashiCorp Nomad.
+    # Requires the private network, or else clients with Consul.
     job "mesh" {
       group "cache" {
         shutdown_delay = "5s"

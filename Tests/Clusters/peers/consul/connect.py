@@ -101,9 +101,8 @@ class Mesh(Site):
         text = GROUP.format(name=name, connect=connect, task=script(task), deadline=deadline)
         self.ask("jobs", {"Job": self.ask("jobs/parse", {"Canonicalize": True, "JobHCL": text})})
 
-    def submit_with_proxy(self, name, proxy, task=SLEEP, more=""):
-        service = f"_nomad-task-${{NOMAD_ALLOC_ID}}-group-g-{name}-9001"
-        command = f"{self.consul.program} connect proxy -sidecar-for {service} -http-addr {self.socket}"
+    def submit_with_proxy(self, name, proxy, options, task=SLEEP, more=""):
+        command = f"{self.consul.program} connect proxy {options} -http-addr {self.socket}"
         command += " -token-file secrets/si_token" * bool(self.login)
         self.submit(name, f"sidecar_service {{\n{more}\nproxy {{\n{proxy}\n}}\n}}\n{proxy_task(command)}", task)
 
@@ -117,8 +116,8 @@ class Mesh(Site):
             return dict(line.split("=", 1) for line in lines if line) | {"PID": process}
         return eventually(read, 180)
 
-    def call_upstream(self):
-        variables = self.variables("web")
+    def call_upstream(self, variables=None):
+        variables = variables or self.variables("web")
         url = f"http://{variables['NOMAD_UPSTREAM_ADDR_count_api']}/up"
         words = ["nsenter", "-n", "-t", variables["PID"], "timeout", "20", "busybox", "wget", "-qO-", url]
         return subprocess.run(words, capture_output=True, text=True).stdout
@@ -159,8 +158,11 @@ def the_node_says_that_it_runs_connect(mesh):
 
 @SHARED.add
 def sidecars_carry_traffic_unless_an_intention_denies_it(mesh):
-    mesh.submit_with_proxy("count-api", EXPOSE, f"busybox httpd -f -p 127.0.0.1:9001 -h {page('')}")
-    mesh.submit_with_proxy("web", UPSTREAM, more='tags = ["${NOMAD_JOB_NAME}"]\ndisable_default_tcp_check = true')
+    # With -sidecar-for, Consul's proxy cannot listen in a bridge: findings/consul-proxy-ignores-bind-address.sh.
+    listens = "-service count-api -service-addr 127.0.0.1:9001 -listen :${NOMAD_PORT_connect_proxy_count_api}"
+    mesh.submit_with_proxy("count-api", EXPOSE, listens, f"busybox httpd -f -p 127.0.0.1:9001 -h {page('')}")
+    mesh.submit_with_proxy("web", UPSTREAM, "-sidecar-for _nomad-task-${NOMAD_ALLOC_ID}-group-g-web-9001",
+                           more='tags = ["${NOMAD_JOB_NAME}"]\ndisable_default_tcp_check = true')
     mesh.submit("native", "native = true")
     mesh.intend("allow")
     eventually(lambda: expect(mesh.call_upstream(), "through the mesh"), 180, 0.5)
@@ -246,8 +248,9 @@ def an_ingress_gateway_is_registered_and_started(mesh):
 @OURS_ONLY.add
 def the_mesh_outlives_the_agent(mesh):
     process = mesh.variables("web", "connect-proxy-web")["PID"]
+    caller = mesh.variables("web")
     mesh.agent.kill()
-    eventually(lambda: expect(mesh.call_upstream(), "through the mesh"), 120, 0.5)
+    eventually(lambda: expect(mesh.call_upstream(caller), "through the mesh"), 120, 0.5)
     mesh.agent.start(mesh.environment)
     eventually(lambda: mesh.expect_grpc("web"))
     # Somebody removes a sidecar's service, and the client registers it again.
