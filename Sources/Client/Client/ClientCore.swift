@@ -233,7 +233,7 @@ struct ClientCore: Sendable {
   }
 
   var configuredMeta: NameMap<String> {
-    let hasConsul = configuration.node.attributes.contains { $0.name == ConsulMachine.connectAttribute }
+    let hasConsul = allocations.host.attributes[ConsulMachine.connectAttribute] != nil
     var meta = hasConsul ? ConnectSetup.defaultMeta : [:]
     for each in configuration.node.meta { meta[each.name] = each.value }
     return meta

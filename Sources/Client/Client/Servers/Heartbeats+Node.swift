@@ -128,7 +128,10 @@ extension Heartbeats {
     core.persisted.move(toRaftCluster: former.raftCluster)
     secretRefusals = 0
     core.emit(.persistedStateChanged)
+    // What was found out about Consul, Vault and the drivers still holds, and is not reported again.
+    let attributes = core.allocations.host.attributes
     core.allocations.host = core.taskHost
+    core.allocations.host.attributes = attributes
     core.allocations.disownAll()
     core.status.refusal = ""
     core.status.isRegistered = false
