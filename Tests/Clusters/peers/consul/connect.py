@@ -269,10 +269,10 @@ def a_restarted_sidecar_is_set_up_again(mesh):
 
 
 @SLOW.add
-def a_sidecar_that_does_not_listen_fails_its_deployment(mesh):
+def a_sidecar_that_does_not_listen_is_not_healthy(mesh):
     mesh.submit("deaf", f"sidecar_service {{}}\n{proxy_task(SLEEP)}", deadline="40s")
-    mesh.await_deployment("deaf", "failed")
-    mesh.await_events("deaf", "cannot connect to the sidecar")
+    mesh.await_events("deaf", "not healthy by healthy_deadline of 40s: Consul cannot connect to the sidecar")
+    eventually(lambda: expect(mesh.allocations("deaf")[0]["DeploymentStatus"]["Healthy"], False))
 
 
 @SLOW.add
