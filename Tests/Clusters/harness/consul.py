@@ -14,18 +14,21 @@ from .expectations import Failure, eventually, expect
 class Consul:
     """It listens at `url`. `settings` are added to its configuration, and `token` goes with every request."""
 
-    def __init__(self, program, settings=None, token="", has_leader=True):
-        self.program, self.token, self.process = program, token, None
+    def __init__(self, program, settings=None, token="", has_leader=True, name="one"):
+        self.program, self.token, self.process, self.name = program, token, None, name
         self.url = f"http://127.0.0.1:{(settings or {}).get('ports', {}).get('http', 8500)}"
-        self.data, self.file = pathlib.Path(sandbox.HOME, "consul"), pathlib.Path(sandbox.HOME, "consul.json")
+        self.data = pathlib.Path(sandbox.HOME, "consul" if name == "one" else name)
+        self.file = self.data.with_suffix(".json")
         self.file.write_text(json.dumps({
-            "server": True, "bootstrap": True, "data_dir": str(self.data), "bind_addr": "127.0.0.1", "node_name": "one",
+            "server": True, "bootstrap": True, "data_dir": str(self.data), "bind_addr": "127.0.0.1", "node_name": name,
             "disable_update_check": True, "performance": {"raft_multiplier": 1}} | (settings or {})))
         self.start(has_leader)
 
     def start(self, has_leader=True):
-        self.process = subprocess.Popen([self.program, "agent", "-config-file", self.file], **sandbox.log("consul"))
-        eventually(lambda: expect(len(self.ask("catalog/nodes" if has_leader else "agent/members")), 1))
+        self.process = subprocess.Popen([self.program, "agent", "-config-file", self.file],
+                                        **sandbox.log(self.data.name))
+        path, key = ("catalog/nodes", "Node") if has_leader else ("agent/members", "Name")
+        eventually(lambda: expect(sum(each[key] == self.name for each in self.ask(path)), 1))
 
     def kill(self):
         self.process.kill()
@@ -47,7 +50,7 @@ class Consul:
         return self.ask(f"health/service/{service}?passing")
 
 
-def start_proxy_for_nomad(consul, intercept=lambda method, path, token, body: None):
+def start_proxy_for_nomad(consul, intercept=lambda method, path, token, body: None, host="127.0.0.1"):
     """Returns an address at which Consul 1.7.3 passes for 1.8.3.
 
     Nomad 1.11.3 places no service beside an older Consul, and sends empty fields that 1.7.3 refuses as unknown.
@@ -87,6 +90,6 @@ def start_proxy_for_nomad(consul, intercept=lambda method, path, token, body: No
         def log_message(self, *arguments):
             pass
 
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy)
+    server = http.server.ThreadingHTTPServer((host, 0), Proxy)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    return f"127.0.0.1:{server.server_port}"
+    return f"{host}:{server.server_port}"

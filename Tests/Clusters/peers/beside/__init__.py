@@ -5,7 +5,7 @@ It prints one line per check. Each agent has a virtual host of its own, so that 
 """
 from harness import Authority, expect, marks
 
-from . import access, access_answers, change_over, clients, mixed
+from . import access, access_answers, change_over, clients, connect, mixed
 from .hosts import Site
 
 PARTS = {
@@ -28,6 +28,14 @@ def play(site):
 @marks.each("part", ["mixed"], [(marks.nightly, AT_NIGHT), (marks.manual, sorted(PARTS.keys() - {"mixed", *AT_NIGHT}))])
 def test_beside(options, part):
     play(Site(part, options.nomad, options.nomadd))
+
+
+@marks.nightly
+@marks.peers("consul")
+def test_connect_change_over(options):
+    site = Site("connect", options.nomad, options.nomadd)
+    connect.run(site, options.consul)
+    expect(all(site.results), True)
 
 
 @marks.manual
