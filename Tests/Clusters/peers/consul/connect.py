@@ -4,7 +4,9 @@ import pathlib
 import socket
 import subprocess
 
-from harness import Agent, Steps, eventually, expect, expect_in, in_turn, marks, sandbox
+import pytest
+
+from harness import Agent, Refusal, Steps, eventually, expect, expect_in, in_turn, marks, sandbox
 from harness.consul import Consul, start_proxy_for_nomad
 from harness.consul_login import ConsulLogin
 
@@ -42,6 +44,7 @@ SLEEP = "sleep 3600"
 SHARED = Steps()
 OURS_ONLY = Steps()
 WITH_ACLS = Steps()
+WITHOUT_ACLS = Steps()
 SLOW = Steps()
 
 
@@ -245,6 +248,14 @@ def an_ingress_gateway_is_registered_and_started(mesh):
     mesh.expect_grpc("door")
 
 
+@WITHOUT_ACLS.add
+def a_gateway_that_consul_refuses_is_not_stored(mesh):
+    """Nothing stands between the server and Consul 1.7.3, which does not know that kind of entry."""
+    with pytest.raises(Refusal, match='Consul refuses the ingress gateway "door".*kind: ingress-gateway'):
+        mesh.submit("door", f"{INGRESS}\n{proxy_task(SLEEP)}")
+    expect([each["ID"] for each in mesh.ask("jobs") if each["ID"] == "door"], [])
+
+
 @OURS_ONLY.add
 def the_mesh_outlives_the_agent(mesh):
     process = mesh.variables("web", "connect-proxy-web")["PID"]
@@ -293,7 +304,7 @@ def a_stopped_job_takes_its_sidecar_along(mesh):
 @marks.peers("consul")
 @marks.lasts(1)
 def test_connect(options):
-    in_turn(SHARED + OURS_ONLY, Mesh([options.nomadd], options, has_acls=False))
+    in_turn(SHARED + WITHOUT_ACLS + OURS_ONLY, Mesh([options.nomadd], options, has_acls=False))
 
 
 @marks.nightly
