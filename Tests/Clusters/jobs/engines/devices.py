@@ -6,7 +6,7 @@ import shutil
 import signal
 import uuid
 
-from harness import Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox, shell, wait
+from harness import FULL, Steps, eventually, expect, expect_in, in_turn, marks, peers, sandbox, shell, skip_unless, wait
 
 from .site import Site, container_task, shows
 
@@ -145,6 +145,7 @@ def a_card_is_passed_on_only_when_its_holder_has_ended(site):
 
 @STEPS.add
 def a_task_waits_for_a_card_that_is_gone(site):
+    skip_unless(FULL, "it needs FULL=1")
     site.list_cards(["GPU-aa"])
     site.crash("second")
     site.says("second", "GPU-bb is gone")
@@ -156,6 +157,7 @@ def a_task_waits_for_a_card_that_is_gone(site):
 
 @STEPS.add
 def a_reboot_keeps_the_assignment(site):
+    skip_unless(FULL, "it needs FULL=1")
     for name in ("first", "second"):
         eventually(lambda: expect(site.allocation(name)["TaskStates"]["t"]["State"], "running"), 180)
     site.node.kill()
