@@ -11,7 +11,7 @@ extension SettingBlock {
       ).shown(as: "Addr"),
       Setting(
         "grpc_address", .text, \.client.rules.consul.grpcAddressText,
-        "Consul's gRPC, for Envoy. Default: `CONSUL_GRPC_ADDR`, or the host of `address` and the port that Consul names."
+        "Consul's gRPC, for Envoy. Default: `CONSUL_GRPC_ADDR`, or the host of `address` with Consul's gRPC port."
       ).shown(as: "GRPCAddr"),
       Setting(
         "grpc_ca_file", .text, \.client.rules.consul.grpcCAFile,

@@ -227,7 +227,7 @@ extension AllocationMachine {
       guard mayWork() else { continue }
       guard context.host.hasVolumes(of: self), prepareNetwork(context.host, into: &out),
         download(for: index, context.host, at: now, into: &out),
-        takeLatestOutput(of: index), hasLiveToken(index, at: now), !awaitsConnect(tasks[index].task)
+        takeLatestOutput(of: index), hasLiveToken(index, at: now), !services.withholds(tasks[index].task, in: self)
       else {
         if !tasks[index].isDead { tasks[index].phase = .rendering }
         continue

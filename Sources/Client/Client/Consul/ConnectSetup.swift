@@ -97,20 +97,18 @@ extension AllocationServices {
   fileprivate func token(of service: ResolvedService) -> String? {
     service.consul?.identity.flatMap { consul.logins[$0] }.flatMap { $0.phase == .valid ? $0.secret : nil }
   }
-}
 
-extension AllocationMachine {
   /// Whether the task cannot start yet: a proxy needs its registration in Consul, and a native task its token. An
   /// allocation that is ending gets neither.
-  func awaitsConnect(_ task: JobTask) -> Bool {
-    guard let kind = ConnectKind(of: task), ending == nil, services.failure == nil, network.failure == nil
+  func withholds(_ task: JobTask, in machine: AllocationMachine) -> Bool {
+    guard let kind = ConnectKind(of: task), machine.ending == nil, failure == nil, machine.network.failure == nil
     else { return false }
-    guard !services.isStale else { return true }
-    guard let service = services.service(of: kind) else { return false }
-    if service.consul?.identity != nil, services.token(of: service) == nil { return true }
+    guard !isStale else { return true }
+    guard let found = service(of: kind) else { return false }
+    if found.consul?.identity != nil, token(of: found) == nil { return true }
     guard kind.role != .native else { return false }
-    guard case .registered = services.consul.state(of: service) else { return true }
-    return !services.offered.contains { $0.id == service.id }
+    guard case .registered = consul.state(of: found) else { return true }
+    return !offered.contains { $0.id == found.id }
   }
 }
 

@@ -12,7 +12,7 @@ package struct JobRehearsal {
   /// The other reasons to refuse the job.
   package let errors: [String]
 
-  /// The job's namespace, node pool and CNI networks are taken to exist, and so is Consul, except in the private network.
+  /// The job's namespace, node pool and CNI networks are taken to exist. So is Consul, without a private network.
   package init(_ posted: JobDefinition, on configuration: ServerConfiguration) throws(JobRejection) {
     var posted = posted
     posted.namespace = "default"
