@@ -143,7 +143,8 @@ struct IntendedDifference: Sendable {
 
   /// A node of a running cluster shows this one too.
   static let arm = Self(
-    "Arm hosts", nomad: "supported", nomadd: "has never been run there, so keep them on Nomad or try one first",
+    "Arm hosts", nomad: "supported",
+    nomadd: "has run [only under emulation](../guide/install.md#on-arm), so try one first",
     sign: .job(asksForArm), isSerious: true)
 
   /// The row as lines for a terminal.
