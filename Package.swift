@@ -23,12 +23,19 @@ let lean: [String] = [
   "-Xllvm", "-vectorize-slp=false", "-Xcc", "-fno-slp-vectorize",
 ]
 
+// Swift 6.3 infers that a reader which a function mutates still borrows the same bytes. Swift 6.2 must be told to.
+#if compiler(>=6.3)
+  let inference: [String] = []
+#else
+  let inference = ["-Xfrontend", "-enable-experimental-lifetime-dependence-inference"]
+#endif
+
 let settings: [SwiftSetting] = [
   .swiftLanguageMode(.v6),
   .strictMemorySafety(),
   .enableExperimentalFeature("Lifetimes"),
   .enableUpcomingFeature("ExistentialAny"),
-  .unsafeFlags(lean),
+  .unsafeFlags(lean + inference),
   .unsafeFlags(quickly, .when(configuration: .debug)),
 ]
 

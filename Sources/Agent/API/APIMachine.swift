@@ -238,7 +238,8 @@ public struct APIMachine: Sendable {
       let end = try converter.convert(span, at: offset, as: shape)
       // Reading the metadata would have to skip over the member again. For a long member, it is cheaper to copy the
       // reply with an empty value (`Untyped()`) in its place.
-      let replyForMetadata = end - offset > 1024 ? span.copy(0..<offset) + Untyped().packed + bytes[end...] : bytes
+      let replyForMetadata: [UInt8] =
+        end - offset > 1024 ? span.copy(0..<offset) + Untyped().packed + Array(bytes[end...]) : bytes
       return jsonResponse(converter.finish(), try ReplyMeta(replyForMetadata.bytes, headers).headers)
     case .extracted(let shape, let headers, let missing, let pick):
       let meta = try ReplyMeta(span, headers).headers

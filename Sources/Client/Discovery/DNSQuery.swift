@@ -55,7 +55,7 @@ struct DNSQuery: Sendable {
   func asking(about name: String) -> DNSQuery? {
     guard let encoded = DNSResponse.encode(name) else { return nil }
     let header: [UInt8] = [bytes[0], bytes[1], 1, 0, 0, 1, 0, 0, 0, 0, 0, 0]
-    return DNSQuery(header + encoded + bytes[(questionEnd - 4)..<questionEnd])
+    return DNSQuery(header + encoded + Array(bytes[(questionEnd - 4)..<questionEnd]))
   }
 
   /// Whether a packet is a response with this query's ID and question. An error may come without the question.

@@ -12,7 +12,7 @@ public struct PolicyDocument: Record, Sendable {
   var areas: [PolicyBlock: Section] = [:]
 
   /// One block, whose policy and capabilities have been validated for its kind.
-  struct Section: Record {
+  struct Section: Record, Sendable {
     var kind = PolicyBlock.namespace
     var name = ""
     var policy = ""
@@ -33,7 +33,7 @@ public struct PolicyDocument: Record, Sendable {
     }
   }
 
-  struct Variables: Record {
+  struct Variables: Record, Sendable {
     var paths: [Section] = []
 
     mutating func declare(_ field: inout Fields) { field("Paths", &paths) }

@@ -171,7 +171,8 @@ public struct CertificateRenewal: Sendable {
   private mutating func recordClock(_ now: Moment) {
     defer { lastSeen = now }
     guard let lastSeen else { return }
-    let step = Interval.seconds(now.wall.unixSeconds - lastSeen.wall.unixSeconds) - (now.instant - lastSeen.instant)
+    let elapsed: Interval = now.instant - lastSeen.instant
+    let step = Interval.seconds(now.wall.unixSeconds - lastSeen.wall.unixSeconds) - elapsed
     guard step > Self.clockStepMax || step + Self.clockStepMax < .zero else { return }
     nextCheckAt = now.instant
     retryDelay = Self.retryMin

@@ -57,7 +57,7 @@ public struct JoinToken: Hashable, Sendable {
 
   /// The token itself. Treat it like a password.
   public var text: String {
-    let middle = Base64.encodeForURL(terms.bytes.dropFirst() + pin + secret)
+    let middle = Base64.encodeForURL(Array(terms.bytes[1...]) + pin + secret)
     return "nj1.\(terms.role == .server ? "s" : "c").\(middle)@\(addresses.joined(separator: ","))"
   }
 }

@@ -88,7 +88,8 @@ struct AdaptiveTiming: Sendable {
   mutating func takeChangesToLog() -> KeyValuePairs<String, String>? {
     let current = [heartbeatTimeout, electionTimeout]
     // A change is noticeable if a timeout has grown or shrunk by a factor of more than 1.5.
-    guard zip(current, lastLogged).contains(where: { $0 * 2 > $1 * 3 || $1 * 2 > $0 * 3 }) else { return nil }
+    func differ(_ one: Interval, _ other: Interval) -> Bool { max(one, other) * 2 > min(one, other) * 3 }
+    guard zip(current, lastLogged).contains(where: differ) else { return nil }
     defer { lastLogged = current }
     func text(_ interval: Interval) -> String { "\(interval.nanoseconds / 1_000_000)ms" }
     func change(_ index: Int) -> String { "\(text(lastLogged[index])) -> \(text(current[index]))" }

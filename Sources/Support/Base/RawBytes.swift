@@ -121,14 +121,20 @@ extension Array where Element == UInt8 {
   /// Appends `lead` and `count` further bytes, all of which `fill` must write.
   @inlinable @inline(__always)
   mutating func append(_ lead: UInt8, count: Int, _ fill: (UnsafeMutableRawPointer) -> Void) {
-    append(addingCapacity: 1 + count) { added in
-      unsafe added.withUnsafeMutableBufferPointer { buffer, written in
-        guard let start = buffer.baseAddress else { return }
-        unsafe start.initialize(to: lead)
-        unsafe fill(UnsafeMutableRawPointer(start + 1))
-        written = 1 + count
+    #if compiler(>=6.3)
+      append(addingCapacity: 1 + count) { added in
+        unsafe added.withUnsafeMutableBufferPointer { buffer, written in
+          guard let start = buffer.baseAddress else { return }
+          unsafe start.initialize(to: lead)
+          unsafe fill(UnsafeMutableRawPointer(start + 1))
+          written = 1 + count
+        }
       }
-    }
+    #else
+      let start = self.count + 1
+      append(contentsOf: repeatElement(lead, count: 1 + count))
+      unsafe withUnsafeMutableBytes { unsafe fill($0.baseAddress! + start) }
+    #endif
   }
 
   /// Appends some of the bytes of these words, each in network byte order. One append of forty bytes costs about as

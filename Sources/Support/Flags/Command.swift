@@ -56,8 +56,8 @@ public struct Command: Sendable {
 
   /// The option with its value and its aliases.
   func spellings(of option: Option) -> String {
-    ([dashes + option.usage.dropFirst()] + option.aliases.map { ($0.count > 1 ? dashes : "-") + $0 })
-      .joined(separator: ", ")
+    let aliases: [String] = option.aliases.map { ($0.count > 1 ? dashes : "-") + $0 }
+    return (["\(dashes)\(option.usage.dropFirst())"] + aliases).joined(separator: ", ")
   }
 
   private func describe(_ option: Option) -> String {

@@ -33,7 +33,7 @@ public struct LogPrinter: ~Copyable {
   public private(set) var lostBytes = 0
 
   private var formatter: LogFormatter
-  private var buffer: [UInt8] = []
+  private var buffer: [UInt8]
   private var descriptor: Int32
 
   /// A buffer larger than this is written at once instead of at the next `flush`.
@@ -43,10 +43,12 @@ public struct LogPrinter: ~Copyable {
   public init(
     _ form: LogFormatter.Form = .text, to destination: LogDestination, rotating rotation: LogRotation = LogRotation()
   ) throws(LogFileError) {
+    // Swift 6.2.3 compiles these lines only in this order.
+    descriptor = try Self.open(destination)
+    buffer = []
     formatter = LogFormatter(form)
     self.destination = destination
     self.rotation = rotation
-    descriptor = try Self.open(destination)
     if case .file = destination { self.rotation.opened(holding: Self.size(of: descriptor)) }
   }
 

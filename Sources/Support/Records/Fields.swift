@@ -186,6 +186,7 @@ public struct Fields: ~Escapable, ~Copyable {
 
   /// Reads one map; nil counts as an empty one. Pairs that arrive in the order of their declarations take one walk,
   /// others at most two walks each.
+  @_lifetime(reader: copy reader)
   public static func read(_ reader: inout MessagePackReader, _ declare: (inout Fields) -> Void) throws(WireError) {
     let count = try reader.readMapHeader()
     var fields = Fields(.read, [], reader)

@@ -209,7 +209,7 @@ final class PinnedMounts {
     resolved[source] = file.path
     guard isPinningEnabled else { return source }
     // The mount must be private, or releasing it would also unmount a `secrets/` below the source.
-    if let place = try bind(file, as: source, isRecursive: true, propagation: MS_PRIVATE) {
+    if let place = try bind(file, as: source, isRecursive: true, propagation: UInt(MS_PRIVATE)) {
       resolved[place] = file.path
       return place
     }
@@ -230,7 +230,7 @@ final class PinnedMounts {
     guard let file = OpenedFile(onHost: source), let found = file.resolvedPath,
       expected.contains(where: { $0.utf8.elementsEqual(found.utf8) })
     else { throw TaskFailure(.driver, "cannot mount \(source): it has just been moved or replaced", isFinal: false) }
-    let propagation = followsHost ? MS_SLAVE : MS_PRIVATE
+    let propagation = UInt(followsHost ? MS_SLAVE : MS_PRIVATE)
     guard let place = try bind(file, as: source, isRecursive: false, propagation: propagation) else {
       throw .notAllowedByOperator(
         "this agent may not mount, so it cannot keep the file systems in \(source) read-only", key: "volumes")
@@ -239,13 +239,13 @@ final class PinnedMounts {
   }
 
   /// Mounts an open file where no task can reach it, and returns the mount point; nil if the agent may not mount.
-  private func bind(_ file: OpenedFile, as source: String, isRecursive: Bool, propagation: Int) throws(TaskFailure)
+  private func bind(_ file: OpenedFile, as source: String, isRecursive: Bool, propagation: UInt) throws(TaskFailure)
     -> String?
   {
     let place = makeMountPoint(isDirectory: file.kind == S_IFDIR)
     guard
       file.withDescriptorPath({ unsafe mount($0, place, nil, UInt(MS_BIND | (isRecursive ? MS_REC : 0)), nil) }) == 0,
-      unsafe mount(nil, place, nil, UInt(propagation | MS_REC), nil) == 0
+      unsafe mount(nil, place, nil, propagation | UInt(MS_REC), nil) == 0
     else {
       if Self.isNotPermitted { return nil }
       throw TaskDirectory.failure("mount \(source)")

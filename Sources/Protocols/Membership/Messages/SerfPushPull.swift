@@ -78,6 +78,7 @@ public struct SerfPushPull: ~Escapable {
     }
   }
 
+  @_lifetime(reader: copy reader)
   private func readSlot(
     _ reader: inout MessagePackReader, _ body: (UInt64, RawSpan, RawSpan) -> Void
   ) throws(WireError) {

@@ -55,6 +55,7 @@ struct RaftHeaderFields {
   private var cluster: String?
 
   /// True if the key belonged to the header and its value was consumed.
+  @_lifetime(reader: copy reader)
   mutating func decode(_ key: RawSpan, _ reader: inout MessagePackReader) throws(WireError) -> Bool {
     switch key {
     case "ProtocolVersion": protocolVersion = try reader.readInt64()

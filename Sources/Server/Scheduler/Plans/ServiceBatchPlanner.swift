@@ -31,7 +31,7 @@ struct ServiceBatchPlanner<Snapshot: SchedulerSnapshot> {
     let isFrozen = preparation != nil
     var order = ReleaseOrder(classifier, isFirstPass: isFirst && !isStopped)
     let (ordered, cyclic) = classifier.order.sorted(groups)
-    let reconcilers = allGroups(ordered + cyclic).map { group in
+    let reconcilers = allGroups(ordered + cyclic).map { (group: JobGroup) -> GroupReconciler in
       var own = byGroup[group.name] ?? []
       let awaitsFormerRun = !isStopped && own.contains(where: order.isFinishing)
       if awaitsFormerRun { own.removeAll(where: order.isFinishing) }

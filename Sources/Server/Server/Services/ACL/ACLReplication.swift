@@ -127,7 +127,8 @@ struct ACLReplication {
     guard let position, core.region.isEstablished else { return }
     switch answer {
     case .reply(let reply):
-      do { try handleReply(position, syncs[position].table.objects, reply.bytes, &core, &effects) } catch {
+      let objects = syncs[position].table.objects
+      do { try handleReply(position, objects, reply.bytes, &core, &effects) } catch {
         failed(position, RequestError(error).text, core, &effects)
       }
     case .refused(let text):
