@@ -127,7 +127,7 @@ extension AgentMachine {
     client?.handleServerHints(addresses, at: now.instant)
   }
 
-  /// The I/O layer has found that the host's name or addresses have changed.
+  /// The I/O layer has found that the host's name, addresses or devices have changed.
   public mutating func setHost(_ node: NodeDescription, at now: Moment) {
     self.now = now
     client?.setHost(node, at: now.instant, effects: &effects)
@@ -137,13 +137,6 @@ extension AgentMachine {
   public mutating func setDrivers(_ drivers: [NodeDriver], at now: Moment) {
     self.now = now
     client?.setDrivers(drivers, at: now.instant, effects: &effects)
-  }
-
-  /// Reports a new fingerprint of the host's devices.
-  public mutating func setDevices(_ devices: [NodeResources.Devices], at now: Moment) {
-    guard var node = client?.configuration.node else { return }
-    node.devices = devices
-    setHost(node, at: now)
   }
 
   /// The answer to `.newIdentityNeeded`.

@@ -88,7 +88,11 @@ extension AgentShell {
       syncServicesWithConsul()
       try connectVault()
       runner.watchFailures { [unowned self] text in agent.effects.log.log(.warn, "client", text) }
-      runner.devices.begin { [unowned self] in agent.setDevices($0, at: loop.moment) }
+      runner.devices.begin { [unowned self] devices in
+        guard var node = agent.client?.configuration.node else { return }
+        node.devices = devices
+        agent.setHost(node, at: loop.moment)
+      }
       runner.watchDrivers { [unowned self] in agent.setDrivers($0, at: loop.moment) }
     } catch {
       throw StartFailure(sentence: error.text)

@@ -156,8 +156,8 @@ struct DriverOption: Sendable {
     plugin("usb.mount_dev_nodes", nil),
   ]
 
-  /// The name of a `plugin` block in this table. Nomad names a plugin after its file, so that of a device plugin varies:
-  /// `nvidia-gpu`, or `nomad-usb-device-plugin-linux-amd64`.
+  /// The name of a `plugin` block in this table. Nomad names a plugin after its file, so that of a device plugin
+  /// varies: `nvidia-gpu`, or `nomad-usb-device-plugin-linux-amd64`.
   static func pluginName(for label: String) -> String {
     let words = label.split { $0 == "-" || $0 == "_" }
     // Plugins such as `nvidia-vgpu` share a card among tasks, and have other keys.
