@@ -6,9 +6,11 @@ import Workload
 extension AllocationTable {
   /// The allocation that must end before `machine` starts. It has begun, so it does not wait in turn.
   func deviceHolder(before machine: AllocationMachine) -> AllocationID? {
-    let wanted = machine.deviceIDs
+    let wanted = machine.allocation.deviceIDs
     guard !wanted.isEmpty, !machine.mustStop, !machine.hasEnded, !machine.holdsResources else { return nil }
-    return machines.values.filter { $0.holdsResources && $0.deviceIDs.contains(where: wanted.contains) }.map(\.id).min()
+    return machines.values.filter { $0.holdsResources && $0.allocation.deviceIDs.contains(where: wanted.contains) }.map(
+      \.id
+    ).min()
   }
 
   /// Says in an event why the tasks do not start.
@@ -19,6 +21,6 @@ extension AllocationTable {
   }
 }
 
-extension AllocationMachine {
-  fileprivate var deviceIDs: [String] { allocation.claim.devices.flatMap(\.ids) }
+extension Allocation {
+  fileprivate var deviceIDs: [String] { claim.devices.flatMap(\.ids) }
 }
