@@ -88,7 +88,7 @@ import Workload
   }
 
   @Test mutating func `a crash after which the task runs again is not also a problem`() {
-    scene.allocation(.running, [.started(9), .exited(8, 2), .restarting(8), .started(3)])
+    scene.allocation(.running, restarts: 1, [.started(9), .exited(8, 2), .restarting(8), .started(1)])
     let problems = scene.healthReport.diagnostics
     var tracker = ProblemTracker()
     _ = tracker.observe(problems, at: Scene.ago(5))

@@ -8,9 +8,8 @@ extension AllocationTable {
   func deviceHolder(before machine: AllocationMachine) -> AllocationID? {
     let wanted = machine.allocation.deviceIDs
     guard !wanted.isEmpty, !machine.mustStop, !machine.hasEnded, !machine.holdsResources else { return nil }
-    return machines.values.filter { $0.holdsResources && $0.allocation.deviceIDs.contains(where: wanted.contains) }.map(
-      \.id
-    ).min()
+    let all = machines.values.filter { $0.holdsResources && $0.allocation.deviceIDs.contains(where: wanted.contains) }
+    return all.map(\.id).min()
   }
 
   /// Says in an event why the tasks do not start.
