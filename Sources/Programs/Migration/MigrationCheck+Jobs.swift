@@ -213,8 +213,8 @@ extension MigrationCheck {
       let caution =
         wider.isEmpty
         ? ""
-        : "The settings that were read deny this under Nomad too (\(Set(wider).sorted().joined(separator: ", "))); "
-          + "grant it only if these jobs should run.\n"
+        : "This must be granted under Nomad too (\(Set(wider).sorted().joined(separator: ", "))), so your clients may "
+          + "have it in a file that was not read.\nOtherwise, grant it only if these jobs should run.\n"
       for need in needs { report.add(.needsLine, need.subject, caution + instruction + ", for:", lines: lines) }
     }
   }

@@ -19,6 +19,8 @@ extension MigrationCheck {
 
   /// Adds the file to `settingsFiles` if it configures an agent of Nomad.
   mutating func readSettings(_ file: RepositoryFile) {
+    // Packer's files build the hosts, and are often named after Nomad.
+    guard !file.name.contains(".pkr") else { return }
     let outlines = TemplateOutline.all(of: file, placeholders)
     let nearPath = (file.folders.suffix(2) + [file.name]).joined(separator: "/")
     let owner = Self.product.all(in: nearPath).last?[0].lowercased()

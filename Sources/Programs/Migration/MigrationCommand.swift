@@ -45,7 +45,8 @@ public func runMigrationCheck(arguments: ArraySlice<String>) -> Int32 {
     guard !check.report.entries.isEmpty else {
       throw FlagError.misuse("found no agent configuration and no job in \(flags.arguments.joined(separator: ", "))")
     }
-    try printResult(check.placeholders.restoring(check.report.text))
+    let unseen = "Files do not show the hosts' processors. On Arm, nomadd has run only under emulation.\n\n"
+    try printResult((addresses.isEmpty ? unseen : "") + check.placeholders.restoring(check.report.text))
     return check.report.exitStatus
   } catch let error as ClientError {
     let remedy =

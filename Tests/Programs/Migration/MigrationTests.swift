@@ -38,6 +38,7 @@ import Testing
     let result = check([
       "a.hcl": job(), "policy.hcl": "namespace \"a\" {\npolicy = \"read\"\n}", "README.md": job(driver: "qemu"),
       "other/consul.hcl": "server = true\ndata_dir = \"x\"\nacl {\nenabled = true\ndefault_policy = \"deny\"\n}",
+      "other/nomad-client.pkr.hcl": "build {\nsources = [source.qemu.nomad]\n}",
       "other/consul-template.hcl": "consul {\nssl { enabled = true }\n}",
       "other/vault.hcl": "ui = true\nstorage \"raft\" {}\ntelemetry {}", "other/p.hcl": "node \"\" { policy = \"x\" }",
     ])
