@@ -2,9 +2,8 @@
 # repository these settings, which docs/guide/remote.md shows how to get:
 #
 #   secret    NOMAD_INVITATION  from: nomad acl invite -policy deployer -url ssh://ci@HOST github
-#   secret    SSH_KEY           a private key with which that user logs in to HOST
+#   secret    SSH_KEY           a private key with which the user ci logs in to HOST, and downloads the nomad command
 #   variable  SSH_KNOWN_HOSTS   HOST's name and public key, as a line of known_hosts
-#   variable  NOMADD_SOURCE     the URL of a release of nomadd
 name: Deploy
 
 on:
@@ -27,12 +26,6 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
-      - name: Install the nomad command
-        env:
-          NOMADD_SOURCE: ${{ vars.NOMADD_SOURCE }}
-        run: |
-          curl --fail --silent --show-error --location "${NOMADD_SOURCE:?set this variable}/install.sh" | sh -s cli
-          echo "$HOME/.local/bin" >>"$GITHUB_PATH"
       - name: Deploy
         env:
           NOMAD_INVITATION: ${{ secrets.NOMAD_INVITATION }}
@@ -45,4 +38,6 @@ jobs:
           eval "$(ssh-agent -s)"
           trap 'kill "$SSH_AGENT_PID"' EXIT
           printenv SSH_KEY | ssh-add -q -
-          nomad deploy
+          ssh "ci@${SSH_KNOWN_HOSTS%% *}" download >"$RUNNER_TEMP/nomad"
+          chmod +x "$RUNNER_TEMP/nomad"
+          "$RUNNER_TEMP/nomad" deploy

@@ -169,26 +169,34 @@ def git_and_ssh_alone_deploy(site):
 
 
 @STEPS.add
-def the_workflow_installs_the_command_and_deploys(site):
+def the_workflow_fetches_the_command_and_deploys(site):
     workflow, account = reading.section("remote.md", "Deploy from GitHub Actions")
     expect_in((sandbox.ROOT / "deploy/github-actions.yml").read_text(), workflow.text)
     output = account.run(site.server, {"host1.example.com": site.server.address}, then="usermod -p '*' ci")
+    settings = {
+        "secrets.NOMAD_INVITATION": re.search(r"ni1\.\S{20,}", output)[0],
+        "secrets.SSH_KEY": (site.server.root / "ci-key").read_text().strip(),
+        "vars.SSH_KNOWN_HOSTS": site.known_host}
+    commit(site.runner, "pipeline")
+    site.runner.run("rm /run/bin/nomad /run/bin/nomadd")
+    head, script = workflow.text.split("run: |\n")
+    variables = " ".join(f"{name}='{settings[key]}'" for name, key in re.findall(r"(\w+): \${{ (\S+) }}", head))
+    (site.runner.root / "step").write_text(textwrap.dedent(script))
+    site.runner.run(f"cd app; {variables} RUNNER_TEMP=$HOME bash -eo pipefail ~/step")
+    expect(site.server.running("pipeline"), 1)
+
+    site.runner.run("(umask 077 && cat >key)", answer=settings["secrets.SSH_KEY"] + "\n")
+    expect_in(site.runner.run(f"ssh -i key ci@{site.server.address} 'touch ran' </dev/null"), "nomad-ssh-relay")
+    site.server.run("test ! -e ~ci/ran")
+
+
+@STEPS.add
+def a_release_installs_the_command_alone(site):
     release = f"{sandbox.HOME}/release"
     sandbox.shell(f"""cd {sandbox.HOME} && mkdir new/licenses && touch new/libraries.txt
         QUICK=1 {sandbox.ROOT}/scripts/pack.sh new release cli && {sandbox.ROOT}/scripts/release-keys.sh keys 2>&1
         {sandbox.ROOT}/scripts/sign.sh keys release file://{release} 2>&1""")
-    settings = {
-        "secrets.NOMAD_INVITATION": re.search(r"ni1\.\S{20,}", output)[0],
-        "secrets.SSH_KEY": (site.server.root / "ci-key").read_text().strip(),
-        "vars.SSH_KNOWN_HOSTS": site.known_host, "vars.NOMADD_SOURCE": f"file://{release}"}
-    commit(site.runner, "pipeline")
-    site.runner.run("rm /run/bin/nomad /run/bin/nomadd && touch path")
-    for step in workflow.text.split("- name: ")[1:]:
-        head, script = step.split("run: |\n")
-        variables = " ".join(f"{name}='{settings[key]}'" for name, key in re.findall(r"(\w+): \${{ (\S+) }}", head))
-        (site.runner.root / "step").write_text(textwrap.dedent(script))
-        site.runner.run(f"cd app; {variables} GITHUB_PATH=~/path PATH=$PATH:$(cat ~/path) bash -eo pipefail ~/step")
-    expect(site.server.running("pipeline"), 1)
+    site.runner.run(f"rm -f /run/bin/nomad /run/bin/nomadd; sh {release}/install.sh cli && .local/bin/nomad version")
 
 
 @marks.root
