@@ -72,7 +72,8 @@ def test_database(options):
     sandbox.shell(f"ip link add switch up type bridge && ip address add {sandbox.ADDRESS}/24 dev switch")
     engine = Engine()
     engine.add_image("busybox:1.37")
-    pathlib.Path(sandbox.HOME, "image/bin/psql").symlink_to("/pg/bin/psql")
+    for program in ("psql", "pg_dump"):
+        pathlib.Path(sandbox.HOME, "image/bin", program).symlink_to(f"/pg/bin/{program}")
     make_images(engine, options.postgres)
     server = SecureServer(options.nomadd, "one", sandbox.ADDRESS, CLIENT).start()
     wait("the node", lambda: server.ask("nodes")[0]["Drivers"]["docker"]["Healthy"])
@@ -112,7 +113,7 @@ def test_database(options):
     expect({each["ID"] for each in running(server, "web")}, instances)
     passed("The data outlives the database's allocation, and the application recovers by itself")
 
-    importing, dump = block("database.md", "$ nomad job exec"), pathlib.Path(sandbox.HOME, "dump.sql")
+    importing, dump = block("database.md", "$ nomad job exec db psql"), pathlib.Path(sandbox.HOME, "dump.sql")
     dump.write_text("create table customers (name text);\ncopy customers from stdin;\nAda\nBob\n\\.\nnonsense;\n")
     shell(importing.steps()[0][1], status=3)
     dump.write_text(dump.read_text().replace("nonsense;", ""))
@@ -120,9 +121,18 @@ def test_database(options):
     expect(sandbox.shell(f"{psql} -Atc 'select name from customers'"), "Ada\nBob\n")
     passed("A dump is imported wholly or not at all")
 
+    dump.unlink()
+    block("database.md", "$ nomad job exec db pg_dump").follow(shell)
+    sandbox.shell(f"{psql} -c 'delete from customers'")
+    shell(importing.steps()[0][1])
+    expect(sandbox.shell(f"{psql} -Atc 'select name from customers'"), "Ada\nBob\n")
+    passed("An exported dump brings deleted rows back")
+
     block("volumes.md", "$ nomad deploy").follow(shell)
     shell("mkdir old-uploads; head -c 1000000 /dev/urandom >old-uploads/cat.jpg")
     block("volumes.md", "$ tar").follow(shell)
     volume = next(each["ID"] for each in server.ask("volumes?type=host") if each["Name"] == "uploads")
     shell(f"diff -r old-uploads {server.ask(f'volume/host/{volume}')['HostPath']}")
-    passed("Files are imported into the volume that `nomad deploy` has made")
+    block("volumes.md", "$ nomad job exec files tar").follow(shell)
+    shell("mkdir exported; tar -xC exported -f uploads.tar; diff -r old-uploads exported")
+    passed("Files are imported into the volume that `nomad deploy` has made, and exported again")
