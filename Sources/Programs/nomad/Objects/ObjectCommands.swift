@@ -122,7 +122,8 @@ enum ObjectCommands {
     guard let client = call.client() else { return 1 }
     var name = call.arguments[0]
     var namespace = RequestBody<NamespaceField>()
-    let isFile = call.flags.bool(.json) || name == "-" || call.system.exists(name)
+    // A folder is often named like its namespace. Nomad 1.11.3 takes that argument as a name too.
+    let isFile = call.flags.bool(.json) || name == "-" || (call.system.exists(name) && !call.system.exists(name + "/."))
     if isFile {
       guard !call.flags.isGiven(.quota) else { return call.fail("-quota does not apply to a file; set quota in it") }
       do throws(SpecificationFile.Failure) {
