@@ -18,7 +18,7 @@ from network.private.stable import UDP
 
 PATIENCE = 180
 VISITOR, STRANGER, PROXY = "203.0.113.7", "203.0.113.8", "192.0.2.1"
-NAMES = "example.com example.org www.example.com blog.example.com staging.example.com"
+NAMES = "acme.example.com example.com example.org www.example.com blog.example.com staging.example.com"
 # Answers one connection. After an upgrade to a WebSocket, it sends back whatever it gets.
 ANSWER = r"""#!/bin/sh
 read -r method path _
@@ -63,7 +63,8 @@ BLOCKS = {name: pages.block(f"{page}.md", start) for page, starts in {
         maintenance="name: maintenance", closing="$ nomad deploy maintenance", opening="$ nomad job remove",
         job='job "shop"', job_deploy="$ nomad deploy shop.nomad.hcl"),
     "network": dict(game="services:", published="$ nomad deploy", port='port "game"'),
-    "separation": dict(allow="services:", calls="$ nomad job exec", closed='job "shop"'),
+    "separation": dict(allow="services:", calls="$ nomad job exec", closed='job "shop"',
+                       customer="nomad namespace apply", ada="$ export NOMAD_NAMESPACE"),
     "recipes": dict(reports='job "reports"', forced="$ nomad job run reports", crontab="30 6",
                     registry="docker --config", worker="services:"),
 }.items() for name, start in starts.items()}
@@ -133,8 +134,10 @@ class Site:
     def init(self, name, values=None):
         """Runs a block with `nomad ingress init`, to which it adds the former options, as the page says."""
         lines = text(name, values)
-        print(self.host.run(lines.replace("ingress init", f"ingress init {self.options}")))
+        output = self.host.run(lines.replace("ingress init", f"ingress init {self.options}"))
+        print(output)
         self.options += re.search(r"ingress init .*? -domain example\.com(.*)", lines)[1]
+        return output
 
     def play(self, name, folder=".", values=None):
         """Runs a transcript. Commands that only look are repeated until they print what the page shows."""
@@ -265,6 +268,17 @@ def only_admitted_jobs_connect(site):
     site.host.ask("nomad job exec blog wget -qO- http://store:8000")
     for name in ("api", "store"):
         expect_in(site.host.run(f"nomad job exec staging wget -qO- http://{name}:8000", 1), "refused")
+
+
+@THEN.add
+def a_customer_deploys_into_her_namespace_only(site):
+    # The folder is there first, so that `namespace apply` must not take its name for a file.
+    site.write({"acme/compose.yaml": text("shop"), "acme/Dockerfile": "FROM app:1\n"})
+    setting = "cd acme; export NOMAD_INVITATION=" + re.search(r"ni1\.\S{20,}", site.init("customer"))[0]
+    (_, export, _), *steps = pages.Block("", 0, text("ada")).steps()
+    for (_, command, shown), status in zip(steps, (0, 1), strict=True):
+        expect_shown(site.host.run(f"{setting}; {export}; {command}", status), shown)
+    site.sees("https://acme.example.com", "Hello from web")
 
 
 @THEN.add
