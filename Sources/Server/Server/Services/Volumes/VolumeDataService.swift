@@ -216,6 +216,8 @@ struct VolumeDataService: Service {
     return true
   }
 
+  // This is rare, and copies the core. Inlined, it would look like a copy in every turn to the gate `copies`.
+  @inline(never)
   private mutating func start(_ entry: inout VolumeQueue.Entry, _ core: inout ServerCore, _ effects: inout Effects) {
     do {
       let catalog = BackupCatalog(core.replica.state)
