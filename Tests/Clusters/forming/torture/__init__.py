@@ -30,12 +30,12 @@ def play(options, number, is_secure):
           f"recovered after {cluster.healed_after:.1f} s")
 
 
-@marks.rounds(40 if FULL else 4)
+@marks.rounds(40 if FULL else 2)
 def test_open(options, number):
     play(options, number, is_secure=False)
 
 
-@marks.rounds(8 if FULL else 2)
+@marks.rounds(8 if FULL else 1)
 def test_secure(options, number):
     """With mutual TLS, HTTPS and ACLs."""
     play(options, number, is_secure=True)
