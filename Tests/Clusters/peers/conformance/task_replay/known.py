@@ -51,6 +51,8 @@ KNOWN = {
          "on purpose: a broken connection to the engine does not stop a task"),
         ("engine-away-3s engine-away-3s-containers-end engine-away-health name-taken-by-running", "may be missing",
          "on purpose: an event warns of lost output when the wait for a container has failed"),
+        ("engine-away-3s-containers-end", r"event \+Restarting: The container engine has stopped",
+         "on purpose: a task that ends with its engine starts again, and loses no attempt"),
         ("info-error", ENDING, "on purpose: a start does not ask for /info"),
         ("log-reader-gone", "logs -", "on purpose: no line is logged twice"),
         ("mode-none mode-none-no-docker", ENDING, "on purpose: the group runs, where Nomad fails"),
