@@ -42,7 +42,7 @@ else
   suites=$("${program[@]}" --list-tests | cut -d . -f 1 | sort | uniq -c | sort -rn | awk '{ print $2 }')
 fi
 for suite in $suites; do
-  [ "$suite" != "${NOMADD_WITHOUT:-}Tests" ] || continue
+  [[ $kind = quick || " ${NOMADD_WITHOUT:-} " != *" ${suite%Tests} "* ]] || continue
   # Tests often wait, so there are more processes than cores.
   while (($(jobs -rp | wc -l) >= $(nproc) + 2)); do wait -n; done
   run_suite "$suite" &

@@ -398,8 +398,7 @@ def add_route():
         ip address add 10.0.0.1/24 dev out && ip route add default via 10.0.0.2""")
 
 
-@marks.each("subject", [Accidents, AllOfThree], [
-    (marks.lasts(3), [Single]), ([marks.lasts(3), marks.nightly], [Client])])
+@marks.each("subject", [Accidents, AllOfThree], [([marks.lasts(3), marks.nightly], [Single, Client])])
 def test_damage(options, subject):
     add_route()
     subject(options).run()

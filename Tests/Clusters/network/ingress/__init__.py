@@ -17,6 +17,7 @@ def play(options, *chosen):
             expect(site.pebble.orders, orders)
 
 
+@marks.nightly
 @marks.lasts(7)
 def test_faults(package, options):
     """A renewal, a server outage and the loss of the issuer's host cost no request and no second order."""

@@ -189,6 +189,7 @@ def init_says_that_tasks_do_not_get_out_without_ipv4(site):
     expect(note in site.printed, False)
 
 
+@marks.nightly
 @marks.docker
 @marks.lasts(2)
 def test_repairs(package):
