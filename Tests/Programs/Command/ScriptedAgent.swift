@@ -15,6 +15,8 @@ final class ScriptedAgent {
   var refusesFilters = false
   /// What a WebSocket sends before it is closed.
   var messages: [String] = []
+  /// What the command finds in its environment, and passes on to the programs that it starts.
+  var variables = ["NOMAD_CLI_SHOW_HINTS": "0"]
   /// The path and query of the last WebSocket.
   private(set) var upgraded = ""
   /// The requests that change something, with their bodies.
@@ -36,7 +38,9 @@ final class ScriptedAgent {
       for message in messages where handle(.message(Array(message.utf8))) == nil { return }
       _ = handle(.closed(reason: ""))
     }
-    let variables = ["NOMAD_CLI_SHOW_HINTS": "0"]
+    let variables = variables
+    system.environment = { variables }
+    system.start = { words throws(SystemError) in try ChildProgram(words, environment: variables) }
     writes = []
     let code = Dispatcher(
       commands: Dispatcher.allCommands, console: console, environment: { variables[$0] },

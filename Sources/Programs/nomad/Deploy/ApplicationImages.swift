@@ -20,18 +20,22 @@ struct ImageBuild {
     }
     call.console.print("==> Building \(image)")
     for (key, value) in environment { unsafe setenv(key, value, 1) }
-    let words = [engine.program, "build"] + (call.flags.bool(.pull) ? ["--pull"] : [])
-    // A quiet build prints the image's ID, or all of its output if it fails.
+    // A deploy from another checkout may move the image's tag meanwhile. And what a build prints depends on the engine
+    // and its image store, and need not name an image. So the build also gets a tag that nobody else uses.
+    let tag = "nomadd-build:" + randomBytes(8).hexadecimal
+    let words = [engine.program, "build", "-t", tag] + (call.flags.bool(.pull) ? ["--pull"] : [])
+    // A quiet build prints all of its output if it fails.
     let start = call.flags.bool(.verbose) ? ["sh", "-c", "exec \"$@\" >&2", "sh"] + words : words + ["--quiet"]
-    let build = try call.capture(start + arguments.dropFirst())
+    let isBuilt = try call.capture(start + arguments.dropFirst()).code == 0
+    defer { if isBuilt { engine.remove(tag: tag) } }
     try ChildProgram.requireNoInterruption()
-    guard build.code == 0 else { throw ClientError(text: "the build of \(image) has failed, so nothing was released") }
-    let id = try build.lines.last.map { String($0.trimmingPrefix("sha256:")) }
-    let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }
-    if let id, latest?.blobs.first?.digest == id { return id }
-    // A deploy from another checkout may have moved the tag since. Not every engine finds an image by what it prints.
-    let isKnown = try id.map { try call.capture([engine.program, "image", "inspect", $0], isQuiet: true).code } == 0
-    return try ImageCommands.send(engine.save(isKnown ? id ?? image : image), as: name, known: known, client, call)
+    guard isBuilt else { throw ClientError(text: "the build of \(image) has failed, so nothing was released") }
+    let latest = known.first { $0.name == name && $0.isCurrent && $0.copies != 0 }?.blobs.first?.digest
+    // Where the ID is the digest, as in Docker's classic store, an unchanged image need not be saved.
+    if let latest, try engine.id(of: tag) == latest { return latest }
+    let saved = try SavedImage(engine.save(tag), name: name, known: known)
+    if let latest, saved.image.reference.digest == latest { return latest }
+    return try ImageCommands.send(saved, client, call)
   }
 }
 

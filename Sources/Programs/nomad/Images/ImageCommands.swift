@@ -45,25 +45,21 @@ enum ImageCommands {
 
   private static func push(_ name: String, _ client: APIClient, _ call: Invocation) throws {
     let known = try images(client)
-    let digest = try send(archive(of: name, call), as: name, known: known, client, call)
+    let digest = try send(SavedImage(archive(of: name, call), name: name, known: known), client, call)
     let isSame = known.contains { $0.name == name && $0.isCurrent && $0.blobs.first?.digest == digest }
     call.console.print(isSame ? "    It is the same build as before." : "    'nomad job run' releases it.")
   }
 
-  /// Pushes an archive of `docker save`, and returns the image's digest. `known` has the namespace's images.
-  static func send(_ archive: Spool, as name: String, known: [ImageView], _ client: APIClient, _ call: Invocation)
-    throws -> String
-  {
-    let sizes = Dictionary(known.filter(\.isPushed).flatMap(\.blobs)) { first, _ in first }
+  /// Returns the image's digest.
+  static func send(_ saved: SavedImage, _ client: APIClient, _ call: Invocation) throws -> String {
     var client = client
     client.timeouts.read = 300
-    var push = ImagePush(
-      saved: try SavedImage(archive, name: name, sizes: sizes), client: client, call: call)
+    var push = ImagePush(saved: saved, client: client, call: call)
     let outcome = try push.run()
     let digest = push.saved.image.reference.digest
     let nodes = outcome.holders.count == 1 ? "1 node" : "\(outcome.holders.count) nodes"
-    call.console.print(
-      "==> Pushed \(name) (\(digest.prefix(12))) to \(nodes); sent \(binarySize(UInt64(push.sentBytes))).")
+    let sent = binarySize(UInt64(push.sentBytes))
+    call.console.print("==> Pushed \(saved.image.name) (\(digest.prefix(12))) to \(nodes); sent \(sent).")
     if outcome.holders.count == 1, !outcome.failure.isEmpty {
       call.console.error("Warning: there is no second copy yet: \(outcome.failure.withoutControls())")
     }

@@ -33,6 +33,18 @@ struct LocalEngine {
     return names.filter(found.contains)
   }
 
+  /// The image's ID without `sha256:`; nil if the engine does not tell it.
+  func id(of name: String) throws -> String? {
+    let run = try call.capture([program, "image", "inspect", "--format", "{{.Id}}", name], isQuiet: true)
+    return try run.lines.last.map { String($0.trimmingPrefix("sha256:")) }
+  }
+
+  /// The image stays if it has another tag.
+  func remove(tag: String) {
+    guard (try? call.capture([program, "rmi", tag], isQuiet: true).code) != 0 else { return }
+    call.console.error("Warning: '\(program) rmi \(tag)' has failed, so that tag stays.")
+  }
+
   func save(_ name: String) throws -> Spool {
     let run = try call.capture([program, "save", name])
     guard run.code == 0 else {

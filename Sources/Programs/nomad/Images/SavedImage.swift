@@ -12,6 +12,11 @@ struct SavedImage {
 
   private static let damaged = ClientError(text: "the archive is damaged or incomplete; save the image again")
 
+  /// `known` has the namespace's images.
+  init(_ archive: Spool, name: String, known: [ImageView]) throws {
+    try self.init(archive, name: name, sizes: Dictionary(known.filter(\.isPushed).flatMap(\.blobs)) { one, _ in one })
+  }
+
   /// `sizes` has those of the layers that the cluster knows, by digest, which spares decompressing them.
   init(_ archive: Spool, name: String, sizes: [String: Int]) throws {
     let files = try Self.files(in: archive)
