@@ -17,6 +17,11 @@ public struct ComposeHost {
   public var entry: (String) -> Entry
   /// Nil if the file cannot be read.
   public var read: (String) -> [UInt8]?
+  /// The text that the cluster remembers of a file that this machine lacks; nil if there is none.
+  ///
+  /// Anybody who may deploy in the namespace can have written it, so it gives only values: it stands in for a file of
+  /// variables or a secret, reads no variable of `environment`, and chooses no file, service or variable.
+  public var remembered: (String) -> String? = { _ in nil }
   /// The namespace that the user works in, if one is set. A token limited to it mounts only `NAMESPACE--*`.
   public var namespace = ""
   /// Why the ingress would refuse a Traefik tag; nil if it would not.
@@ -38,6 +43,9 @@ public struct ComposeHost {
     return String(validating: bytes, as: UTF8.self)
   }
 
+  /// The remembered text, if nothing is at the path.
+  func substitute(for path: String) -> String? { entry(path) == .missing ? remembered(path) : nil }
+
   func absolute(_ path: String, from base: String) -> String {
     if path.hasPrefix("~") { return (environment["HOME", default: "/"] + "/" + path.dropFirst()).normalizedPath }
     return (path.hasPrefix("/") ? path : base + "/" + path).normalizedPath
@@ -58,6 +66,12 @@ public struct ComposeError: Error, Equatable, CustomStringConvertible {
   public let description: String
 
   init(_ text: String, at place: ComposePlace?) { description = place.map { "\($0): \(text)" } ?? text }
+
+  init(remembered variable: String, chooses what: String, at place: ComposePlace) {
+    self.init(
+      "\(variable) is only remembered from the last release, so it may not choose \(what). Set it in your shell.",
+      at: place)
+  }
 }
 
 /// A Compose application as a job, with what must exist before it runs. The same files give the same result in every

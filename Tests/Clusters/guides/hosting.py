@@ -191,7 +191,9 @@ def a_staging_site_has_a_password(site):
     site.write({"staging/compose.yaml": text("shop"), "staging/staging.yaml": text("login")})
     site.play("staging", "staging")
     site.sees("-u alice:wrong https://staging.example.com", "401")
-    expect_in(site.host.run("cd staging && nomad deploy -name staging -dry-run"), "nothing has changed")
+    again = "cd staging && nomad deploy -name staging -dry-run"
+    expect_in(site.host.run(again, 1), "compose.yaml, staging.yaml; name the files")
+    expect_in(site.host.run(f"{again} compose.yaml staging.yaml"), "nothing has changed")
 
 
 @FIRST.add

@@ -51,7 +51,7 @@ struct ComposeLoader {
     let paths = given.flatMap { files(at: host.absolute($0, from: host.directory)) }
     let first = paths[0]
     let base = first.parentFolder
-    variables.values["COMPOSE_PROJECT_NAME"] = name
+    variables.define("COMPOSE_PROJECT_NAME", as: name)
     let root = try load(paths, base: base, for: nil, depth: 0)
     if paths.count == 1, let path = override(of: first).map(host.relative) {
       notes.add("This file was not read. To merge it, name it too.", at: ComposePlace(file: path, base: base))
@@ -64,6 +64,10 @@ struct ComposeLoader {
       {
         notes.add("\(name) is left out. To convert it, set COMPOSE_PROFILES=\(profile).", at: profiles.place)
         continue
+      }
+      for profile in service["profiles"]?.elements ?? [] {
+        let chooser = variables.fromMemory.contains("COMPOSE_PROFILES") ? "COMPOSE_PROFILES" : profile.rememberedSource
+        if let chooser { throw ComposeError(remembered: chooser, chooses: "the service \(name)", at: profile.place) }
       }
       try completeEnvironment(of: service)
       services.append((name, service))
@@ -94,7 +98,9 @@ struct ComposeLoader {
   }
 
   private func path(_ value: ComposeValue) throws -> String {
-    host.absolute(try value.string(), from: value.place.base)
+    let path = host.absolute(try value.string(), from: value.place.base)
+    if host.entry(path) != .missing { try value.requireLocalChoice(of: "a file") }
+    return path
   }
 
   /// One file, with its variables replaced and its short forms widened so that they merge.
@@ -103,10 +109,10 @@ struct ComposeLoader {
     try variables.expand(root, &notes)
     for (_, service) in root.peek("services")?.members ?? [] {
       if let build = service.peek("build"), build.text != nil {
-        build.content = .map([("context", ComposeValue(build.content, at: build.place))])
+        build.content = .map([("context", build.derived(build.content))])
       }
       if let files = service.peek("env_file"), files.text != nil {
-        files.content = .list([ComposeValue(files.content, at: files.place)])
+        files.content = .list([files.derived(files.content)])
       }
       for key in ["environment", "labels", "sysctls", "depends_on", "networks"] { try service.peek(key)?.turnIntoMap() }
       try service.peek("build")?.peek("args")?.turnIntoMap()
@@ -146,6 +152,7 @@ struct ComposeLoader {
     var source = root
     if let file = try link["file"].map(path) { source = try document(file, base: file.parentFolder, for: link) }
     let name = try (link["service"] ?? link).string()
+    try (link["service"] ?? link).requireLocalChoice(of: "a service")
     guard let parent = source.peek("services")?.peek(name) else {
       throw ComposeError("There is no service \(name) to extend.", at: link.place)
     }
@@ -157,13 +164,16 @@ struct ComposeLoader {
 
   private mutating func readVariables(_ path: String, for user: ComposeValue?) throws -> [ComposeValue.Member] {
     let file = ComposePlace(file: host.relative(path), base: path.parentFolder)
-    let content = try text(path, for: user)
-    return try variables.read(content, in: file, isRaw: user?["format"]?.text == "raw", &notes)
+    let substitute = host.substitute(for: path)
+    let content = try substitute ?? text(path, for: user)
+    let isRaw = user?["format"]?.text == "raw"
+    return try variables.read(content, in: file, isRaw: isRaw, isRemembered: substitute != nil, &notes)
   }
 
   /// Variables that are already set stay.
   private mutating func addVariables(from path: String) throws {
-    guard case .file = host.entry(path) else { return }
+    let isFile = if case .file = host.entry(path) { true } else { false }
+    guard isFile || host.substitute(for: path) != nil else { return }
     for (name, value) in try readVariables(path, for: nil).reversed() where variables.values[name] == nil {
       variables.values[name] = value.text
     }
@@ -174,7 +184,7 @@ struct ComposeLoader {
     let outer = variables.values
     for entry in service["env_file"]?.elements ?? [] {
       let file = try path(entry["path"] ?? entry)
-      if entry["required"]?.isTrue == false, host.entry(file) == .missing { continue }
+      if entry["required"]?.isTrue == false, host.entry(file) == .missing, host.remembered(file) == nil { continue }
       for (name, value) in try readVariables(file, for: entry) {
         all.set(name, value)
         variables.values[name] = outer[name] ?? value.text

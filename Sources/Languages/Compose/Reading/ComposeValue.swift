@@ -18,12 +18,26 @@ final class ComposeValue {
   var tag = ""
   /// The variables that went into its text, or into the texts of its list, in their order.
   var sources: [(name: String, value: String)]
+  /// A variable that went into its text, and whose value is from `ComposeHost.remembered`.
+  var rememberedSource: String?
   private var isUsed = false
 
   init(_ content: Content, at place: ComposePlace, sources: [(name: String, value: String)] = []) {
     self.sources = sources
     self.content = content
     self.place = place
+  }
+
+  /// A value that was made from the same variables.
+  func derived(_ content: Content) -> ComposeValue {
+    let result = ComposeValue(content, at: place, sources: sources)
+    result.rememberedSource = rememberedSource
+    return result
+  }
+
+  /// Call it before the value chooses something of this machine, such as `a file`.
+  func requireLocalChoice(of what: String) throws {
+    if let rememberedSource { throw ComposeError(remembered: rememberedSource, chooses: what, at: place) }
   }
 
   var text: String? { if case .text(let text) = content { text } else { nil } }
@@ -129,7 +143,8 @@ final class ComposeValue {
     content = .map([])
     for element in elements {
       let (name, value) = try element.string().cut(at: "=")
-      set(name, ComposeValue(value.map(Content.text) ?? .null, at: element.place, sources: element.sources))
+      if value == nil { try element.requireLocalChoice(of: "a name") }
+      set(name, element.derived(value.map(Content.text) ?? .null))
     }
   }
 

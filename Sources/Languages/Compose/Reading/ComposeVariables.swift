@@ -7,16 +7,40 @@ struct ComposeVariables {
   private(set) var uses: [(name: String, value: String)] = []
   /// The variables that a service's `environment` names without a value.
   var passed: [(name: String, value: String)] = []
+  /// The variables whose values come from the shell, and from a remembered file, also by way of other variables.
+  private var fromShell: Set<String>
+  private(set) var fromMemory: Set<String> = []
+  /// The variables that the text which is being expanded has read.
+  private var reads: [String] = []
   private static let depthMax = 32
 
-  init(_ values: [String: String]) { self.values = values }
+  /// `values` are those of the shell.
+  init(_ values: [String: String]) {
+    self.values = values
+    fromShell = Set(values.keys)
+  }
+
+  /// Sets a variable to a value that is no secret of the shell, and that the cluster has not chosen.
+  mutating func define(_ name: String, as value: String) {
+    values[name] = value
+    fromShell.remove(name)
+    fromMemory.remove(name)
+  }
+
+  private mutating func lookUp(_ name: String) -> String? {
+    if values[name] != nil { reads.append(name) }
+    return values[name]
+  }
 
   mutating func expand(_ value: ComposeValue, _ notes: inout ComposeNotes) throws {
     let earlier = uses.count
     defer { value.sources = Array(uses[earlier...]) }
     switch value.content {
     case .null: break
-    case .text(let text): value.content = .text(try expand(text[...], at: value.place, &notes))
+    case .text(let text):
+      reads = []
+      value.content = .text(try expand(text[...], at: value.place, &notes))
+      value.rememberedSource = reads.first(where: fromMemory.contains)
     case .list(let elements): for element in elements { try expand(element, &notes) }
     case .map(let members): for member in members { try expand(member.value, &notes) }
     }
@@ -59,7 +83,7 @@ struct ComposeVariables {
     let name = String(reference.prefix(while: \.isOfName))
     guard !name.isEmpty else { throw Self.malformed(at: place) }
     var rest = reference.dropFirst(name.count)
-    var value = values[name]
+    var value = lookUp(name)
     if rest.first == ":" {
       rest.removeFirst()
       if value == "" { value = nil }
@@ -75,10 +99,11 @@ struct ComposeVariables {
     return value ?? ""
   }
 
-  /// The lines `NAME=VALUE` of `.env` or an `env_file`. A value may refer to `values` and to earlier lines.
-  mutating func read(_ text: String, in file: ComposePlace, isRaw: Bool, _ notes: inout ComposeNotes) throws
-    -> [ComposeValue.Member]
-  {
+  /// The lines `NAME=VALUE` of `.env` or an `env_file`. A value may refer to `values` and to earlier lines, but
+  /// that of a file which `isRemembered` may not refer to the shell.
+  mutating func read(
+    _ text: String, in file: ComposePlace, isRaw: Bool, isRemembered: Bool, _ notes: inout ComposeNotes
+  ) throws -> [ComposeValue.Member] {
     let outer = values
     defer { values = outer }
     var members: [ComposeValue.Member] = []
@@ -92,7 +117,8 @@ struct ComposeVariables {
       let rest = line[key.endIndex...].dropFirst()
       let start = rest.drop(while: \.isWhitespace)
       let earlier = uses.count
-      var value = key == line ? values[name] : String(rest)
+      reads = []
+      var value = key == line ? lookUp(name) : String(rest)
       if !isRaw, start.first == "\"" || start.first == "'" {
         value = try expand(Self.unquote(start, &lines, at: place)[...], at: place, &notes)
       } else if !isRaw, key != line {
@@ -100,7 +126,18 @@ struct ComposeVariables {
         value = try expand(String(start[..<end]).trimmed()[...], at: place, &notes)
       }
       guard let value else { continue }
-      values[name] = outer[name] ?? value
+      let shellSource = reads.first(where: fromShell.contains)
+      if isRemembered, let shellSource {
+        throw ComposeError(
+          "This file is only remembered from the last release, so it may not read \(shellSource) from your shell. "
+            + "Put your own file here.", at: place)
+      }
+      if outer[name] == nil {
+        let isFromMemory = isRemembered || reads.contains(where: fromMemory.contains)
+        define(name, as: value)
+        if shellSource != nil { fromShell.insert(name) }
+        if isFromMemory { fromMemory.insert(name) }
+      }
       members.append((name, ComposeValue(.text(value), at: place, sources: Array(uses[earlier...]))))
     }
     return members

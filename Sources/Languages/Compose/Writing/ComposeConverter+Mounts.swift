@@ -48,7 +48,7 @@ extension ComposeConverter {
       return note("A volume without a name is left out. If it holds data, name it.", at: entry)
     }
     if type == "bind" || source.first.map("./~".contains) == true {
-      return bind(host.absolute(source, from: entry.place.base), at: target, isReadOnly, entry, for: service)
+      return try bind(host.absolute(source, from: entry.place.base), at: target, isReadOnly, entry, for: service)
     }
     guard let declared = project.root["volumes"]?.peek(source) else {
       throw ComposeError("Declare \(source) under the file's volumes, or write ./\(source).", at: entry.place)
@@ -133,7 +133,7 @@ extension ComposeConverter {
 
   private func bind(
     _ path: String, at target: String, _ isReadOnly: Bool, _ entry: ComposeValue, for service: ComposeService
-  ) {
+  ) throws {
     let shown = host.relative(path)
     let isOwn = path.isWithin(entry.place.base) || (entry["source"] ?? entry).text?.first == "."
     guard isOwn || !Self.belongsToSystem(path) else {
@@ -150,6 +150,7 @@ extension ComposeConverter {
     }
     if !volumes.contains(where: { $0.source == path }) {
       if !isFolder || (isOwn && !isData), let files = files(at: path), !files.isEmpty {
+        if found != .missing { try (entry["source"] ?? entry).requireLocalChoice(of: "a file") }
         if !isReadOnly { note("This is sent with the job, so what the container changes in it is lost.", at: entry) }
         return send(files, from: path, to: target, isReadOnly, for: service)
       }
@@ -181,6 +182,8 @@ extension ComposeConverter {
 
   /// The files at or below a path; nil if they are too many, too large, or not all text.
   private func files(at root: String) -> [MountedFile]? {
+    // Of the mounted files, only secrets are remembered.
+    if let text = host.substitute(for: root) { return [MountedFile(path: root, text: text, isSecret: true)] }
     var files: [MountedFile] = []
     var paths = [root][...]
     var total = 0
@@ -211,6 +214,9 @@ extension ComposeConverter {
       throw ComposeError("Declare \(name) under the file's \(kind).", at: entry.place)
     }
     let path = try declared["file"].map { host.absolute(try $0.string(), from: $0.place.base) }
+    if let path, host.entry(path) != .missing { try declared["file"]?.requireLocalChoice(of: "a file") }
+    try declared["environment"]?.requireLocalChoice(of: "a variable")
+    try (entry["source"] ?? entry).requireLocalChoice(of: "one of the \(kind)")
     let text = declared["content"]?.text ?? declared["environment"]?.text.flatMap { project.variables.values[$0] }
     guard var files = path.flatMap(files(at:)) ?? text.map({ [MountedFile(text: $0)] }) else {
       let source = path.map { "\(host.relative($0)) is missing, or is no small text file" } ?? "it has no value here"

@@ -187,6 +187,7 @@ final class ComposeConverter {
 
   private func build(of service: ComposeService) throws -> ComposeConversion.Build? {
     guard let build = service["build"], let context = context(of: service) else { return nil }
+    for key in ["context", "dockerfile"] { try build[key]?.requireLocalChoice(of: "what is built") }
     var words = ["build", "-t", service.image]
     if let file = try build["dockerfile"]?.string() {
       words += ["-f", context.hasPrefix("/") ? host.relative(host.absolute(file, from: context)) : file]

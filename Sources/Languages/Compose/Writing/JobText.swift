@@ -19,8 +19,10 @@ struct JobText {
     return result + "\""
   }
 
+  /// It compares bytes as HCL does, because `$` or `{` may form one `Character` with its neighbour.
   static func escapingTemplates(_ text: String) -> String {
-    text.replacing("${", with: "$${").replacing("%{", with: "%%{")
+    let bytes = Array(text.utf8).replacing("${".utf8, with: "$${".utf8).replacing("%{".utf8, with: "%%{".utf8)
+    return String(decoding: bytes, as: UTF8.self)
   }
 
   /// Like `quote`, for a driver's `config`, which the client evaluates a second time.

@@ -52,7 +52,7 @@ struct Application {
     }
     if paths.allSatisfy(isYAML) {
       var application = try Application(named: ApplicationName.find(checkout, client), checkout, client)
-      if paths.isEmpty, application.inputs.paths.allSatisfy(call.system.exists) { paths = application.inputs.paths }
+      if paths.isEmpty { paths = try application.rememberedPaths(usual: usual, call) }
       if paths.isEmpty, let usual, !jobFiles.isEmpty, !application.record.variable.exists {
         paths = [usual] + jobFiles
       } else if paths.allSatisfy(isYAML) {
@@ -73,6 +73,16 @@ struct Application {
     try application.keepGenerations()
     try application.readNeighbors(checkout)
     return application
+  }
+
+  /// The files of the last release, for a command that names none. Others can write the record, so it may only choose
+  /// between the folder's Compose file and the job file that has the application's name.
+  private func rememberedPaths(usual: String?, _ call: Invocation) throws -> [String] {
+    let paths = inputs.paths
+    guard !paths.isEmpty, paths.allSatisfy(call.system.exists) else { return [] }
+    if paths.count == 1, paths[0] == usual || paths[0] == name + ".nomad.hcl" { return paths }
+    let former = paths.joined(separator: ", ").withoutControls()
+    throw ClientError(text: "the last release was made from \(former); name the files that you want to deploy")
   }
 
   /// A job file from `job init -from` names each secret's first item, which a release may have superseded.
@@ -143,18 +153,18 @@ struct Application {
     let disk = ComposeCommand.host(for: call)
     let remembered = inputs.privateFiles
     func key(_ path: String) -> String { String(path.trimmingPrefix(disk.directory + "/")) }
-    func substitute(_ path: String) -> [UInt8]? {
-      remembered[key(path)].flatMap { disk.entry(path) == .missing ? Array($0.utf8) : nil }
-    }
     var texts: [String: String] = [:]
     var host = disk
     // Whoever deploys first, the volumes get names that the namespace's deployers may mount.
     host.namespace = volumes.namespace
-    host.entry = { path in substitute(path).map { .file(bytes: $0.count, isExecutable: false) } ?? disk.entry(path) }
     host.read = { path in
-      let bytes = substitute(path) ?? disk.read(path)
+      let bytes = disk.read(path)
       texts[key(path)] = bytes.map { String(decoding: $0, as: UTF8.self) }
       return bytes
+    }
+    host.remembered = { path in
+      texts[key(path)] = remembered[key(path)]
+      return remembered[key(path)]
     }
     try requireVariables(ComposeOutline.variables(paths, name: name, on: host))
     // So far, only Compose files and files of variables have been read.

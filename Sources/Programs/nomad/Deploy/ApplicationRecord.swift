@@ -34,6 +34,9 @@ struct GuardedVariable {
 
 /// What `nomad deploy` remembers of an application, so that every checkout releases the same one. It is a variable: the
 /// job's `meta` would show secrets, restart every group when it changes, and be gone while the data is still there.
+///
+/// Every deployer of the namespace can write it, and the next deploy may run with far more rights. So it holds only
+/// values; see `ComposeHost.remembered`.
 struct ApplicationRecord {
   /// What the last release was made from.
   struct Inputs {
