@@ -87,6 +87,7 @@ let package = Package(
     shim("CSystem", linking: ["resolv"]),
     shim("CSupervisor", ["CSystem"], linking: []),
     shim("CSubreaper", linking: []),
+    shim("CPeek", linking: []),
     // RE2 is C++, and Swift sees a C header.
     shim("CPatterns", ["CRE2"], linking: ["re2", "m"]),
     shim("CLogSearch", ["CRE2"], linking: ["re2", "m"]),
@@ -171,7 +172,8 @@ let package = Package(
     executable("Programs/nomadd", ["Migration", "SetUp"]),
     module("Programs/Ingress", ["APIClient", "IngressRecords", "JobFile", "Workload"]),
     executable(
-      "Programs/nomad", ["Compose", "Flags", "HCL", "History", "Ingress", "JobRules", "Subreaper", "Templates"]),
+      "Programs/nomad",
+      ["CPeek", "Compose", "Flags", "HCL", "History", "Ingress", "JobRules", "Subreaper", "Templates"]),
     // This C program runs inside containers, so it needs neither shared libraries nor the start of Swift's runtime.
     .executableTarget(
       name: "nomadd-entrypoint", path: "Sources/Programs/nomadd-entrypoint",

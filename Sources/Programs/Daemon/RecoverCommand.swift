@@ -237,11 +237,11 @@ final class RecoverPlan {
       return 0
     }
     if !flags.bool("yes") {
-      guard isatty(STDIN_FILENO) == 1 else {
-        throw StartFailure(sentence: "nothing was written: cannot prompt. Add -yes, or -dry-run to preview")
-      }
       printText("\nWrite peers.json? Only \"yes\" is accepted:", to: STDOUT_FILENO)
-      guard readLine() == "yes" else {
+      guard let answer = readLine() else {
+        throw StartFailure(sentence: "nothing was written: there was no answer. Add -yes, or -dry-run to preview")
+      }
+      guard answer == "yes" else {
         printText("Nothing was written.", to: STDOUT_FILENO)
         return 1
       }

@@ -5,8 +5,9 @@ let words = Array(CommandLine.arguments.dropFirst())
 for command in Dispatcher.allCommands where command.run == nil && words.starts(with: command.words) {
   replaceProcess(withSibling: "nomadd", arguments: words)
 }
+let console = Console(isLive: true, isTerminal: isTerminal(1) && isTerminal(2), input: { readLine() })
+console.isInputTerminal = isTerminal(0)
+console.hasNoWaiting = { isNoWaiting(on: 0) }
 let dispatcher = Dispatcher(
-  commands: Dispatcher.allCommands,
-  console: Console(isLive: true, isTerminal: isTerminal(1) && isTerminal(2), input: { readLine() }),
-  environment: environment, transport: exchangeOverTCP)
+  commands: Dispatcher.allCommands, console: console, environment: environment, transport: exchangeOverTCP)
 exit(dispatcher.runInChosenCluster(words))

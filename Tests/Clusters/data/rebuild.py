@@ -133,7 +133,7 @@ def all_hosts_are_lost_and_what_had_no_backup_is_named(site):
     site.new.run("nomad volume delete -type host -force cache")
     output = site.new.run(f"{site.rebuild} --skip lost")
     expect(("The cluster is back" in output, "Restoring" in output), (True, False))
-    site.new.run("nomad volume backup take-over; nomad volume backup now state")
+    site.new.run("nomad volume backup take-over -yes; nomad volume backup now state")
 
 
 @STEPS.add
@@ -146,7 +146,7 @@ def a_prune_removes_only_the_layers_of_collected_images(site):
     site.new.run(f"{prune}; nomad volume backup now state")
     eventually(lambda: expect(count("state-global"), 1), pause=3)
     expect(count("images-global"), 2)
-    site.new.run("nomad job stop -purge -detach shop; nomad image delete shop:1")
+    site.new.run("nomad job stop -purge -detach shop; nomad image delete -yes shop:1")
     wait("the collection", lambda: "shop:1" not in site.new.run("nomad image list"), pause=1)
     site.new.run(f"nomad volume backup now state; {prune}")
     eventually(lambda: expect(count("images-global"), 0), pause=3)

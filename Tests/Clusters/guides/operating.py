@@ -256,7 +256,7 @@ def a_host_is_added_and_two_are_removed(site):
     eventually(lambda: expect([node["Name"] for node in site.first.api("/v1/nodes")
                                if node["SchedulingEligibility"] == "ineligible"], ["host4"]))
     expect(site.machines["host4"].attempt("kill -0 $(cat /run/agent)")[0], 1)
-    site.play("form.md", "host3# nomad server leave", only="The server has left")
+    site.play("form.md", "host3# nomad server leave", answer="y\n", only="The server has left")
     eventually(lambda: expect(site.first.voters(), [host.address for host in site.hosts(1, 2)]))
     eventually(lambda: expect([each["NodeName"] in ("host1", "host2") for each in site.instances()], [True, True]))
 

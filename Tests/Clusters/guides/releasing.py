@@ -239,7 +239,7 @@ def scale_restart_stop_and_start(site):
         site.play(block)
         site.await_running("web", count)
     before = site.instances("web", "running")
-    site.play(*section("jobs.md", "Restart a job"))
+    site.play(*section("jobs.md", "Restart a job"), answer="y\n")
     eventually(lambda: expect(site.instances("web", "running") & before, set()), 90, 1)
     expect(site.instances("db"), database)
     stop, start = section("jobs.md", "Stop and start")

@@ -153,7 +153,8 @@ def a_copy_has_its_own_data(site):
 @STEPS.add
 def data_goes_only_after_its_question(site):
     expect_in(site.run("echo yes | nomad job remove staging", 1), "default--staging-data", "nothing was changed")
-    site.run("nomad job remove staging </dev/null")
+    expect_in(site.run("nomad job remove staging </dev/null", 1), "no answer", "-yes")
+    site.run("echo | nomad job remove staging")
     expect(len(site.volumes()), 4)
     site.run("echo staging | nomad job remove staging")
     expect(site.volumes(), ["shop-data", "shop-uploads"])

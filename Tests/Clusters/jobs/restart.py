@@ -41,7 +41,7 @@ def versions(node, name):
 
 
 def restart(options, node, *words, status=0):
-    return node.run(options.cli, ["job", "restart", "-rolling", *words], status=status)
+    return node.run(options.cli, ["job", "restart", "-rolling", "-yes", *words], status=status)
 
 
 def under_load(options, node, servers):

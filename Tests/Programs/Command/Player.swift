@@ -25,6 +25,7 @@ final class Player {
     var lines = (recording.value["stdin"]?.string ?? "").split(separator: "\n").map(String.init)
     console = Console(
       isLive: false, isTerminal: recording.hasTerminal, input: { lines.isEmpty ? nil : lines.removeFirst() })
+    console.isInputTerminal = recording.hasTerminal
   }
 
   func run(in directory: URL) {

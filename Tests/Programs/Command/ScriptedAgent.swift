@@ -26,13 +26,18 @@ final class ScriptedAgent {
 
   init(_ answers: [String: JSONValue]) { self.answers = answers }
 
-  /// With `typed`, the command runs in a terminal, and that is the answer to its question.
+  /// With `typed`, the command runs in a terminal, and that is the answer to its question; its output is
+  /// piped if `isOutputPiped`. Otherwise the answer is `piped`.
   @discardableResult
-  func run(_ line: String, input: String = "", typed: String? = nil) -> Int32 {
-    let console = Console(isLive: false, input: { typed })
+  func run(_ line: String, input: String = "", typed: String? = nil, piped: String? = nil, isOutputPiped: Bool = false)
+    -> Int32
+  {
+    let console = Console(isLive: false, input: { typed ?? piped })
+    console.isInputTerminal = typed != nil
+    console.hasNoWaiting = { piped == "n" }
     var system = LocalSystem.real
     system.standardInput = { Array(input.utf8) }
-    system.terminalSize = { typed == nil ? nil : TerminalSize(rows: 40, columns: 200) }
+    system.terminalSize = { typed == nil || isOutputPiped ? nil : TerminalSize(rows: 40, columns: 200) }
     system.runWebSocket = { [self] request, _, handle in
       upgraded = request.target
       for message in messages where handle(.message(Array(message.utf8))) == nil { return }

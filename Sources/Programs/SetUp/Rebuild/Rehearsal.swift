@@ -26,10 +26,8 @@ struct Rehearsal {
       "These jobs start with their real secrets and data:\n" + lines.joined()
         + "    A program may know further hosts, as for payments or mail; only a firewall stops that.")
     guard asks else { return }
-    if isatty(STDIN_FILENO) == 1 {
-      printNote("Start them? [y/N]")
-      if ["y", "yes"].contains(readLine()?.trimmed().lowercased()) { return }
-    }
+    printNote("Start them? [y/N]")
+    if ["y", "yes"].contains(readLine()?.trimmed().lowercased()) { return }
     throw StartFailure(
       sentence: "no job has started; repeat this command with --yes, and --skip JOB for any to leave out")
   }

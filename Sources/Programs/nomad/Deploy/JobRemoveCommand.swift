@@ -10,21 +10,19 @@ enum JobRemoveCommand {
     Subcommand(
       words: ["job", "remove"], synopsis: "Remove an application, and ask about its data", usage: "[options] <job>",
       help: "Stops and purges a job. Its volumes and secrets are deleted only if you answer the question "
-        + "with the job's name. Volumes that other jobs mount stay. Not in HashiCorp's Nomad CLI."
+        + "with the job's name. Volumes that other jobs mount stay. Not in HashiCorp's Nomad CLI.",
+      options: [Option(.yes, help: "Do not ask, and delete the volumes and secrets too.")]
     ) { call in
       guard call.arguments.count == 1, let name = call.arguments.first, !name.isEmpty else {
         return call.failWithUsage("This command takes one argument: <job>")
       }
       guard let client = call.client() else { return 1 }
       guard client.namespace != "*" else { return call.failWithUsage("Name one namespace with -namespace") }
-      return call.attempt("Error removing \(name)") {
-        try remove(name, client, call)
-        return 0
-      }
+      return call.attempt("Error removing \(name)") { try remove(name, client, call) }
     }
   }
 
-  private static func remove(_ name: String, _ client: APIClient, _ call: Invocation) throws {
+  private static func remove(_ name: String, _ client: APIClient, _ call: Invocation) throws -> Int32 {
     let path = "/v1/job/" + name.percentEncoded()
     let job = try client.getIfPresent(path, as: JobView.self)
     var record = try ApplicationRecord(of: name, client)
@@ -40,6 +38,7 @@ enum JobRemoveCommand {
     let variables = try client.list("/v1/vars", [("prefix", own)], of: VariableView.self).map(\.path)
       .filter { $0 == own || $0.hasPrefix(own + "/") }
     let data = volumes.map { "the volume \($0.name)" }.sorted() + variables.map { "the secrets in \($0)" }
+    if data.isEmpty, !call.confirm("Remove \(name)?") { return 1 }
     let deletesData = try data.isEmpty || ask(about: data, of: name, call)
 
     guard try record.write(client) else { throw ClientError.overtaken }
@@ -48,7 +47,8 @@ enum JobRemoveCommand {
       call.console.print("Removed the job \(name).")
     }
     guard deletesData else {
-      return call.console.print("Its data stays for the next 'nomad deploy'. To delete it, repeat this command.")
+      call.console.print("Its data stays for the next 'nomad deploy'. To delete it, repeat this command.")
+      return 0
     }
     for volume in volumes {
       try awaitRelease(of: volume, client, call)
@@ -61,13 +61,16 @@ enum JobRemoveCommand {
       guard (200..<300).contains(response.status) else { throw ClientError(response) }
     }
     if !variables.isEmpty { call.console.print("Deleted its secrets.") }
+    return 0
   }
 
   private static func ask(about data: [String], of name: String, _ call: Invocation) throws -> Bool {
     call.console.print("The data of \(name):" + data.map { "\n    " + $0 }.joined())
-    call.console.print("Type \(name) to delete it too, or press Enter to remove only the job:", terminator: " ")
-    let answer = call.console.input()?.trimmed() ?? ""
-    if call.system.terminalSize() == nil { call.console.print("") }
+    if call.flags.bool(.yes) { return true }
+    guard let answer = call.ask("Type \(name) to delete it too, or press Enter to remove only the job:") else {
+      throw ClientError(
+        text: "there was no answer, so nothing was changed; -yes deletes the data too, and an empty line keeps it")
+    }
     guard answer.isEmpty || answer == name else { throw ClientError(text: "that is not its name; nothing was changed") }
     return answer == name
   }

@@ -25,29 +25,28 @@ enum ImageCommands {
       },
       Subcommand(
         words: ["image", "delete"], synopsis: "Delete a pushed image", usage: "[options] <image>",
-        help: "Deletes the name. A build stays for as long as a version of a job has it." + own, options: []
+        help: "Deletes the name. A build stays for as long as a version of a job has it." + own,
+        options: [Option(.yes, help: "Do not ask for confirmation.")]
       ) { withName($0, "Error deleting", delete) },
     ]
   }
 
   private static func withName(
-    _ call: Invocation, _ failure: String, _ run: (String, APIClient, Invocation) throws -> Void
+    _ call: Invocation, _ failure: String, _ run: (String, APIClient, Invocation) throws -> Int32
   ) -> Int32 {
     guard call.arguments.count == 1, let name = ImageReference.canonical(call.arguments[0]) else {
       return call.failWithUsage("This command takes one argument: <image>, such as myapp:1")
     }
     guard let client = call.client() else { return 1 }
-    return call.attempt("\(failure) \(name)") {
-      try run(name, client, call)
-      return 0
-    }
+    return call.attempt("\(failure) \(name)") { try run(name, client, call) }
   }
 
-  private static func push(_ name: String, _ client: APIClient, _ call: Invocation) throws {
+  private static func push(_ name: String, _ client: APIClient, _ call: Invocation) throws -> Int32 {
     let known = try images(client)
     let digest = try send(SavedImage(archive(of: name, call), name: name, known: known), client, call)
     let isSame = known.contains { $0.name == name && $0.isCurrent && $0.blobs.first?.digest == digest }
     call.console.print(isSame ? "    It is the same build as before." : "    'nomad job run' releases it.")
+    return 0
   }
 
   /// Returns the image's digest.
@@ -109,15 +108,17 @@ enum ImageCommands {
     return 0
   }
 
-  private static func delete(_ name: String, _ client: APIClient, _ call: Invocation) throws {
+  private static func delete(_ name: String, _ client: APIClient, _ call: Invocation) throws -> Int32 {
     let jobs = Set(try images(client).filter { $0.name == name }.flatMap(\.jobs)).sorted()
+    guard call.confirm("Delete \(name)?") else { return 1 }
     let response = try client.sendUnchecked("DELETE", "/v1/image/" + name)
     guard response.status == 200 else { throw error(response) }
     call.console.print("Deleted \(name).")
-    guard !jobs.isEmpty else { return }
+    guard !jobs.isEmpty else { return 0 }
     call.console.print(
       "The versions of \(jobs.joined(separator: ", ").withoutControls()) keep their builds. "
         + "The next 'nomad job run' looks for this name in a registry.")
+    return 0
   }
 
   static func images(_ client: APIClient) throws -> [ImageView] {

@@ -157,7 +157,7 @@ enum JobChangeCommands {
         guard groups.count == 1 else { return call.fail("Group name required") }
         group = groups[0]
       }
-      let isConfirmed = ImpactWarnings(match.client, call).confirm { check throws(ClientError) in
+      let isConfirmed = ImpactWarnings(match.client, call).confirmUnlessScripted { check throws(ClientError) in
         try check.warningsForScaling(match.path, group: group, to: count)
       }
       guard isConfirmed else { return 1 }
@@ -229,7 +229,7 @@ enum JobChangeCommands {
     guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job id>") }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call, .periodic)
     else { return 1 }
-    let isConfirmed = ImpactWarnings(match.client, call).confirm { check throws(ClientError) in
+    let isConfirmed = ImpactWarnings(match.client, call).confirmUnlessScripted { check throws(ClientError) in
       try check.warningsForForcing(match.path)
     }
     guard isConfirmed else { return 1 }

@@ -114,7 +114,7 @@ enum JobStopCommand {
       let job = try match.client.get(match.path, as: JobView.self)
       ImpactWarnings(match.client, call).warn { check throws(ClientError) in try check.warningsForStopping(job) }
       if match.id != argument, !call.flags.bool(.yes) {
-        call.console.print("Are you sure you want to stop job \"\(match.id)\"? [y/N] ", terminator: "")
+        call.printNomadQuestion("Are you sure you want to stop job \"\(match.id)\"? [y/N] ")
         guard let answer = call.console.input() else { return call.fail("Failed to parse answer: EOF") }
         guard answer.lowercased() == "y" else {
           call.console.print("Cancelling job stop")

@@ -181,7 +181,8 @@ enum NodeCommands {
     if enable, ImpactWarnings(client, call).hasLimitedToken() {
       call.console.printHint("Jobs that your token may not read may be affected too.")
     }
-    let needsConfirmation = (!isSelf && call.arguments[0] != id) || (hasWarned && call.system.terminalSize() != nil)
+    let needsConfirmation =
+      (!isSelf && call.arguments[0] != id) || (hasWarned && !flags.bool(.yes) && call.expectsAnswer)
     if hasWarned, needsConfirmation, !flags.bool(.yes) {
       call.console.printHint("For a reboot, 'nomad node reboot' needs no drain, and waits for the jobs afterwards.")
     }
@@ -199,7 +200,7 @@ enum NodeCommands {
   /// Asks for confirmation, after a warning or since a prefix may match the wrong node. Returns the exit code if
   /// declined.
   private static func exitCodeIfDeclined(_ id: String, _ verb: String, _ call: Invocation) -> Int32? {
-    call.console.print("Are you sure you want to \(verb) drain mode for node \"\(id)\"? [y/N] ", terminator: "")
+    call.printNomadQuestion("Are you sure you want to \(verb) drain mode for node \"\(id)\"? [y/N] ")
     guard let answer = call.console.input() else { return call.fail("Failed to parse answer: EOF") }
     if answer == "y" { return nil }
     let isNo = answer.isEmpty || answer.lowercased().hasPrefix("n")

@@ -71,19 +71,12 @@ struct NodeRebootCommand {
     // Following a run changes nothing, but resuming one does.
     let isFollowing = forecast.continues ? try latest().status == "running" : false
     if !isFollowing {
-      guard call.flags.bool(.yes) || confirm() else {
-        return call.fail("Nothing was changed. -yes skips the question.")
-      }
+      guard call.confirm() else { return 1 }
       body[.dryRun] = false
       try client.put(Self.path, [], body)
     }
     say("The servers carry this out, and go on if this command ends.")
     return call.flags.bool(.detach) ? 0 : try follow()
-  }
-
-  private func confirm() -> Bool {
-    call.console.print("Continue? [y/N]", terminator: " ")
-    return ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "")
   }
 
   private func follow() throws(ClientError) -> Int32 {

@@ -32,14 +32,12 @@ struct ImpactWarnings {
     }
   }
 
-  /// Like `warn`, and then asks a person at a terminal whether to continue. Without a terminal there is no prompt, so
-  /// that scripts keep working.
-  func confirm(_ find: (ImpactWarnings) throws(ClientError) -> [String]) -> Bool {
-    guard warn(find), !call.flags.bool(.yes), call.system.terminalSize() != nil else { return true }
-    call.console.print("Continue? [y/N]", terminator: " ")
-    if ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "") { return true }
-    call.console.error("Nothing was changed.")
-    return false
+  /// Like `warn`, and then asks whether to continue. For a command of nomadd's own, which needs an answer or `-yes`.
+  func confirm(_ find: (ImpactWarnings) throws(ClientError) -> [String]) -> Bool { !warn(find) || call.confirm() }
+
+  /// Like `confirm`, for a command that Nomad has too. A script that gives no answer goes on, as it does there.
+  func confirmUnlessScripted(_ find: (ImpactWarnings) throws(ClientError) -> [String]) -> Bool {
+    !warn(find) || call.flags.bool(.yes) || !call.expectsAnswer || call.confirm()
   }
 
   /// Whether the servers may leave out of a list what the token may not read, which they do without notice. A token

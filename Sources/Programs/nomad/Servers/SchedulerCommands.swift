@@ -95,7 +95,7 @@ enum SchedulerCommands {
       body = [.evalIDs: [.string(evaluation.id)]]
     } else if !call.flags.bool(.yes) {
       let count = try client.get("/v1/evaluations/count", [("filter", filter)], as: EvaluationCountView.self).count
-      call.console.print("Are you sure you want to delete \(count) evals? [y/N] ", terminator: "")
+      call.printNomadQuestion("Are you sure you want to delete \(count) evals? [y/N] ")
       let isConfirmed = ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "")
       call.console.print(isConfirmed ? "" : "Cancelling eval deletion\n")
       guard isConfirmed else { return 0 }

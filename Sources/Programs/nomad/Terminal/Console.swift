@@ -13,6 +13,10 @@ final class Console {
   var usesColor = false
   /// Reads the answer to a prompt: from standard input, or from a test.
   var input: () -> String?
+  /// Whether a person types the input, wherever the output goes.
+  var isInputTerminal = false
+  /// Whether `input` would now return a no. It is asked only if the input is no terminal.
+  var hasNoWaiting: () -> Bool = { false }
 
   init(isLive: Bool, isTerminal: Bool = false, input: @escaping () -> String? = { nil }) {
     self.isLive = isLive

@@ -217,7 +217,7 @@ enum VariableCommands {
     if !variable.namespace.isEmpty, !call.flags.isGiven(.namespace) { client.namespace = variable.namespace }
     // A file states the whole variable, whereas items in arguments are easily taken for additions.
     if !variable.isFromFile, call.flags.bool(.force) || variable.index > 0 {
-      let isConfirmed = ImpactWarnings(client, call).confirm { check throws(ClientError) in
+      let isConfirmed = ImpactWarnings(client, call).confirmUnlessScripted { check throws(ClientError) in
         try check.warningsForReplacing(path(variable.path), keys: variable.keys)
       }
       guard isConfirmed else { return 1 }

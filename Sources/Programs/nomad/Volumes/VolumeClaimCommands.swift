@@ -62,11 +62,10 @@ enum VolumeClaimCommands {
       }
       guard found.count == 1 else { return call.fail("Prefix matched multiple claims\n\n" + rows(found, call)) }
       if !call.flags.bool(.y) {
-        guard call.system.terminalSize() != nil else {
+        guard call.console.isInputTerminal else {
           return call.fail("This command requires -y option when running in non-interactive mode")
         }
-        call.console.print(
-          "The group may then start on another volume, without its data. Continue? [y/N]", terminator: " ")
+        call.printNomadQuestion("The group may then start on another volume, without its data. Continue? [y/N] ")
         guard ["y", "yes"].contains(call.console.input()?.trimmed().lowercased() ?? "") else { return 0 }
       }
       client.namespace = claim.namespace

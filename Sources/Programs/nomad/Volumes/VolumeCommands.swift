@@ -77,10 +77,10 @@ enum VolumeCommands {
       }
       let requested = VolumeView(json: wanted.json)
       if requested.id.isEmpty {
-        guard
-          ImpactWarnings(client, call).confirm({ check throws(ClientError) in try check.warningsForCreating(requested) }
-          )
-        else { return 1 }
+        let isConfirmed = ImpactWarnings(client, call).confirmUnlessScripted { check throws(ClientError) in
+          try check.warningsForCreating(requested)
+        }
+        guard isConfirmed else { return 1 }
       }
       let path = "/v1/volume/host/" + (isNew ? "create" : "register")
       let body = RequestBody<VolumeRequestField>([.volume: wanted.json])
@@ -132,7 +132,7 @@ enum VolumeCommands {
       guard let (id, client) = found else { return 1 }
       guard
         kind == .csi
-          || ImpactWarnings(client, call).confirm({ check throws(ClientError) in
+          || ImpactWarnings(client, call).confirmUnlessScripted({ check throws(ClientError) in
             try check.warningsForDeleting(volume: id)
           })
       else { return 1 }

@@ -61,6 +61,7 @@ def restore_in_place(site):
     directory = site.directory("db")
     (directory / "still/later").touch()
     snapshot = site.history("db")["Snapshots"][0]["ID"][:8]
+    site.refuses("volume restore db", "goes back to", "no answer", "-yes")
     site.follow("backups.md", "$ nomad volume backup status shop-data", {"4f2a91c0": snapshot})
     site.await_counting("db")
     expect(listing(directory), site.content)
@@ -70,6 +71,8 @@ def restore_in_place(site):
 @STEPS.add
 def former_copies(site):
     eventually(lambda: expect(site.nomad("volume copies").count(".former-1"), 2), 90, 1)
+    site.refuses("volume copies -delete", "no answer", "-yes")
+    expect_in(site.nomad("volume copies -delete", 1, answer="n\n"), "Nothing was changed")
     site.follow("troubleshooting.md", "$ nomad volume copies")
     expect([each for host in site.clients for each in host.data.glob("host_volumes/*.former-*")], [])
     expect(listing(site.directory("db")), site.content)
@@ -84,7 +87,7 @@ def refusals(site):
     rights = '["host-volume-create", "host-volume-read"]'
     site.nomad("acl policy apply maker -", answer=f'namespace "default" {{ capabilities = {rights} }}')
     token = site.nomad("acl token create -policy maker -t '{{.SecretID}}'").strip()
-    site.refuses(f"volume restore -token {token} db", "host-volume-delete")
+    site.refuses(f"volume restore -yes -token {token} db", "host-volume-delete")
     site.refuses(f"volume restore -token {token} -name mine db", "mount-readonly")
     site.one.run(f"mount -t tmpfs none {site.repository}/state")
     site.refuses("volume backup now db", "restic has failed")

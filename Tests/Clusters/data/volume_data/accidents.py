@@ -131,7 +131,7 @@ def lost_host(site):
     site.says("Volume db: Its node is down.", "before the node went down", "nomad volume restore -node NODE")
     site.says("Bring two back. If it is lost and the volume has a backup")
     site.refuses("volume move db one", "is not ready")
-    site.nomad("volume restore -node one db")
+    site.nomad("volume restore -yes -node one db")
     site.await_counting("db")
     expect("volume delete" in site.nomad("status"), False)
     # The old copy stays as long as it is the only one.
@@ -168,12 +168,12 @@ def empty_hosts(site):
     for node in site.operator.api("/v1/nodes"):
         if node["Status"] != "ready":
             site.nomad(f"operator api -X POST /v1/node/{node['ID']}/purge")
-    site.nomad(f"volume restore -node one -snapshot {snapshot} db")
+    site.nomad(f"volume restore -yes -node one -snapshot {snapshot} db")
     await_growth(site.directory("db") / "a")
     expect(listing(site.directory("db")), site.content)
     home = site.history("db")["Volume"]["NodeID"]
     eventually(lambda: expect([each["NodeID"] for each in site.running("web")], [home]))
-    site.nomad("volume backup take-over")
+    site.nomad("volume backup take-over -yes")
     site.nomad("volume backup disable")
     site.enable()
 

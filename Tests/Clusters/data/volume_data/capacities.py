@@ -102,7 +102,7 @@ def restores(site):
     expect_in(backup.result()[1], "is saved")
     expect(site.two.run(f"ls {VOLUMES}/*.xfs/mount").split(), ["data", "padding"])
     (directory(site, "db") / "still/later").touch()
-    site.nomad("volume restore db")
+    site.nomad("volume restore -yes db")
     expect_whole(site, 100)
     site.nomad("volume restore -name copy -node one db")
     expect_limit(directory(site, "copy"), 100)

@@ -43,12 +43,16 @@ class Site:
         return self.operator.run(f"nomad {line}", status, **options)
 
     def follow(self, page, start, values=None, host=None):
-        """Runs a transcript of the guide on the volume `db`. `values` replace further examples of the page."""
+        """Runs a transcript of the guide on the volume `db`. `values` replace further examples of the page.
+
+        A question is answered with yes.
+        """
         examples = {"shop-data": "db", "shop-copy": "copy", "shop": "db", "uploads": "db",
                     "host1": "one", "host2": "two",
                     "s3:s3.example.com/bucket": self.repository, "openssl rand -hex 16": f"echo {PASSWORD}",
                     "AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=...": CREDENTIALS}
-        return pages.block(page, start).follow((host or self.operator).run, examples | (values or {}))
+        run = (host or self.operator).run
+        return pages.block(page, start).follow(lambda lines: run(lines, answer="y\n"), examples | (values or {}))
 
     def refuses(self, line, *parts):
         expect_in(self.nomad(line, 1), *parts)

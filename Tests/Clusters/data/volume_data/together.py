@@ -36,10 +36,10 @@ def one_instant(site):
 @STEPS.add
 def restore(site):
     files = mark(site)
-    site.nomad("volume restore -only db")
+    site.nomad("volume restore -yes -only db")
     expect([file.exists() for file in files], [True, False])
     mark(site)
-    site.nomad("volume restore db")
+    site.nomad("volume restore -yes db")
     expect([file.exists() for file in files], [False, False])
 
 
@@ -61,7 +61,7 @@ def move(site):
 def killed_between_two_renames(site):
     files, host = mark(site), site.host("db")
     with holding_call(host, "/^rename", "-P", f"/var/lib/nomadd/host_volumes/.work/{files[1].parent.name}/data"):
-        command = site.begin("volume restore db")
+        command = site.begin("volume restore -yes db")
         wait("the first switch", lambda: not files[1].exists(), 90)
         os.kill(int(agent(host)), signal.SIGKILL)
     host.kill()

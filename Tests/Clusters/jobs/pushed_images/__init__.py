@@ -78,7 +78,7 @@ def bad_images_are_refused(site):
     os.truncate(site.laptop.root / "image.tar", 2000)
     expect_in(site.nomad("image push -input image.tar bad", 1), "incomplete")
     expect([each["Current"] for each in site.images() if each["Name"] == "bad:latest"], [False])
-    site.nomad("image delete bad")
+    site.nomad("image delete -yes bad")
 
 
 @USUAL.add
@@ -88,7 +88,7 @@ def another_namespace_gets_nothing_by_a_digest(site):
     layer = max((each for host in site.hosts for each in blobs(host)), key=size).read_bytes()
     site.write_archive(layer, bytes(len(layer)))
     expect_in(site.nomad("image push -input image.tar stolen", 1, "other"), "is damaged")
-    site.nomad("image delete stolen", namespace="other")
+    site.nomad("image delete -yes stolen", namespace="other")
     script = "docker ps -qf name=^app- | xargs -r docker inspect -f '{{.Image}}'"
     identifier = "".join(host.run(script) for host in site.hosts).strip()
     site.nomad("job run -detach " + site.write("thief", identifier, 'type = "system"'), namespace="other")
@@ -116,7 +116,7 @@ def an_interrupted_push_continues(site):
     site.laptop.run(f"kill -9 {process}; tc qdisc delete dev eth0 root")
     expect([each["Current"] for each in site.images() if each["Name"] == "long:latest"], [False])
     expect(float(re.search(r"sent (\S+) MiB", site.nomad("image push long"))[1]) < 6, True)
-    site.nomad("image delete long")
+    site.nomad("image delete -yes long")
 
 
 @CONTAINERD_STORE.add
@@ -186,13 +186,13 @@ def the_loss_of_all_copies_is_reported_and_a_push_mends_it(site):
     site.nomad(command.removeprefix("nomad "))
     site.await_texts("rare", ["rare"])
     site.nomad("job stop -detach -purge rare")
-    site.nomad("image delete rare")
+    site.nomad("image delete -yes rare")
 
 
 @CLASSIC_STORE.add
 @CONTAINERD_STORE.add
 def what_no_job_names_is_collected(site):
-    expect_in(site.nomad("image delete myapp"), "keep their builds")
+    expect_in(site.nomad("image delete -yes myapp"), "keep their builds")
     site.nomad("job stop -detach -purge app")
     eventually(lambda: expect([each for host in site.hosts for each in blobs(host)], []), 120, 1)
     expect(site.images(), [])
