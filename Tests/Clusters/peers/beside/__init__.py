@@ -5,7 +5,7 @@ It prints one line per check. Each agent has a virtual host of its own, so that 
 """
 from harness import Authority, expect, marks
 
-from . import access, access_answers, change_over, clients, connect, mixed
+from . import access, access_answers, change_over, clients, connect, forming, mixed
 from .hosts import Site
 
 PARTS = {
@@ -28,6 +28,12 @@ def play(site):
 @marks.each("part", ["mixed"], [(marks.nightly, AT_NIGHT), (marks.manual, sorted(PARTS.keys() - {"mixed", *AT_NIGHT}))])
 def test_beside(options, part):
     play(Site(part, options.nomad, options.nomadd))
+
+
+def test_forming(options):
+    site = Site("forming", options.nomad, options.nomadd)
+    forming.run(site)
+    expect(all(site.results), True)
 
 
 @marks.nightly
