@@ -40,9 +40,8 @@ public struct CatalogCursor: Sendable {
 
   /// How long to wait after a reply. Changes in that time come together, so however fast the catalog changes, the
   /// servers of a region send at most 5,000 replies a second. Decoding blocks the client's loop, hence 32 ms for a MiB.
-  /// `rowsRead` is the size of the catalog if a query costs the server a pass over it, as in 0.1.0, and otherwise 0.
-  public static func pause(hostCount: Int, rowsRead: Int, replyBytes: Int) -> Interval {
-    .milliseconds(Int64(min(max(hostCount * (1 + rowsRead / 50) / 5, replyBytes >> 15, 20), 10_000)))
+  public static func pause(hostCount: Int, replyBytes: Int) -> Interval {
+    .milliseconds(Int64(min(max(hostCount / 5, replyBytes >> 15, 20), 10_000)))
   }
 
   /// Takes the reply to `nextCall`, and returns the changes to apply; nil if `nextCall` must be sent at once instead.
@@ -51,7 +50,7 @@ public struct CatalogCursor: Sendable {
     let newIndex = max(1, try QueryMeta(decoding: reply.bytes).index)
     // After a lower index, either that server lags or a backup was restored.
     needsLeader = newIndex < index && !needsLeader
-    // A server of 0.1.0 takes a query without checksums for an ordinary one.
+    // Nomad's server takes the query for an ordinary one, and its index need not be that of the feed.
     guard !needsLeader, changes.isSupported || !isFollowing else {
       isFollowing = false
       mayBlock = false
@@ -64,7 +63,7 @@ public struct CatalogCursor: Sendable {
     }
     index = newIndex
     mayBlock = !changes.hasMore
-    isFollowing = changes.supportsEdits && !changes.hasMore
+    isFollowing = changes.isSupported && !changes.hasMore
     return changes
   }
 

@@ -54,7 +54,7 @@ struct CatalogFollower: Sendable {
   private var scanned: [String]?
   /// Whether the replica has ever been complete.
   private(set) var hasCatalog = false
-  /// Whether the replica has all lists of its shards, which neither Nomad's servers nor those of 0.1.0 send.
+  /// Whether the replica has all lists of its shards, which Nomad's servers do not send.
   private(set) var hasAllLists = false
   /// Whether the last call has failed.
   private(set) var isFailing = false
@@ -173,7 +173,7 @@ struct CatalogFollower: Sendable {
       isCurrent = false
       return
     }
-    hasAllLists = changes.supportsEdits && (hasAllLists || !changes.hasMore)
+    hasAllLists = changes.isSupported && (hasAllLists || !changes.hasMore)
     guard changes.isSupported else {
       let isUnchanged = isCurrent && cursor.index == formerIndex && scanned != nil && asked.allSatisfy(covers)
       if !isUnchanged { scan = CatalogScan(namespaces: configured + asked, startedAt: now) }
@@ -188,9 +188,7 @@ struct CatalogFollower: Sendable {
     // Queries wait only for the first copy. Large services that keep changing must not delay those for other names.
     if changes.hasMore, !hasCatalog || scanned != nil || changes.shards.isEmpty { return }
     scanned = nil
-    let rowsRead = changes.supportsEdits ? 0 : replica.rowCount
-    complete(
-      pausing: CatalogCursor.pause(hostCount: replica.hostCount, rowsRead: rowsRead, replyBytes: reply.count), at: now)
+    complete(pausing: CatalogCursor.pause(hostCount: replica.hostCount, replyBytes: reply.count), at: now)
   }
 
   private mutating func finishScan(_ replica: inout CatalogReplica, at now: Instant) {

@@ -91,7 +91,7 @@ public struct ServiceDirectory: Record, Hashable, Sendable {
     hosts = shards.flatMap(\.hosts)
     self.servers = Set(servers.map(\.description)).sorted()
     var current = Self.services(in: shards)
-    // A server of 0.1.0 lists neither members nor allocations, which does not mean that they have ended.
+    // Nomad's server lists neither members nor allocations, which does not mean that they have ended.
     let listsAllocations = shards.contains { !$0.members.isEmpty }
     carryOver(to: &current, listsAllocations: listsAllocations)
     services = current.sorted { $0.key < $1.key }.map(\.value)

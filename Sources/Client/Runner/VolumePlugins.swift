@@ -60,7 +60,7 @@ public final class VolumePlugins {
         switch result.map({ $0?["version"]?.string ?? "" }) {
         case .success(let version) where Self.isVersion(version):
           found.append(NodeAttribute(HostVolumeConfig.attribute(ofPlugin: name), version))
-        case .success: warn(name, #"it must print its version, like {"version": "0.1.0"}"#)
+        case .success: warn(name, #"it must print its version, like {"version": "1.0.0"}"#)
         case .failure(let failure): warn(name, failure.text)
         }
         report(found.sorted { $0.name < $1.name })

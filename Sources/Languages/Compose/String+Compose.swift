@@ -43,11 +43,6 @@ extension String {
     return name
   }
 
-  var shellQuoted: String {
-    let isPlain = !isEmpty && allSatisfy { $0.isOfName || "-./:=@,".contains($0) }
-    return isPlain ? self : "'" + replacing("'", with: "'\\''") + "'"
-  }
-
   /// Splits a command as Compose does: quotes and backslashes count, and nothing is expanded. Nil for an open quote.
   var shellWords: [String]? {
     var words: [String] = []

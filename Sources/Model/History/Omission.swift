@@ -11,7 +11,7 @@ public struct Omission: Record, Hashable, Sendable {
     case down
     /// The node has not answered in time.
     case silent
-    /// The node runs Nomad or nomadd 0.1.0, which keep no history.
+    /// The node runs Nomad, which keeps no history.
     case unsupported
     /// Reading has failed.
     case failed

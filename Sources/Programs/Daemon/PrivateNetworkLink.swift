@@ -13,8 +13,8 @@ import Wire
 import Workload
 
 /// Connects the runner's private network with the agent: hands it the members from the catalog's feed, and puts what
-/// the network reports into the node's registration. While the feed does not list this node, as under servers of 0.1.0,
-/// a blocking query gets the members or the reason.
+/// the network reports into the node's registration. While the feed does not list this node, a blocking query gets
+/// the members or the reason.
 final class PrivateNetworkLink {
   private unowned let shell: AgentShell
   private let network: PrivateNetworkShell

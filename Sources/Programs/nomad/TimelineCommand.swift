@@ -79,7 +79,7 @@ enum TimelineCommand {
       guard error.status == 404 || error.status == 501 else {
         return call.fail("Error reading the timeline: \(error.text)")
       }
-      return call.fail("There is no timeline: it needs an agent and servers of nomadd newer than 0.1.0.")
+      return call.fail("There is no timeline: this agent or its leader runs Nomad.")
     }
     if call.wantsJSONOrTemplate { return call.printJSONOrTemplate(timeline.json) }
     for entry in timeline.entries.reversed() { call.console.print(text(of: entry, call.console)) }

@@ -139,7 +139,8 @@ extension RegionMachine {
       health[position].stableSince = health[position].isHealthy ? leaderState?.healthySince[id] ?? now.instant : nil
       // A server that cannot sign workload identities is not promoted while allocations have unsigned ones. As a voter
       // it could become leader, and then no server would store the identities that it lacks.
-      let lacksIdentities = replicatedSettings.hasUnsignedAllocations && health[position].entry?.signsIdentities != true
+      let lacksIdentities =
+        replicatedSettings.hasUnsignedAllocations && health[position].entry?.supports(.signedIdentities) != true
       if lacksIdentities, !health[position].server.isVoter { health[position].stableSince = nil }
       since[id] = health[position].stableSince
     }

@@ -15,10 +15,8 @@ import Wire
 /// Other machines may propose entries through `raft`.
 public struct RegionMachine {
   /// Announced in the gossip tag `nomadd`. Members without it are Nomad servers and get none of our extensions.
-  /// Raise it when the bytes of a snapshot change: only servers of one version compare their states. From 3 on,
-  /// a server signs the default identities of tasks when their client fetches them, and from 4 on it records who has
-  /// stopped a job. From 5 on, a change of an instance's health advances the index of the services. From 6 on, a
-  /// server with a receiver has the tag `alerts`. From 7 on, it opens sealed records.
+  /// Raise it when the bytes of a snapshot change: only servers of one version compare their states. Also raise
+  /// it for a new `ServerFeature`.
   public static let protocolVersion = 7
 
   public let configuration: RegionConfiguration

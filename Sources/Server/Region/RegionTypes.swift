@@ -23,7 +23,7 @@ public struct ReplicatedRegionSettings: Hashable, Sendable {
   public var cluster: String?
   /// The region holds data that this version does not model.
   public var hasUnsupportedData: Bool
-  /// Some allocations have identities that are not stored, and only servers with `signsIdentities` can issue them.
+  /// Some allocations have identities that are not stored, and issuing them needs `.signedIdentities`.
   public var hasUnsignedAllocations = false
 
   public init(autopilot: AutopilotConfiguration? = nil, cluster: String? = nil, hasUnsupportedData: Bool = false) {

@@ -44,8 +44,8 @@ public struct ServerEntry: Hashable, Sendable {
   public var clientAddress: SocketAddress
   /// Speaks nomadd's bootstrap protocol of this version or later; 0 for Nomad servers.
   public var nomaddVersion: Int
-  /// The tag `nomadd_version`: nomadd's own version. Empty for Nomad and for nomadd 0.1.0.
-  public var announcedRelease: String
+  /// The tag `nomadd_version`: nomadd's own version. Empty for Nomad.
+  public var release: String
   /// ID of the cluster that the server belongs to; empty before there is one, and for Nomad servers.
   public var cluster: String
   /// The tag `expires`: which of the server's credentials are about to expire, in the text form of `Expiry`; mostly
@@ -91,7 +91,7 @@ public struct ServerEntry: Hashable, Sendable {
     raftVersion = try integer("raft_vsn", absent: 0)
     expect = try integer("expect", absent: 0)
     nomaddVersion = try integer("nomadd", absent: 0)
-    announcedRelease = tags["nomadd_version"] ?? ""
+    release = tags["nomadd_version"] ?? ""
     cluster = tags["cluster"] ?? ""
     expiries = tags["expires"] ?? ""
     isDiskHanging = tags["disk_hangs"] != nil
@@ -109,14 +109,8 @@ public struct ServerEntry: Hashable, Sendable {
   /// Whether this is a HashiCorp Nomad server, which models all the data that a region may hold.
   public var isNomad: Bool { nomaddVersion == 0 }
 
-  /// The release of nomadd that the server runs; empty for Nomad.
-  public var release: String { announcedRelease.isEmpty && !isNomad ? "0.1.0" : announcedRelease }
-
-  /// Whether the server signs the default identities of tasks when a client fetches them. Other servers need them in
-  /// the log.
-  public var signsIdentities: Bool { !isNomad }
-  /// Whether the server is known to have no receiver for notifications. Nomad has no notifications.
-  public var lacksAlerts: Bool { !isNomad && !sendsAlerts }
+  /// Whether the server is known to have no receiver for notifications.
+  public var lacksAlerts: Bool { supports(.alerts) && !sendsAlerts }
 
   /// The ID in the Raft configuration: `id` from Raft protocol 3 on, and the address before that.
   public var raftID: String { raftVersion >= 3 ? id : "\(address)" }

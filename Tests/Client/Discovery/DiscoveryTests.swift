@@ -90,7 +90,6 @@ import Workload
       edit.row = Encoded(bytes: Driver.instance("db", 2).packed)
       var changes = CatalogChanges()
       changes.isSupported = true
-      changes.supportsEdits = true
       changes.edits = [Encoded(edit)]
       driver.reply(changes, index: 11)
       if driver.call == nil { driver.wait(.seconds(1)) }

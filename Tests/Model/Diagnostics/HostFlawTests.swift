@@ -23,7 +23,7 @@ import Workload
     #expect(scene.overview().notes == [])
     try scene.node("pi2") { $0.attributes = Encoded([HostFlaw.attribute: "clock,cni,cni,later"]) }
     try scene.node("pi3") { $0.attributes = Encoded([HostFlaw.attribute: "cni"]) }
-    // Agents of 0.1.0 report this on every Debian, where no update ends it.
+    // A flaw that this version does not know makes no note.
     try scene.node("pi4") { $0.attributes = Encoded([HostFlaw.attribute: "runc"]) }
     let notes = ["pi2 and pi3: " + HostFlaw.noNetworkPlugins.sentence, "pi2: " + HostFlaw.unsynchronizedClock.sentence]
     #expect(scene.overview().notes == notes && scene.overview().diagnostics == [])

@@ -68,7 +68,7 @@ import Testing
     volumes: {data: {}}
     """
 
-  /// Deploys `file` from a folder `shop`, to a cluster that has its volume under the name that 0.1.0 gave it.
+  /// Deploys `file` from a folder `shop`, to a cluster that has its volume.
   private func deploy(
     _ answers: [String: JSONValue] = [:], settings: String? = "TEST_PASSWORD=hunter2", options: String = ""
   ) throws -> ScriptedAgent {
@@ -82,7 +82,7 @@ import Testing
       func reply(_ status: Int, _ text: String) -> HTTPResponse {
         HTTPResponse(status: status, headers: [], body: Array(text.utf8))
       }
-      if request.target.hasPrefix("/v1/volumes") { return reply(200, #"[{"ID":"1","Name":"shop-data"}]"#) }
+      if request.target.hasPrefix("/v1/volumes") { return reply(200, #"[{"ID":"1","Name":"default--shop-data"}]"#) }
       let isUnknown = request.method == "GET" && request.target.hasPrefix("/v1/var/") && answers[request.target] == nil
       return isUnknown ? reply(404, "") : request.target.contains("cas=") ? reply(409, "{}") : nil
     }
@@ -90,9 +90,9 @@ import Testing
     return agent
   }
 
-  @Test func `a volume of 0.1.0 is kept, and a dry run only looks up images`() throws {
+  @Test func `a dry run only looks up images`() throws {
     let agent = try deploy(options: "-dry-run")
-    #expect(agent.errors == "" && agent.output.contains(" shop-data ") && !agent.output.contains("default--"))
+    #expect(agent.errors == "" && agent.output.contains("==> Plan for shop"))
     #expect(agent.writes.map(\.target) == ["/v1/images/resolve"])
   }
 

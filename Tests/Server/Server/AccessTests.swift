@@ -246,7 +246,7 @@ import Workload
     let checksums = JSONValue.array(Array(repeating: 0, count: 256))
     for token in [task, "", try #require(LoneServer.secret.string)] {
       let isDenied = try server.denies(
-        .serviceRegistrationList, ["NomaddShardChecksums": checksums, "Namespace": "*"], as: token)
+        .serviceRegistrationList, ["NomaddPosition": 0, "NomaddShardChecksums": checksums, "Namespace": "*"], as: token)
       #expect(isDenied == (token != LoneServer.secret.string))
     }
     _ = try server.policy(

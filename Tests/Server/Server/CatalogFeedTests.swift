@@ -57,14 +57,6 @@ import Workload
     #expect(try follow(&cursor) == nil)
   }
 
-  @Test func `an agent without a position gets whole shards`() throws {
-    try register(0..<3)
-    let id = server.send(.serviceRegistrationList, ["NomaddShardChecksums": .array(Array(repeating: 0, count: 256))])
-    let reply = try server.reply(to: id) ?? []
-    let shards = try reply.bytes.field("NomaddShards", or: [CatalogShard]())
-    #expect(shards.flatMap(\.instances).count == 3 && shards.flatMap(\.hosts).count == 1)
-  }
-
   @Test func `an instance that finds no room is marked, and gets its share from the next projection`() throws {
     func names(_ projection: CatalogProjection) throws -> Set<String> {
       Set(try projection.store.shards.flatMap { try $0.encoded.decoded()?.instances ?? [] }.map(\.registration.name))

@@ -124,7 +124,7 @@ import Workload
     #expect(try refusal(2, Array(servers.prefix(2))).contains("would cost the quorum"))
     #expect(try plan(3, Array(servers.prefix(2))).notes.isEmpty)
     #expect(try plan(nil, servers + [.init(name: "bare")]).notes[0].hasPrefix("bare is left out"))
-    #expect(try refusal(1, servers + [.init(name: "old", knowsReboots: false)]).contains("old runs Nomad or"))
+    #expect(try refusal(1, servers + [.init(name: "old", knowsReboots: false)]).contains("old runs Nomad"))
     servers[2].isHealthy = false
     #expect(try refusal(2, servers).contains("host3 is not healthy"))
   }
@@ -132,7 +132,7 @@ import Workload
   @Test func `a node that cannot reboot itself is refused by name, and nothing changes`() throws {
     try boot(1)
     let cases: [(JSONObject, String)] = [
-      ([:], "Nomad's client"), ([NodeAttribute.nomaddMarker.name: "1"], "nomadd 0.1.0"),
+      ([:], "Nomad's client"),
       ([RebootAbility.attribute: "not-root"], "as root"), ([RebootAbility.attribute: "no-service"], "systemd"),
     ]
     for (attributes, reason) in cases {

@@ -59,12 +59,12 @@ import Workload
     #expect(try perform("take-over") == "" && problems.isEmpty && !repository.ids.contains(before[0]))
   }
 
-  @Test func `a rebuilt cluster only reads, also where the states have no claims`() throws {
+  @Test func `a rebuilt cluster only reads`() throws {
     #expect(BackupCatalog(server.state).isReadOnly(forRaftCluster: "rebuilt.1"))
     let origin = try StateOrigin(server.machine.core, leadingSince: server.now.wall)
     func states(_ tag: String) -> [ListedSnapshot] { [ListedSnapshot(id: "a", time: origin.since, tags: [tag])] }
-    #expect(try origin.claim(after: states(origin.tag)).number == 1)
-    #expect(throws: RequestError.self) { try origin.claim(after: states("cluster-original")) }
+    #expect(try origin.claim(after: states("writer:3:\(origin.writer)")).number == 3)
+    #expect(throws: RequestError.self) { try origin.claim(after: states("writer:1:original")) }
   }
 
   @Test(arguments: [1, 2]) func `a second writer is told, with our claim or without any`(tagCount: Int) throws {
@@ -106,12 +106,8 @@ import Workload
     }
   }
 
-  @Test func `the password is sealed, also one from 0.1.0, and outlasts its root key`() throws {
+  @Test func `the password is sealed, and outlasts its root key`() throws {
     let settings = try #require(BackupCatalog(server.state).repository)
-    #expect(try !revealsPassword())
-    server.plant(settings.items(replacing: [:]), at: "backups/repository")
-    #expect(try revealsPassword() && BackupCatalog(server.state).repository == settings)
-    server.pass(.seconds(5))
     #expect(try !revealsPassword())
     let former = try #require(server.state.activeRootKey).key
     _ = try server.call(.keyringRotate, ["Full": true])

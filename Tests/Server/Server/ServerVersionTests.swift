@@ -14,6 +14,12 @@ import Testing
       name: "other.global", gossipAddress: SocketAddress(.loopback, port: 5648), tags: tags, status: .alive)
   }
 
+  @Test(arguments: [ServerFeature.signedIdentities, .alerts, .orderedGroups, .preparedReleases, .reboots])
+  func `the first release and this one have a feature that Nomad lacks`(feature: ServerFeature) throws {
+    let versions = [0, 7, RegionMachine.protocolVersion]
+    #expect(try versions.map { try entry(version: $0, alerts: nil).supports(feature) } == [false, true, true])
+  }
+
   @Test func `only a server that would announce a receiver is said to lack one`() throws {
     let current = RegionMachine.protocolVersion
     #expect(try entry(version: current, alerts: nil).lacksAlerts)

@@ -161,7 +161,7 @@ import Workload
     }
   }
 
-  /// A client of 0.1.0 reports Consul's version, but not `consul.connect`.
+  /// A client of ours reports a version of Consul even if it has none.
   @Test(arguments: [false, true]) func `a client of ours runs Connect if it says so`(saysSo: Bool) throws {
     let server = try LoneServer()
     try server.addNode(isOurs: true, attributes: saysSo ? ["consul.connect": "true"] : ["consul.version": "1.20.0"])

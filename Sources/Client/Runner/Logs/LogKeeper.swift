@@ -36,10 +36,8 @@ public final class LogKeeper {
     self.settings = settings
     self.loop = loop
     kept = KeptLogs(allocations: settings.allocations)
-    change { [records = settings.records] kept in
-      // There 0.1.0 has the ends of failed tasks' logs, without their namespace.
-      if FileTree.isDirectory(records + "/failed") { HostSystem.removeTree(records + "/failed") }
-      return kept.load()
+    change { kept in
+      kept.load()
     } then: { [unowned self] in
       isLoaded = true
       startSearches()

@@ -1,9 +1,8 @@
 import Wire
 
-/// The fields by which `ServiceRegistration.List` asks for `CatalogChanges`. Nomad's servers ignore them, and those of
-/// nomadd 0.1.0 know only the checksums.
+/// The fields by which `ServiceRegistration.List` asks for `CatalogChanges`. Nomad's servers ignore them.
 public struct CatalogChangesQuery: Record, Sendable {
-  /// The sum of the client's checksums, if it takes edits. It names the content of a copy and not a place in one
+  /// The sum of the client's checksums; nil in an ordinary query. It names the content of a copy and not a place in one
   /// server's history, so it holds on every server, and across restarts and restores.
   public var position: UInt64?
   /// The checksum of each of the client's shards; empty while the client expects its position to be known.
@@ -21,7 +20,7 @@ public struct CatalogChangesQuery: Record, Sendable {
 public struct CatalogChanges: Record, Sendable {
   /// False in the reply of a server that has taken the query for an ordinary one.
   public var isSupported = false
-  /// False for nomadd 0.1.0, whose shards have only instances and hosts.
+  /// Equal to `isSupported`. Clients of nomadd 0.2.0 take edits only if it is set.
   public var supportsEdits = false
   /// Oldest first.
   public var edits: [Encoded<CatalogEdit>] = []

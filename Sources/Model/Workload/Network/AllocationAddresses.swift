@@ -8,7 +8,7 @@ public struct AllocationAddresses: Record, Hashable, Sendable {
   public var nodeID = ""
   /// The `accessKey` of its job.
   public var job = JobKey()
-  /// Those of its group and its containers, within its node's subnet. A client of 0.1.0 reports only the group's.
+  /// Those of its group and its containers, within its node's subnet.
   public var addresses: [String] = []
   /// Its ports on the host, without their labels. One whose `hostIP` is outside the private network is public.
   public var ports: [AllocatedPort] = []

@@ -25,7 +25,7 @@ public struct NetworkFault: Error, Hashable, Sendable, CustomStringConvertible {
     self.command = command
   }
 
-  /// Nil unless the node reports a code that this version knows. A node of 0.1.0 reports only a sentence.
+  /// Nil unless the node reports a code that this version knows.
   public init?(of node: Node) {
     let part = { (name: String) in node.attribute("\(Self.prefix)-\(name)") ?? "" }
     guard let code = Code(rawValue: part("code")) else { return nil }

@@ -29,7 +29,7 @@ public struct Node: Record, Hashable, Sendable {
   public private(set) var version = ""
   /// The release of nomadd that the client runs, once the record was read; empty for Nomad's client.
   public private(set) var nomaddVersion = ""
-  /// The attribute behind `nomaddVersion`, which only the first release lacks.
+  /// The attribute behind `nomaddVersion`.
   public static let nomaddVersionAttribute = "nomadd.version"
 
   /// The client's fingerprint of its host, for `${attr.*}`.
@@ -115,7 +115,6 @@ public struct Node: Record, Hashable, Sendable {
     id = (try? NodeID(idAsRegistered)) ?? id
     version = try readAttribute("nomad.version") ?? ""
     nomaddVersion = attribute(Self.nomaddVersionAttribute) ?? ""
-    if nomaddVersion.isEmpty, attribute(NodeAttribute.nomaddMarker.name) != nil { nomaddVersion = "0.1.0" }
   }
 
   /// The IDs of the dynamic volumes that the node offers, by their names. Decodes them; empty if that fails.

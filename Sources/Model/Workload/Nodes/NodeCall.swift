@@ -14,14 +14,14 @@ public struct NodeCall<Request: NodeCallRequest, Reply: Record & Sendable>: Send
   /// How long the node may work on it; at most `NodeCallHeader.patienceMax`.
   public let patience: Interval
 
-  /// A call that travels as `Host.Call`, and so needs no row in any table. Agents of 0.1.0 neither serve nor relay it.
+  /// A call that travels as `Host.Call`, and so needs no row in any table. Nomad's agents neither serve nor relay it.
   public init(_ name: String, patience: Interval) {
     self.name = name
     method = .hostCall
     self.patience = patience
   }
 
-  /// A call that has a method of its own in the protocol of Nomad or of nomadd 0.1.0.
+  /// A call that has a method of its own in the protocol, as Nomad's calls do.
   public init(method: RPCMethod, patience: Interval) {
     name = method.name
     self.method = method

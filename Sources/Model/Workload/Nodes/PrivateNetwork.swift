@@ -64,8 +64,7 @@ public struct PrivateNetwork: Hashable, Sendable, CustomStringConvertible {
   /// The subnets that are leased to nodes, in ascending order.
   public var nodeSubnets: [Subnet] { Array(subnets.prefix(nodesMax)) }
 
-  /// The last sixteenth of the subnets, and at least one, which are kept for the addresses of services. A node that has
-  /// got one from 0.1.0 keeps it.
+  /// The last sixteenth of the subnets, and at least one, which are kept for the addresses of services.
   public var serviceSubnets: [Subnet] { Array(subnets.dropFirst(nodesMax)) }
 
   /// Why a further node is refused, and the remedy. It has no capital and no full stop.

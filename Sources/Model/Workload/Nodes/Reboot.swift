@@ -13,7 +13,7 @@ public enum RebootAbility: String, Sendable {
   /// systemd has not started the agent, so nothing may start it after the boot.
   case noService = "no-service"
 
-  /// Nomad's clients and those of nomadd 0.1.0 lack it.
+  /// Nomad's clients lack it.
   public static let attribute = "nomadd.reboot"
 }
 

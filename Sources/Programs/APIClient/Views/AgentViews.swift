@@ -69,8 +69,8 @@ package final class MemberTagsView: ObjectView {
   package var nonvoter: String { json.text("nonvoter") }
   /// Empty for a server that runs HashiCorp's Nomad.
   package var nomadd: String { json.text("nomadd") }
-  /// nomadd's own version; empty for Nomad. Only the first release does not announce it.
-  package var nomaddVersion: String { json["nomadd_version"]?.string ?? (nomadd.isEmpty ? "" : "0.1.0") }
+  /// nomadd's own version; empty for Nomad.
+  package var nomaddVersion: String { json.text("nomadd_version") }
   /// The ID of the server's cluster.
   package var cluster: String { json.text("cluster") }
 }

@@ -15,7 +15,6 @@ package final class ValidationView: ObjectView {
 }
 
 package final class RollingRestartPreviewView: ObjectView {
-  package var groups: [String] { json.texts("Groups") }
   package var warnings: [String] { json.texts("Warnings") }
 }
 

@@ -131,14 +131,9 @@ struct Application {
       secrets.choose(secret.name, value: secret.value, isRemembered: isRemembered, running: running)
     }
     secrets.noteDropped(from: running)
-    var text = secrets.applied(to: conversion.job)
-    for volume in conversion.volumes {
-      let name = volumes.name(for: volume.name, mountedBy: current)
-      text.replace(volume.name.quoted, with: name.quoted)
-      let specification = volume.specification.replacing(volume.name.quoted, with: name.quoted)
-      try volumes.describe(Array(specification.utf8), file: name, call)
-    }
+    for volume in conversion.volumes { try volumes.describe(Array(volume.specification.utf8), file: volume.name, call) }
 
+    let text = secrets.applied(to: conversion.job)
     var request = JobFileRequest(name: name, bytes: Array(text.utf8), random: RandomSource(seed: 0))
     request.files = call.system.files
     switch request.parseWithIgnoredKeys() {

@@ -22,12 +22,6 @@ struct ApplicationVolumes {
 
   private func exists(_ name: String) -> Bool { existing.contains { $0.name == name } }
 
-  /// A converted volume's name, which is without `NAMESPACE--` if `job init -from` of 0.1.0 has made it so.
-  func name(for converted: String, mountedBy job: JobView?) -> String {
-    let bare = String(converted.trimmingPrefix(namespace + "--"))
-    return job?.hostVolumes.contains(bare) == true || (exists(bare) && !exists(converted)) ? bare : converted
-  }
-
   /// Takes a file of `volume create`. Those of CSI volumes are left to that command.
   mutating func describe(_ bytes: [UInt8], file: String, _ call: Invocation) throws {
     do throws(SpecificationFile.Failure) {

@@ -128,7 +128,7 @@ enum ImageCommands {
     throw ClientError(text: "this agent or its leader runs Nomad; pushed images need nomadd on all servers")
   }
 
-  /// Whether the agent lacks the path, or its leader the method, as those of Nomad and of older versions do.
+  /// Whether the agent lacks the path, or its leader the method, as Nomad's do.
   static func isUnsupported(_ response: HTTPResponse) -> Bool {
     response.status == 404 || (response.status == 500 && error(response).text.contains("Nomadd."))
   }

@@ -31,7 +31,7 @@ struct JobLogSearch {
     query = all.filter { !$0.1.isEmpty }
   }
 
-  /// Whether the error comes from an agent or a leader that cannot search: Nomad, or nomadd 0.1.0.
+  /// Whether the error comes from an agent or a leader that cannot search, because it runs Nomad.
   static func isUnsupported(_ error: ClientError) -> Bool { error.status == 404 || error.status == 501 }
 
   /// The last line that the nodes have of a `job` or an `allocation`. Nil if they cannot be asked: the caller has not

@@ -103,7 +103,7 @@ struct JobLogsCommand {
       }
       if wantsPast {
         call.console.error(
-          "Warning: this agent or the leader runs Nomad or nomadd 0.1.0, so only the end of each present log is read.")
+          "Warning: this agent or the leader runs Nomad, so only the end of each present log is read.")
         if let code = readEnds(since: period.since * 1000, includesEnded: flags.bool(.all)) { return code }
       }
     }

@@ -11,13 +11,8 @@ struct RollingRestart {
   private var path: String { "/v1/job/\(job.percentEncoded())/rolling-restart" }
   private var query: [Parameter] { groups.map { ("group", $0) } }
 
-  /// Call it before `begin`: it throws if the agents would restart more than `groups`.
   func warnings() throws(ClientError) -> [String] {
-    let plan = try client.get(path, query, as: RollingRestartPreviewView.self)
-    guard plan.groups == groups else {
-      throw ClientError(text: "these agents cannot restart single groups; upgrade them, or restart the whole job")
-    }
-    return plan.warnings.map { $0.withoutControls() }
+    try client.get(path, query, as: RollingRestartPreviewView.self).warnings.map { $0.withoutControls() }
   }
 
   func begin() throws(ClientError) -> WriteReplyView {

@@ -43,7 +43,7 @@ struct NodeRebootCommand {
     } catch {
       call.console.error("Error: \(error.refusal ?? error.text)")
       if error.status == 501 || (error.status == 404 && call.arguments.isEmpty) {
-        call.console.printHint("Nomad and nomadd 0.1.0 cannot reboot hosts. Upgrade the agents first.")
+        call.console.printHint("Nomad cannot reboot hosts. That needs nomadd on this agent and all servers.")
       }
       return 1
     }

@@ -72,7 +72,7 @@ enum UsageCommands {
   private static func read(_ path: String, _ query: [Parameter], _ client: APIClient) throws(ClientError) -> JSONValue {
     do { return try client.get(path, query) } catch {
       guard error.status == 404 else { throw error }
-      throw ClientError(text: "this agent keeps no usage; that needs a nomadd newer than 0.1.0")
+      throw ClientError(text: "this agent runs Nomad, which keeps no usage")
     }
   }
 

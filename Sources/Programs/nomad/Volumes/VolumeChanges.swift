@@ -154,7 +154,7 @@ struct VolumeChanges {
 }
 
 extension VolumeBackupsView {
-  /// The same for a job's volumes on one node; nil if the servers run version 0.1.0.
+  /// The same for a job's volumes on one node; nil for a volume that is not listed.
   func setName(of id: String) -> String? { json["Sets"]?[id]?.string }
 }
 

@@ -122,12 +122,10 @@ enum VolumeDataCommands {
 
   private static func restore(_ changes: VolumeChanges) throws -> Int32 {
     let call = changes.call
-    let list = try changes.surveyedList()
+    // After a recovery, the snapshots are known only once the leader has read the repository.
+    _ = try changes.surveyedList()
     var volumes = try call.arguments.map(changes.find)
     let history = volumes[0]
-    if volumes.count > 1, list.setName(of: history.volume.id) == nil {
-      throw ClientError(text: "these servers restore one volume at a time; upgrade them, or name one")
-    }
     guard let node = NodeLookup.fullID(call.flags.string(.node), changes.client, call) else { return 1 }
     var wanted = call.flags.string(.snapshot)
     let name = call.flags.string(.name)

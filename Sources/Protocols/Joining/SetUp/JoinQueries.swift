@@ -122,7 +122,6 @@ extension JoinDialer {
     guard let grant = try outcome?.get(), let server else {
       throw JoinFailure("joining was interrupted; run the command again")
     }
-    guard grant.issuedAt != 0 else { throw JoinFailure("\(server) runs a build from before 0.1.0; upgrade it first") }
     return ReceivedGrant(grant: grant, server: server, key: key)
   }
 }

@@ -35,7 +35,7 @@ struct FeasibilityChecker {
       constraints.append(Constraint(left: "${attr.nomadd.upstreams}", operand: "is_set", right: ""))
       constraints.append(Constraint(left: "${attr.consul.datacenter}", operand: "is_not_set", right: ""))
     } else if NomadOnlyFeature.needsConsulForConnect(group) {
-      // The version of Consul says too little: nomadd's clients report one without Consul, and 0.1.0 runs no Connect.
+      // The version of Consul says too little, because nomadd's clients report one without Consul.
       constraints.append(Constraint(left: "${attr.consul.connect}", operand: "is_set", right: ""))
     }
     if job.specification.order.ends(group.name) {

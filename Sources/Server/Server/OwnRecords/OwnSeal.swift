@@ -1,6 +1,4 @@
 import Base
-import Raft
-import Region
 import State
 import Wire
 import Workload
@@ -9,20 +7,6 @@ import Workload
 /// path. They never give out the root key, which opens the seal.
 enum OwnSeal {
   private static let contentItem = "sealed", keyItem = "sealed_with"
-  /// The first `RegionMachine.protocolVersion` that opens seals.
-  private static let firstVersion = 7
-
-  /// Nomad's servers do not count, because they read none of these records.
-  static func isKnownToAllServers(_ core: ServerCore) -> Bool {
-    let members = core.region.directory.local
-    return core.region.raft.configuration.servers.allSatisfy { server in
-      members.contains { $0.raftID == server.id && ($0.isNomad || $0.nomaddVersion >= firstVersion) }
-    }
-  }
-
-  static func isOn(_ key: ScopedName, in state: StateStore) -> Bool {
-    (try? state.decrypted(key))?.items?[contentItem] != nil
-  }
 
   static func seal(_ secret: PlainItems, behind visible: PlainItems, with root: RootKey) throws -> PlainItems {
     let content = try root.seal(secret.plaintext)

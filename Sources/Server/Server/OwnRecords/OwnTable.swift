@@ -65,23 +65,11 @@ struct OwnTable<Row: OwnRow>: Sendable {
     core.proposeInternal(try VariableService.entry(.delete, of: record, core), &effects)
   }
 
-  /// Seals the only row if it was written for version 0.1.0, once no server needs it so. Any other write wins.
-  func sealIfDue(_ core: inout ServerCore, _ effects: inout Effects) throws {
-    let state = core.replica.state
-    guard rule.isSealed, let stored = state.variable(key()), !OwnSeal.isOn(key(), in: state),
-      OwnSeal.isKnownToAllServers(core), let row = try row(in: state)
-    else { return }
-    var variable = try variable(for: row, id: "", core)
-    variable.indexes.modify = stored.indexes.modify
-    core.proposeInternal(try VariableService.entry(.checkedSet, of: variable, core), &effects)
-    core.recordChange(to: [.rootKeyUse(variable.keyID)])
-  }
-
   private func variable(for row: Row, id: String, _ core: ServerCore) throws -> VariableRecord {
     let state = core.replica.state
     let root = try RootKey(state.activeRootKey)
     var items = row.items(replacing: (try? rule.items(of: key(id), in: state)) ?? [:])
-    if let redact, OwnSeal.isKnownToAllServers(core) || OwnSeal.isOn(key(id), in: state) {
+    if let redact {
       items = try OwnSeal.seal(items, behind: redact(row).items(replacing: [:]), with: root)
     }
     var variable = VariableRecord(key(id))

@@ -8,15 +8,12 @@ import Workload
 /// One client reads the whole catalog, and all go on from its position. A real fleet grows over months, and copies for
 /// all of it at once would take far longer than the measurement.
 final class FleetCatalog {
-  /// False for servers of 0.1.0, which send whole shards, and the members in a query of their own.
-  private(set) var getsEdits = true
   /// Whether the run's instances exceed the room that a namespace has in a client's copy.
   private(set) var isTruncated = false
   private unowned let fleet: SimulatedFleet
   private var progress = CatalogProgress(clients: 0, at: 0)
   /// Of the first copy. A stage replaces instances, but does not add any.
   private var hostCount = 0
-  private var rowCount = 0
 
   /// A real client takes up to this long to receive and apply a change. Without it, all would ask again in the same
   /// instant, and a server would answer them in one turn.
@@ -33,7 +30,6 @@ final class FleetCatalog {
     for client in clients {
       loop.after(loop.random.interval(.zero, pause)) { [weak self] in
         self?.follow(cursor, knowing: cursor.index, as: client)
-        if self?.getsEdits == false { self?.followMembers(after: 0, as: client) }
       }
     }
     loop.wait(atMost: pause) { false }
@@ -63,11 +59,9 @@ final class FleetCatalog {
       for edit in try changes.edits.compactMap({ try $0.decoded() }) {
         try shards[edit.number, default: CatalogShard()].apply(edit)
       }
-      getsEdits = changes.supportsEdits
       isComplete = !changes.hasMore
     }
     hostCount = shards.values.reduce(0) { $0 + $1.hosts.count }
-    rowCount = shards.values.reduce(hostCount) { $0 + $1.instances.count }
     isTruncated = shards.values.contains { shard in
       shard.instances.contains { $0.registration.name.isEmpty && $0.registration.key.namespace == fleet.scope.name }
     }
@@ -75,7 +69,7 @@ final class FleetCatalog {
   }
 
   private func pause(afterBytes count: Int) -> Interval {
-    CatalogCursor.pause(hostCount: hostCount, rowsRead: getsEdits ? 0 : rowCount, replyBytes: count)
+    CatalogCursor.pause(hostCount: hostCount, replyBytes: count)
   }
 
   /// `known` is the index at which the client's copy was last complete.
@@ -94,17 +88,6 @@ final class FleetCatalog {
       progress.moveClient(from: known, to: index, at: loop.now)
       let wait = pause(afterBytes: byteCount) + loop.random.interval(.zero, Self.lagMax)
       loop.after(wait) { [weak self] in self?.follow(cursor, knowing: index, as: client) }
-    }
-  }
-
-  private func followMembers(after index: UInt64, as client: FleetClient) {
-    client.askForMembers(after: index) { [weak self] result in
-      guard let self else { return }
-      let next = client.decode(result) { try max(1, QueryMeta(decoding: $0.bytes).index) }
-      // Servers without a private network refuse the first query, and their agents never send one.
-      guard next != nil || index > 0 else { return }
-      let again: () -> Void = { [weak self] in self?.followMembers(after: next ?? index, as: client) }
-      if next == nil { fleet.repeatQuery(again) } else { loop.after(.milliseconds(Int64(10 * hostCount)), again) }
     }
   }
 }

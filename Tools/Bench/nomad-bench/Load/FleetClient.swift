@@ -280,12 +280,6 @@ final class FleetClient {
     call(query.method, query.body(region: fleet.cluster.region, token: token), within: limit, then: done)
   }
 
-  func askForMembers(after index: UInt64, then done: @escaping ReplyHandler) {
-    var options = queryOptions(after: index, wait: .seconds(30))
-    options.allowStale = false
-    call(.nomaddNetworkMembers, packed(EncodedFields(), options), within: nil, then: done)
-  }
-
   // MARK: Calls
 
   private func call(

@@ -94,9 +94,6 @@ final class LoadRun {
     if fleet.catalog?.isTruncated == true {
       throw BenchFailure("the instances exceed a namespace's share of the clients' catalog; lower -allocations")
     }
-    if fleet.catalog?.getsEdits == false {
-      note("Servers of 0.1.0 send whole lists of members, which real clients would make longer than these do.")
-    }
   }
 
   private func measure(_ stage: inout StageReport) throws {

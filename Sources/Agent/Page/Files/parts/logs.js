@@ -200,7 +200,7 @@ function searchSummary(found, lines, grep) {
 
 function searchProblems(found, consequence = '') {
   const texts = [...found.omissions.keys()];
-  const reason = [404, 501].includes(found.error?.status) ? 'the leader runs Nomad or nomadd 0.1.0'
+  const reason = [404, 501].includes(found.error?.status) ? 'the leader runs Nomad'
     : found.error?.message.replace(/\.$/, '');
   return [
     found.error && notice('bad', `The nodes were not searched: ${reason}. ${consequence} `,

@@ -81,8 +81,6 @@ public final class PrivateNetworkShell {
     }
     guard let network = settings.network.privateNetwork else { return nil }
     saved.range = network.description
-    // The file is that of 0.1.0, whose regions are open. Its tasks must start even without a server.
-    if saved.directory == nil, !saved.leases.ports.isEmpty { saved.directory = ServiceDirectory() }
     self.saved = saved
     self.loop = loop
     round = PrivateNetworkRound(PrivateHost(network), path: path, agentPorts: settings.network.agentPorts)

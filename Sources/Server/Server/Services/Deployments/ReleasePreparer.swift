@@ -31,15 +31,11 @@ struct ReleasePreparer {
   static let silenceMax = Interval.minutes(2)
   private static let retryInterval = Interval.seconds(1)
 
-  /// Nil while a server of another build could become the leader, which would leave a held deployment waiting.
+  /// Nil while a server of Nomad could become the leader, which would leave a held deployment waiting.
   func needs(_ core: ServerCore) -> StoredReleaseNeeds? {
-    guard core.region.directory.localAlive.allSatisfy({ $0.nomaddVersion >= Self.firstProtocolVersion }) else {
-      return nil
-    }
+    guard core.region.directory.allSupport(.preparedReleases) else { return nil }
     return StoredReleaseNeeds(state: core.replica.state, hasACLs: core.configuration.acl.isEnabled, prepared: prepared)
   }
-
-  private static let firstProtocolVersion = 7
 
   /// The jobs that an earlier leader may have been preparing.
   static func inherited(from state: StateStore) -> Set<JobKey> {

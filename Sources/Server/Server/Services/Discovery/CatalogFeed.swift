@@ -58,7 +58,7 @@ struct CatalogFeed: Service {
   /// Answers `ServiceRegistration.List` if it is a `CatalogChangesQuery`; otherwise nil.
   static func read(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws -> PreparedRead? {
     let query: CatalogChangesQuery = try request.decoded()
-    guard query.position != nil || !query.checksums.isEmpty else { return nil }
+    guard let position = query.position else { return nil }
     try requireNode(request.from)
     guard query.checksums.isEmpty || query.checksums.count == CatalogShard.count else {
       throw RequestError.invalid("the catalog has \(CatalogShard.count) shards, not \(query.checksums.count)")
@@ -69,10 +69,9 @@ struct CatalogFeed: Service {
       return read
     }
     var read = changes(for: query, in: store)
-    // An agent of 0.1.0 has no position, and waits for the index of the registrations.
-    read.topic = query.position == nil ? .catalog(.services) : .catalogFeed
-    read.index = query.position == nil ? core.replica.state.index(ofCatalog: .services) : core.replica.state.lastIndex
-    if let position = query.position { read.blocks = position == store.position && request.options.minQueryIndex > 0 }
+    read.topic = .catalogFeed
+    read.index = core.replica.state.lastIndex
+    read.blocks = position == store.position && request.options.minQueryIndex > 0
     return read
   }
 

@@ -44,8 +44,7 @@ extension NodeCall {
     func consider(_ node: Node) {
       let target = SurveyedNode(id: node.id, name: node.name)
       if node.attribute(NodeAttribute.keepsHistory.name) == nil {
-        let program = node.attribute(NodeAttribute.nomaddMarker.name) == nil ? "Nomad" : "nomadd 0.1.0"
-        progress.result.omissions.append(target.omission(.unsupported, "runs \(program), which keeps no history"))
+        progress.result.omissions.append(target.omission(.unsupported, "runs Nomad, which keeps no history"))
       } else if node.status == Node.down || node.status == Node.disconnected {
         progress.result.omissions.append(target.omission(.down, "is down, so its history is missing"))
       } else if known.contains(node.id) {

@@ -41,14 +41,12 @@ struct JobAdmitter: Sendable {
   private let hasNetwork: Bool
   /// Whether a server of the region would ignore `GroupOrder` if it became the leader.
   private var hasServerWithoutOrder = false
-  /// The first `RegionMachine.protocolVersion` that knows `GroupOrder`.
-  private static let orderVersion = 7
   private let now: WallTime
   private var random: RandomSource
 
   init(_ core: borrowing ServerCore, _ effects: inout Effects) {
     self.init(core.replica.state, core.configuration, at: core.now.wall, seed: effects.random.next())
-    hasServerWithoutOrder = core.region.directory.localAlive.contains { $0.nomaddVersion < Self.orderVersion }
+    hasServerWithoutOrder = !core.region.directory.allSupport(.orderedGroups)
   }
 
   init(_ state: StateStore, _ configuration: ServerConfiguration, at now: WallTime, seed: UInt64) {
@@ -319,7 +317,7 @@ struct JobAdmitter: Sendable {
     errors += onHost.errors + GroupOrder.problems(in: job)
     if hasServerWithoutOrder, !job.isStopped, !GroupOrder(job.groups).isEmpty {
       errors.append(
-        "\(GroupOrder.afterKey) and \(GroupOrder.endsKey) need a nomadd later than 0.1.0 on every server; upgrade them")
+        "\(GroupOrder.afterKey) and \(GroupOrder.endsKey) need nomadd on every server, and one runs Nomad")
     }
     // The default identity is accepted by the API whatever its audience, and is recognised by this suffix of its `sub`
     // claim.

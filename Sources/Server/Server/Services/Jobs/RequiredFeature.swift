@@ -103,7 +103,7 @@ enum RequiredFeature: Hashable {
     case .secretProvider(let name):
       "the secret provider \(name.quoted), \(lacking); use \"nomad\" or \"vault\", or add a Nomad client that has it"
     case .connect:
-      "Consul Connect, which no node of this region has; give a client later than 0.1.0 a Consul agent, and a token "
+      "Consul Connect, which no node of this region has; give a client a Consul agent, and a token "
         + "with agent:read if that has ACLs. In a region without Consul, the private network of `nomadd init` serves "
         + "sidecar_service and upstreams"
     case .feature(.meshPart(let block)):

@@ -9,7 +9,7 @@ struct RestartPlan: Record, Sendable {
   var refusal = ""
   /// Warnings about the requests and the data that the restart may lose.
   var warnings: [String] = []
-  /// The groups that were asked for. Agents of 0.1.0 leave them out, and would restart all.
+  /// The groups that were asked for. The command of nomadd 0.2.0 restarts them only if they are repeated here.
   var groups: [String] = []
 
   private static let warningsMax = 20

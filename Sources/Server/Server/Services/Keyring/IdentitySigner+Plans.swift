@@ -93,7 +93,7 @@ extension StateStore {
 
 extension ServerDirectory {
   /// Whether JWTs must be stored in the log, because a Nomad server cannot sign them on demand.
-  var storesIdentities: Bool { local.contains { !$0.signsIdentities && $0.status != .left } }
+  var storesIdentities: Bool { local.contains { !$0.supports(.signedIdentities) && $0.status != .left } }
 }
 
 extension Node {

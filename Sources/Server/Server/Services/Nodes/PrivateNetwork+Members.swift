@@ -34,7 +34,7 @@ extension PrivateNetwork {
     return try [UInt8].patched(registration) { $0.set("Node") { $0 += node.packed } }
   }
 
-  /// `Nomadd.NetworkMembers`, the blocking query of nodes that the catalog's feed does not serve, as those of 0.1.0.
+  /// `Nomadd.NetworkMembers`, the blocking query of nodes that the catalog's feed does not list yet.
   static func readMembers(_ request: borrowing AuthorizedRequest, _ core: ServerCore) throws -> PreparedRead {
     guard let network = core.configuration.privateNetwork else {
       throw RequestError.refused("this server has no private_network")

@@ -32,7 +32,7 @@ struct RebootPlan: Sendable {
       return
     }
     if let other = servers.all.first(where: { !$0.knowsReboots }) {
-      throw RequestError.invalid("the server \(other.name) runs Nomad or nomadd 0.1.0; upgrade all servers first")
+      throw RequestError.invalid("the server \(other.name) runs Nomad; reboots need nomadd on every server")
     }
     run.id = newID
     run.isForAll = request.isForAll
@@ -88,8 +88,7 @@ struct RebootPlan: Sendable {
     case .able: return node.bootID.isEmpty ? cannot + "its agent cannot read the boot ID" : nil
     case .notRoot: return cannot + "its agent does not run as root"
     case .noService: return cannot + "its agent is not a service of systemd"
-    case nil where node.nomaddVersion.isEmpty: return cannot + "it runs Nomad's client"
-    case nil: return cannot + "it runs nomadd \(node.nomaddVersion); upgrade it"
+    case nil: return cannot + "it runs Nomad's client"
     }
   }
 }

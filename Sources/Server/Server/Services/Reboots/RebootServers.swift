@@ -9,7 +9,7 @@ struct RebootServers: Sendable {
     var name: String
     var address = ""
     var isVoter = true, isHealthy = true, isLeader = false
-    /// Nomad and nomadd 0.1.0 would not continue a run as the leader.
+    /// See `ServerFeature.reboots`.
     var knowsReboots = true
   }
 
@@ -43,7 +43,7 @@ extension RebootServers {
       return Server(
         name: name.hasSuffix(suffix) ? String(name.dropLast(suffix.count)) : name,
         address: one.entry.map { "\($0.address.host)" } ?? "", isVoter: one.server.isVoter, isHealthy: one.isHealthy,
-        isLeader: one.isLeader, knowsReboots: one.isLeader || one.entry?.announcedRelease != "")
+        isLeader: one.isLeader, knowsReboots: one.entry?.supports(.reboots) != false)
     }
   }
 }

@@ -47,12 +47,10 @@ public struct StateOrigin: Sendable {
   /// When this server began to lead. It tells a cluster from a copy of its disks, which has the same IDs.
   let since: WallTime
 
-  fileprivate static let tagPrefix = "cluster-"
-
   init(_ core: ServerCore, leadingSince since: WallTime) throws(RequestError) {
     guard let cluster = core.replica.state.cluster?.clusterID else { throw .refused(core.noLeaderText) }
     host = Self.host(of: core.configuration.region.name)
-    tag = Self.tagPrefix + cluster
+    tag = "cluster-" + cluster
     writer = core.region.raft.cluster ?? cluster
     self.since = since
   }
@@ -71,8 +69,8 @@ public struct StateOrigin: Sendable {
   /// The claim under which this cluster writes next. Throws if the repository has another writer.
   @discardableResult
   func claim(after states: [ListedSnapshot], takingOver: Bool = false) throws(RequestError) -> WriterClaim {
-    let current = WriterClaim.current(among: states) ?? WriterClaim(number: 0, writer: writer)
-    if current.writer == writer { return WriterClaim(number: max(1, current.number), writer: writer) }
+    let current = WriterClaim.current(among: states) ?? WriterClaim(number: 1, writer: writer)
+    if current.writer == writer { return current }
     guard takingOver else {
       throw .invalid(
         "this cluster only reads the repository, because another one writes to it; if that one is gone, run "
@@ -97,12 +95,11 @@ struct WriterClaim: Hashable {
 }
 
 extension ListedSnapshot {
-  /// Version 0.1.0 made no claims. Its states count for the original cluster, whose two IDs are equal.
+  /// Nil for a snapshot that no server has saved as a state.
   var claim: WriterClaim? {
     for parts in tags.map({ $0.split(separator: ":") }) where parts.count == 3 && parts[0] == "writer" {
       if let number = Int32(parts[1]) { return WriterClaim(number: Int64(number), writer: String(parts[2])) }
     }
-    guard let tag = tags.first(where: { $0.hasPrefix(StateOrigin.tagPrefix) }) else { return nil }
-    return WriterClaim(number: 0, writer: String(tag.trimmingPrefix(StateOrigin.tagPrefix)))
+    return nil
   }
 }

@@ -123,10 +123,6 @@ struct VolumeDataService: Service {
     if change.action == .listFiles || change.action == .readFile {
       return try read(change, plan, for: request.caller, isManagement: query.caller.rights.isManagement, &core)
     }
-    // The servers that know seals are also those that know `VolumeUpsert.companions`.
-    if plan.parts.count > 1, plan.steps.contains(.commit), !OwnSeal.isKnownToAllServers(core) {
-      throw RequestError.invalid("several volumes switch together only when no server runs 0.1.0; finish the upgrade")
-    }
     guard !queue.isFull else { throw RequestError.coded(429, "too many volumes are waiting; try again") }
     let id = queue.add(change, on: plan.source, needsUpload: plan.steps.contains(.backup), using: &effects.random)
     queueChanged(&core)
@@ -162,11 +158,6 @@ struct VolumeDataService: Service {
     for duty in duties where queue.hasRoom(for: duty) {
       queue.add(duty.change.withCompanions(catalog), on: duty.node, using: &effects.random)
       schedule.handleQueued(duty, at: core.now.instant)
-    }
-    do { try OwnTables.repository.sealIfDue(&core, &effects) } catch {
-      effects.log.logRateLimited(
-        .error, "nomad.volumes", "cannot seal the repository's password", ["error": RequestError(error).text],
-        at: core.now.instant)
     }
     queueChanged(&core)
   }

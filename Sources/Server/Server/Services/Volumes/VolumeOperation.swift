@@ -356,7 +356,7 @@ struct VolumeOperation {
     case .adopt:
       for (index, reply) in reply.parts.enumerated() {
         plan[index].target.config.path = reply.path
-        // This is the capacity that the node enforces. Version 0.1.0 makes a folder, and reports none.
+        // This is the capacity that the node enforces. A plain folder has none.
         plan[index].target.config.bytes = reply.result?.bytes ?? 0
       }
     case .backup:
