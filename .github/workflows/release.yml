@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 builds and tests the packages of both processors, signs them, and publishes them as a GitHub
+# A tag such as v1.2.3 builds and tests the packages of both processors, signs them, and publishes them as a GitHub
 # release, with that version's section of CHANGELOG.md as its notes. CONTRIBUTING.md says how to set up the keys.
 name: Release
 

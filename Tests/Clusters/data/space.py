@@ -109,7 +109,8 @@ def a_server_works_on_a_full_disk_and_copies_can_be_deleted(site):
     home = f"/var/lib/nomadd/host_volumes/{volume}"
     site.run(f"mkdir {home}.former-1 {home}.former-2")
     eventually(lambda: expect_in(site.run("nomad volume copies large"), "former-1", "former-2"), 60, 1)
-    site.run(f"nomad volume copies -delete -yes {volume}.former-1; test ! -e {home}.former-1; ls {home}.former-2 {home}/all")
+    site.run(f"nomad volume copies -delete -yes {volume}.former-1")
+    site.run(f"test ! -e {home}.former-1; ls {home}.former-2 {home}/all")
     process = site.run("while :; do cat /dev/zero >>/var/lib/filler || sleep 0.2; done >/dev/null 2>&1 & echo $!")
     # Together these are more than the journal holds.
     job = JOB.format(name="wide", script="#" * 400_000, reserved=16).replace('"main" {', '"main" {\ncount = 0')

@@ -32,9 +32,8 @@ class Engine:
         self.add_image("busybox:1")
 
     def docker_words(self):
-        storage = os.environ.get("DOCKER_DRIVER", "vfs")
         # Without live-restore, Docker ends all containers when it starts.
-        return [self.program, "--data-root", f"{self.home}/data", "--storage-driver", storage, "--live-restore"]
+        return [self.program, "--data-root", f"{self.home}/data", "--storage-driver", "vfs", "--live-restore"]
 
     def podman_words(self):
         self.environment |= configure_podman(self.program, self.home)

@@ -6,7 +6,7 @@ import re
 
 from harness import acme, eventually, expect, expect_in, marks, sandbox
 from harness.images import Image
-from harness.steps import Steps, in_turn, skip_unless
+from harness.steps import Steps, in_turn
 from jobs.compose import make_host
 from network.private.stable import nginx_image
 
@@ -188,19 +188,7 @@ JOB = """job "notes" {
 
 
 @RARER.add
-def a_converted_application_keeps_its_volumes(site, old):
-    skip_unless(old, "name the programs of 0.1.0 with --old-bin")
-    output = site.run(f"unset NOMAD_INVITATION; {old}/nomad job init -from .")
-    site.run("unset NOMAD_INVITATION" + output.partition("To start it:")[2])
-    expect_in(site.run("nomad deploy", 1), "nomad deploy compose.yaml")
-    site.run("unset NOMAD_INVITATION; nomad deploy compose.yaml")
-    site.serves("one hunter2-a store 1 one one")
-    expect(site.volumes(), ["shop-data", "shop-uploads"])
-    site.run("rm *.hcl; echo shop | nomad job remove shop")
-
-
-@RARER.add
-def two_first_deploys_make_one_application(site, _):
+def two_first_deploys_make_one_application(site):
     output = site.run("docker build -q .; for each in 1 2; do nomad deploy -detach & done; wait")
     expect_in(output, "The servers release it")
     site.run("nomad deploy")
@@ -209,14 +197,14 @@ def two_first_deploys_make_one_application(site, _):
 
 
 @RARER.add
-def a_secret_that_was_set_in_the_cluster_stays(site, _):
+def a_secret_that_was_set_in_the_cluster_stays(site):
     site.run("nomad var set nomad/jobs/shop SECRET_KEY=rotated")
     expect_in(site.run("nomad deploy"), "keeps the value", "nothing has changed")
     expect_in(site.run(f"curl -s --noproxy '*' {site.host.address}:8080"), "one rotated")
 
 
 @RARER.add
-def an_interrupted_deploy_is_repeated(site, _):
+def an_interrupted_deploy_is_repeated(site):
     site.commit("two", "b")
     output = site.run("for limit in 0.05 0.1 0.2 0.5 1 2 3; do timeout -s INT $limit nomad deploy || true; done")
     expect("is running" in output, False)
@@ -227,7 +215,7 @@ def an_interrupted_deploy_is_repeated(site, _):
 
 
 @RARER.add
-def a_wrong_image_or_build_releases_nothing(site, _):
+def a_wrong_image_or_build_releases_nothing(site):
     version = site.host.api("/v1/job/shop")["Version"]
     expect_in(site.run("sed -i s/:5000/:5001/ compose.yaml; nomad deploy", 1), "nothing was released")
     expect_in(site.run("git checkout -q .; echo COPY none / >>Dockerfile; nomad deploy", 1), "nothing was released")
@@ -236,7 +224,7 @@ def a_wrong_image_or_build_releases_nothing(site, _):
 
 
 @RARER.add
-def a_deployer_gets_the_url_and_keeps_it(site, _):
+def a_deployer_gets_the_url_and_keeps_it(site):
     site.host.run("nomad ingress init -email you@example.com -domain example.com -acme-server https://127.0.0.1:1/dir")
     for command in ("nomad deploy -host shop.example.com", "nomad deploy"):
         expect_in(site.run(command), "https://shop.example.com")
@@ -244,7 +232,7 @@ def a_deployer_gets_the_url_and_keeps_it(site, _):
 
 
 @RARER.add
-def a_job_file_gets_its_build_and_its_volume(site, _):
+def a_job_file_gets_its_build_and_its_volume(site):
     (site.host.root / "shop/notes.nomad.hcl").write_text(JOB)
     expect_in(site.run("nomad deploy notes.nomad.hcl"), "new build", "default--notes")
     expect_in(site.run("nomad deploy notes.nomad.hcl"), "nothing has changed")
@@ -258,4 +246,4 @@ def test_rarer_deploys(package, options):
     acme.install_cli(options.bin)
     ingress = [Image("traefik:v3.8.3").add_program(options.traefik),
                Image("goacme/lego:v4.35.2").add_program("/usr/bin/lego")]
-    in_turn(RARER, Site(*ingress), options.old_bin)
+    in_turn(RARER, Site(*ingress))

@@ -1,7 +1,6 @@
 """One server and many real hosts from `init` and `join`, with meters for what they cost."""
 import collections
 import concurrent.futures
-import contextlib
 import ctypes
 import http.client
 import json
@@ -10,7 +9,6 @@ import pathlib
 import select
 import socket
 import ssl
-import struct
 import time
 
 from harness import Failure, eventually, expect, host, sandbox, wait
@@ -37,44 +35,14 @@ def processor_seconds(pid):
     return time.clock_gettime(~pid << 3 | 2) + (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
-def processes_of(machines):
-    networks, found = {os.readlink(f"/proc/{each.holder.pid}/ns/net") for each in machines}, []
-    for pid in sandbox.processes():
-        # A process may exit while it is read.
-        with contextlib.suppress(OSError):
-            found += [pid] * (os.readlink(f"/proc/{pid}/ns/net") in networks)
-    return found
-
-
-class Resolver:
-    """Asks one host's DNS."""
-
-    def __init__(self, machine):
-        self.socket, self.number = socket_on(machine, socket.SOCK_DGRAM), 0
-        self.socket.settimeout(20)
-        self.socket.connect(("127.0.0.1", 4653))
-
-    def addresses(self, name):
-        self.number = (self.number + 1) % 65536
-        labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
-        query = struct.pack("!6H", self.number, 0, 1, 0, 0, 0) + labels + b"\0\0\1\0\1"
-        self.socket.send(query)
-        while (answer := self.socket.recv(4096))[:2] != query[:2]:
-            pass
-        if answer[3] & 15:
-            raise Failure(f"DNS has answered {name} with the code {answer[3] & 15}")
-        # A record with a compressed name has 16 bytes, and ends with its address.
-        return {socket.inet_ntoa(answer[len(query) + 16 * each + 12:][:4]) for each in range(answer[7])}
-
-
 class Site:
     """`programs` is the directory of a build. A sandbox has room for one site, of at most 150 hosts."""
 
     def __init__(self, programs):
         host.prepare(programs)
-        self.server, self.hosts, self.resolvers = host.Host("server"), [], []
+        self.server, self.hosts = host.Host("server"), []
         self.server.run(f"ip route add default via {sandbox.ADDRESS}; nomadd init")
-        # Each simulated client needs a connection of its own, or a server of 0.1.0 takes its instances out of DNS.
+        # Each simulated client has a connection of its own, and all come from one address.
         (self.server.config / "limits.hcl").write_text("limits {\n  rpc_max_conns_per_client = 0\n}\n")
         self.server.kill()
         self.server.start()
@@ -129,12 +97,6 @@ class Site:
         for each in self.hosts if count > 1 else []:
             eventually(lambda: expect(len(each.run("wg show nomad-wg peers").split()), count - 1), 180)
         eventually(lambda: expect([each["Status"] for each in self.ask("node/pool/default/nodes")], ["ready"] * count))
-        self.resolvers += map(Resolver, self.hosts[len(self.resolvers):])
-
-    def use_name(self, name):
-        """A host of 0.1.0 follows the catalog only after a look-up."""
-        for resolver in self.resolvers:
-            wait(f"{name} in DNS", lambda: resolver.addresses(name))
 
     def submit(self, name, count, version=0, parallel=1, healthy_seconds=0.01):
         task = {"Name": "app", "Driver": "raw_exec", "Resources": {"CPU": 200, "MemoryMB": 16},

@@ -192,7 +192,7 @@ def test_capacity_accidents(options):
 @marks.root
 @marks.manual
 def test_cost_of_backup(options):
-    """Ten files of 200 MB, in each of which a page changes every second. It also runs with the programs of 0.1.0."""
+    """Ten files of 200 MB, in each of which a page changes every second."""
     def written():
         """By the agent and the children that it has collected."""
         return int(re.search(r"\nwrite_bytes: (\d+)", site.two.run("cat /proc/$(cat /run/agent)/io"))[1])

@@ -55,11 +55,11 @@ def images(options):
     ]
 
 
-def make_hosts(options, count=3, old_programs=None):
-    prepare(options.bin, old_programs)
+def make_hosts(options, count=3):
+    prepare(options.bin)
     pathlib.Path("/etc/resolv.conf").unlink(missing_ok=True)
     pathlib.Path("/etc/resolv.conf").write_text(f"nameserver {sandbox.ADDRESS}\n")
-    acme.install_cli(old_programs or options.bin)
+    acme.install_cli(options.bin)
     hosts = [Host(f"host{number}") for number in range(1, count + 1)]
     for host in hosts:
         (host.config / "test.hcl").write_text(SETTINGS)

@@ -4,7 +4,7 @@ A check for one engine is skipped on the other. Keys, logins and slow repairs ne
 """
 import os
 
-from harness import FULL, expect, in_turn, marks, side_by_side, skip_unless
+from harness import FULL, expect, in_turn, marks, side_by_side
 
 from . import (accidents, archives, bridges, confined, direct_output, hosts, keys, leftovers, logins, output,
                releases, surroundings)
@@ -36,14 +36,3 @@ def test_podman_with_nftables(options):
     checks = [check for check in ALONE + LONG_ALONE if "reload_of_the_firewall" in check.__name__]
     expect(len(checks) > 0, True)
     in_turn(checks, Site(options))
-
-
-@marks.manual
-@marks.engines("docker", at_night=[])
-def test_downtime_of_a_release(options):
-    skip_unless(options.old_bin, "it needs --old-bin with 0.1.0")
-    # The other tests' driver, vfs, copies the whole image for each container.
-    os.environ["DOCKER_DRIVER"] = "overlay2"
-    site = Site(options)
-    before, now = releases.downtime(site, "old", options.old_bin), releases.downtime(site, "new", options.bin)
-    expect(now <= before / 5, True)

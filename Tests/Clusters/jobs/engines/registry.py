@@ -9,11 +9,9 @@ import hashlib
 import http.server
 import io
 import json
-import os
 import platform
 import tarfile
 import threading
-import time
 
 ADDRESS, PRIVATE = "127.0.0.1:5000", "127.0.0.1:5001"
 USER, PASSWORD = "reader", "right"
@@ -30,7 +28,7 @@ class Registry:
     def __init__(self, home):
         self.home, self.blobs, self.editions = home, {}, {}
         self.resumption = threading.Event()
-        self.gates, self.large, self.bytes_per_second = {}, {}, None
+        self.gates, self.large = {}, {}
         registry = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -50,7 +48,7 @@ class Registry:
                     self.send_header(*header)
                 self.end_headers()
                 if self.command == "GET":
-                    registry.send(data, self.wfile)
+                    self.wfile.write(data)
 
             do_HEAD = do_GET
 
@@ -73,23 +71,12 @@ class Registry:
         """The repository sends its layer only when the returned event is set."""
         return self.gates.setdefault(repository, threading.Event())
 
-    def add_large(self, repository, size, bytes_per_second):
-        """Makes an image with `size` random bytes, and limits the speed of all answers."""
-        self.large[repository], self.bytes_per_second = self.manifest(repository, os.urandom(size)), bytes_per_second
-
     def add_folder(self, repository, folder, **settings):
         """Makes an image of these files. `settings` are those of its configuration, such as Cmd."""
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
             tar.add(folder, ".")
         self.large[repository] = self.publish(archive, 0, settings)
-
-    def send(self, data, file):
-        start, step = time.monotonic(), 1 << 18
-        for offset in range(0, len(data), step):
-            if self.bytes_per_second:
-                time.sleep(max(0, start + offset / self.bytes_per_second - time.monotonic()))
-            file.write(data[offset:offset + step])
 
     def answer(self, path):
         if path == "/v2/":
@@ -103,17 +90,17 @@ class Registry:
             self.gates[repository].wait()
         return (200, "application/octet-stream", self.blobs[name]) if name in self.blobs else (404, "text/plain", b"")
 
-    def manifest(self, repository, padding=b""):
+    def manifest(self, repository):
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as tar:
             tar.add(f"{self.home}/image/bin", "bin", recursive=False)
             for name in ("busybox", "sh", "cat"):
                 tar.add(f"{self.home}/image/bin/{name}", f"bin/{name}")
-            origin = f"{repository} {self.editions.get(repository, 1)}\n".encode() + padding
+            origin = f"{repository} {self.editions.get(repository, 1)}\n".encode()
             entry = tarfile.TarInfo("origin")
             entry.size = len(origin)
             tar.addfile(entry, io.BytesIO(origin))
-        return self.publish(archive, 0 if padding else 1, {})
+        return self.publish(archive, 1, {})
 
     def publish(self, archive, compression, settings):
         architecture = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]

@@ -1,6 +1,4 @@
 """Updates of a service, whose images are fetched before anything stops."""
-import time
-
 from harness import Steps, expect, expect_in, wait
 
 from .registry import ADDRESS, PASSWORD, PRIVATE, USER, digest
@@ -70,17 +68,3 @@ def a_node_finds_the_digest_of_an_image(site):
     expect_in(resolve(Image=image)["Failure"], "Failed to pull")
     found = resolve(Image=image, Username=USER, Password=PASSWORD)
     expect(found["Digest"], digest(site.registry.manifest("private/resolved")))
-
-
-def downtime(site, name, directory):
-    """Prints and returns the seconds without a running task in an update to an image of 250 MB at 100 Mbit/s."""
-    agent = site.start_agent(name, program=[f"{directory}/nomadd"])
-    site.registry.add_large(f"large/{name}", 250 * 10**6, 100 * 10**6 / 8)
-    service = Service(agent, name)
-    service.submit({}).deployment("successful")
-    (old,), start = service.running(), time.monotonic()
-    service.submit({"image": f"{ADDRESS}/large/{name}:1"}).deployment("successful")
-    gap = service.times(service.running()[0])[0] - service.times(old)[-1]
-    print(f"{name}: down for {gap:.1f} s, in a release of {time.monotonic() - start:.1f} s")
-    agent.stop(name)
-    return gap

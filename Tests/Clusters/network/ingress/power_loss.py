@@ -1,14 +1,12 @@
 """For how long visitors suffer when another host loses its power: first the leader, then a second host of three.
 
-    pytest -s Tests/Clusters/network/ingress/power_loss.py [--old-bin DIR]
+    pytest -s Tests/Clusters/network/ingress/power_loss.py
 """
 import concurrent.futures
 import http.client
 import pathlib
 import time
 import urllib.request
-
-import pytest
 
 from harness import acme, eventually, expect, host, marks, sandbox, traffic
 from harness.images import Image, start_docker
@@ -93,17 +91,11 @@ def cut_off(victim, others):
 @marks.nightly
 @marks.peers("traefik")
 @marks.lasts(3)
-@pytest.mark.parametrize("build", ["old", "new"])
-def test_power_loss(options, build):
-    programs = options.bin if build == "new" else options.old_bin
-    if not programs:
-        pytest.skip("name the directory of the old programs with --old-bin")
-    host.prepare(programs)
-    acme.install_cli(programs)
+def test_power_loss(options):
+    host.prepare(options.bin)
+    acme.install_cli(options.bin)
     site = Shop(options.traefik)
     leader = site.server.api("/v1/status/leader").partition(":")[0]
     first, second, last = sorted(site.hosts, key=lambda each: each.address != leader)
-    print(f"the {build} programs:")
     seconds = [cut_off(first, [second, last]), cut_off(second, [last])]
-    if build == "new":
-        expect((seconds, max(seconds) <= 5.5), (seconds, True))
+    expect((seconds, max(seconds) <= 5.5), (seconds, True))

@@ -2,10 +2,7 @@
 import json
 import re
 
-import pytest
-
 from harness import Steps, eventually, expect, expect_in, in_turn, marks
-from harness.host import prepare
 from harness.images import Image, start_docker
 
 from .site import PAGE, SERVE, group, inside, routed
@@ -292,7 +289,7 @@ def the_operator_opens_one_thing_to_one_job(site):
 
 @STEPS.add
 def a_cluster_without_the_setting_is_open_and_says_so(site):
-    """That is the state which 0.1.0 leaves. A new leader must not take it for that of a new cluster."""
+    """A new leader must not take that state for the one of a new cluster."""
     site.server.run("nomad var purge nomadd/network")
     site.server.kill()
     site.server.start()
@@ -309,20 +306,3 @@ def a_cluster_without_the_setting_is_open_and_says_so(site):
 @marks.lasts(3)
 def test_separation(package):
     in_turn(STEPS, Site())
-
-
-@marks.docker
-@marks.manual
-def test_an_upgraded_cluster_is_open_until_it_is_closed(options):
-    if not options.old_bin:
-        pytest.skip("name the directory of the programs of 0.1.0 with --old-bin")
-    prepare(options.bin, options.old_bin)
-    site = Site()
-    for host in site.hosts:
-        host.run("apt install ./nomadd.deb")
-        site.server.await_cluster([site.server], site.hosts)
-        site.check(dict.fromkeys(ALLOWED, CALLERS))
-    site.says("'nomad network close'")
-    site.server.run("nomad network close")
-    site.find_stable_addresses()
-    expect(site.check(ALLOWED), 260)
