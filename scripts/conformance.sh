@@ -14,7 +14,7 @@ scripts/deps.sh checks
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 status=0
-NOMADD_JOB_FILES=$corpus/jobs make --silent test SCRATCH="$2" \
+CORPUS=$corpus make --silent test SCRATCH="$2" \
   FILTER='JobFileTests|JobRulesTests|RecordedDecisionTests|TemplatesTests|RecordedCommandTests' |
   sed -n 's/^conformance: //p; /✘/p' | sort | tee -a "$log" || status=1
 for replay in api metrics tasks; do

@@ -9,6 +9,8 @@ import Workload
 /// How many public job files a client with default settings turns away. docs/reference/drivers.md says so.
 @Suite struct ConsentCountTests {
   private static let id = RunnerHost.task("t", "").id
+  /// The folder with those files, which this repository does not contain.
+  private static let corpus = ProcessInfo.processInfo.environment["CORPUS"]
 
   /// The keys of `config` that need consent, each tried by itself, and `user` if that is ruled out.
   private func refusedKeys(of posted: JSONValue) -> [String] {
@@ -26,15 +28,18 @@ import Workload
     return keys.map(\.name) + ((try? TaskRestrictions().check(task)) == nil ? ["user"] : [])
   }
 
-  @Test func `ordinary jobs of the corpus need no consent`() throws {
-    let file = URL(filePath: #filePath).deletingLastPathComponent().appending(
-      path: "../../Model/JobRules/Corpus/stored.jsonl")
-    let text = try String(contentsOf: file, encoding: .utf8)
-      .replacingOccurrences(of: "${NOMAD_ALLOC_ID}", with: "\(Self.id.allocation)")
-    let entries = try text.utf8.split(separator: UInt8(ascii: "\n")).map { try JSONValue(parsing: Array($0)) }
-    // The public files have numbers for names.
-    let refusals = entries.filter { Int($0["name"]?.string ?? "") != nil }.map { entry in
-      let tasks = (entry["posted"]?["TaskGroups"]?.array ?? []).flatMap { $0["Tasks"]?.array ?? [] }
+  @Test(.enabled(if: corpus != nil, "needs CORPUS"))
+  func `ordinary public job files need no consent`() throws {
+    let folder = URL(filePath: try #require(Self.corpus)).appending(path: "jobs")
+    let registered = try FileManager.default.contentsOfDirectory(atPath: folder.path).filter {
+      $0.hasSuffix(".stored.json")
+    }
+    let refusals = try registered.map { name -> Set<String> in
+      let file = folder.appending(path: name.replacingOccurrences(of: ".stored", with: ""))
+      let text = try String(contentsOf: file, encoding: .utf8)
+        .replacingOccurrences(of: "${NOMAD_ALLOC_ID}", with: "\(Self.id.allocation)")
+      let job = try JSONValue(parsing: Array(text.utf8))["Job"]
+      let tasks = (job?["TaskGroups"]?.array ?? []).flatMap { $0["Tasks"]?.array ?? [] }
       return Set(tasks.flatMap(refusedKeys))
     }
     let jobsByKey = Dictionary(refusals.joined().map { ($0, 1) }, uniquingKeysWith: +)

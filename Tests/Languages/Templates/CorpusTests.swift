@@ -36,6 +36,19 @@ import Testing
     print("conformance: templates: \(agreed) of \(examples.count) agree")
   }
 
+  /// The folder with other people's templates, which this repository does not contain.
+  private static let outside = ProcessInfo.processInfo.environment["CORPUS"]
+
+  @Test(.enabled(if: outside != nil, "needs CORPUS"))
+  func `the templates of public job files render as in Nomad`() throws {
+    let file = URL(filePath: try #require(Self.outside)).appending(path: "templates.jsonl")
+    let examples = try Data(contentsOf: file).split(separator: 0x0A).map { try JSONValue(parsing: Array($0)) }
+      .filter { $0["about"] == nil }
+    let wrong = examples.filter { judge($0) != .agrees }.map { $0["source"]?.text() ?? "" }
+    #expect(!examples.isEmpty && wrong.isEmpty, "\(wrong)")
+    print("conformance: public templates: \(examples.count - wrong.count) of \(examples.count) agree")
+  }
+
   @Test(arguments: [TemplateQuery.Kind.vaultWrite, .vaultCertificate])
   func `the name of a write to Vault says nothing about its body`(kind: TemplateQuery.Kind) {
     var query = TemplateQuery(kind, "pki/issue/web")

@@ -17,14 +17,22 @@ import Testing
   }
 
   @Test func `posted jobs are stored as Nomad stores them`() throws {
-    let results = try Self.cases.map { entry in
-      let posted = try #require(entry["posted"]?.object)
-      var stored = try Self.admission(for: entry).canonicalize(posted)
-      var random = RandomSource(seed: 1)
-      ScalingPolicies.identify(in: &stored, like: nil, using: &random)
-      return (entry["name"]?.string ?? "", Corpus.differences(entry["stored"], .object(stored.tree)))
-    }
-    Corpus.check("stored jobs", results)
+    Corpus.check("stored jobs", try Self.cases.map(storedDifferences))
+  }
+
+  @Test(.enabled(if: Corpus.outside != nil, "needs CORPUS"))
+  func `public job files are stored as in Nomad, with the same warnings`() throws {
+    let cases = try Corpus.publicJobs()
+    #expect(cases.count == 198)
+    Corpus.check("stored public jobs", try cases.map(storedDifferences))
+    Corpus.check("warnings of public jobs", try cases.map(ValidationTests.warningDifferences))
+  }
+
+  private func storedDifferences(_ entry: JSONObject) throws -> (name: String, differences: [String]) {
+    var stored = try Self.admission(for: entry).canonicalize(try #require(entry["posted"]?.object))
+    var random = RandomSource(seed: 1)
+    ScalingPolicies.identify(in: &stored, like: nil, using: &random)
+    return (entry["name"]?.string ?? "", Corpus.differences(entry["stored"], .object(stored.tree)))
   }
 
   @Test func `parsed jobs get the same defaults as in Nomad`() throws {
@@ -33,6 +41,7 @@ import Testing
       let canonical = try Self.admission(for: entry).canonical(posted)
       return (entry["name"]?.string ?? "", Corpus.differences(entry["canonical"], .object(canonical)))
     }
+    #expect(!results.isEmpty)
     Corpus.check("canonical jobs, a selection", results)
   }
 

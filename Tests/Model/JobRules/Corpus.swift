@@ -15,6 +15,25 @@ enum Corpus {
     }
   }
 
+  /// The folder with other people's job files and Nomad's answers to them, which this repository does not contain.
+  static let outside = ProcessInfo.processInfo.environment["CORPUS"].map { URL(filePath: $0) }
+
+  /// Those of them that Nomad has registered, in the form of `stored.jsonl`.
+  static func publicJobs() throws -> [JSONObject] {
+    let folder = try #require(outside)
+    func read(_ name: String) throws -> [UInt8] { Array(try Data(contentsOf: folder.appending(path: name))) }
+    return try read("registrations.jsonl").split(separator: 0x0A).compactMap { line -> JSONObject? in
+      let registration = try JSONValue(parsing: Array(line))
+      let answer = registration["with_vault"] ?? registration
+      guard answer["http_status"]?.integer == 200, let name = registration["file"]?.string else { return nil }
+      var entry: JSONObject = ["name": .string(name), "vault": .bool(registration["with_vault"] != nil)]
+      entry["warnings"] = answer["warnings"]
+      entry["posted"] = try JSONValue(parsing: read("jobs/\(name).json"))["Job"]
+      entry["stored"] = try JSONValue(parsing: read("jobs/\(name).stored.json"))
+      return entry
+    }
+  }
+
   /// Compares all cases, prints how many agree, and fails on any unexpected difference.
   ///
   /// `known` must shrink, never grow: a case that now agrees must be removed from it.

@@ -61,18 +61,18 @@ import Testing
     #expect(UnusedKeys(in: job).warnings.filter { $0.hasPrefix("task ") }.count == count)
   }
 
-  @Test func `real-world jobs are accepted with the same warnings`() throws {
-    let results = try CanonicalFormTests.cases.map { entry in
-      let posted = try #require(entry["posted"]?.object)
-      let admission = CanonicalFormTests.admission(for: entry)
-      let validationResult = admission.validationResult(
-        on: try admission.canonicalize(posted), in: Self.validationContext)
-      var differences = validationResult.errors
-      if let warnings = entry["warnings"] {
-        differences += Corpus.differences(warnings, .string(validationResult.warningText), at: "warnings")
-      }
-      return (entry["name"]?.string ?? "", differences)
+  @Test func `stored jobs are accepted with the same warnings`() throws {
+    Corpus.check("warnings of stored jobs", try CanonicalFormTests.cases.map(Self.warningDifferences))
+  }
+
+  static func warningDifferences(_ entry: JSONObject) throws -> (name: String, differences: [String]) {
+    let admission = CanonicalFormTests.admission(for: entry)
+    let job = try admission.canonicalize(try #require(entry["posted"]?.object))
+    let validationResult = admission.validationResult(on: job, in: validationContext)
+    var differences = validationResult.errors
+    if let warnings = entry["warnings"] {
+      differences += Corpus.differences(warnings, .string(validationResult.warningText), at: "warnings")
     }
-    Corpus.check("warnings of stored jobs", results)
+    return (entry["name"]?.string ?? "", differences)
   }
 }

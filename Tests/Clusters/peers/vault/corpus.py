@@ -1,6 +1,6 @@
 """The recorded templates that read Vault, rendered by a client from a real one.
 
-Those for which Vault was away, or which read Consul too or write, are left to `TemplatesTests`, which has all 38.
+Those for which Vault was away, or which read Consul too or write, are left to `TemplatesTests`, which has them all.
 """
 import json
 import pathlib
