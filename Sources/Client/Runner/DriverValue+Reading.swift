@@ -5,11 +5,15 @@ import Workload
 /// accepted as strings, and strings such as `"true"` or `"5"` as booleans and numbers.
 extension DriverValue {
   static func unknown(_ name: String) -> TaskFailure {
-    TaskFailure.config("Invalid label: No argument or block type is named \"\(name)\".")
+    TaskFailure.config("Invalid label: This driver has no setting \"\(name)\"; check the spelling, or remove it.")
+  }
+
+  static func missing(_ name: String) -> TaskFailure {
+    TaskFailure.config("Missing required argument: Add \(name) = ... to the task's config block.")
   }
 
   private static func typeError(_ name: String, _ wanted: String) -> TaskFailure {
-    TaskFailure.config("Incorrect attribute value type: Inappropriate value for attribute \"\(name)\": \(wanted).")
+    TaskFailure.config("Incorrect attribute value type: Set \"\(name)\" to \(wanted).")
   }
 
   func text(_ name: String) throws(TaskFailure) -> String {
@@ -20,12 +24,8 @@ extension DriverValue {
     // Jobs arrive as JSON, where every number is floating-point.
     case .number(let number): return Int64(exactly: number).map { "\($0)" } ?? "\(number)"
     case .bool(let flag): return flag ? "true" : "false"
-    case .list, .map: throw Self.typeError(name, "string required")
+    case .list, .map: throw Self.typeError(name, "a string")
     }
-  }
-
-  private var actualTypeSuffix: String {
-    if case .text = self { ", but have string" } else { "" }
   }
 
   /// Drivers compare the entries of lists with each other on the event loop. Only `args` is merely copied.
@@ -35,9 +35,9 @@ extension DriverValue {
     switch self {
     case .null: return []
     case .list(let list) where list.count > Self.entriesMax && name != "args":
-      throw Self.typeError(name, "at most \(Self.entriesMax) entries are allowed")
+      throw Self.typeError(name, "at most \(Self.entriesMax) entries")
     case .list(let list): return try list.map { value throws(TaskFailure) in try value.text(name) }
-    default: throw Self.typeError(name, "list of string required" + actualTypeSuffix)
+    default: throw Self.typeError(name, "a list of strings")
     }
   }
 
@@ -47,7 +47,7 @@ extension DriverValue {
     case .bool(let flag): return flag
     case .text("true"): return true
     case .text("false"): return false
-    default: throw Self.typeError(name, "a bool is required")
+    default: throw Self.typeError(name, "true or false")
     }
   }
 
@@ -61,7 +61,7 @@ extension DriverValue {
       if let number = Int64(text) { return number }
     default: break
     }
-    throw Self.typeError(name, "a number is required")
+    throw Self.typeError(name, "a whole number")
   }
 
   /// A single block arrives as a map or as a list with one map.
@@ -73,7 +73,7 @@ extension DriverValue {
       var result: [NameMap<DriverValue>] = []
       for value in list { result += try value.blocks(name) }
       return result
-    default: throw Self.typeError(name, "map of string required")
+    default: throw Self.typeError(name, "a map of strings")
     }
   }
 }

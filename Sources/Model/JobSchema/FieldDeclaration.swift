@@ -70,8 +70,6 @@ public struct FieldDeclaration: Sendable {
   /// How a repeated block in a job file is handled where only one is allowed.
   public enum Duplicates: Sendable {
     case rejected
-    /// Also an error, with a different message.
-    case rejectedByType
     case lastWins
   }
 

@@ -50,6 +50,7 @@ import Wire
   private func problems(_ response: HTTPResponse, _ status: Int, _ answer: JSONValue) -> [String] {
     guard response.status == status else { return ["\(response.status) \(response.text.prefix(120)), not \(status)"] }
     if let text = answer.string, response.text == text { return [] }
+    if let text = answer.string, text.hasSuffix("; TEXT"), response.text.hasPrefix(text.dropLast(4)) { return [] }
     guard let found = try? JSONValue(parsing: response.body) else {
       return response.body.isEmpty && answer.isNull ? [] : ["\(response.text.prefix(200)), not \(answer)"]
     }

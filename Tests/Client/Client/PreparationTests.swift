@@ -158,7 +158,8 @@ import Workload
   }
 
   @Test func `an unknown variable in the driver's options fails the task`() {
-    #expect(throws: TaskFailure.config("Unknown variable: There is no variable named \"unknown\".")) {
+    let explanation = "\"unknown\" is not set for this task; write $${unknown} to pass the text on as it is."
+    #expect(throws: TaskFailure.config("Unknown variable: " + explanation)) {
       try prepare([("Config", ["command": "${unknown.thing}"])])
     }
   }

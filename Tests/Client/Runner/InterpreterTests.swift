@@ -145,7 +145,8 @@ import Workload
     host.perform(.stop(first.id, signal: "", within: .seconds(5)))
     host.perform(.start(task("web", "${b}")))
     #expect(host.wait(seconds: 60) { host.failure != nil })
-    #expect(host.reports == [.lost, .failed(.config("Unknown variable: There is no variable named \"b\"."))])
+    let reason = "Unknown variable: \"b\" is not set for this task; write $${b} to pass the text on as it is."
+    #expect(host.reports == [.lost, .failed(.config(reason))])
   }
 
   @Test(arguments: ["SEGV", "KILL"]) func `only a crash of its config fails a task for good`(signal: String) throws {

@@ -1,6 +1,7 @@
 import Base
 import Foundation
 import JSON
+import Testing
 
 @testable import JobFile
 
@@ -65,7 +66,24 @@ enum Corpus {
     return "\(path) is \(ours?.text() ?? "absent") and should be \(theirs?.text() ?? "absent")"
   }
 
-  static func sortedLines(_ text: String) -> [String] { text.split(separator: "\n").map(String.init).sorted() }
+  /// What programs match in the text of an error: each place with its title, sorted, and the count of those not shown.
+  /// An error without a place counts as a whole.
+  static func titles(_ text: String) -> [Substring] {
+    let title = #/.*?(?::\d+,[\d,\-]+|<nil>): [^;]*; /#
+    let titles = text.split(separator: "\n").compactMap { $0.prefixMatch(of: title)?.output }
+    let count = text.firstMatch(of: /, and \d+ other diagnostic\(s\)/).map { [$0.output] } ?? []
+    return titles.isEmpty ? [text[...]] : titles.sorted() + count
+  }
+
+  /// Compares our explanations, which no recording has, with a file that is reviewed as a diff.
+  static func expect(explanations: [String], in name: String) throws {
+    let (file, text) = (folder.appending(path: name), explanations.map { $0 + "\n" }.joined())
+    if ProcessInfo.processInfo.environment["UPDATE"] != nil {
+      try text.write(to: file, atomically: true, encoding: .utf8)
+    }
+    let isCurrent = try String(contentsOf: file, encoding: .utf8) == text
+    #expect(isCurrent, "run UPDATE=1 make test FILTER=JobFileTests, and read the changes of \(name)")
+  }
 }
 
 extension JobFileRequest {

@@ -73,8 +73,8 @@ import Testing
   }
 
   @Test(arguments: [
-    ("? [a]\n: b", "only strings are allowed as mapping keys"), ("~: 1", "mapping key cannot be null"),
-    ("<<: 1", "cannot merge number into mapping"), ("a:\n\t- 1", "on line 2, column 1: found character that cannot"),
+    ("? [a]\n: b", "a key is a list or a map"), ("~: 1", "a key is null"),
+    ("<<: 1", "only maps, but found number"), ("a:\n\t- 1", "on line 2, column 1: found character that cannot"),
     ("- &a0 [x]\n" + (1..<30).map { "- &a\($0) [*a\($0 - 1), *a\($0 - 1)]\n" }.joined(), "too many aliases"),
   ])
   func `says why YAML is refused`(text: String, reason: String) {

@@ -8,26 +8,29 @@ import Testing
   /// Where we differ on purpose. This list only shrinks.
   static let different = [
     "affinity-forms": "Nomad makes 44 of the weight 300; we leave it to the server to refuse it",
-    "duration-bool": "Nomad prints an internal struct as the type",
     "variables-optional": "Nomad has optional attributes from 2.1 on",
     "variables-optional-default": "Nomad has optional attributes from 2.1 on",
   ]
 
-  /// `nil` when we agree.
-  private func disagreement(_ line: JSONValue) -> String? {
+  private func parse(_ line: JSONValue) -> Result<JSONObject, JobFileError> {
     let name = line["name"]?.string ?? ""
     var request = JobFileRequest(
       name: "\(name).nomad.hcl", bytes: Corpus.bytes(line), random: RandomSource(seed: 1))
     request.files = Corpus.fileSystem
     for member in line["environment"]?.object?.members ?? [] { request.environment[member.name] = member.value.string }
     let early = request.apply(line["arguments"]?.array ?? [])
-    switch early.map({ .failure($0) }) ?? request.parse() {
+    return early.map { .failure($0) } ?? request.parse()
+  }
+
+  /// `nil` when we agree.
+  private func disagreement(_ result: Result<JSONObject, JobFileError>, _ line: JSONValue) -> String? {
+    switch result {
     case .success(let job):
       guard let theirs = line["job"] else { return "is accepted, but should fail: \(line["error"]?.string ?? "")" }
       return Corpus.difference(Corpus.comparable(.object(job)), Corpus.comparable(theirs))
     case .failure(let error):
       guard let theirs = line["error"]?.string else { return "fails: \(error.text)" }
-      return Corpus.sortedLines(error.text) == Corpus.sortedLines(theirs) ? nil : "says\n\(error.text)\nnot\n\(theirs)"
+      return Corpus.titles(error.text) == Corpus.titles(theirs) ? nil : "says\n\(error.text)\nnot\n\(theirs)"
     }
   }
 
@@ -36,9 +39,9 @@ import Testing
     (#"object({ a = optional(number, "1"), b = optional(number, 2) })"#, "{ a = null, b = 3 }", #"{"a":1,"b":3}"#),
     ("list(object({ a = optional(object({ b = optional(bool, true) }), {}) }))", "[{}]", #"[{"a":{"b":true}}]"#),
     ("map(object({ a = optional(number, 1) }))", "{ k = {} }", #"{"k":{"a":1}}"#),
-    ("object({ a = string, b = optional(string) })", "{}", #"attribute "a" is required"#),
+    ("object({ a = string, b = optional(string) })", "{}", #"add the attribute "a""#),
     (#"object({ a = optional(number, "x") })"#, "{}", "Invalid default value for optional attribute"),
-    ("object({ a = optional() })", "{}", "expects the attribute type"),
+    ("object({ a = optional() })", "{}", "optional() takes a type"),
   ])
   func `optional attributes of a variable get their defaults`(type: String, value: String, expected: String) {
     var request = JobFileRequest("x.hcl", "variable \"v\" {\ntype = \(type)\n}\njob \"x\" { name = jsonencode(var.v) }")
@@ -67,12 +70,16 @@ import Testing
   @Test func `job files are interpreted as in Nomad`() throws {
     let lines = try Corpus.lines("language.jsonl")
     var agreed = 0
+    var explanations: [String] = []
     for line in lines {
       let name = line["name"]?.string ?? ""
-      let disagreement = disagreement(line)
+      let result = parse(line)
+      if case .failure(let error) = result { explanations += error.diagnostics.map { "\(name): \($0.detail)" } }
+      let disagreement = disagreement(result, line)
       if disagreement == nil { agreed += 1 }
       #expect((disagreement != nil) == (Self.different[name] != nil), "\(name) \(disagreement ?? "agrees now")")
     }
     print("conformance: small job files: \(agreed) of \(lines.count) agree")
+    try Corpus.expect(explanations: explanations, in: "language.txt")
   }
 }

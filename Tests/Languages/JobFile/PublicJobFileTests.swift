@@ -6,13 +6,13 @@ import Testing
 
 @testable import JobFile
 
-/// Third-party job files are not in this repository. Set NOMADD_JOB_FILES to a directory with `N.nomad.hcl`, `N.json`
+/// Third-party job files are not in this repository. Set CORPUS to a directory whose `jobs` has `N.nomad.hcl`, `N.json`
 /// (from `nomad job run -output`), `N.canonical.json`, `N.error` and `N.vars`.
 ///
 /// If both `N.error` and `N.json` exist, the error is the result for the file alone, and the output is the result with
 /// `N.vars`, in the sibling directory `cwd`.
 @Suite struct PublicJobFileTests {
-  static let folder = ProcessInfo.processInfo.environment["NOMADD_JOB_FILES"]
+  static let folder = ProcessInfo.processInfo.environment["CORPUS"]
 
   /// Free-form content and user-defined names, where every member counts.
   private static let free: Set<String> = ["Config", "Policy", "Env", "Meta"]
@@ -49,7 +49,7 @@ import Testing
       list: { _ in [] })
   }
 
-  private let directory = URL(filePath: Self.folder ?? "")
+  private let directory = URL(filePath: Self.folder ?? "").appending(path: "jobs")
 
   private func text(_ name: String) -> String? {
     try? String(contentsOf: directory.appending(path: name), encoding: .utf8)
@@ -69,7 +69,7 @@ import Testing
     if let error = text("\(name).error") {
       guard case .failure(let ours) = request.parse() else { return "is accepted, but should fail: \(error)" }
       let theirs = String(error.split(separator: "\n", maxSplits: 1).last ?? "")
-      guard Corpus.sortedLines(ours.text) == Corpus.sortedLines(theirs) else { return "\(ours.text), not \(theirs)" }
+      guard Corpus.titles(ours.text) == Corpus.titles(theirs) else { return "\(ours.text), not \(theirs)" }
       request = self.request(name, withVariables: true)
       request.files = fileSystem(directory.deletingLastPathComponent().appending(path: "cwd"))
     }
@@ -86,6 +86,7 @@ import Testing
 
   private func check(_ subject: String, _ suffix: String, _ difference: (String) throws -> String?) throws {
     let files = try FileManager.default.contentsOfDirectory(atPath: directory.path).filter { $0.hasSuffix(suffix) }
+    #expect(!files.isEmpty, "\(directory.path) has no \(suffix)")
     var agreed = 0
     for file in files.sorted() {
       let found: String?
@@ -95,7 +96,8 @@ import Testing
     print("conformance: \(subject): \(agreed) of \(files.count) agree")
   }
 
-  @Test(.enabled(if: folder != nil)) func `public job files produce the same jobs and errors`() throws {
+  @Test(.enabled(if: folder != nil, "needs CORPUS"))
+  func `public job files produce the same jobs and errors`() throws {
     try check("public job files", ".nomad.hcl", parsingDifference)
     try check("canonical jobs", ".canonical.json", canonicalDifference)
   }

@@ -28,7 +28,7 @@ public struct TaskFailure: Error, Hashable, Sendable {
     self.isFinal = isFinal
   }
 
-  /// An error in the task's `config` block, in the wording recorded in `Tests/Client/Runner/Corpus/docker.jsonl`.
+  /// An error in the task's `config` block, in the frame recorded in `Tests/Client/Runner/Corpus/docker.jsonl`.
   public static func config(_ message: String) -> TaskFailure {
     TaskFailure(.validation, "2 errors occurred:\n\t* failed to parse config: \n\t* \(message)\n\n")
   }

@@ -84,8 +84,7 @@ struct DockerConfig {
     for (name, value) in config { try read(name, value) }
     if numbers["container_exists_attempts"] != nil { unusedKeys.append("container_exists_attempts") }
     guard config["image"] != nil else {
-      throw TaskFailure.config(
-        "Missing required argument: The argument \"image\" is required, but no definition was found.")
+      throw DriverValue.missing("image")
     }
     guard !image.isEmpty else { throw TaskFailure(.driver, "image name required for docker driver") }
     guard DockerImage(image).isValid else {
@@ -164,7 +163,7 @@ struct DockerConfig {
     case "logging", "auth", "healthchecks":
       let blocks = try value.blocks(name)
       guard blocks.count < 2 else {
-        throw TaskFailure.config("Duplicate \(name) block: Only one block of type \"\(name)\" is allowed.")
+        throw TaskFailure.config("Duplicate \(name) block: Merge them into one.")
       }
       for block in blocks { try read(block: name, block) }
     default:

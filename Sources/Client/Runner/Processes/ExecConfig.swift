@@ -26,8 +26,7 @@ struct ExecConfig {
       }
     }
     guard !command.isEmpty else {
-      throw TaskFailure.config(
-        "Missing required argument: The argument \"command\" is required, but no definition was found.")
+      throw DriverValue.missing("command")
     }
     guard max(command.utf8.count, workDirectory.utf8.count) <= Int(PATH_MAX) else {
       throw TaskFailure(.driver, "command and work_dir are paths of at most \(PATH_MAX) bytes; put a script into args")

@@ -31,8 +31,7 @@ struct RawExecConfig {
       }
     }
     guard !command.isEmpty else {
-      throw TaskFailure.config(
-        "Missing required argument: The argument \"command\" is required, but no definition was found.")
+      throw DriverValue.missing("command")
     }
     guard workDirectory.isEmpty || workDirectory.isAbsolutePath else {
       throw TaskFailure(.driver, "work_dir must be an absolute path, but is \"\(workDirectory)\"")

@@ -8,7 +8,7 @@ extension Evaluator {
   mutating func call(_ call: Expression.Call, in scope: Scope) -> Value {
     if unknownNames == .reject {
       return fail(
-        "Function calls not allowed", "Functions may not be called here.",
+        "Function calls not allowed", "Write a plain value instead of this call.",
         call.nameRange.lowerBound..<call.closeRange.upperBound)
     }
     switch call.name {
@@ -27,7 +27,7 @@ extension Evaluator {
     for index in arguments.indices {
       guard let parameter = index < names.count ? function.parameters[index] : function.rest else { continue }
       if case .null = arguments[index].value, !parameter.allowsNull {
-        diagnose(argument: parameter.name, "argument must not be null", arguments[index].place)
+        diagnose(argument: parameter.name, "pass a value instead of null", arguments[index].place)
         isKnown = false
         continue
       }
@@ -61,22 +61,23 @@ extension Evaluator {
   }
 
   private mutating func fail(call: Expression.Call, _ reason: String) -> Value {
-    fail("Error in function call", "Call to function \"\(call.name)\" failed: \(reason).", call.startRange)
+    fail("Error in function call", "\(call.name)(): \(reason).", call.startRange)
   }
 
   private mutating func diagnose(argument name: String, _ reason: String, _ range: Range<Int>) {
-    diagnose("Invalid function argument", "Invalid value for \"\(name)\" parameter: \(reason).", range)
+    diagnose("Invalid function argument", "For \"\(name)\", \(reason).", range)
   }
 
   private mutating func fail(unknownFunction call: Expression.Call) -> Value {
     if let separator = call.name.lastIndex(of: ":") {
       return fail(
-        "Call to unknown function", "There are no functions in namespace \"\(call.name[...separator])\".",
+        "Call to unknown function",
+        "Job files have no functions that begin with \"\(call.name[...separator])\"; remove that prefix.",
         call.nameRange)
     }
     let likely = Suggestion.nearest(to: call.name, among: (Array(functions.keys) + Function.lazyFunctionNames).sorted())
     return fail(
-      "Call to unknown function", "There is no function named \"\(call.name)\".\(Suggestion.hint(likely))",
+      "Call to unknown function", "Job files have no function \"\(call.name)\".\(Suggestion.hint(likely))",
       call.nameRange)
   }
 
@@ -90,14 +91,14 @@ extension Evaluator {
     case .unknown: return nil
     case .null:
       diagnose(
-        "Invalid expanding argument value", "The expanding argument (indicated by ...) must not be null.",
+        "Invalid expanding argument value", "The value before \"...\" is null; pass a list, which may be empty.",
         expression.range)
       return nil
     default:
       guard let elements = last.value.elements else {
         diagnose(
           "Invalid expanding argument value",
-          "The expanding argument (indicated by ...) must be of a tuple, list, or set type.", expression.range)
+          "\"...\" spreads a list or a set over the arguments; pass one, or remove the dots.", expression.range)
         return nil
       }
       return arguments + elements.map { Argument(value: $0, place: last.place) }
@@ -110,13 +111,13 @@ extension Evaluator {
     if places.count < names.count {
       diagnose(
         "Not enough function arguments",
-        "Function \"\(call.name)\" expects \(hasRest ? "at least " : "")\(names.count) argument(s). Missing value for "
-          + "\"\(names[places.count])\".", call.closeRange)
+        "Add the argument \"\(names[places.count])\": \(call.name)() takes "
+          + "\(names.count)\(hasRest ? " or more" : "").", call.closeRange)
       return false
     }
     if places.count > names.count, !hasRest {
       diagnose(
-        "Too many function arguments", "Function \"\(call.name)\" expects only \(names.count) argument(s).",
+        "Too many function arguments", "Remove this argument: \(call.name)() takes \(names.count).",
         places[names.count])
       return false
     }
@@ -137,15 +138,14 @@ extension Evaluator {
   }
 
   private mutating func firstSuccess(_ call: Expression.Call, in scope: Scope) -> Value {
-    guard !call.arguments.isEmpty else { return fail(call: call, "at least one argument is required") }
+    guard !call.arguments.isEmpty else { return fail(call: call, "pass one or more arguments") }
     var reasons = ""
     for argument in call.arguments {
       let (value, errors) = attempt(argument, in: scope)
       if errors.isEmpty { return value }
       for note in errors { reasons += "\n- \(note.summary) (at \(note.place))\n  \(note.detail)" }
     }
-    return fail(
-      call: call, "no expression succeeded:\(reasons)\n\nAt least one expression must produce a successful result")
+    return fail(call: call, "every argument fails; correct one, or add a last one to fall back on:\(reasons)")
   }
 
   private mutating func can(_ call: Expression.Call, in scope: Scope) -> Value {

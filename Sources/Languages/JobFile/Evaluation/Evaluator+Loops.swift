@@ -7,14 +7,14 @@ extension Evaluator {
     case .unknown: return nil
     case .null:
       diagnose(
-        "Iteration over null value", "A null value cannot be used as the collection in a 'for' expression.",
+        "Iteration over null value", "'for' cannot loop over null; give it a list or a map, which may be empty.",
         collection.range)
       return nil
     default:
       if let pairs = value.pairs { return pairs }
       diagnose(
         "Iteration over non-iterable value",
-        "A value of type \(value.type.text) cannot be used as the collection in a 'for' expression.", collection.range)
+        "'for' loops over a list, a set or a map, but found \(value.type.text).", collection.range)
       return nil
     }
   }
@@ -37,8 +37,8 @@ extension Evaluator {
       if members[name] != nil, !loop.groups {
         diagnose(
           "Duplicate object key",
-          "Two different items produced the key \"\(name)\" in this 'for' expression. If duplicates are expected, use "
-            + "the ellipsis (...) after the value expression to enable grouping by key.", keyExpression.range)
+          "The key \"\(name)\" comes up twice. Make the keys unique, or write \"...\" after the value to get a "
+            + "list for each key.", keyExpression.range)
         continue
       }
       members[name, default: []].append(self.value(of: loop.value, in: scope))
@@ -52,11 +52,11 @@ extension Evaluator {
     do {
       switch try value(of: condition, in: scope).converted(to: .bool) {
       case .bool(let flag): return flag
-      case .null: diagnose("Condition is null", "The value of the 'if' clause must not be null.", condition.range)
+      case .null: diagnose("Condition is null", "What follows 'if' is null; make it true or false.", condition.range)
       default: break
       }
     } catch {
-      diagnose("Invalid 'for' condition", "The 'if' clause value is invalid: \(error.text).", condition.range)
+      diagnose("Invalid 'for' condition", "After 'if', \(error.text).", condition.range)
     }
     return nil
   }
@@ -66,11 +66,13 @@ extension Evaluator {
       switch try value(of: key, in: scope).converted(to: .string) {
       case .string(let name): return name
       case .null:
-        diagnose("Invalid object key", "Key expression in 'for' expression must not produce a null value.", key.range)
+        diagnose(
+          "Invalid object key", "The key before \"=>\" is null; make it a string, or skip the item with 'if'.",
+          key.range)
       default: break
       }
     } catch {
-      diagnose("Invalid object key", "The key expression produced an invalid result: \(error.text).", key.range)
+      diagnose("Invalid object key", "For the key before \"=>\", \(error.text).", key.range)
     }
     return nil
   }
@@ -97,13 +99,13 @@ extension Evaluator {
           case .null:
             diagnose(
               "Invalid template interpolation value",
-              "The expression result is null. Cannot include a null value in a string template.", expression.range)
+              "This is null, which has no text; give it a fallback with coalesce().", expression.range)
           default: isKnown = false
           }
         } catch {
           diagnose(
             "Invalid template interpolation value",
-            "Cannot include the given value in a string template: \(error.text).", expression.range)
+            "Inside ${ }, \(error.text). Turn it into text with join() or jsonencode().", expression.range)
         }
       case .conditional(let condition, let yes, let no, _):
         let choice = self.condition(condition, in: scope)

@@ -12,7 +12,7 @@ extension Evaluator {
   }
 
   private mutating func nullOperand(_ range: Range<Int>) -> Value {
-    fail("Operation failed", "Error during operation: argument must not be null.", range)
+    fail("Operation failed", "One side is null; give it a fallback with coalesce().", range)
   }
 
   /// `nil` if the operand is unknown or cannot be converted; the latter is reported.
@@ -21,7 +21,7 @@ extension Evaluator {
     do {
       return try value.converted(to: type)
     } catch {
-      diagnose("Invalid operand", "Unsuitable value for \(side) operand: \(error.text).", range)
+      diagnose("Invalid operand", "For the \(side) operand, \(error.text).", range)
       return nil
     }
   }
@@ -63,11 +63,11 @@ extension Evaluator {
     guard let result = Number.calculate(operation, a, b) else {
       let reason =
         switch operation {
-        case .divide, .remainder: "can't divide zero by zero or infinity by infinity"
-        case .multiply: "can't multiply zero by infinity"
-        default: "can't compute sum of opposing infinities"
+        case .divide, .remainder: "0 / 0 and infinity / infinity have no result"
+        case .multiply: "0 * infinity has no result"
+        default: "infinity - infinity has no result"
         }
-      return fail("Operation failed", "Error during operation: \(reason).", range)
+      return fail("Operation failed", "Check the operands: \(reason).", range)
     }
     return .number(result)
   }
@@ -87,8 +87,8 @@ extension Evaluator {
     guard let common = ValueType.common([first.type, second.type]) else {
       return fail(
         "Inconsistent conditional result types",
-        "The true and false result expressions must have consistent types. The 'true' value is \(first.type.text), but "
-          + "the 'false' value is \(second.type.text).", yes.range.lowerBound..<no.range.upperBound)
+        "Give both sides of \":\" one type; found \(first.type.text) and \(second.type.text).",
+        yes.range.lowerBound..<no.range.upperBound)
     }
     guard let choice = self.condition(condition, in: scope) else { return .unknown }
     diagnostics += choice ? trueErrors : falseErrors
@@ -97,7 +97,7 @@ extension Evaluator {
       return common.isPrimitive ? result : charged(result, condition.range)
     } catch {
       return fail(
-        "Inconsistent conditional result types", "The conditional result value has an unsuitable type: \(error.text).",
+        "Inconsistent conditional result types", "Give both sides of \":\" one type: \(error.text).",
         (choice ? yes : no).range)
     }
   }
@@ -109,9 +109,11 @@ extension Evaluator {
     case .bool(let flag): return flag
     case .unknown: return nil
     case .null:
+      diagnose("Null condition", "This is null; make it true or false, for example with \"!= null\".", condition.range)
+    default:
       diagnose(
-        "Null condition", "The condition value is null. Conditions must either be true or false.", condition.range)
-    default: diagnose("Incorrect condition type", "The condition expression must be of type bool.", condition.range)
+        "Incorrect condition type", "This is neither true nor false; write a comparison, such as x != 0.",
+        condition.range)
     }
     return nil
   }

@@ -8,7 +8,9 @@ extension Evaluator {
     case .keep: return .string(clientReference(range))
     case .reject:
       let end = steps.first?.range.lowerBound ?? range.upperBound
-      return fail("Variables not allowed", "Variables may not be used here.", range.lowerBound..<end)
+      return fail(
+        "Variables not allowed", "Write a plain value instead of this name; if it is text, put it in double quotes.",
+        range.lowerBound..<end)
     }
   }
 
@@ -56,23 +58,29 @@ extension Evaluator {
     case .unknown: return .unknown
     case .null:
       return fail(
-        "Attempt to get attribute from null value", "This value is null, so it does not have any attributes.", range)
+        "Attempt to get attribute from null value",
+        "What precedes the dot is null; test it with \"!= null\", or use try().", range)
     case .object(let members):
       return members[name]
-        ?? fail("Unsupported attribute", "This object does not have an attribute named \"\(name)\".", range)
+        ?? fail(
+          "Unsupported attribute", "The object lacks \"\(name)\"; check the spelling, or give a fallback with try().",
+          range)
     case .map(let members, _):
       return members[name]
-        ?? fail("Missing map element", "This map does not have an element with the key \"\(name)\".", range)
+        ?? fail(
+          "Missing map element", "The map lacks \"\(name)\"; check the spelling, or give a fallback with lookup().",
+          range)
     case .bool, .number, .string:
       return fail(
-        "Unsupported attribute", "Can't access attributes on a primitive-typed value (\(value.type.text)).", range)
+        "Unsupported attribute", "A dot needs an object or a map before it, but found \(value.type.text).", range)
     case .list(_, of: .object), .set(_, of: .object):
       let kind = if case .list = value { "list" } else { "set" }
       return fail(
         "Unsupported attribute",
-        "Can't access attributes on a \(kind) of objects. Did you mean to access an attribute for a specific element "
-          + "of the \(kind), or across all elements of the \(kind)?", range)
-    case .list, .set, .tuple: return fail("Unsupported attribute", "This value does not have any attributes.", range)
+        "This is a \(kind) of objects; write [*] before the dot to read from each of them.", range)
+    case .list, .set, .tuple:
+      return fail(
+        "Unsupported attribute", "A dot needs an object or a map before it; pick from a list with [0].", range)
     }
   }
 
@@ -80,26 +88,29 @@ extension Evaluator {
     func invalid(_ evaluator: inout Evaluator, _ reason: String?) -> Value {
       evaluator.fail(
         "Invalid index",
-        "The given key does not identify an element in this collection value\(reason.map { ": " + $0 } ?? "").", range)
+        "Nothing is found here: \(reason ?? "check the key, or give a fallback with lookup()").", range)
     }
 
     if case .unknown = collection { return .unknown }
     if case .null = collection {
-      return fail("Attempt to index null value", "This value is null, so it does not have any indices.", range)
+      return fail(
+        "Attempt to index null value", "What precedes the brackets is null; test it with \"!= null\", or use try().",
+        range)
     }
-    if case .null = key { return fail("Invalid index", "Can't use a null value as an indexing key.", range) }
+    if case .null = key {
+      return fail("Invalid index", "The index is null; write a number for a list, or a string for a map.", range)
+    }
     switch collection {
     case .list(let elements, _), .tuple(let elements):
       guard key.isKnown else { return .unknown }
       do {
         guard case .number(let number) = try key.converted(to: .number) else { return .unknown }
         guard number.isInteger else {
-          return invalid(
-            &self, "indexing a sequence requires a whole number, but the given index has a fractional part")
+          return invalid(&self, "a position is a whole number, so round it with floor()")
         }
-        if number.isNegative { return invalid(&self, "a negative number is not a valid index for a sequence") }
+        if number.isNegative { return invalid(&self, "positions count up from 0") }
         guard let position = number.integer, position < elements.count else {
-          return invalid(&self, "the given index is greater than or equal to the length of the collection")
+          return invalid(&self, "the list has \(elements.count) element(s), and positions count from 0")
         }
         return elements[position]
       } catch {
@@ -114,11 +125,8 @@ extension Evaluator {
         return invalid(&self, error.text)
       }
     case .set:
-      return fail(
-        "Invalid index",
-        "Elements of a set are identified only by their value and don't have any separate index or key to select with, "
-          + "so it's only possible to perform operations across all elements of the set.", range)
-    default: return fail("Invalid index", "This value does not have any indices.", range)
+      return fail("Invalid index", "A set has no order; make it a list with sort(), or loop over it with 'for'.", range)
+    default: return fail("Invalid index", "Brackets need a list or a map before them; remove them.", range)
     }
   }
 

@@ -14,23 +14,16 @@ extension Evaluator {
       case "string": return .string
       case "any":
         if allowsAny { return .any }
-        return invalid(
-          &self, "The keyword \"any\" cannot be used in this type specification: an exact type is required.",
-          expression.range)
+        return invalid(&self, "Replace \"any\" with a definite type, such as string.", expression.range)
       case "list", "set", "map":
-        return invalid(
-          &self, "The \(name) type constructor requires one argument specifying the element type.", expression.range)
+        return invalid(&self, "Say what the \(name) holds, as in \(name)(string).", expression.range)
       case "object":
-        return invalid(
-          &self,
-          "The object type constructor requires one argument specifying the attribute types and values as a map.",
-          expression.range)
+        return invalid(&self, "Name the attributes, as in object({ port = number }).", expression.range)
       case "tuple":
-        return invalid(
-          &self, "The tuple type constructor requires one argument specifying the element types as a list.",
-          expression.range)
+        return invalid(&self, "Name each element's type, as in tuple([string, number]).", expression.range)
       default:
-        return invalid(&self, "The keyword \"\(name)\" is not a valid type specification.", expression.range)
+        return invalid(
+          &self, "\"\(name)\" is no type; write string, number, bool, or one such as list(string).", expression.range)
       }
     case .call(let call): return type(from: call, allowsAny: allowsAny)
     case .embedded(_, let text):
@@ -45,8 +38,7 @@ extension Evaluator {
     default:
       return invalid(
         &self,
-        "A type specification is either a primitive type keyword (bool, number, string) or a complex type constructor "
-          + "call, like list(string).", expression.range)
+        "Write a type without quotes: string, number, bool, or one such as list(string).", expression.range)
     }
   }
 
@@ -60,14 +52,13 @@ extension Evaluator {
     switch call.name {
     case "list", "set", "map":
       guard call.arguments.count == 1 else {
-        return invalid(
-          &self, "The \(call.name) type constructor requires one argument specifying the element type.", inParentheses)
+        return invalid(&self, "Give \(call.name) exactly one type, as in \(call.name)(string).", inParentheses)
       }
       guard let element = type(from: call.arguments[0], allowsAny: allowsAny) else { return nil }
       return call.name == "list" ? .list(element) : call.name == "set" ? .set(element) : .map(element)
     case "tuple":
       guard call.arguments.count == 1, case .list(let elements) = call.arguments[0].kind else {
-        return invalid(&self, "Tuple type constructor requires a list of element types.", inParentheses)
+        return invalid(&self, "Put the types in brackets, as in tuple([string, number]).", inParentheses)
       }
       var types: [ValueType] = []
       for element in elements {
@@ -77,28 +68,24 @@ extension Evaluator {
       return .tuple(types)
     case "object":
       guard call.arguments.count == 1, case .object(let items) = call.arguments[0].kind else {
-        return invalid(
-          &self,
-          "Object type constructor requires a map whose keys are attribute names and whose values are the "
-            + "corresponding attribute types.", inParentheses)
+        return invalid(&self, "Put names and types in braces, as in object({ port = number }).", inParentheses)
       }
       var attributes: [String: ValueType.Attribute] = [:]
       for item in items {
         guard let name = attributeName(item.key) else {
-          return invalid(&self, "Object constructor map keys must be attribute names.", item.key.range)
+          return invalid(&self, "Write a plain name before \"=\", as in object({ port = number }).", item.key.range)
         }
         guard let attribute = attribute(name, item.value, allowsAny: allowsAny) else { return nil }
         attributes[name] = attribute
       }
       return .object(attributes.values.sorted { $0.name < $1.name })
     case "bool", "number", "string", "any":
-      return invalid(&self, "Primitive type keyword \"\(call.name)\" does not expect arguments.", inParentheses)
+      return invalid(&self, "Write \(call.name) without parentheses.", inParentheses)
     case "optional":
       return invalid(
-        &self, "Keyword \"optional\" is valid only as a modifier for object type attributes.", call.nameRange)
+        &self, "optional() belongs inside an object, as in object({ port = optional(number) }).", call.nameRange)
     default:
-      return invalid(
-        &self, "Keyword \"\(call.name)\" is not a valid type constructor.", call.nameRange)
+      return invalid(&self, "\"\(call.name)\" makes no type; use list, set, map, tuple or object.", call.nameRange)
     }
   }
 
@@ -118,9 +105,9 @@ extension Evaluator {
       return type(from: expression, allowsAny: allowsAny).map { .init(name: name, type: $0) }
     }
     guard (1...(allowsAny ? 1 : 2)).contains(call.arguments.count) else {
-      let expected = allowsAny ? "only one argument: the attribute type" : "the attribute type, and perhaps a default"
+      let expected = allowsAny ? "a type and nothing else here" : "a type, and perhaps a default"
       diagnose(
-        "Invalid type specification", "Optional attribute modifier expects \(expected).",
+        "Invalid type specification", "optional() takes \(expected).",
         call.startRange.upperBound - 1..<call.closeRange.upperBound)
       return nil
     }
@@ -137,7 +124,7 @@ extension Evaluator {
     } catch {
       diagnose(
         "Invalid default value for optional attribute",
-        "This default value is not compatible with the attribute's type constraint: \(error.text).", written.range)
+        "Make the default fit the attribute's type: \(error.text).", written.range)
       return nil
     }
   }

@@ -122,8 +122,8 @@ struct Evaluator {
       if steps.isEmpty { return name }
       diagnose(
         "Ambiguous attribute key",
-        "If this expression is intended to be a reference, wrap it in parentheses. If it's instead intended as a "
-          + "literal name containing periods, wrap it in quotes to create a string literal.", item.key.range)
+        "A key with dots can mean two things. Write \"a.b\" for that very text, or (a.b) for the value that it "
+          + "names.", item.key.range)
       return nil
     }
     // As keys, `true`, `false` and `null` are ordinary names.
@@ -133,13 +133,13 @@ struct Evaluator {
     let key = value(of: item.key, in: scope)
     if case .null = key {
       // Nomad reports this at the value, not the key (recorded in `Tests/Languages/JobFile/Corpus/expressions.jsonl`).
-      diagnose("Null value as key", "Can't use a null value as a key.", item.value.range)
+      diagnose("Null value as key", "The key of this value is null; make it a string.", item.value.range)
       return nil
     }
     do {
       if case .string(let name) = try key.converted(to: .string) { return name }
     } catch {
-      diagnose("Incorrect key type", "Can't use this value as a key: \(error.text).", item.key.range)
+      diagnose("Incorrect key type", "For a key, \(error.text).", item.key.range)
     }
     return nil
   }

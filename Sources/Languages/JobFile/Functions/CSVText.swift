@@ -2,14 +2,16 @@
 enum CSVText {
   static func value(_ text: String) throws(FunctionError) -> Value {
     var lines = try rows(text)
-    guard !lines.isEmpty else { throw .call("missing header line") }
+    guard !lines.isEmpty else { throw .call("the text is empty; begin it with a line of column names") }
     let names = lines.removeFirst().fields
     var seen: Set<String> = []
-    for name in names where !seen.insert(name).inserted { throw .call("duplicate column name \"\(name)\"") }
+    for name in names where !seen.insert(name).inserted {
+      throw .call("two columns are called \"\(name)\"; rename one")
+    }
     var rows: [Value] = []
     for line in lines {
       guard line.fields.count == names.count else {
-        throw .call("CSV parse error on line \(line.number): wrong number of fields")
+        throw .call("line \(line.number) needs as many fields as the first line")
       }
       rows.append(.object(Value.members(zip(names, line.fields).map { .init(name: $0, value: .string($1)) })))
     }
@@ -50,7 +52,7 @@ enum CSVText {
       rest.removeFirst()
       while true {
         guard let byte = rest.popFirst() else {
-          throw .call("CSV parse error on line \(line): extraneous or missing \" in quoted-field")
+          throw .call("on line \(line), end the quoted field with \" and double each \" inside it")
         }
         if byte == 0x0A { line += 1 }
         if byte == UInt8(ascii: "\"") {
@@ -68,8 +70,8 @@ enum CSVText {
         isLast = true
         return String(decoding: bytes, as: UTF8.self)
       case 0x0D where rest.first == 0x0A: continue
-      case _ where isQuoted: throw .call("CSV parse error on line \(line): extraneous or missing \" in quoted-field")
-      case UInt8(ascii: "\""): throw .call("CSV parse error on line \(line): bare \" in non-quoted-field")
+      case _ where isQuoted: throw .call("on line \(line), end the quoted field with \" and double each \" inside it")
+      case UInt8(ascii: "\""): throw .call("on line \(line), put the field in quotes and double each \" inside it")
       default: bytes.append(byte)
       }
     }

@@ -37,8 +37,8 @@ struct Format {
       if let index { next = index - 1 }
       guard next >= 0, next < arguments.count else {
         throw .call(
-          "not enough arguments for \"\(item.text)\" at \(item.offset): need index \(next + 1) but have "
-            + "\(arguments.count) total")
+          "\"\(item.text)\" at offset \(item.offset) wants value \(next + 1) of \(arguments.count); pass more "
+            + "values")
       }
       result += try item.apply(to: arguments[next])
       next += 1
@@ -46,8 +46,8 @@ struct Format {
       guard result.utf8.count <= FunctionEnvironment.textBytesMax else { throw .tooLarge }
     }
     guard highest >= arguments.count else {
-      let reason = highest == 0 ? "no verbs in format string" : "only \(highest) used by format string"
-      throw .argument(highest + 1, "too many arguments; \(reason)")
+      let reason = highest == 0 ? "has no placeholder such as %s" : "uses only \(highest)"
+      throw .argument(highest + 1, "remove this value: the format \(reason)")
     }
     return result
   }
@@ -79,15 +79,17 @@ struct Format {
       count += 1
       index = number(&rest)
       guard rest.popFirst() == "]", index != nil else {
-        throw .call("invalid format string starting at offset \(offset)")
+        throw .call("the placeholder is unfinished at offset \(offset); write %% for a percent sign")
       }
       count += 1
     }
     guard let scalar = rest.popFirst() else {
-      throw .call("invalid format string starting at offset \(offset + count)")
+      throw .call("the placeholder is unfinished at offset \(offset + count); write %% for a percent sign")
     }
     guard ("a"..."z").contains(scalar) || ("A"..."Z").contains(scalar) || scalar == "%" else {
-      throw .call("unrecognized format character \(Self.quoted(scalar)) at offset \(offset + count)")
+      throw .call(
+        "\(Self.quoted(scalar)) at offset \(offset + count) cannot be part of a placeholder; write %% for a "
+          + "percent sign")
     }
     verb = Character(scalar)
     return index
@@ -96,11 +98,11 @@ struct Format {
   private static func quoted(_ scalar: Unicode.Scalar) -> String { "'\(scalar)'" }
 
   private func unsupported(_ reason: String) -> FunctionError {
-    .call("unsupported value for \"\(text)\" at \(offset): \(reason)")
+    .call("for \"\(text)\" at offset \(offset), \(reason)")
   }
 
   private func converted(_ value: Value, to type: ValueType) throws(FunctionError) -> Value {
-    if case .null = value { throw unsupported("null value cannot be formatted") }
+    if case .null = value { throw unsupported("pass a value instead of null") }
     do { return try value.converted(to: type) } catch { throw unsupported(error.text) }
   }
 
@@ -114,10 +116,10 @@ struct Format {
     case "q": return padded(Value.jsonQuoted(truncated(try converted(value, to: .string).text)))
     case "b", "d", "o", "x", "X":
       let number = try converted(value, to: .number).number
-      guard number.isInteger else { throw unsupported("an integer is required") }
+      guard number.isInteger else { throw unsupported("expected a whole number") }
       return integerText(number)
     case "e", "E", "f", "g", "G": return floatText(try converted(value, to: .number).number)
-    default: throw .call("unsupported format verb '\(verb)' in \"\(text)\" at offset \(offset)")
+    default: throw .call("\"\(text)\" at offset \(offset) is no placeholder; use one such as %s, %d or %v")
     }
   }
 

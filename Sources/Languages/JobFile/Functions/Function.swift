@@ -76,7 +76,7 @@ extension Value {
   /// The value as an integer. Throws if it has a fraction or does not fit into 64 bits.
   func wholeNumber() throws(FunctionError) -> Int {
     guard let whole = number.integer else {
-      throw .call("value must be a whole number, between -9223372036854775808 and 9223372036854775807")
+      throw .call("expected a whole number that fits in 64 bits")
     }
     return whole
   }

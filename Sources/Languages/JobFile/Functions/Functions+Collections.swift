@@ -2,13 +2,13 @@ extension Function {
   static let collections: [String: Function] = [
     "length": Function([.init("collection", .any)]) { _, values throws(FunctionError) in
       if case .map(let members, _) = values[0] { return .integer(members.count) }
-      guard let elements = values[0].elements else { throw .call("collection must be a list, a map or a tuple") }
+      guard let elements = values[0].elements else { throw .call("pass a list or a map; strlen() measures text") }
       return .integer(elements.count)
     },
     "concat": Function([], rest: .init("seqs", .any)) { _, values throws(FunctionError) in
-      guard !values.isEmpty else { throw .call("at least one argument is required") }
+      guard !values.isEmpty else { throw .call("pass one or more lists") }
       for (index, value) in values.enumerated() where !value.isSequence {
-        throw .argument(index, "all arguments must be lists or tuples; got \(value.type.text)")
+        throw .argument(index, "expected a list, found \(value.type.text)")
       }
       let joined = Value.tuple(values.flatMap { $0.elements ?? [] })
       // Concatenating lists returns a list if their elements have a common type.
@@ -19,7 +19,7 @@ extension Function {
     },
     "contains": Function([.init("list", .any), .init("value", .any, allowsNull: true)]) {
       _, values throws(FunctionError) in
-      guard let elements = values[0].elements else { throw .call("argument must be list, tuple, or set") }
+      guard let elements = values[0].elements else { throw .call("pass a list or a set to search in") }
       // Comparing with null has an unknown result here.
       if case .null = values[1], !elements.isEmpty { return .unknown }
       return .bool(elements.contains(values[1]))
@@ -31,15 +31,15 @@ extension Function {
     },
     "element": Function([.init("list", .any), .init("index", .number)]) { _, values throws(FunctionError) in
       guard values[0].isSequence, let elements = values[0].elements else {
-        throw .call("cannot read elements from \(values[0].type.text)")
+        throw .call("expected a list, found \(values[0].type.text)")
       }
       let index = try values[1].wholeNumber()
-      guard !elements.isEmpty else { throw .call("cannot use element function with an empty list") }
+      guard !elements.isEmpty else { throw .call("the list is empty; give a fallback with try()") }
       let position = index % elements.count
       return elements[position < 0 ? position + elements.count : position]
     },
     "flatten": Function([.init("list", .any)]) { _, values throws(FunctionError) in
-      guard let elements = values[0].elements else { throw .call("can only flatten lists, sets and tuples") }
+      guard let elements = values[0].elements else { throw .call("pass a list or a set") }
       func flat(_ elements: [Value]) -> [Value] { elements.flatMap { $0.elements.map(flat) ?? [$0] } }
       return .tuple(flat(elements))
     },
@@ -48,23 +48,25 @@ extension Function {
     },
     "coalesce": Function([], rest: .init("vals", .any, allowsNull: true)) { _, values throws(FunctionError) in
       guard !values.isEmpty, let type = ValueType.common(values.map(\.type)) else {
-        throw .call("all arguments must have the same type")
+        throw .call("pass values of one type")
       }
-      guard let first = values.first(where: { $0 != .null }) else { throw .call("no non-null arguments") }
+      guard let first = values.first(where: { $0 != .null }) else {
+        throw .call("every value is null; add a last one to fall back on")
+      }
       do throws(ConversionError) { return try first.converted(to: type) } catch { throw .call(error.text) }
     },
     "coalescelist": Function([], rest: .init("vals", .any, allowsNull: true)) { _, values throws(FunctionError) in
-      guard !values.isEmpty else { throw .call("at least one argument is required") }
-      guard values.allSatisfy(\.isSequence) else { throw .call("coalescelist arguments must be lists or tuples") }
+      guard !values.isEmpty else { throw .call("pass one or more lists") }
+      guard values.allSatisfy(\.isSequence) else { throw .call("pass only lists; coalesce() takes other values") }
       guard let first = values.first(where: { $0.elements?.isEmpty == false }) else {
-        throw .call("no non-null arguments")
+        throw .call("every list is empty or null; add a last one to fall back on")
       }
       return first
     },
     "chunklist": Function([.init("list", .list(.any)), .init("size", .number)]) { _, values throws(FunctionError) in
       guard case .list(let elements, let type) = values[0] else { return .unknown }
       let size = try values[1].wholeNumber()
-      guard size >= 0 else { throw .call("the size argument must be positive") }
+      guard size >= 0 else { throw .call("pass a size of 0 or more") }
       let step = size == 0 ? max(elements.count, 1) : size
       var chunks: [Value] = []
       var start = 0
@@ -77,39 +79,39 @@ extension Function {
     },
     "index": Function([.init("collection", .any), .init("key", .any)]) { _, values throws(FunctionError) in
       if case .map(let members, _) = values[0] {
-        guard case .string(let name) = values[1] else { throw .call("key for map must be string") }
-        guard let value = members[name] else { throw .call("the given key does not identify an element") }
+        guard case .string(let name) = values[1] else { throw .call("pick from a map with a string") }
+        guard let value = members[name] else { throw .call("the map lacks this key; lookup() takes a fallback") }
         return value
       }
       guard values[0].isSequence, let elements = values[0].elements else {
-        throw .call("collection must be a list, a map or a tuple")
+        throw .call("pass a list or a map to pick from")
       }
       guard case .number(let number) = values[1] else {
         let kind = if case .tuple = values[0] { "tuple" } else { "list" }
-        throw .call("key for \(kind) must be number")
+        throw .call("pick from a \(kind) with a number")
       }
       guard let position = number.integer, elements.indices.contains(position) else {
-        throw .call("key must be between 0 and \(elements.count) inclusive")
+        throw .call("the list has \(elements.count) element(s), and positions count from 0")
       }
       return elements[position]
     },
     "keys": Function([.init("inputMap", .any)]) { _, values throws(FunctionError) in
-      guard let members = values[0].members else { throw .argument(0, "must have map or object type") }
+      guard let members = values[0].members else { throw .argument(0, "pass a map or an object") }
       return .strings(members.map(\.name))
     },
     "values": Function([.init("mapping", .any)]) { _, values throws(FunctionError) in
-      guard let members = values[0].members else { throw .call("values() requires a map as the first argument") }
+      guard let members = values[0].members else { throw .call("pass a map or an object") }
       return sequence(members.map(\.value), like: values)
     },
     "lookup": Function([.init("inputMap", .any), .init("key", .string), .init("default", .any)]) {
       _, values throws(FunctionError) in
       guard let members = values[0].members else {
-        throw .argument(0, "lookup() requires a map as the first argument")
+        throw .argument(0, "pass a map or an object")
       }
       var fallback = values[2]
       if case .map(_, let type) = values[0] {
         do throws(ConversionError) { fallback = try fallback.converted(to: type) } catch {
-          throw .argument(2, "the default value must have the same type as the map elements")
+          throw .argument(2, "pass a fallback of the type that the map holds")
         }
       }
       return members[values[1].text] ?? fallback
@@ -118,7 +120,7 @@ extension Function {
       var members: [Value.Member] = []
       for value in values where value != .null {
         guard let more = value.members else {
-          throw .call("arguments must be maps or objects, got \"\(value.type.text)\"")
+          throw .call("expected maps or objects, found \(value.type.text)")
         }
         members += more
       }
@@ -132,29 +134,29 @@ extension Function {
     "slice": Function([.init("list", .any), .init("start_index", .number), .init("end_index", .number)]) {
       _, values throws(FunctionError) in
       guard values[0].isSequence, let elements = values[0].elements else {
-        throw .argument(0, "must be a list or tuple value")
+        throw .argument(0, "pass a list")
       }
       let start = try values[1].wholeNumber()
       let end = try values[2].wholeNumber()
-      if start < 0 { throw .argument(1, "start index must not be less than zero") }
-      if end > elements.count { throw .argument(2, "end index must not be greater than the length of the list") }
-      if start > end { throw .argument(1, "start index must not be greater than end index") }
+      if start < 0 { throw .argument(1, "pass 0 or more") }
+      if end > elements.count { throw .argument(2, "pass at most \(elements.count), where the list ends") }
+      if start > end { throw .argument(1, "pass at most \(end), where the slice ends") }
       return sequence(Array(elements[start..<end]), like: [values[0]])
     },
     "sort": Function([.init("list", .list(.string))]) { _, values throws(FunctionError) in
       let elements = values[0].elements ?? []
       if let index = elements.firstIndex(of: .null) {
-        throw .call("given list element \(index) is null; a null string cannot be sorted")
+        throw .call("element \(index) is null; drop it with compact()")
       }
       return .strings(elements.map(\.text).sorted())
     },
     "zipmap": Function([.init("keys", .list(.string)), .init("values", .any)]) { _, values throws(FunctionError) in
       let keys = values[0].elements ?? []
       guard values[1].isSequence, let elements = values[1].elements else {
-        throw .argument(1, "values argument must be a list or tuple value")
+        throw .argument(1, "pass a list")
       }
       guard keys.count == elements.count else {
-        throw .call("number of keys (\(keys.count)) does not match number of values (\(elements.count))")
+        throw .call("found \(keys.count) key(s) and \(elements.count) value(s); pass one value for each key")
       }
       let members = Value.members(zip(keys, elements).map { .init(name: $0.text, value: $1) })
       if case .list(_, let type) = values[1] { return .map(members, of: type) }
@@ -178,24 +180,24 @@ extension Function {
   static let rangeMax = 1024
 
   private static func numbers(_ parameters: [Number]) throws(FunctionError) -> Value {
-    guard (1...3).contains(parameters.count) else { throw .call("must have one, two, or three arguments") }
+    guard (1...3).contains(parameters.count) else {
+      throw .call("write range(end), range(start, end) or range(start, end, step)")
+    }
     let start = parameters.count == 1 ? Number(0) : parameters[0]
     let end = parameters.count == 1 ? parameters[0] : parameters[1]
     let isDescending = Number.compare(end, start) < 0
     let step = parameters.count == 3 ? parameters[2] : Number(isDescending ? -1 : 1)
     if step.isNegative, Number.compare(end, start) > 0 {
-      throw .argument(1, "end must be less than start when step is negative")
+      throw .argument(1, "a negative step counts down, so pass an end below the start")
     }
     if !step.isNegative, !step.isZero, isDescending {
-      throw .argument(1, "end must be greater than start when step is positive")
+      throw .argument(1, "a positive step counts up, so pass an end above the start")
     }
     var values: [Value] = []
     var number = start
     while Number.compare(number, end) == (step.isNegative ? 1 : -1) {
       guard values.count < rangeMax else {
-        throw .call(
-          "more than \(rangeMax) values were generated; either decrease the difference between start and end or "
-            + "use a smaller step")
+        throw .call("a range has at most \(rangeMax) numbers; shorten it, or take larger steps")
       }
       values.append(.number(number))
       guard let next = Number.calculate(.add, number, step) else { break }

@@ -11,11 +11,11 @@ extension Function {
       do {
         bytes = try Base64.decode(values[0].text)
       } catch {
-        throw .call("failed to decode base64 data '\(values[0].text)'")
+        throw .call("'\(values[0].text)' is not Base64; check its characters and the = at its end")
       }
       guard let text = String(validating: bytes, as: UTF8.self) else {
         // Nomad's message has the doubled "the" (recorded in `Tests/Languages/JobFile/Corpus/expressions.jsonl`).
-        throw .call("the result of decoding the the provided string is not valid UTF-8")
+        throw .call("the decoded bytes are not UTF-8 text; leave them encoded, and let the task decode them")
       }
       return .string(text.normalized)
     },

@@ -5,9 +5,7 @@ extension Function {
   static let files: [String: Function] = [
     "file": pathFunction("path") { path, files throws(FunctionError) in
       guard let text = String(validating: try read(path, files), as: UTF8.self) else {
-        throw .call(
-          "contents of \(path) are not valid UTF-8; use the filebase64 function to obtain the Base64 encoded contents "
-            + "or the other file functions (e.g. filemd5, filesha256) to obtain file hashing results instead")
+        throw .call("\(path) is not UTF-8 text; read it with filebase64()")
       }
       return .string(text.normalized)
     },
@@ -19,7 +17,7 @@ extension Function {
       switch files.read(expanded(path, files)) {
       case .success: return .bool(true)
       case .failure(.missing): return .bool(false)
-      case .failure(.unreadable): throw .call("\(path) is not a regular file")
+      case .failure(.unreadable): throw .call("\(path) is a folder or a device; name a file")
       }
     },
     "fileset": Function([.init("path", .string), .init("pattern", .string)]) {
@@ -47,7 +45,9 @@ extension Function {
   }
 
   private static func files(_ environment: FunctionEnvironment) throws(FunctionError) -> JobFileSystem {
-    guard let files = environment.files else { throw .call("filesystem function disabled") }
+    guard let files = environment.files else {
+      throw .call("files cannot be read here; only the nomad command reads them, for a job file")
+    }
     return files
   }
 
@@ -60,8 +60,9 @@ extension Function {
     case .success(let bytes):
       guard bytes.count <= FunctionEnvironment.textBytesMax else { throw .call("\(path) is too large") }
       return bytes
-    case .failure(.missing): throw .call("no file exists at \(path.normalizedPath)")
-    case .failure(.unreadable): throw .call("failed to read \(path)")
+    case .failure(.missing):
+      throw .call("\(path.normalizedPath) does not exist; check the path, which starts at the current folder")
+    case .failure(.unreadable): throw .call("\(path) cannot be read; name a file that you may open")
     }
   }
 }

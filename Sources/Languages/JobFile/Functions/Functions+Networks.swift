@@ -5,7 +5,7 @@ extension Function {
     "cidrhost": Function([.init("prefix", .string), .init("hostnum", .number)]) { _, values throws(FunctionError) in
       let network = try NetworkPrefix(values[0].text)
       guard let address = network.host(values[1].number) else {
-        throw .call("prefix of \(network.bits) does not accommodate a host numbered \(values[1].number.text)")
+        throw .call("a /\(network.bits) network has no host \(values[1].number.text); pass a smaller number")
       }
       return .string(address.description)
     },
@@ -17,10 +17,11 @@ extension Function {
       let network = try NetworkPrefix(values[0].text)
       let bits = try values[1].wholeNumber()
       guard bits >= 0, bits <= network.size - network.bits else {
-        throw .call("insufficient address space to extend prefix of \(network.bits) by \(bits)")
+        throw .call("a /\(network.bits) network has no room for \(bits) more bits; pass fewer")
       }
       guard let subnet = network.subnet(bits: bits, number: values[2].number) else {
-        throw .call("prefix extension of \(bits) does not accommodate a subnet numbered \(values[2].number.text)")
+        throw .call(
+          "\(bits) new bits are too few for subnet \(values[2].number.text); pass more bits or a smaller number")
       }
       return .string(subnet.description)
     },
@@ -31,15 +32,15 @@ extension Function {
       var subnets: [String] = []
       for (index, value) in values.enumerated().dropFirst() {
         let added = try value.wholeNumber()
-        guard added > 0 else { throw .argument(index, "must extend prefix by at least one bit") }
+        guard added > 0 else { throw .argument(index, "pass 1 or more") }
         guard added <= network.size - network.bits else {
           throw .argument(
             index,
-            "would extend prefix to \(network.bits.addingReportingOverflow(added).partialValue) bits, which is too "
-              + "long for an IPv\(network.size == 32 ? 4 : 6) address")
+            "pass fewer bits: IPv\(network.size == 32 ? 4 : 6) has no "
+              + "/\(network.bits.addingReportingOverflow(added).partialValue)")
         }
         let subnet = next.flatMap { network.next(at: $0, bits: network.bits + added) }
-        guard let subnet else { throw .argument(index, "not enough remaining address space for a subnet") }
+        guard let subnet else { throw .argument(index, "the network is used up; ask for fewer or smaller subnets") }
         subnets.append(subnet.description)
         next = subnet.end
       }
@@ -59,7 +60,7 @@ private struct NetworkPrefix: CustomStringConvertible {
   init(_ text: String) throws(FunctionError) {
     // `IPNetwork` allows a sign before the length, which job files do not.
     guard let network = IPNetwork(text), text.drop(while: { $0 != "/" }).dropFirst().allSatisfy(\.isNumber) else {
-      throw .call("invalid CIDR expression: invalid CIDR address: \(text)")
+      throw .call("\"\(text)\" is no network; write one such as 10.0.0.0/16")
     }
     let bits = network.prefixLength
     switch network.base {

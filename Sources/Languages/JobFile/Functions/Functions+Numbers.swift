@@ -22,13 +22,13 @@ extension Function {
     "min": extreme { Number.compare($0, $1) < 0 },
     "parseint": Function([.init("number", .any), .init("base", .number)]) { _, values throws(FunctionError) in
       guard case .string(let text) = values[0] else {
-        throw .argument(0, "first argument must be a string, not \(values[0].type.text)")
+        throw .argument(0, "expected a string, found \(values[0].type.text)")
       }
       guard let base = values[1].number.integer, (2...62).contains(base) else {
-        throw .argument(1, "base must be a whole number between 2 and 62 inclusive")
+        throw .argument(1, "pass a whole number from 2 to 62")
       }
       guard let number = Number(text, base: base) else {
-        throw .argument(0, "cannot parse \(Value.jsonQuoted(text)) as a base \(base) integer")
+        throw .argument(0, "\(Value.jsonQuoted(text)) is no whole number in base \(base); check its digits")
       }
       return .number(number)
     },
@@ -40,7 +40,7 @@ extension Function {
 
   private static func extreme(_ isBetter: @escaping @Sendable (Number, Number) -> Bool) -> Function {
     Function([], rest: .init("numbers", .number)) { _, values throws(FunctionError) in
-      guard var best = values.first?.number else { throw .call("must pass at least one number") }
+      guard var best = values.first?.number else { throw .call("pass one or more numbers") }
       for value in values.dropFirst() where isBetter(value.number, best) { best = value.number }
       return .number(best)
     }

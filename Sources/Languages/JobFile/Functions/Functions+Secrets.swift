@@ -19,11 +19,10 @@ extension Function {
     },
     "bcrypt": Function([.init("str", .string)], rest: .init("cost", .number)) {
       environment, values throws(FunctionError) in
-      guard values.count <= 2 else { throw .call("bcrypt() takes no more than two arguments") }
+      guard values.count <= 2 else { throw .call("pass only the text, and perhaps a cost") }
       let requested = values.count > 1 ? try values[1].wholeNumber() : 10
       guard requested <= 31 else {
-        throw .call(
-          "error occured generating password crypto/bcrypt: cost \(requested) is outside allowed inclusive range 4..31")
+        throw .call("the cost \(requested) is out of range; pass one from 4 to 31")
       }
       // As in Go's bcrypt, a cost below the minimum of 4 means the default of 10.
       let cost = requested < 4 ? 10 : requested
@@ -43,7 +42,7 @@ extension Function {
       do {
         bytes = try Base64.decode(text)
       } catch {
-        throw .call("failed to decode input \"\(text)\": cipher text must be base64-encoded")
+        throw .call("\"\(text)\" is not Base64; encode the encrypted bytes with it")
       }
       switch Secrets.decrypt(bytes, key: Array(values[1].text.utf8)) {
       case .success(let plain): return .string(String(decoding: plain, as: UTF8.self).normalized)
@@ -66,15 +65,11 @@ extension Function {
       return [0x6B, 0xA7, 0xB8, last, 0x9D, 0xAD, 0x11, 0xD1, 0x80, 0xB4, 0x00, 0xC0, 0x4F, 0xD4, 0x30, 0xC8]
     }
     let digits = name.filter { $0 != "-" }.utf8.map { Character(Unicode.Scalar($0)).hexDigitValue }
-    guard name.utf8.count == 36, digits.count == 32 else {
-      throw .call(
-        "uuidv5() doesn't support namespace \(name) (invalid UUID length: \(name.utf8.count))")
-    }
+    let refusal = FunctionError.call("\(name) is no namespace; pass dns, url, oid, x500 or a UUID")
+    guard name.utf8.count == 36, digits.count == 32 else { throw refusal }
     var bytes: [UInt8] = []
     for index in stride(from: 0, to: 32, by: 2) {
-      guard let high = digits[index], let low = digits[index + 1] else {
-        throw .call("uuidv5() doesn't support namespace \(name) (invalid UUID format)")
-      }
+      guard let high = digits[index], let low = digits[index + 1] else { throw refusal }
       bytes.append(UInt8(high << 4 | low))
     }
     return bytes

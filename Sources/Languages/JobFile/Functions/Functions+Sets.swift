@@ -6,13 +6,13 @@ extension Function {
       return first.filter { element in otherSets.allSatisfy { $0.contains(element) } }
     },
     "setproduct": Function([], rest: .init("sets", .any)) { _, values throws(FunctionError) in
-      guard values.count > 1 else { throw .call("at least two arguments are required") }
+      guard values.count > 1 else { throw .call("pass two or more sets") }
       var lists: [[Value]] = []
       var size = 1
       for (index, value) in values.enumerated() {
-        guard let elements = value.elements else { throw .argument(index, "a set or a list is required") }
+        guard let elements = value.elements else { throw .argument(index, "pass a set or a list") }
         do throws(ConversionError) { lists.append(try value.converted(to: .list(.any)).elements ?? []) } catch {
-          throw .argument(index, "all elements must be of the same type")
+          throw .argument(index, "pass elements of one type")
         }
         size = min(size * elements.count, productMax + 1)
       }
@@ -36,7 +36,7 @@ extension Function {
       var types: [ValueType] = []
       for case .set(let elements, let type) in values where !elements.isEmpty { types.append(type) }
       guard let common = ValueType.common(types) else {
-        throw .call("given sets must all have compatible element types")
+        throw .call("pass sets whose elements have one type")
       }
       var sets: [[Value]] = []
       for value in values {

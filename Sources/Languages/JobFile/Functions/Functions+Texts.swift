@@ -38,19 +38,19 @@ extension Function {
     },
     "indent": Function([.init("spaces", .number), .init("str", .string)]) { _, values throws(FunctionError) in
       let spaces = try values[0].wholeNumber()
-      guard spaces >= 0 else { throw .call("the number of spaces must not be negative") }
+      guard spaces >= 0 else { throw .call("pass 0 or more spaces") }
       let lines = values[1].text.parts(separatedBy: "\n")
       guard spaces < FunctionEnvironment.textBytesMax / max(lines.count, 1) else { throw .tooLarge }
       return .string(lines.joined(separator: "\n" + String(repeating: " ", count: spaces)))
     },
     "join": Function([.init("separator", .string)], rest: .init("lists", .list(.string))) {
       _, values throws(FunctionError) in
-      guard values.count > 1 else { throw .call("at least one list is required") }
+      guard values.count > 1 else { throw .call("pass a list after the separator") }
       var parts: [String] = []
       for (number, list) in values.enumerated().dropFirst() {
         for (index, element) in (list.elements ?? []).enumerated() {
           guard case .string(let text) = element else {
-            throw .argument(number, "element \(index) is null; cannot concatenate null values")
+            throw .argument(number, "element \(index) is null; drop it with compact()")
           }
           parts.append(text)
         }
@@ -131,8 +131,8 @@ extension Function {
       if let count, count.length != length {
         throw .argument(
           index,
-          "argument \(index) has length \(length), which is inconsistent with argument \(count.argument) of length "
-            + "\(count.length)")
+          "pass lists of one length: argument \(index) has \(length) element(s), and argument \(count.argument) "
+            + "has \(count.length)")
       }
       count = count ?? (length, index)
     }
@@ -142,7 +142,7 @@ extension Function {
       do {
         texts.append(try Format.text(values[0].text, Array(arguments)))
       } catch .call(let reason) {
-        throw .call("error on format iteration \(position): \(reason)")
+        throw .call("at element \(position), \(reason)")
       }
     }
     return .strings(texts)

@@ -7,7 +7,7 @@ extension Function {
       do throws(DateTime.ParseError) {
         time = try DateTime(values[1].text)
       } catch {
-        throw .argument(1, "not a valid RFC3339 timestamp: \(error.text)")
+        throw .argument(1, "write a time such as 2030-01-31T12:00:00Z (\(error.text))")
       }
       return .string(try format(time, by: values[0].text))
     },
@@ -16,7 +16,7 @@ extension Function {
       do throws(DateTime.ParseError) {
         time = try DateTime(values[0].text)
       } catch {
-        throw .call("not a valid RFC3339 timestamp: \(error.text)")
+        throw .call("write a time such as 2030-01-31T12:00:00Z (\(error.text))")
       }
       do throws(ConversionError) {
         return .string(time.adding(try DurationText.parse(values[1].text)).text)
@@ -67,7 +67,7 @@ extension Function {
       text.append("'")
       rest.removeFirst()
     }
-    throw .argument(0, "unterminated literal '")
+    throw .argument(0, "close the quoted text with a second '")
   }
 
   private static func value(of verb: String, at time: DateTime) throws(FunctionError) -> String {
@@ -97,22 +97,22 @@ extension Function {
     case "ZZZ": return time.offset == 0 ? "UTC" : time.offsetText(colon: false)
     case "ZZZZ": return time.offsetText(colon: false)
     case "ZZZZZ": return time.offsetText(colon: true)
-    default: throw .argument(0, "invalid date format verb \"\(verb)\"\(rule(verb.first))")
+    default: throw .argument(0, "\"\(verb)\" is no part of a date\(rule(verb.first))")
     }
   }
 
   private static func rule(_ letter: Character?) -> String {
     switch letter {
-    case "Y": ": year must either be \"YY\" or \"YYYY\""
-    case "M": ": month must be \"M\", \"MM\", \"MMM\", or \"MMMM\""
-    case "D": ": day of month must either be \"D\" or \"DD\""
-    case "E": ": day of week must either be \"EEE\" or \"EEEE\""
-    case "h": ": 24-hour must either be \"h\" or \"hh\""
-    case "H": ": 12-hour must either be \"H\" or \"HH\""
-    case "A", "a": ": must be \"\(letter == "A" ? "AA" : "aa")\""
-    case "m": ": minute must either be \"m\" or \"mm\""
-    case "s": ": second must either be \"s\" or \"ss\""
-    case "Z": ": timezone must be Z, ZZZ, ZZZZ, or ZZZZZ"
+    case "Y": "; write YY or YYYY for the year"
+    case "M": "; write M, MM, MMM or MMMM for the month"
+    case "D": "; write D or DD for the day"
+    case "E": "; write EEE or EEEE for the weekday"
+    case "h": "; write h or hh for hours up to 23"
+    case "H": "; write H or HH for hours up to 12"
+    case "A", "a": "; write \(letter == "A" ? "AA" : "aa") for the half of the day"
+    case "m": "; write m or mm for minutes"
+    case "s": "; write s or ss for seconds"
+    case "Z": "; write Z, ZZZ, ZZZZ or ZZZZZ for the zone"
     default: ""
     }
   }

@@ -14,7 +14,7 @@ struct YAMLReader {
     guard text.parts(separatedBy: "%TAG").count <= directivesMax else { throw .call("too many %TAG directives") }
     var reader = YAMLReader(events: YAMLEvents(text))
     guard case .document = try reader.events.next().kind else {
-      throw .call("on line 1, column 1: missing start of document")
+      throw .call("the text holds no document; write null for an empty one")
     }
     let value = try reader.value(reader.events.next(), depth: 0)
     // The end of the document.
@@ -22,7 +22,7 @@ struct YAMLReader {
     let rest = try reader.events.next()
     // Nomad reports the line before the extra content (recorded in `Tests/Languages/JobFile/Corpus/expressions.jsonl`).
     guard case .endOfText = rest.kind else {
-      throw .call("on line \(rest.line), column 1: unexpected extra content after value")
+      throw .call("a second document begins on line \(rest.line); pass only one")
     }
     return value
   }
@@ -39,7 +39,7 @@ struct YAMLReader {
       while let element = try nextInCollection() { elements.append(try value(element, depth: depth + 1)) }
       result = .tuple(elements)
     case .mapping: result = try mapping(depth: depth)
-    case .document, .end, .endOfText: throw .call("did not find expected node content")
+    case .document, .end, .endOfText: throw .call("a value is missing")
     }
     if let anchor = event.anchor { anchors[anchor] = result }
     return result
@@ -57,9 +57,9 @@ struct YAMLReader {
     var members: [Value.Member] = []
     while let event = try nextInCollection() {
       let key = try value(event, depth: depth + 1)
-      guard key != .null else { throw .call("mapping key cannot be null") }
+      guard key != .null else { throw .call("a key is null; put it in quotes") }
       guard let name = try? key.converted(to: .string).text else {
-        throw .call("only strings are allowed as mapping keys")
+        throw .call("a key is a list or a map; make it a string")
       }
       if case .number = key {
         // A short number with a large exponent has thousands of digits as text.
@@ -72,7 +72,7 @@ struct YAMLReader {
         continue
       }
       for part in member.elements ?? [member] {
-        guard let merged = part.members else { throw .call("cannot merge \(part.type.text) into mapping") }
+        guard let merged = part.members else { throw .call("<< merges only maps, but found \(part.type.text)") }
         members += merged
       }
     }
@@ -80,7 +80,7 @@ struct YAMLReader {
   }
 
   private mutating func alias(_ name: String, depth: Int) throws(FunctionError) -> Value {
-    guard let value = anchors[name] else { throw .call("reference to undefined anchor \"\(name)\"") }
+    guard let value = anchors[name] else { throw .call("*\(name) names nothing; write &\(name) at an earlier value") }
     guard let weight = value.weight(limit: budget, depth: Self.nestingMax - depth), weight < budget else {
       throw .call("too many aliases")
     }

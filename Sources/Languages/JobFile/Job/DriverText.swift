@@ -73,9 +73,12 @@ extension Evaluator {
       return fail("Unknown secret", "No secret block named \"\(block)\" has the key \"\(key)\".", range)
     }
     guard ["attr", "env", "meta", "node"].contains(root) else {
-      return fail("Unknown variable", "There is no variable named \"\(root)\".", range)
+      return fail(
+        "Unknown variable", "\"\(root)\" is not set for this task; write $${\(root)} to pass the text on as it is.",
+        range)
     }
     let name = path.joined(separator: ".")
-    return fail("Unsupported attribute", "This object does not have an attribute named \"\(name)\".", range)
+    return fail(
+      "Unsupported attribute", "The node has no \"\(name)\"; 'nomad node status -verbose' lists what it has.", range)
   }
 }

@@ -53,44 +53,47 @@ extension JobDecoder {
 
   private mutating func diagnose(missing name: String, in body: Body) {
     diagnose(
-      "Missing required argument", "The argument \"\(name)\" is required, but no definition was found.",
+      "Missing required argument", "Add \(name) = ... to this block.",
       body.start.lowerBound..<body.start.lowerBound)
   }
 
   private mutating func diagnose(unsupported argument: Body.Argument, _ schema: BodySchema, likely names: [String]) {
     var hint = ""
     if schema.block(argument.name) != nil {
-      hint = " Did you mean to define a block of type \"\(argument.name)\"?"
+      hint = " It is a block: write \(argument.name) { ... } without \"=\"."
     } else {
       hint = Suggestion.hint(Suggestion.nearest(to: argument.name, among: names))
     }
     diagnose(
-      "Unsupported argument", "An argument named \"\(argument.name)\" is not expected here.\(hint)",
+      "Unsupported argument", "\"\(argument.name)\" cannot be set here.\(hint.isEmpty ? " Move or remove it." : hint)",
       argument.nameRange)
   }
 
   private mutating func diagnose(unsupported type: String, _ range: Range<Int>, _ schema: BodySchema) {
     let hint =
       schema.arguments.contains(type)
-      ? " Did you mean to define argument \"\(type)\"? If so, use the equals sign to assign it a value."
+      ? " It takes a value: write \(type) = ... instead."
       : Suggestion.hint(Suggestion.nearest(to: type, among: schema.blocks.map(\.name)))
-    diagnose("Unsupported block type", "Blocks of type \"\(type)\" are not expected here.\(hint)", range)
+    diagnose(
+      "Unsupported block type", "No \"\(type)\" block belongs here.\(hint.isEmpty ? " Move or remove it." : hint)",
+      range)
   }
 
   private mutating func checkLabels(of block: Body.Block, _ type: BodySchema.BlockType) -> Bool {
     guard let word = type.label else {
       guard let label = block.labels.first else { return true }
-      diagnose("Extraneous label for \(block.type)", "No labels are expected for \(block.type) blocks.", label.range)
+      diagnose("Extraneous label for \(block.type)", "Remove the label, and write \(block.type) { ... }.", label.range)
       return false
     }
     if block.labels.isEmpty {
       diagnose(
-        "Missing \(word) for \(block.type)", "All \(block.type) blocks must have 1 labels (\(word)).", block.openBrace)
+        "Missing \(word) for \(block.type)", "Write \(block.type) \"\(word.uppercased())\" { ... }.", block.openBrace)
       return false
     }
     guard block.labels.count > 1 else { return true }
     diagnose(
-      "Extraneous label for \(block.type)", "Only 1 labels (\(word)) are expected for \(block.type) blocks.",
+      "Extraneous label for \(block.type)",
+      "Keep only the first label, as in \(block.type) \"\(word.uppercased())\" { ... }.",
       block.labels[1].range)
     return false
   }
@@ -114,21 +117,19 @@ extension JobDecoder {
     guard let template = content.blocks.first else {
       diagnose(
         "Missing dynamic content block",
-        "A dynamic block must have a nested block of type \"content\" to describe the body of each generated block.",
+        "Add content { ... } with what each of the repeated blocks should hold.",
         dynamic.body.start.lowerBound..<dynamic.body.start.lowerBound)
       return []
     }
     if let second = content.blocks.dropFirst().first {
-      diagnose(
-        "Extraneous dynamic content block", "Only one nested content block is allowed for each dynamic block.",
-        second.header)
+      diagnose("Extraneous dynamic content block", "Merge this into the first content block.", second.header)
       return []
     }
     guard let pairs = pairs(of: forEach, in: scope) else { return [] }
     var iterator = label.text
     if let name = content.arguments["iterator"]?.value {
       guard case .reference(let word, let steps) = name.kind, steps.isEmpty else {
-        diagnose("Invalid expression", "A single static variable reference is required.", name.range)
+        diagnose("Invalid expression", "Write one plain name without quotes, as in iterator = port.", name.range)
         return []
       }
       iterator = word
@@ -142,7 +143,7 @@ extension JobDecoder {
       if let extra = labels.dropFirst(type.label == nil ? 0 : 1).first {
         diagnose(
           "Extraneous dynamic block label",
-          "Blocks of type \"\(type.name)\" require \(type.label == nil ? 0 : 1) label(s).", extra.range)
+          "Give a \"\(type.name)\" block \(type.label == nil ? "no label" : "exactly one label").", extra.range)
         return blocks
       }
       blocks.append(
@@ -158,13 +159,15 @@ extension JobDecoder {
     switch value {
     case .unknown: return nil
     case .null:
-      diagnose("Invalid dynamic for_each value", "Cannot use a null value in for_each.", forEach.range)
+      diagnose(
+        "Invalid dynamic for_each value", "for_each is null; give it a list or a map, which may be empty.",
+        forEach.range)
       return nil
     default:
       if let pairs = value.pairs { return pairs }
       diagnose(
         "Invalid dynamic for_each value",
-        "Cannot use a \(value.type.text) value in for_each. An iterable collection is required.", forEach.range)
+        "for_each takes a list, a set or a map, but found \(value.type.text).", forEach.range)
       return nil
     }
   }
@@ -178,7 +181,7 @@ extension JobDecoder {
       guard !texts.isEmpty, !texts.contains(.null) else { throw ConversionError("a label must not be missing or null") }
       return texts.map { .init(text: $0.text, range: expression.range) }
     } catch {
-      diagnose("Invalid dynamic block label", "The labels are invalid: \(error.text).", expression.range)
+      diagnose("Invalid dynamic block label", "In labels, \(error.text).", expression.range)
       return nil
     }
   }

@@ -12,7 +12,8 @@ extension JobDecoder {
         if let place = places[member.name] {
           diagnose(
             "Duplicate argument",
-            "The argument \"\(member.name)\" was already set at \(evaluator.source.place(place)).", member.nameRange)
+            "\"\(member.name)\" is also set at \(evaluator.source.place(place)); remove one of the two.",
+            member.nameRange)
           continue
         }
         places[member.name] = member.range
@@ -27,7 +28,7 @@ extension JobDecoder {
         let names = schema.arguments + schema.blocks.map(\.name)
         diagnose(
           "Extraneous JSON object property",
-          "No argument or block type is named \"\(member.name)\"."
+          "\"\(member.name)\" cannot be set here."
             + Suggestion.hint(Suggestion.nearest(to: member.name, among: names)), member.nameRange)
       }
     }
@@ -41,9 +42,7 @@ extension JobDecoder {
     case .array(let elements): return elements.flatMap { members(of: $0) }
     case .null: return []
     default:
-      diagnose(
-        "Incorrect JSON value type", "A JSON object is required here, to define arguments and child blocks.", node.range
-      )
+      diagnose("Incorrect JSON value type", "This is a block, so write it as { ... }.", node.range)
       return []
     }
   }

@@ -34,7 +34,7 @@ extension JobDecoder {
     guard let label = block.labels.first else {
       if policy.has(\.type), policy.type != "horizontal" {
         diagnose(
-          "Invalid group scaling type", "task group scaling policy had invalid type: \"\(policy.type)\"",
+          "Invalid group scaling type", "A group scales only horizontally; remove the type \"\(policy.type)\".",
           block.range(of: "type"))
       }
       policy.type = "horizontal"
@@ -43,7 +43,7 @@ extension JobDecoder {
     if ["cpu", "mem"].contains(label.text) {
       policy.type = "vertical_" + label.text
     } else {
-      diagnose("Invalid scaling policy name", "scaling policy name must be \"cpu\" or \"mem\"", label.range)
+      diagnose("Invalid scaling policy name", "In a task, write scaling \"cpu\" or scaling \"mem\".", label.range)
     }
     return policy
   }

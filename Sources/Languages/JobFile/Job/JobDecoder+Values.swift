@@ -4,7 +4,7 @@ import JobSchema
 
 extension JobDecoder {
   private mutating func diagnose(unsuitable reason: String, _ range: Range<Int>) {
-    diagnose("Unsuitable value type", "Unsuitable value: \(reason)", range)
+    diagnose("Unsuitable value type", "Correct this value: \(reason).", range)
   }
 
   /// `nil` if the value is null (unset) or invalid.
@@ -12,7 +12,7 @@ extension JobDecoder {
     let value = evaluator.value(of: expression, in: scope)
     let range = expression.startRange
     guard value.isKnown else {
-      diagnose(unsuitable: "value must be known", range)
+      diagnose(unsuitable: "it depends on something that is unset or has an error", range)
       return nil
     }
     do {
@@ -33,14 +33,14 @@ extension JobDecoder {
   private static func whole(_ value: Value) throws(ConversionError) -> JSONValue? {
     guard case .number(let number) = value else { return nil }
     guard let whole = number.integer else {
-      throw ConversionError("value must be a whole number, between \(Int64.min) and \(Int64.max)")
+      throw ConversionError("expected a whole number that fits in 64 bits")
     }
     return .integer(Int64(whole))
   }
 
   private static func texts(_ value: Value) throws(ConversionError) -> JSONValue? {
     let list = try value.converted(to: .list(.string))
-    if list.elements?.contains(.null) == true { throw ConversionError("null value is not allowed") }
+    if list.elements?.contains(.null) == true { throw ConversionError("remove the null") }
     return list.json
   }
 
@@ -48,7 +48,7 @@ extension JobDecoder {
     guard let elements = try value.converted(to: .list(.number)).elements else { return nil }
     var integers: [JSONValue] = []
     for element in elements {
-      guard let integer = try whole(element) else { throw ConversionError("null value is not allowed") }
+      guard let integer = try whole(element) else { throw ConversionError("remove the null") }
       integers.append(integer)
     }
     return .array(integers)
@@ -58,17 +58,17 @@ extension JobDecoder {
   private mutating func duration(_ value: Value, _ range: Range<Int>) throws(ConversionError) -> JSONValue? {
     switch value {
     case .null:
-      diagnose("Unsuitable value", "Unsuitable duration value: nil", range)
+      diagnose("Unsuitable value", "This is null; write a duration such as \"30s\", or remove the line.", range)
       return nil
     case .number: return try Self.whole(value)
     case .string(let text):
       do {
         return .integer(try DurationText.parse(text).nanoseconds)
       } catch {
-        diagnose("Unsuitable value type", "Unsuitable duration value: \(error.text)", range)
+        diagnose("Unsuitable value type", "Write a duration such as \"30s\" or \"1h30m\": \(error.text).", range)
         return nil
       }
-    default: throw ConversionError("expected a string but found \(value.type.text)")
+    default: throw ConversionError("expected string, found \(value.type.text)")
     }
   }
 
@@ -78,13 +78,13 @@ extension JobDecoder {
     let value = evaluator.value(of: expression, in: scope)
     let range = expression.startRange
     guard value.isKnown else {
-      diagnose(unsuitable: "value must be known", range)
+      diagnose(unsuitable: "it depends on something that is unset or has an error", range)
       return nil
     }
     do throws(ConversionError) {
       let map = try value.converted(to: .map(.string))
       if map.members?.contains(where: { $0.value == .null }) == true {
-        throw ConversionError("null value is not allowed")
+        throw ConversionError("remove the null")
       }
       return map == .null ? nil : map.json
     } catch {
@@ -103,17 +103,16 @@ extension JobDecoder {
     for item in block.body.items {
       switch item {
       case .block(let inner):
-        diagnose(
-          unsuitable: "\(valuesAreLists ? "list of string" : "string") required, but have tuple", inner.openBrace)
+        diagnose(unsuitable: "expected \(valuesAreLists ? "list of string" : "string"), found a block", inner.openBrace)
       case .argument(let argument):
         let value = evaluator.value(of: argument.value, in: block.scope)
         let range = argument.value.startRange
         guard value.isKnown else {
-          diagnose(unsuitable: "value must be known", range)
+          diagnose(unsuitable: "it depends on something that is unset or has an error", range)
           continue
         }
         do throws(ConversionError) {
-          if value == .null { throw ConversionError("null value is not allowed") }
+          if value == .null { throw ConversionError("remove the null") }
           let converted = valuesAreLists ? try Self.texts(value) : try value.converted(to: .string).json
           members.append(.init(name: argument.name, value: converted ?? .null))
         } catch {
@@ -167,15 +166,18 @@ extension JobDecoder {
     let value = evaluator.value(of: expression, in: scope)
     guard value.isKnown else {
       if diagnostics.count > before {
-        diagnose(unsuitable: "value must be known", expression.startRange)
+        diagnose(unsuitable: "it depends on something that is unset or has an error", expression.startRange)
       } else {
-        diagnose("unsuitable value type", "Unsuitable value: value is not known", expression.startRange)
+        diagnose(
+          "unsuitable value type", "This depends on something that is unset or has an error.", expression.startRange)
       }
       return nil
     }
     guard let json = value.json else {
       let sign = if case .number(let number) = value, number.isNegative { "-" } else { "+" }
-      diagnose("Unsuitable value", "json: unsupported value: \(sign)Inf", expression.startRange)
+      diagnose(
+        "Unsuitable value", "This comes to \(sign)Inf, which a job cannot hold; look for a division by zero.",
+        expression.startRange)
       return nil
     }
     return json

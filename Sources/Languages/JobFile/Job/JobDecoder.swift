@@ -46,8 +46,7 @@ struct JobDecoder {
         if let block = blocks.first {
           diagnose(
             "Duplicate \(name) block",
-            "\(name) may not be defined more than once. Another definition is defined at "
-              + "\(evaluator.source.place(argument.range)).", block.header)
+            "\(name) is also set at \(evaluator.source.place(argument.range)); keep one of the two.", block.header)
         }
         return textMap(argument.value, in: scope)
       }
@@ -73,11 +72,7 @@ struct JobDecoder {
     guard let first = blocks.first, duplicates != .lastWins else { return blocks.last }
     for block in blocks.dropFirst() {
       let place = evaluator.source.place(first.header)
-      diagnose(
-        "Duplicate \(block.type) block",
-        duplicates == .rejected
-          ? "Only one \(block.type) block is allowed. Another was defined at \(place)."
-          : "Only one block of type \"\(block.type)\" is allowed. Previous definition was at \(place).", block.header)
+      diagnose("Duplicate \(block.type) block", "Merge it into the one at \(place).", block.header)
     }
     return first
   }

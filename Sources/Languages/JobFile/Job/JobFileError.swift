@@ -19,7 +19,7 @@ public struct JobFileError: Error, Hashable, Sendable {
   /// A var file that the caller could not read; `reason` as in `open x.vars: no such file or directory`.
   public static func unreadableVariableFile(_ name: String, reason: String) -> JobFileError {
     JobFileError(
-      [SourceDiagnostic("Failed to read file", "failed to read \"\(name)\": \(reason)")],
+      [SourceDiagnostic("Failed to read file", "Check the name \"\(name)\": \(reason)")],
       prefix: "unable to parse var file: "
     )
   }

@@ -77,7 +77,8 @@ public struct JobFileRequest: Sendable {
 
     let scope = Scope([("var", variables.value), ("local", locals)])
     guard let block = decoder.job(of: content.blocks.filter { $0.type == "job" }, in: scope) else {
-      throw JobFileError(decoder.diagnostics + [SourceDiagnostic("Missing job block", "A job block is required")])
+      throw JobFileError(
+        decoder.diagnostics + [SourceDiagnostic("Missing job block", "Put the groups inside job \"NAME\" { ... }.")])
     }
     try throwIfFailed(decoder)
     let job = decoder.object(JobFields.schema, from: block)
@@ -135,7 +136,7 @@ extension Body {
 extension JobDecoder {
   /// The file's only job, with the names that its expressions may use.
   mutating func job(of blocks: [BodyContent.Block], in scope: Scope) -> BodyContent.Block? {
-    guard var job = singleBlock(blocks, .rejectedByType) else { return nil }
+    guard var job = singleBlock(blocks, .rejected) else { return nil }
     job.scope = scope
     return job
   }

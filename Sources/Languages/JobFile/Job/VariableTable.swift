@@ -35,7 +35,9 @@ struct VariableTable {
 
   private mutating func declare(_ variable: Variable, at place: String) {
     if indexes[variable.name] != nil {
-      diagnostics.append(SourceDiagnostic("Duplicate variable", "Duplicate a variable definition found.", at: place))
+      diagnostics.append(
+        SourceDiagnostic(
+          "Duplicate variable", "An earlier variable has this name; rename or remove one of the two.", at: place))
     } else {
       indexes[variable.name] = variables.count
       variables.append(variable)
@@ -53,7 +55,7 @@ struct VariableTable {
     else {
       decoder.diagnose(
         "Invalid variable name",
-        "A name must start with a letter or underscore and may contain only letters, digits, underscores, and dashes.",
+        "Use letters, digits, _ and -, and begin with a letter or _.",
         label.range)
       return nil
     }
@@ -79,7 +81,7 @@ struct VariableTable {
     } catch {
       decoder.diagnose(
         "Invalid default value for variable",
-        "This default value is not compatible with the variable's type constraint: \(error.text).", expression.range)
+        "Make the default fit the variable's type: \(error.text).", expression.range)
       value = .unknown
     }
     variable.assignment = .init(
@@ -98,13 +100,13 @@ struct VariableTable {
     for reference in references where reference.name != "var" || reference.attribute != name {
       decoder.diagnose(
         "Invalid reference in variable validation",
-        "The condition for variable \"\(name)\" can only refer to the variable itself, using var.\(name).",
+        "Use no name other than var.\(name) in this condition.",
         reference.range)
     }
     if !references.contains(where: { $0.name == "var" && $0.attribute == name }) {
       decoder.diagnose(
         "Invalid variable validation condition",
-        "The condition for variable \"\(name)\" must refer to var.\(name) in order to test incoming values.",
+        "This condition tests nothing; use var.\(name) in it.",
         condition.range)
     }
     let text = decoder.evaluator.value(of: message, in: Scope())
@@ -120,8 +122,8 @@ struct VariableTable {
       diagnostics.append(
         SourceDiagnostic(
           "Undefined -var variable",
-          "A \"\(name)\" variable was passed in the command line but was not found in known variables. To declare "
-            + "variable \"\(name)\", place this block in your job file"))
+          "-var sets \"\(name)\", which the job does not declare. Check the spelling, or add variable \"\(name)\" "
+            + "{} to the job file."))
       return
     }
     if variables[index].takesText { return set(index, .string(text.normalized), origin, at: ":0,0-0") }
@@ -147,8 +149,7 @@ struct VariableTable {
       diagnostics.append(
         SourceDiagnostic(
           "Invalid argument value for \(origin == .argument ? "-var" : kind) variable",
-          "The received \(kind) value for \(variables[index].name) is not compatible with the variable's type "
-            + "constraint: \(error.text).", at: place))
+          "Make the value of \(variables[index].name) fit its type: \(error.text).", at: place))
       converted = .unknown
     }
     variables[index].assignment = .init(value: converted, origin: origin, place: place)
@@ -165,9 +166,7 @@ struct VariableTable {
       let name = block.labels.first?.text ?? block.type
       decoder.diagnose(
         "Variable declaration in a .var file",
-        "A .var file is used to assign values to variables that have already been declared in job files, not to "
-          + "declare new variables. To declare variable \"\(name)\", place this block in one of your job files\n\nTo "
-          + "set a value for this variable in \(file.name), use the definition syntax instead:\n    \(name) = <value>",
+        "Move this block to the job file. In \(file.name), write only \(name) = VALUE.",
         block.typeRange)
     }
     decoder.evaluator.unknownNames = .reject
@@ -177,8 +176,8 @@ struct VariableTable {
         diagnostics.append(
           SourceDiagnostic(
             "Undefined variable",
-            "A \"\(argument.name)\" variable was set but was not found in known variables. To declare variable "
-              + "\"\(argument.name)\", place this block in your job files"))
+            "The job does not declare \"\(argument.name)\". Check the spelling, or add variable "
+              + "\"\(argument.name)\" {} to the job file."))
         continue
       }
       let value = decoder.evaluator.value(of: argument.value, in: Scope())
@@ -197,8 +196,7 @@ struct VariableTable {
         diagnostics.append(
           SourceDiagnostic(
             "Unset variable \"\(variable.name)\"",
-            "A used variable must be set or have a default value; see "
-              + "https://developer.hashicorp.com/nomad/docs/reference/hcl2/variables  for details."))
+            "Pass -var \(variable.name)=VALUE, set NOMAD_VAR_\(variable.name), or give the variable a default."))
         continue
       }
       let scope = Scope([("var", .object([.init(name: variable.name, value: assignment.value)]))])
@@ -206,7 +204,7 @@ struct VariableTable {
         diagnostics.append(
           SourceDiagnostic(
             "Invalid value for \(assignment.origin.rawValue) variable",
-            "\(rule.message)\n\nThis was checked by the validation rule at \(evaluator.source.place(rule.header)).",
+            "\(rule.message)\n\nThe rule is at \(evaluator.source.place(rule.header)).",
             at: assignment.place))
       }
     }

@@ -9,7 +9,7 @@ extension JSONNode {
 }
 
 extension JSONSyntaxError {
-  /// The error in Nomad's style for a job or variable file (see `json-broken` in `Tests/Languages/JobFile/Corpus`).
+  /// The error for a job or variable file, with Nomad's title (`json-broken` in `Tests/Languages/JobFile/Corpus`).
   func diagnostic(in source: SourceText) -> SourceDiagnostic {
     func at(_ offset: Int, _ summary: String, _ detail: String) -> SourceDiagnostic {
       SourceDiagnostic(summary, detail, at: source.place(offset..<min(offset + 1, source.bytes.count)))
@@ -20,48 +20,41 @@ extension JSONSyntaxError {
     let followsComma = source[previous] == UInt8(ascii: ",")
     switch expected {
     case .key where followsComma && found == UInt8(ascii: "}"):
-      return at(
-        previous, "Trailing comma in object",
-        "JSON does not permit a trailing comma after the final property in an object.")
+      return at(previous, "Trailing comma in object", "Remove the comma before \"}\".")
     case .value where followsComma && found == UInt8(ascii: "]"):
-      return at(
-        previous, "Trailing comma in array",
-        "JSON does not permit a trailing comma after the final element in an array.")
-    case .value where isAtEnd: return at(offset, "Missing JSON value", "The JSON data ends prematurely.")
+      return at(previous, "Trailing comma in array", "Remove the comma before \"]\".")
+    case .value where isAtEnd:
+      return at(offset, "Missing JSON value", "The file ends where a value should follow; add it.")
     case .value where found == UInt8(ascii: "'"):
-      return at(offset, "Invalid JSON string", "Use double quotes (\") to enclose strings.")
+      return at(offset, "Invalid JSON string", "Replace the single quotes with double ones.")
     case .value, .letter:
       return at(
         valueStart, "Invalid JSON value",
-        "A JSON value must start with a brace, a bracket, a number, a string, or a keyword.")
-    case .digit: return at(offset, "Invalid JSON number", "This is not a valid JSON number.")
+        "Write a \"string\", a number, true, false, null, [ ... ] or { ... }.")
+    case .digit: return at(offset, "Invalid JSON number", "Write a number such as 12, -0.5 or 1e3.")
     case .key:
-      return at(
-        offset, "Invalid object property name", "A JSON object property name must be a string in double quotes.")
+      return at(offset, "Invalid object property name", "Put the key in double quotes.")
     case .colon:
-      return at(
-        offset, "Missing property value colon", "A colon must appear between an object property's name and its value.")
+      return at(offset, "Missing property value colon", "Write \":\" after the key.")
     case .commaOrBrace:
-      return at(
-        offset, "Missing attribute separator comma",
-        "A comma must appear between each property definition in an object.")
+      return at(offset, "Missing attribute separator comma", "Write \",\" or \"}\" before this.")
     case .commaOrBracket:
-      return at(offset, "Missing array element separator", "A comma must appear between each element of an array.")
-    case .quote where isAtEnd: return at(offset, "Unclosed JSON string", "There is no closing quote for this string.")
-    case .quote: return at(offset, "Invalid JSON string", "Newlines and other control characters must be escaped.")
+      return at(offset, "Missing array element separator", "Write \",\" or \"]\" before this.")
+    case .quote where isAtEnd: return at(offset, "Unclosed JSON string", "Add the closing double quote.")
+    case .quote: return at(offset, "Invalid JSON string", "Write a line break as \\n, and a tab as \\t.")
     case .escape, .hexadecimalDigit:
-      return at(offset, "Invalid escape sequence", "This is not a valid JSON escape sequence.")
+      return at(
+        offset, "Invalid escape sequence", "Write \\\\ for a backslash, or \\u and four digits for a character code.")
     case .depth: return at(offset, "Nested too deeply", "At most 64 levels are allowed.")
-    case .end: return at(offset, "Extraneous data after value", "Extra characters appear after the JSON value.")
+    case .end: return at(offset, "Extraneous data after value", "Remove what follows the first value.")
     }
   }
 
   /// The error message of `jsondecode`.
   func brief(in source: SourceText) -> String {
     if expected == .depth { return "nested too deeply" }
-    if expected == .end { return "extraneous data after JSON object" }
-    guard offset < source.bytes.count else { return "EOF" }
-    let sign = source.text(offset..<offset + 1)
-    return "invalid character '\(sign == "'" ? "\\'" : sign)'"
+    if expected == .end { return "remove what follows the first value" }
+    guard offset < source.bytes.count else { return "the text ends before the value does" }
+    return "JSON cannot have \(source.text(offset..<offset + 1)) at offset \(offset)"
   }
 }

@@ -18,8 +18,8 @@ extension Parser {
             if let place = places[argument.name] {
               diagnose(
                 "Attribute redefined",
-                "The argument \"\(argument.name)\" was already set at \(source.place(place)). Each argument may be set "
-                  + "only once.", argument.nameRange)
+                "\"\(argument.name)\" is also set at \(source.place(place)); remove one of the two.", argument.nameRange
+              )
               continue
             }
             places[argument.name] = argument.nameRange
@@ -41,15 +41,14 @@ extension Parser {
   private mutating func diagnose(badItem token: Token, openBrace: Range<Int>) {
     switch token.kind {
     case .openQuote:
-      diagnose("Invalid argument name", "Argument names must not be quoted.", token.range)
+      diagnose("Invalid argument name", "Remove the quotes around the name.", token.range)
     case .end:
       diagnose(
         "Unclosed configuration block",
-        "There is no closing brace for this block before the end of the file. This may be caused by incorrect brace "
-          + "nesting elsewhere in this file.", openBrace)
+        "Add the missing \"}\". If this block seems to have one, a block inside it lacks its own.", openBrace)
     default:
       diagnose(
-        "Argument or block definition required", "An argument or block definition is required here.", token.range)
+        "Argument or block definition required", "Begin with a name, as in name = value or name { ... }.", token.range)
     }
   }
 
@@ -90,17 +89,16 @@ extension Parser {
     switch peek().kind {
     case .equal:
       let argument = try argument(name)
-      try endItem("argument", "An argument definition must end with a newline.")
+      try endItem("argument", "Begin a new line after the value.")
       return .argument(argument)
     case .openBrace, .openQuote, .name:
       let block = try block(name)
-      try endItem("block definition", "A block definition must end with a newline.")
+      try endItem("block definition", "Begin a new line after the \"}\".")
       return .block(block)
     default:
       throw fail(
         "Argument or block definition required",
-        "An argument or block definition is required here. To set an argument, use the equals sign \"=\" to introduce "
-          + "the argument value.", name.range)
+        "After this name, write = and a value, or { to open a block.", name.range)
     }
   }
 
@@ -118,9 +116,7 @@ extension Parser {
     case .newline: take()
     case .end: break
     case .comma where what == "argument":
-      throw fail(
-        "Unexpected comma after argument", "Argument definitions must be separated by newlines, not commas. \(rule)",
-        token.range)
+      throw fail("Unexpected comma after argument", "Remove the comma. \(rule)", token.range)
     default:
       if isRecovering { throw Failure() }
       throw fail("Missing newline after \(what)", rule, token.range)
@@ -144,12 +140,9 @@ extension Parser {
       case .newline:
         throw fail(
           "Invalid block definition",
-          "A block definition must have block content delimited by \"{\" and \"}\", starting on the same line as the "
-            + "block header.", token.range)
+          "Write \"{\" at the end of this line, or \"=\" after the name if it takes a value.", token.range)
       default:
-        throw fail(
-          "Invalid block definition",
-          "Either a quoted string block label or an opening brace (\"{\") is expected here.", token.range)
+        throw fail("Invalid block definition", "Write \"{\" here, or a label in double quotes.", token.range)
       }
     }
   }
@@ -168,11 +161,10 @@ extension Parser {
         let sign = token.kind.isInterpolation ? "$" : "%"
         diagnose(
           "Invalid string literal",
-          "Template sequences are not allowed in this string. To include a literal \"\(sign)\", double it (as "
-            + "\"\(sign)\(sign)\") to escape it.", token.range)
+          "Nothing can be computed in a label. Write \(sign)\(sign){ if you mean those very characters.", token.range)
         skipTemplate()
       default:
-        throw fail("Invalid string literal", "This item is not valid in a string literal.", token.range)
+        throw fail("Invalid string literal", "Remove this from the label.", token.range)
       }
     }
   }
@@ -201,9 +193,8 @@ extension Parser {
       guard second.kind == .equal else {
         throw fail(
           "Argument definition required",
-          "A single-line block definition can contain only a single argument. If you meant to define argument "
-            + "\"\(source.text(first.range))\", use an equals sign to assign it a value. To define a nested block, "
-            + "place it on a line of its own within its parent block.",
+          "A block on one line holds just one name = value. Write \"=\" after \"\(source.text(first.range))\", or "
+            + "move it to the next line if it is a block.",
           first.range.lowerBound..<second.range.upperBound)
       }
       let argument = try argument(take())
@@ -211,7 +202,7 @@ extension Parser {
       return Body(items: [.argument(argument)], start: first.range)
     default:
       throw fail(
-        "Argument or block definition required", "An argument or block definition is required here.", first.range)
+        "Argument or block definition required", "Begin with a name, as in name = value or name { ... }.", first.range)
     }
   }
 
@@ -224,16 +215,13 @@ extension Parser {
       return
     case .comma:
       rule =
-        "Single-line block syntax can include only one argument definition. To define multiple arguments, use the "
-        + "multi-line block syntax with one argument definition per line."
+        "To set several values, break the line after \"{\" and give each a line of its own."
     case .newline:
       rule =
-        "An argument definition on the same line as its containing block creates a single-line block definition, which "
-        + "must also be closed on the same line. Place the block's closing brace immediately after the argument "
-        + "definition."
+        "Close the block on this line, or break the line after its \"{\"."
     default:
       rule =
-        "A single-line block definition must end with a closing brace immediately after its single argument definition."
+        "Write \"}\" after the value."
     }
     throw fail("Invalid single-argument block definition", rule, token.range)
   }

@@ -11,8 +11,7 @@ extension Parser {
         }
         elements.append(try parser.expression())
         guard parser.peek().kind == .closeBracket || parser.take(.comma) != nil else {
-          throw parser.fail(
-            "Missing item separator", "Expected a comma to mark the beginning of the next item.", parser.peek().range)
+          throw parser.fail("Missing item separator", "Write \",\" or \"]\" before this.", parser.peek().range)
         }
       }
     }
@@ -41,7 +40,7 @@ extension Parser {
         default:
           throw parser.fail(
             "Missing attribute separator",
-            "Expected a newline or comma to mark the beginning of the next attribute.", parser.peek().range)
+            "Write \",\" or \"}\" before this, or begin a new line.", parser.peek().range)
         }
       }
     }
@@ -50,9 +49,7 @@ extension Parser {
   private mutating func objectItem() throws(Failure) -> Expression.Item {
     let key = try expression()
     guard take(.equal) != nil || take(.colon) != nil else {
-      throw fail(
-        "Missing key/value separator", "Expected an equals sign (\"=\") to mark the beginning of the attribute value.",
-        peek().range)
+      throw fail("Missing key/value separator", "Write \"=\" between the key and its value.", peek().range)
     }
     return Expression.Item(key: key, value: try expression())
   }
@@ -73,36 +70,39 @@ extension Parser {
     }
 
     guard let first = take(.name) else {
-      throw failure(&self, "For expression requires variable name after 'for'.")
+      throw failure(&self, "Name each item, as in [for x in list : x].")
     }
     var names = [source.text(first.range)]
     if take(.comma) != nil {
       guard let second = take(.name) else {
-        throw failure(&self, "For expression requires value variable name after comma.")
+        throw failure(&self, "Write a second name after the comma, as in [for k, v in map : v].")
       }
       names.append(source.text(second.range))
     }
     guard peek().kind == .name, source.text(peek().range) == "in" else {
-      throw failure(&self, "For expression requires the 'in' keyword after its name declarations.")
+      throw failure(&self, "Write 'in' here, as in [for x in list : x].")
     }
     take()
     let collection = try expression()
     guard take(.colon) != nil else {
-      throw failure(&self, "For expression requires a colon after the collection expression.")
+      throw failure(&self, "Write \":\" here, as in [for x in list : x].")
     }
 
     var key: Expression?
     var value = try expression()
     if take(.arrow) != nil {
-      guard isObject else { throw failure(&self, "Key expression is not valid when building a tuple.", value.range) }
+      guard isObject else {
+        throw failure(
+          &self, "A list has no keys; remove this one and its \"=>\", or use { } to make a map.", value.range)
+      }
       key = value
       value = try expression()
     } else if isObject {
-      throw failure(&self, "Key expression is required when building an object.", value.range)
+      throw failure(&self, "A map needs keys; write key => value, or use [ ] to make a list.", value.range)
     }
     let ellipsis = take(.ellipsis)
     if let ellipsis, !isObject {
-      throw failure(&self, "Grouping ellipsis (...) cannot be used when building a tuple.", ellipsis.range)
+      throw failure(&self, "\"...\" groups the values of a map; remove it from this list.", ellipsis.range)
     }
     var condition: Expression?
     if peek().kind == .name, source.text(peek().range) == "if" {
@@ -110,7 +110,7 @@ extension Parser {
       condition = try expression()
     }
     guard let close = take(closing) else {
-      throw failure(&self, "Extra characters after the end of the 'for' expression.")
+      throw failure(&self, "Close the loop here, or write 'if' before a condition.")
     }
     return Expression(
       kind: .comprehension(

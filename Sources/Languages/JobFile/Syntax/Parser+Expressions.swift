@@ -7,7 +7,7 @@ extension Parser {
       guard parser.take(.colon) != nil else {
         throw parser.fail(
           "Missing false expression in conditional",
-          "The conditional operator (...?...:...) requires a false expression, delimited by a colon.",
+          "Add \":\" and the other result, as in condition ? a : b.",
           parser.peek().range)
       }
       let no = try parser.expression()
@@ -69,9 +69,7 @@ extension Parser {
       return try withNewlines(false) { parser throws(Failure) in
         let inner = try parser.expression()
         guard let close = parser.take(.closeParenthesis) else {
-          throw parser.fail(
-            "Unbalanced parentheses", "Expected a closing parenthesis to terminate the expression.",
-            parser.peek().range)
+          throw parser.fail("Unbalanced parentheses", "Add the missing \")\".", parser.peek().range)
         }
         return Expression(kind: .parentheses(inner), range: token.range.lowerBound..<close.range.upperBound)
       }
@@ -79,7 +77,7 @@ extension Parser {
     case .openBrace: return try object()
     default:
       throw fail(
-        "Invalid expression", "Expected the start of an expression, but found an invalid expression token.",
+        "Invalid expression", "A value is missing here; write a \"string\", a number, a name, [ ... ] or { ... }.",
         token.range)
     }
   }
@@ -90,9 +88,7 @@ extension Parser {
     while peek().kind == .doubleColon {
       take()
       guard let part = take(.name) else {
-        throw fail(
-          "Missing function name", "Function scope resolution symbol :: must be followed by a function name.",
-          peek().range)
+        throw fail("Missing function name", "Write a name after \"::\", or remove the colons.", peek().range)
       }
       name += "::" + source.text(part.range)
       range = range.lowerBound..<part.range.upperBound
@@ -125,13 +121,11 @@ extension Parser {
           guard parser.peek().kind == .closeParenthesis else {
             throw parser.fail(
               "Missing closing parenthesis",
-              "An expanded function argument (with ...) must be immediately followed by closing parentheses.",
+              "Write \")\" here: only the last argument can have \"...\".",
               ellipsis.range)
           }
         } else if parser.peek().kind != .closeParenthesis, parser.take(.comma) == nil {
-          throw parser.fail(
-            "Missing argument separator", "A comma is required to separate each function argument from the next.",
-            parser.peek().range)
+          throw parser.fail("Missing argument separator", "Write \",\" or \")\" before this.", parser.peek().range)
         }
       }
     }
@@ -160,7 +154,7 @@ extension Parser {
         guard let close = take(.closeBracket) else {
           throw fail(
             "Missing close bracket on splat index",
-            "The star for a full splat operator must be immediately followed by a closing bracket (\"]\").",
+            "Write \"]\" after the star, as in list[*].name.",
             peek().range)
         }
         value = Self.splat(value, try fullSplatSteps(), end: close)
@@ -229,13 +223,12 @@ extension Parser {
       let parts = text.split(separator: ".").joined(separator: "][")
       throw fail(
         "Invalid legacy index syntax",
-        "When using the legacy index syntax, chaining two indexes together is not permitted. Use the proper index "
-          + "syntax instead, like [\(parts)].", token.range)
+        "Two numbers with dots read as a fraction; write [\(parts)].", token.range)
     case .number:
       take()
       return Expression.Step(kind: .index(.number(Number(literal: text))), range: range)
     default:
-      throw fail("Invalid attribute name", "An attribute name is required after a dot.", token.range)
+      throw fail("Invalid attribute name", "Write a name after the dot, or use [\"key\"].", token.range)
     }
   }
 
@@ -244,9 +237,7 @@ extension Parser {
     return try withNewlines(false) { parser throws(Failure) in
       let key = try parser.expression()
       guard let close = parser.take(.closeBracket) else {
-        throw parser.fail(
-          "Missing close bracket on index", "The index operator must end with a closing bracket (\"]\").",
-          parser.peek().range)
+        throw parser.fail("Missing close bracket on index", "Add the missing \"]\".", parser.peek().range)
       }
       let range = open.range.lowerBound..<close.range.upperBound
       // A literal key becomes a step, so a reference remains one that the client can resolve.

@@ -48,10 +48,11 @@ extension Parser {
       case .openInterpolation(let trims): item = try interpolation(token, trims: trims)
       case .openDirective(let trims): item = try directive(token, trims: trims)
       case .end:
-        throw fail("Unterminated template string", "No closing marker was found for the string.", token.range)
+        throw fail(
+          "Unterminated template string", "Add the closing quote, or the line that ends the heredoc.", token.range)
       // `checkTokens` has already reported these tokens, but they add to the error count again.
       case .quotedNewline, .invalidEncoding, .invalid: throw fail("Invalid template", "", token.range)
-      default: throw fail("Unbalanced template", "This is not expected within a string.", token.range)
+      default: throw fail("Unbalanced template", "Check that each ${ and %{ in this string has its }.", token.range)
       }
       item.isAtLineStart = isAtLineStart
       isAtLineStart = token.kind == .heredocText && source[token.range.upperBound - 1] == 0x0A
@@ -74,16 +75,13 @@ extension Parser {
     if token.kind == .colon {
       return fail(
         "Extra characters after interpolation expression",
-        "Template interpolation doesn't expect a colon at this location. Did you intend this to be a literal sequence "
-          + "to be processed as part of another language? If so, you can escape it by starting with \"$${\" instead of "
-          + "just \"${\".", token.range)
+        "A colon has no meaning inside ${ }. If this is for a shell, as ${NAME:-x} is, write $${ to pass it on as "
+          + "it is.", token.range)
     }
     return fail(
       "Extra characters after interpolation expression",
-      "Expected a closing brace to end the interpolation expression, but found extra characters.\n\nThis can happen "
-        + "when you include interpolation syntax for another language, such as shell scripting, but forget to escape "
-        + "the interpolation start token. If this is an embedded sequence for another language, escape it by starting "
-        + "with \"$${\" instead of just \"${\".", token.range)
+      "${ } holds one value, so write \"}\" here. If this is for a shell or another program, write $${ to pass it "
+        + "on as it is.", token.range)
   }
 
   /// `%{ if`, `%{ for` and their `else` and end directives.
@@ -94,7 +92,7 @@ extension Parser {
       guard case .closeTemplate(let trims) = token.kind else {
         throw parser.fail(
           "Extra characters in template control sequence",
-          "Expected a closing brace to end the control sequence, but found extra characters.", token.range)
+          "Write \"}\" here to close the %{.", token.range)
       }
       return (kind, parser.take(), trims)
     }
@@ -106,7 +104,7 @@ extension Parser {
     guard let word = take(.name) else {
       throw fail(
         "Invalid template directive",
-        "A template directive keyword (\"if\", \"for\", etc) is expected at the beginning of a %{ sequence.",
+        "After %{ write if, else, endif, for or endfor. Write %%{ if you mean those very characters.",
         peek().range)
     }
     let name = source.text(word.range)
@@ -116,17 +114,18 @@ extension Parser {
     case "endif", "endfor": return .close(name)
     case "for":
       guard let first = take(.name) else {
-        throw fail("Invalid 'for' directive", "For directive requires variable name after 'for'.", peek().range)
+        throw fail("Invalid 'for' directive", "Name each item, as in %{ for x in list }.", peek().range)
       }
       var names = [source.text(first.range)]
       if take(.comma) != nil {
         guard let second = take(.name) else {
-          throw fail("Invalid 'for' directive", "For directive requires value variable name after comma.", peek().range)
+          throw fail(
+            "Invalid 'for' directive", "Write a second name after the comma, as in %{ for k, v in map }.", peek().range)
         }
         names.append(source.text(second.range))
       }
       guard peek().kind == .name, source.text(peek().range) == "in" else {
-        throw fail("Invalid 'for' directive", "For directive requires 'in' keyword after names.", peek().range)
+        throw fail("Invalid 'for' directive", "Write 'in' here, as in %{ for x in list }.", peek().range)
       }
       take()
       return .open(.init(word: "for", condition: try expression(), names: names))
@@ -134,7 +133,7 @@ extension Parser {
       let likely = Suggestion.nearest(to: name, among: ["if", "for", "else", "endif", "endfor"])
       throw fail(
         "Invalid template control keyword",
-        "\"\(name)\" is not a valid template control keyword.\(Suggestion.hint(likely))", word.range)
+        "%{ takes if, else, endif, for or endfor, not \"\(name)\".\(Suggestion.hint(likely))", word.range)
     }
   }
 
@@ -183,12 +182,12 @@ extension Parser {
       }
       diagnose(
         "Invalid escape sequence",
-        "The \\\(wanted == 4 ? "u" : "U") escape sequence must be followed by \(wanted == 4 ? "four" : "eight") "
-          + "hexadecimal digits.", offset..<digits)
+        "Write \(wanted) hexadecimal digits after \\\(wanted == 4 ? "u" : "U"), or \\\\ for a backslash.",
+        offset..<digits)
     default:
       diagnose(
         "Invalid escape sequence",
-        "The symbol \"\(source.text(offset + 1..<next))\" is not a valid escape sequence selector.", offset..<next)
+        "\\\(source.text(offset + 1..<next)) means nothing; write \\\\ for a backslash.", offset..<next)
     }
     return ""
   }

@@ -39,7 +39,7 @@ struct Parser {
     if parser.peek().kind != .end {
       parser.diagnose(
         "Extra characters after expression",
-        "An expression was successfully parsed, but extra characters were found after it.", parser.peek().range)
+        "Remove what follows the value, or put the whole of it in double quotes.", parser.peek().range)
     }
     return (expression, parser.diagnostics)
   }
@@ -134,20 +134,18 @@ struct Parser {
       switch token.kind {
       case .invalidEncoding:
         guard explained.insert("encoding").inserted else { continue }
-        diagnose(
-          "Invalid character encoding",
-          "All input files must be UTF-8 encoded. Ensure that UTF-8 encoding is selected in your editor.", token.range)
+        diagnose("Invalid character encoding", "Save the file as UTF-8.", token.range)
       case .quotedNewline:
         diagnose(
           "Invalid multi-line string",
-          "Quoted strings may not be split over multiple lines. To produce a multi-line string, either use the \\n "
-            + "escape to represent a newline character or use the \"heredoc\" multi-line template syntax.", token.range)
+          "Close the quotes on this line. Write \\n for a line break, or put several lines between <<EOT and EOT.",
+          token.range)
       case .invalid:
         let text = source.text(token.range)
         if let detail = Self.foreignCharacters[text] {
           if explained.insert(text).inserted { diagnose("Invalid character", detail, token.range) }
         } else {
-          diagnose("Invalid character", "This character is not used within the language.", token.range)
+          diagnose("Invalid character", "Remove this character, or put it inside double quotes.", token.range)
         }
       default: break
       }
@@ -155,11 +153,10 @@ struct Parser {
   }
 
   private static let foreignCharacters = [
-    "'": "Single quotes are not valid. Use double quotes (\") to enclose strings.",
-    "`": "The \"`\" character is not valid. To create a multi-line string, use the \"heredoc\" syntax, like \"<<EOT\".",
+    "'": "Replace the single quotes with double ones.",
+    "`": "Replace the backticks with double quotes, or put several lines between <<EOT and EOT.",
     ";":
-      "The \";\" character is not valid. Use newlines to separate arguments and blocks, and commas to separate items "
-      + "in collection values.",
+      "Replace the semicolon with a new line, or with a comma inside a list.",
   ]
 }
 

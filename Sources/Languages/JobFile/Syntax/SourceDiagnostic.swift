@@ -2,9 +2,9 @@
 public struct SourceDiagnostic: Hashable, Sendable, CustomStringConvertible {
   /// `FILE:LINE,COLUMN-COLUMN`, or `<nil>` when there is no location.
   public var place: String
-  /// The problem in a few words.
+  /// The problem in a few words. Programs match it, so it is the title that Nomad gives.
   public var summary: String
-  /// The explanation that is printed after the summary.
+  /// What to do about it, in our own words. It is printed after the summary.
   public var detail: String
 
   init(_ summary: String, _ detail: String, at place: String = Self.nowhere) {

@@ -120,7 +120,8 @@ struct TemplateReader {
 
   private func unexpected(_ word: String, _ item: TemplateItem, _ parser: inout Parser) -> Parser.Failure {
     parser.fail(
-      "Unexpected \(word) directive", "The control directives within this template are unbalanced.", item.range)
+      "Unexpected \(word) directive",
+      "Nothing is open that this could belong to; remove it, or add its %{ if } or %{ for }.", item.range)
   }
 
   private mutating func directive(
@@ -136,8 +137,7 @@ struct TemplateReader {
     guard !items.isEmpty else {
       throw parser.fail(
         "Unexpected end of template",
-        "The \(opening.word) directive at \(parser.source.place(range)) is missing its corresponding "
-          + "end\(opening.word) directive.", end)
+        "Add %{ end\(opening.word) } to close the \(opening.word) at \(parser.source.place(range)).", end)
     }
     items.removeFirst()
     if isCondition { return .conditional(opening.condition, body, otherwise, range) }

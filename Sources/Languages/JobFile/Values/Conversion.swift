@@ -1,4 +1,4 @@
-/// Why a type conversion failed, worded like Nomad's errors in `Tests/Languages/JobFile/Corpus`.
+/// Why a type conversion failed, as a clause that the caller puts into a sentence.
 struct ConversionError: Error, Hashable {
   var text: String
   init(_ text: String) { self.text = text }
@@ -13,7 +13,7 @@ extension Value {
     case (.bool(let flag), .string): return .string(flag ? "true" : "false")
     case (.number(let number), .string): return .string(number.text)
     case (.string(let text), .number):
-      guard let number = Number(text) else { throw ConversionError("a number is required") }
+      guard let number = Number(text) else { throw ConversionError("expected a number") }
       return .number(number)
     case (.string(let text), .bool): return .bool(try Self.bool(text))
     case (_, .list(let element)) where elements != nil:
@@ -24,7 +24,7 @@ extension Value {
       return Value.set(of: converted, type: type)
     case (_, .map(let element)) where members != nil: return try map(of: element)
     case (.tuple(let elements), .tuple(let types)), (.list(let elements, _), .tuple(let types)):
-      guard elements.count == types.count else { throw ConversionError("tuple required") }
+      guard elements.count == types.count else { throw ConversionError("expected a list of \(types.count) element(s)") }
       var converted: [Value] = []
       for (index, element) in elements.enumerated() {
         converted.append(try Self.inside("element \(index)", element, types[index]))
@@ -34,8 +34,8 @@ extension Value {
     case (.object, .list), (.object, .set), (.map, .list), (.map, .set), (.tuple, .map), (.list, .map),
       (.tuple, .object),
       (.list, .object):
-      throw ConversionError("\(type.text) required")
-    default: throw ConversionError("\(type.text) required, but have \(self.type.text)")
+      throw ConversionError("expected \(type.text)")
+    default: throw ConversionError("expected \(type.text), found \(self.type.text)")
     }
   }
 
@@ -46,9 +46,9 @@ extension Value {
     default:
       let lower = text.lowercased()
       if lower == "true" || lower == "false" {
-        throw ConversionError("a bool is required; to convert from string, use lowercase \"\(lower)\"")
+        throw ConversionError("write \"\(lower)\" in small letters")
       }
-      throw ConversionError("a bool is required")
+      throw ConversionError("expected true or false")
     }
   }
 
@@ -66,12 +66,12 @@ extension Value {
   private func convertedElements(_ type: ValueType) throws(ConversionError) -> ([Value], ValueType) {
     let elements = elements ?? []
     if elements.isEmpty, type.isPrimitive, case .list(_, let own) = self, own != .any, !own.isPrimitive {
-      throw ConversionError("incorrect list element type: \(type.text) required")
+      throw ConversionError("expected elements of type \(type.text)")
     }
     var target = type
     if type == .any {
       guard let common = ValueType.common(elements.map(\.type)) else {
-        throw ConversionError("all list elements must have the same type")
+        throw ConversionError("give the list elements of one type")
       }
       target = common
     }
@@ -87,7 +87,7 @@ extension Value {
     var target = type
     if type == .any {
       guard let common = ValueType.common(members.map(\.value.type)) else {
-        throw ConversionError("all map elements must have the same type")
+        throw ConversionError("give the map values of one type")
       }
       target = common
     }
@@ -109,7 +109,7 @@ extension Value {
         continue
       }
       guard let value = members[attribute.name] else {
-        throw ConversionError("attribute \"\(attribute.name)\" is required")
+        throw ConversionError("add the attribute \"\(attribute.name)\"")
       }
       converted.append(
         Member(name: attribute.name, value: try Self.inside("attribute \"\(attribute.name)\"", value, attribute.type)))

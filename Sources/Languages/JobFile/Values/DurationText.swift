@@ -14,11 +14,11 @@ enum DurationText {
       let unit = rest.prefix { !isNumeric($0) }
       rest = rest[unit.endIndex...]
       let name = String(decoding: unit, as: UTF8.self)
-      if name.isEmpty { throw ConversionError("time: missing unit in duration \"\(text)\"") }
+      if name.isEmpty { throw ConversionError("\"\(text)\" lacks a unit") }
       if !["ns", "us", "µs", "μs", "ms", "s", "m", "h"].contains(name) {
-        throw ConversionError("time: unknown unit \"\(name)\" in duration \"\(text)\"")
+        throw ConversionError("\"\(text)\" has the unit \"\(name)\", which is none of ns, us, ms, s, m and h")
       }
     }
-    throw ConversionError("time: invalid duration \"\(text)\"")
+    throw ConversionError("\"\(text)\" is no duration")
   }
 }

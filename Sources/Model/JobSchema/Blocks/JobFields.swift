@@ -58,7 +58,7 @@ public final class JobFields: BlockFields {
   /// A task outside any group gets a group of its own, named after it.
   public let looseTasks = blocks("tasks", "task", TaskFields.self).stage(.file)
   /// Inherited by the tasks that have none.
-  public let vault = block("vault", "vault", VaultFields.self).stage(.file).duplicates(.rejectedByType)
+  public let vault = block("vault", "vault", VaultFields.self).stage(.file)
   /// Added to the secrets of every task.
   public let secrets = blocks("secrets", "secret", SecretFields.self).stage(.file)
   /// The job is the child of a parameterized job.

@@ -116,7 +116,9 @@ class Replay:
         if not isinstance(wanted, str):
             return differences(wanted, got)
         got = re.sub(re.escape(self.cluster.directory) + r"/c\d", "DATA", str(got))
-        masked = [re.sub(r"[0-9a-f-]{36}|\d+", "N", text) for text in (self.filled(wanted), got)]
+        # An error in a job file is compared up to the end of its title.
+        texts = [re.sub(r"(?s)^(Failed to parse job: [^;]+); .*", r"\1", text) for text in (self.filled(wanted), got)]
+        masked = [re.sub(r"[0-9a-f-]{36}|\d+", "N", text) for text in texts]
         return [] if line["status"] < 400 or masked[0] == masked[1] else [f"text {got[:150]!r}, not {wanted[:150]!r}"]
 
     def play(self, line):

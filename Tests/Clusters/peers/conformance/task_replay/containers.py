@@ -18,6 +18,8 @@ from .engine import credentials, route
 from .node import REMEDY, Node, await_quietly, cases, differences  # noqa: F401 (every part offers `cases`)
 
 AT_ONCE = 3
+# An error in `config` is compared by its title, without the explanation that follows.
+EXPLANATION = re.compile(r"(to parse config: \n\t\* [^:]+): .+")
 # What Nomad allows without being asked, and nomadd only with the operator's consent.
 CONSENT = """
     allow_devices = ["*"]
@@ -180,7 +182,7 @@ class Player:
                             summary(json.loads(node.neutral(allocation, ours)), has_cores))
         lines += differences("driver", [event["text"] for event in case.get("driver_events", [])],
                              [event["Text"] for event in events if event["Type"] == "Driver"])
-        failures = [(event["Type"], REMEDY.sub("", event["Text"])) for event in events
+        failures = [(event["Type"], EXPLANATION.sub(r"\1", REMEDY.sub("", event["Text"]))) for event in events
                     if "fail" in event["Type"].lower()][:1]
         if case["outcome"] != "failed" or case["event"]["type"] == "Terminated":
             return lines + differences("event", [], failures)
@@ -188,4 +190,5 @@ class Player:
         if "restarted" in case:
             restarts = any(event["Type"] == "Restarting" for event in events)
             lines += differences("restarted", [case["restarted"]], [restarts])
-        return lines + differences("event", [(case["event"]["type"], case["event"]["text"])], failures)
+        recorded = case["event"]["type"], EXPLANATION.sub(r"\1", case["event"]["text"])
+        return lines + differences("event", [recorded], failures)

@@ -9,7 +9,6 @@ ENDING = r"event \+(Task Setup|Started|Killing|Terminated|Killed)|event -|stop \
 KNOWN = {
     "docker.jsonl": [
         ("*", r"driver \+Ignored in config", "on purpose: an event names the keys that have no effect"),
-        ("config-block-twice", "Duplicate logging block", "Nomad adds a position in a text that the user never sees"),
         ("config-several-mistakes", "Invalid label", "nomadd reports only the first error"),
         ("cpu-hard-limit-period-zero", r"\+.*Cpu(Period|Quota)", "on purpose: there is a limit, where Nomad sets none"),
         ("group-network-none", r"request|Setup Failure", "on purpose: nomadd makes its pause image and pulls none"),
