@@ -7,13 +7,13 @@ enum OtherCommands {
   static var all: [Subcommand] {
     [
       Subcommand(
-        words: ["agent"], synopsis: "Runs a Nomad agent", usage: "[options]",
+        words: ["agent"], synopsis: "Start a server or a client", usage: "[options]",
         help: "Starts the agent: same as running nomadd with these options.", run: nil),
       Subcommand(
         words: ["config", "validate"], synopsis: "Check configuration files without starting an agent",
         usage: "<path>...", help: "Same as 'nomadd config validate'.", run: nil),
       Subcommand(
-        words: ["agent-info"], synopsis: "Display status information about the local agent", usage: "[options]",
+        words: ["agent-info"], synopsis: "Show the counters and state of one agent", usage: "[options]",
         help: "Shows the agent's statistics.",
         options: [Option(.json, help: "Print as JSON.")], run: agentInfo),
       Subcommand(
@@ -24,7 +24,7 @@ enum OtherCommands {
           Option(.minServers, .integer(), "<n>", default: "1", "Minimum number of servers known to a client."),
         ], isHidden: true, run: check),
       Subcommand(
-        words: ["monitor"], synopsis: "Stream logs from a Nomad agent", usage: "[options]",
+        words: ["monitor"], synopsis: "Follow an agent's log", usage: "[options]",
         help: "Streams an agent's logs.",
         options: [
           Option(.logLevel, .string, "<level>", "trace, debug, info, warn or error. Default: info"),
@@ -34,13 +34,13 @@ enum OtherCommands {
         ], run: monitor),
       StatusCommand.make(), TimelineCommand.makeForCluster(),
       Subcommand(
-        words: ["system", "gc"], synopsis: "Run the system garbage collection process", usage: "[options]",
+        words: ["system", "gc"], synopsis: "Delete finished jobs, allocations and dead nodes now", usage: "[options]",
         help: "Runs garbage collection now, ignoring the GC thresholds.", run: collectGarbage),
       Subcommand(
-        words: ["system", "reconcile", "summaries"], synopsis: "Reconciles the summaries of all registered jobs",
+        words: ["system", "reconcile", "summaries"], synopsis: "Count every job's allocations again",
         usage: "[options]", help: "Has no effect on nomadd servers; kept for scripts.", run: reconcile),
       Subcommand(
-        words: ["version"], synopsis: "Prints the version", usage: "", help: "Prints the version.",
+        words: ["version"], synopsis: "Show which version this is", usage: "", help: "Prints the version.",
         usesAPI: false
       ) { call in
         call.console.print(ProgramVersion.text)

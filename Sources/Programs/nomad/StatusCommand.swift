@@ -5,7 +5,7 @@ import HTTP
 enum StatusCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["status"], synopsis: "Display the status output for a resource", usage: "[options] <identifier>",
+      words: ["status"], synopsis: "Show what runs, or look up any name or ID", usage: "[options] <identifier>",
       help: "Finds the object with this ID or name and shows its status. Without one it says what needs "
         + "attention, and lists the jobs.",
       options: [JobCommands.verbose, JobCommands.json], run: run)

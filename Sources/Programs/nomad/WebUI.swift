@@ -6,12 +6,12 @@ import HTTP
 enum WebUI {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["ui"], synopsis: "Open the web UI", usage: "[options] [<identifier>]",
+      words: ["ui"], synopsis: "Show the cluster in a browser", usage: "[options] [<identifier>]",
       help: "Opens the web UI, optionally at a job, allocation or node. Through SSH, it signs you in and serves "
         + "the UI on this machine until it is interrupted.",
       options: [
         Option(.showURL, help: "Print the URL instead of opening it."),
-        Option(.authenticate, help: "Exchange the token for a one-time token in the URL."),
+        Option(.authenticate, help: "Log in with a link that works once."),
       ], run: run)
   }
 
@@ -19,7 +19,7 @@ enum WebUI {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.failWithUsage("This command takes no or one optional argument, [<identifier>]")
+      return call.failWithUsage("Give at most one name or ID")
     }
     guard let client = call.client() else { return 1 }
     var path = ""

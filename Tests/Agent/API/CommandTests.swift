@@ -115,7 +115,7 @@ struct CommandBench {
     ("server members x", 1, "This command takes no arguments\nFor additional help try 'nomad server members -help'\n"),
     (
       "node status a b", 1,
-      "This command takes either one or no arguments\nFor additional help try 'nomad node status -help'\n"
+      "Name at most one node\nFor additional help try 'nomad node status -help'\n"
     ),
     (
       "server force-leave nope", 1,
@@ -125,7 +125,7 @@ struct CommandBench {
     ("node status a", 1, "Identifier must contain at least two characters.\n"),
     (
       "node eligibility", 1,
-      "Either the '-enable' or '-disable' flag must be set\nFor additional help try 'nomad node eligibility -help'\n"
+      "Pass -enable or -disable\nFor additional help try 'nomad node eligibility -help'\n"
     ),
     (
       "node drain -enable -deadline 5 abcd", 1,
@@ -163,16 +163,14 @@ struct CommandBench {
     #expect(bench.run("server") == 1)
     #expect(
       bench.output.contains(
-        "    force-leave    Force a server into the 'left' state\n    join           Join server nodes together\n"))
+        "    force-leave    Mark a failed server as gone\n    join           Introduce this server to others\n"))
     #expect(bench.run("operator raft") == 1)
     #expect(bench.run("server members -h") == 0)
     #expect(bench.output.hasPrefix("Usage: nomad server members [options]\n"))
     #expect(bench.run("-region=x server members") == 1)
     #expect(
       bench.output.hasPrefix(
-        "Invalid flags before the subcommand. If these flags are for\nthe subcommand, please put them "
-          + "after the subcommand.\n\nUsage: nomad server members"
-      ))
+        "Write options after the command, as in 'nomad job status -verbose'.\n\nUsage: nomad server members"))
     #expect(bench.run("server members -bogus") == 1)
     #expect(bench.output == "")
     #expect(bench.errors == "unknown option -bogus; 'nomad server members -help' lists the options\n")

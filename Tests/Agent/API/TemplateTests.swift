@@ -50,7 +50,7 @@ import Testing
     #expect(bench.output == "r\n")
     #expect(bench.run("agent-info -t {{.x -json") == 1)
     #expect(bench.run("agent-info -json -t {{.x}}") == 1)
-    #expect(bench.errors == "Both json and template formatting are not allowed\n")
+    #expect(bench.errors == "Choose either -json or -t\n")
     #expect(bench.run("agent-info -t {{nope}}") == 1)
     #expect(bench.errors == "template: format:1: function \"nope\" not defined\n")
   }

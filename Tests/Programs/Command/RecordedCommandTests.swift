@@ -87,17 +87,19 @@ import Testing
 
   /// `TEXT` stands for any words, `HELP` for help.
   private static func matches(_ real: String, _ ours: String) -> Bool {
-    if real.hasSuffix("HELP\n") || real.hasSuffix("HELP") {
-      return ours.hasPrefix(real.dropLast("HELP\n".count)) && ours.contains("Usage: nomad")
+    if let help = real.firstRange(of: /HELP\n?$/) {
+      let before = String(real[..<help.lowerBound])
+      guard let usage = ours.firstRange(of: "Usage: nomad") else { return false }
+      return ours.hasPrefix(before) || matches(before, String(ours[..<usage.lowerBound]))
     }
     var rest = ours[...]
     let parts = real.split(separator: "TEXT", omittingEmptySubsequences: false)
-    guard parts.count > 1, let first = parts.first, rest.hasPrefix(first) else { return false }
+    guard parts.count > 1, let first = parts.first, let last = parts.last, rest.hasPrefix(first) else { return false }
     rest = rest.dropFirst(first.count)
-    for part in parts.dropFirst() {
+    for part in parts.dropFirst().dropLast() {
       guard let range = rest.firstRange(of: part) else { return false }
       rest = rest[range.upperBound...]
     }
-    return rest.isEmpty
+    return rest.count > last.count && rest.hasSuffix(last)
   }
 }

@@ -41,7 +41,9 @@ struct ACLKind<Object: ACLObjectView, Field: BodyField> {
   }
 
   var list: Subcommand {
-    command("list", "List \(plural)", help: "Lists \(plural).", takesKey: false, options: [JobCommands.json]) {
+    command(
+      "list", "Show which \(plural) there are", help: "Lists \(plural).", takesKey: false, options: [JobCommands.json]
+    ) {
       call, client throws(ClientError) in
       let path = "/v1/acl/" + (word == "policy" ? "policies" : word + "s")
       let found = try client.sendRequest("GET", path, failing: "Error listing \(plural)")
@@ -56,7 +58,7 @@ struct ACLKind<Object: ACLObjectView, Field: BodyField> {
 
   func info(failing: String? = nil, options: [Option] = [JobCommands.json]) -> Subcommand {
     command(
-      "info", "Fetch information on an existing \(noun)", help: "Shows an \(noun).", takesKey: true, options: options
+      "info", "Show one \(noun)", help: "Shows an \(noun).", takesKey: true, options: options
     ) {
       call, client throws(ClientError) in
       let key = call.arguments[0]
@@ -73,7 +75,7 @@ struct ACLKind<Object: ACLObjectView, Field: BodyField> {
   }
 
   func delete(failing: String? = nil, done: ((String) -> String)? = nil) -> Subcommand {
-    command("delete", "Delete an existing \(noun)", help: "Deletes an \(noun).", takesKey: true) {
+    command("delete", "Remove one \(noun)", help: "Deletes an \(noun).", takesKey: true) {
       call, client throws(ClientError) in
       let key = call.arguments[0]
       try client.sendRequest("DELETE", path(key), failing: failing ?? "Error deleting \(noun)")

@@ -7,10 +7,10 @@ enum AuthMethodCommands {
   static var all: [Subcommand] {
     [
       kind.command(
-        "create", "Create a new ACL auth method", help: "Configures an issuer for 'nomad login'.", takesKey: false,
+        "create", "Add a way to log in, such as OIDC", help: "Configures an issuer for 'nomad login'.", takesKey: false,
         options: [Option(.name, .string, "<name>", "Its name."), JobCommands.json] + options, run: create),
       kind.command(
-        "update", "Update an existing ACL auth method", help: "Changes an auth method.", takesKey: true,
+        "update", "Change a way to log in", help: "Changes an auth method.", takesKey: true,
         options: options + [JobCommands.json], run: update),
       kind.list, kind.info(), kind.delete(),
     ]
@@ -145,11 +145,12 @@ enum BindingRuleCommands {
     ]
     return [
       kind.command(
-        "create", "Create a new ACL binding rule", help: "Grants roles or policies to matching logins.",
+        "create", "Add a rule that gives rights to those who log in",
+        help: "Grants roles or policies to matching logins.",
         takesKey: false,
         options: [Option(.authMethod, .string, "<name>", "The auth method.")] + options, run: create),
       kind.command(
-        "update", "Update an existing ACL binding rule", help: "Changes a binding rule.", takesKey: true,
+        "update", "Change which rights a login gets, or who gets them", help: "Changes a binding rule.", takesKey: true,
         options: options + [Option(.noMerge, help: "Replace all of the rule.")], run: update),
       kind.list, kind.info(), kind.delete(),
     ]

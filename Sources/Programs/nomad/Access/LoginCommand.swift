@@ -12,7 +12,7 @@ enum LoginCommand {
   static var all: [Subcommand] {
     [
       Subcommand(
-        words: ["login"], synopsis: "Login to Nomad using an auth method", usage: "[options]",
+        words: ["login"], synopsis: "Get a token from your identity provider", usage: "[options]",
         help: "Gets a token from a login in the browser (OIDC), or for a JWT of an issuer such as a CI system. If you "
           + "have accepted an invitation from 'acl invite -auth-method', later commands use that token.",
         options: [

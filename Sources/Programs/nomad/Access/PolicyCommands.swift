@@ -6,7 +6,8 @@ enum PolicyCommands {
   static var all: [Subcommand] {
     [
       Subcommand(
-        words: ["acl", "policy", "apply"], synopsis: "Create or update an ACL policy", usage: "[options] <name> <path>",
+        words: ["acl", "policy", "apply"], synopsis: "Save a file of rules as a policy",
+        usage: "[options] <name> <path>",
         help: "Creates or replaces a policy. Its rules are in the file, or in standard input for -. With -namespace, "
           + "the tasks there have the policy without any token.",
         options: [
@@ -23,7 +24,7 @@ enum PolicyCommands {
         options: [Option(.namespace, .string, "<name>", "For this namespace only.")], usesAPI: false,
         run: printBuiltInPolicy),
       kind.command(
-        "self", "Lookup self ACL policy assigned to the workload identity or ACL token",
+        "self", "List the policies that apply to you",
         help: "Lists the policies of the token or identity in use.", takesKey: false, options: [JobCommands.json],
         run: showSelf),
       kind.list, kind.info(failing: "Error fetching info on ACL policy", options: []),
@@ -130,11 +131,12 @@ enum RoleCommands {
     ]
     return [
       kind.command(
-        "create", "Create a new ACL role", help: "Creates a named set of policies for tokens.", takesKey: false,
+        "create", "Bundle policies under one name", help: "Creates a named set of policies for tokens.",
+        takesKey: false,
         options: options
       ) { call, client throws(ClientError) in try replace([:], call, client) },
       kind.command(
-        "update", "Update an existing ACL role", help: "Changes a role. Policies are added to the old ones.",
+        "update", "Change a role's name or policies", help: "Changes a role. Policies are added to the old ones.",
         takesKey: true, options: options + [Option(.noMerge, help: "Replace all of the role.")], run: update),
       kind.list, kind.info(options: [Option(.byName, help: "The argument is a name."), JobCommands.json]),
       kind.delete(),

@@ -22,17 +22,18 @@ enum TokenCommands {
     ]
     return [
       Subcommand(
-        words: ["acl", "bootstrap"], synopsis: "Bootstrap the ACL system for initial token",
+        words: ["acl", "bootstrap"], synopsis: "Get the cluster's first management token",
         usage: "[options] [<path>]",
         help: "Creates the first management token. Its secret is the UUID in the file, or in standard input for -, or "
           + "else a random one.", options: [JobCommands.json], run: bootstrap),
       kind.command(
-        "create", "Create a new ACL token", help: "Creates a token and shows its secret.", takesKey: false,
+        "create", "Issue a token", help: "Creates a token and shows its secret.", takesKey: false,
         options: editableOptions + creationOptions, run: create),
       kind.command(
-        "update", "Update an existing ACL token", help: "Changes a token. Policies and roles replace the old ones.",
+        "update", "Change a token's name or rights", help: "Changes a token. Policies and roles replace the old ones.",
         takesKey: true, options: editableOptions, run: update),
-      kind.command("self", "Lookup self ACL token", help: "Shows the token in use.", takesKey: false, run: showSelf),
+      kind.command(
+        "self", "Show the token that you are using", help: "Shows the token in use.", takesKey: false, run: showSelf),
       kind.list, kind.info(failing: "Error fetching token", options: []),
       kind.delete(failing: "Error deleting token") { "Token \($0) successfully deleted" },
     ]

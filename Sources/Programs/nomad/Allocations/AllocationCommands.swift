@@ -14,27 +14,28 @@ enum AllocationCommands {
       status, status.alias("alloc-status"), logs, logs.alias("logs"), files, files.alias("fs"),
       exec, exec.alias("exec"), AllocationPauseCommand.make(),
       Subcommand(
-        words: ["alloc", "stop"], synopsis: "Stop and reschedule a running allocation",
+        words: ["alloc", "stop"], synopsis: "Replace an allocation with a new one",
         usage: "[options] <alloc-id>", help: "Stops an allocation. The scheduler replaces it.",
         options: [
-          JobCommands.detach, Option(.noShutdownDelay, help: "Ignore group and task shutdown_delay."),
+          JobCommands.detach, Option(.noShutdownDelay, help: "Stop at once, without waiting for any shutdown_delay."),
           JobCommands.verbose,
         ], run: stop),
       Subcommand(
-        words: ["alloc", "restart"], synopsis: "Restart a running allocation",
+        words: ["alloc", "restart"], synopsis: "Restart an allocation's tasks where they are",
         usage: "[options] <alloc-id> <task-name>", help: "Restarts the running tasks of an allocation in place.",
         options: [
           task, Option(.allTasks, help: "Restart all tasks, including finished ones."), JobCommands.verbose,
         ],
         run: restart),
       Subcommand(
-        words: ["alloc", "signal"], synopsis: "Signal a running allocation", usage: "[options] <alloc-id> <task>",
+        words: ["alloc", "signal"], synopsis: "Send a signal to an allocation's tasks",
+        usage: "[options] <alloc-id> <task>",
         help: "Sends a signal to the tasks of an allocation.",
         options: [
           Option(.s, .string, "<signal>", default: "SIGKILL", "Signal to send."), task, JobCommands.verbose,
         ], run: signal),
       Subcommand(
-        words: ["alloc", "checks"], synopsis: "Outputs service health check status information",
+        words: ["alloc", "checks"], synopsis: "Show the latest results of an allocation's checks",
         usage: "[options] <allocation>", help: "Shows the latest results of Nomad's own service checks.",
         options: [JobCommands.json, JobCommands.verbose], run: checks),
     ]
@@ -66,12 +67,12 @@ enum AllocationCommands {
 
   private static func restart(_ call: inout Invocation) -> Int32 {
     guard (1...2).contains(call.arguments.count) else {
-      return call.failWithUsage("This command takes one or two arguments: <alloc-id> <task-name>")
+      return call.failWithUsage("Name an allocation, and perhaps one of its tasks")
     }
     let task = taskName(call)
     let restartsAll = call.flags.bool(.allTasks)
     if restartsAll, !task.isEmpty {
-      return call.fail("The -all-tasks option is not allowed when restarting a specific task.")
+      return call.fail("Name a task or pass -all-tasks, but not both")
     }
     guard let client = call.client(), let allocation = AllocationLookup.find(call.arguments[0], client, call),
       AllocationLookup.checkTaskExists(task, allocation, call)
@@ -123,7 +124,7 @@ enum AllocationCommands {
 
   private static func signal(_ call: inout Invocation) -> Int32 {
     guard (1...2).contains(call.arguments.count) else {
-      return call.failWithUsage("This command takes up to two arguments: <alloc-id> <task>")
+      return call.failWithUsage("Name an allocation, and perhaps one of its tasks")
     }
     let task = taskName(call)
     guard let client = call.client(), let allocation = AllocationLookup.find(call.arguments[0], client, call),

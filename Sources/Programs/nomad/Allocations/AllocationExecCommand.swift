@@ -14,7 +14,8 @@ enum AllocationExecCommand {
 
   static func make() -> Subcommand {
     Subcommand(
-      words: ["alloc", "exec"], synopsis: "Execute commands in task", usage: "[options] <allocation> <command>",
+      words: ["alloc", "exec"], synopsis: "Run a command inside a running task",
+      usage: "[options] <allocation> <command>",
       help: "Runs a command inside a task, and exits with its exit code.",
       options: AllocationLookup.jobOptions + [
         Option(.task, .string, "<name>", "Task name.")
@@ -80,7 +81,7 @@ enum AllocationExecCommand {
 enum JobActionCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["job", "action"], synopsis: "Run a pre-defined command from a job context", usage: "[options] <action>",
+      words: ["job", "action"], synopsis: "Run one of the actions that a job defines", usage: "[options] <action>",
       help: "Runs an action defined in the job, and exits with its exit code.",
       options: [
         Option(.job, .string, "<job>", "Job ID."), Option(.group, .string, "<name>", "Task group name."),
@@ -95,7 +96,7 @@ enum JobActionCommand {
     guard let action = call.arguments.first else { return call.failWithUsage("An action name is required") }
     guard !job.isEmpty else { return call.failWithUsage("A job ID is required") }
     if name.isEmpty, call.flags.string(.group).isEmpty {
-      return call.failWithUsage("A group name is required if no allocation is provided")
+      return call.failWithUsage("Choose where to run it, with -group or -alloc")
     }
     guard let client = call.client() else { return 1 }
     let found =

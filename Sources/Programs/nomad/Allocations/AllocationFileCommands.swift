@@ -5,7 +5,7 @@ import HTTP
 enum AllocationLogsCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["alloc", "logs"], synopsis: "Streams the logs of a task",
+      words: ["alloc", "logs"], synopsis: "Show or follow a task's output",
       usage: "[options] <allocation> <task>", help: "Prints a task's logs.",
       options: AllocationLookup.jobOptions + TailOptions.options + [
         Option(.task, .string, "<name>", "Task name."), Option(.stdout, help: "Print stdout (the default)."),
@@ -122,7 +122,7 @@ extension NodeClient {
 enum FilesCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["alloc", "fs"], synopsis: "Inspect the contents of an allocation directory",
+      words: ["alloc", "fs"], synopsis: "List and read an allocation's files",
       usage: "[options] <allocation> <path>", help: "Lists a directory of an allocation, or prints a file.",
       options: AllocationLookup.jobOptions + TailOptions.options + [
         Option(.capitalH, help: "Print sizes in bytes."),

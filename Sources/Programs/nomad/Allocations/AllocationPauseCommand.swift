@@ -5,7 +5,7 @@ import HTTP
 enum AllocationPauseCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["alloc", "pause"], synopsis: "Set the pause state of a task with a schedule",
+      words: ["alloc", "pause"], synopsis: "Pause or resume a task that has a schedule",
       usage: "[options] <alloc-id> <task>",
       help: "Overrides a task's schedule. Requires a Nomad Enterprise client.",
       options: [
@@ -16,12 +16,12 @@ enum AllocationPauseCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard (1...2).contains(call.arguments.count) else {
-      return call.failWithUsage("This command takes up to two arguments: <alloc-id> <task>")
+      return call.failWithUsage("Name an allocation, and perhaps one of its tasks")
     }
     let state = call.flags.string(.state)
     let task = AllocationCommands.taskName(call)
     guard ["pause", "run", "scheduled"].contains(state) else {
-      return call.fail("Pause action must be one of \"pause\", \"run\", or \"scheduled\" but got \(state.goQuoted)")
+      return call.fail("Set -state to pause, run or scheduled, not \(state.goQuoted)")
     }
     guard let client = call.client(), let allocation = AllocationLookup.find(call.arguments[0], client, call),
       AllocationLookup.checkTaskExists(task, allocation, call)

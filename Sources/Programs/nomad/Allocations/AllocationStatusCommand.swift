@@ -6,7 +6,7 @@ import HTTP
 enum AllocationStatusCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["alloc", "status"], synopsis: "Display allocation status information and metadata",
+      words: ["alloc", "status"], synopsis: "Show an allocation's tasks, usage and events",
       usage: "[options] <allocation>", help: "Shows an allocation: its tasks, addresses, checks and recent events.",
       options: [
         Option(.short, help: "Show only the last event of each task."),
@@ -17,8 +17,7 @@ enum AllocationStatusCommand {
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 || (call.arguments.isEmpty && call.wantsJSONOrTemplate) else {
       return call.failWithUsage(
-        "This command takes one of the following argument conditions:\n * A single <allocation>\n"
-          + " * No arguments, with output format specified")
+        "Name one allocation, or list them all with -json or -t")
     }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying allocation") {

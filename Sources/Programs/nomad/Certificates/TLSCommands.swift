@@ -15,7 +15,7 @@ enum TLSCommands {
 
   private static var createAuthority: Subcommand {
     Subcommand(
-      words: ["tls", "ca", "create"], synopsis: "Create a certificate authority for Nomad", usage: "[options]",
+      words: ["tls", "ca", "create"], synopsis: "Make a CA and its key", usage: "[options]",
       help: """
         Writes <domain>-agent-ca.pem and <domain>-agent-ca-key.pem. Anyone with the key
         can become a server. 'nomadd init' does all of this without any files to copy.
@@ -58,7 +58,7 @@ enum TLSCommands {
 
   private static var createCertificate: Subcommand {
     Subcommand(
-      words: ["tls", "cert", "create"], synopsis: "Create a new TLS certificate",
+      words: ["tls", "cert", "create"], synopsis: "Make a certificate that your CA signs",
       usage: "-server|-client|-cli [options]",
       help: """
         Writes <region>-<role>-<domain>.pem and <region>-<role>-<domain>-key.pem, for the

@@ -17,12 +17,12 @@ enum DeploymentCommands {
     }
     return [
       Subcommand(
-        words: ["deployment", "list"], synopsis: "List all deployments", usage: "[options]",
+        words: ["deployment", "list"], synopsis: "List the deployments of all jobs", usage: "[options]",
         help: "Lists the deployments, newest first.",
         options: [Option(.filter, .string, "<expression>", "Show only deployments that match."), json, verbose],
         run: list),
       Subcommand(
-        words: ["deployment", "status"], synopsis: "Display the status of a deployment",
+        words: ["deployment", "status"], synopsis: "Show how far a deployment has come",
         usage: "[options] <deployment id>", help: "Shows a deployment, or lists all deployments.",
         options: [
           Option(.monitor, help: "Monitor the deployment until it finishes."),
@@ -30,21 +30,24 @@ enum DeploymentCommands {
           verbose,
         ], run: status),
       subcommand(
-        "promote", "Promote canaries in a deployment", "Promotes a deployment's canaries.",
+        "promote", "Accept the canaries, and let the deployment go on", "Promotes a deployment's canaries.",
         [Option(.group, .strings, "<name>", "Promote only this group. Repeatable.")], promote),
-      subcommand("fail", "Manually fail a deployment", "Marks a deployment as failed.") { call in
+      subcommand("fail", "Give up a deployment, and mark it as failed", "Marks a deployment as failed.") { call in
         sendAction(&call, "fail", [:], failure: "failing") { answer in
           let version = answer.revertedJobVersion
           return "failed" + (version.map { ". Auto-reverted to job version \($0)." } ?? "")
         }
       },
-      subcommand("pause", "Pause a deployment", "Pauses a deployment.") { call in
+      subcommand("pause", "Hold a deployment where it is", "Pauses a deployment.") { call in
         sendAction(&call, "pause", [.pause: true], failure: "pausing") { _ in "paused" }
       },
-      subcommand("resume", "Resume a paused deployment", "Resumes a paused deployment.") { call in
+      subcommand("resume", "Let a paused deployment go on", "Resumes a paused deployment.") { call in
         sendAction(&call, "pause", [.pause: false], failure: "resuming") { _ in "resumed" }
       },
-      subcommand("unblock", "Unblock a blocked deployment", "Unblocks a deployment that is waiting on other regions.") {
+      subcommand(
+        "unblock", "Free a deployment that waits for other regions",
+        "Unblocks a deployment that is waiting on other regions."
+      ) {
         call in
         sendAction(&call, "unblock", [:], failure: "unblocking") { _ in "unblocked" }
       },
@@ -98,7 +101,7 @@ enum DeploymentCommands {
       return call.failWithUsage("This command takes one argument: <deployment id>")
     }
     if call.flags.bool(.monitor), call.wantsJSONOrTemplate {
-      return call.fail("The monitor flag cannot be used with the '-json' or '-t' flags")
+      return call.fail("Leave out -monitor to use -json or -t")
     }
     guard let client = call.client() else { return 1 }
     guard let argument = call.arguments.first else { return list(client, call) }

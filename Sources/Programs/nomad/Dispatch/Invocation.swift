@@ -95,7 +95,7 @@ struct Invocation {
       console.print(value.sorted.text(pretty: true), terminator: "")
       return 0
     }
-    if flags.bool(.json) { return fail("Both json and template formatting are not allowed") }
+    if flags.bool(.json) { return fail("Choose either -json or -t") }
     do throws(TemplateError) {
       console.print(try Template(flags.string(.t)).text(value))
       return 0

@@ -6,7 +6,7 @@ import HTTP
 enum EvaluationCommands {
   static var all: [Subcommand] {
     let status = Subcommand(
-      words: ["eval", "status"], synopsis: "Display evaluation status and placement failure reasons",
+      words: ["eval", "status"], synopsis: "Show what the scheduler decided, and what it could not place",
       usage: "[options] <evaluation>", help: "Shows what the scheduler decided, and why any placements failed.",
       options: [
         Option(.monitor, help: "Monitor the evaluation until it finishes."), JobCommands.json, JobCommands.verbose,
@@ -15,7 +15,7 @@ enum EvaluationCommands {
     return [
       status, status.alias("eval-status"),
       Subcommand(
-        words: ["eval", "list"], synopsis: "List the set of evaluations tracked by Nomad", usage: "[options]",
+        words: ["eval", "list"], synopsis: "List the scheduler's evaluations", usage: "[options]",
         help: "Lists the evaluations, newest first.",
         options: Paging.options + [
           Option(.job, .string, "<job>", "Filter by job."),

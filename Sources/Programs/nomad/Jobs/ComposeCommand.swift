@@ -8,7 +8,7 @@ import Ingress
 enum ComposeCommand {
   static func run(_ call: Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.failWithUsage("This command takes either no arguments or one: <file>")
+      return call.failWithUsage("Name at most one file")
     }
     if let other = [FlagName.short, .connect, .template, .listTemplates, .tutorial].first(where: call.flags.isGiven) {
       return call.failWithUsage("-from cannot be combined with -\(other.rawValue)")

@@ -5,7 +5,7 @@ import HTTP
 enum ExampleCommands {
   static var all: [Subcommand] {
     let job = Subcommand(
-      words: ["job", "init"], synopsis: "Create an example job file", usage: "[options] [<file>]",
+      words: ["job", "init"], synopsis: "Write a job file to start from", usage: "[options] [<file>]",
       help: "Writes an example job file, by default example.nomad.hcl, or converts a Compose file.",
       options: [
         Option(.short, help: "Omit comments."),
@@ -100,7 +100,7 @@ enum ExampleCommands {
 
   static func save(_ text: String, as name: String, noun: String, _ call: Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.failWithUsage("This command takes either no arguments or one: <file>")
+      return call.failWithUsage("Name at most one file")
     }
     do throws(SystemError) { try writeFile(call.system.absolute(name), Array(text.utf8)) } catch {
       return call.fail("Failed to write \(name.goQuoted): \(error.text)")

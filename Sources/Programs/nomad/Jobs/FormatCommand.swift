@@ -9,7 +9,7 @@ struct FormatCommand {
 
   static func make() -> Subcommand {
     Subcommand(
-      words: ["fmt"], synopsis: "Rewrites Nomad config and job files to canonical format",
+      words: ["fmt"], synopsis: "Tidy the layout of job and configuration files",
       usage: "[options] [<path>...]",
       help: "Formats files, or the .nomad and .hcl files in directories (default: the current one).\n"
         + "Use - to format standard input to standard output.",

@@ -9,7 +9,7 @@ enum JobChangeCommands {
     let verbose = JobCommands.verbose
     let yes = Option(.yes, help: "Do not ask for confirmation.")
     let revert = Subcommand(
-      words: ["job", "revert"], synopsis: "Revert to a prior version of the job",
+      words: ["job", "revert"], synopsis: "Go back to an earlier version of a job",
       usage: "[options] <job> [<version|tag>]",
       help: "Resubmits an earlier version of a job as a new one: by default, the former healthy release.",
       options: [
@@ -19,14 +19,14 @@ enum JobChangeCommands {
     return [
       revert, revert.alias("rollback"), revert.alias("job", "rollback"),
       Subcommand(
-        words: ["job", "scale"], synopsis: "Change the count of a Nomad job group",
+        words: ["job", "scale"], synopsis: "Set how many instances of a group run",
         usage: "[options] <job> [<group>] <count>", help: "Changes the count of a task group.",
         options: [
           Option(.checkIndex, .integer(), "<index>", "Scale only if the job's modify index matches."), detach,
           Option(.policyOverride, help: ""), verbose, yes,
         ], run: scale),
       Subcommand(
-        words: ["job", "dispatch"], synopsis: "Dispatch an instance of a parameterized job",
+        words: ["job", "dispatch"], synopsis: "Start one run of a parameterized job",
         usage: "[options] <parameterized job> [input source]",
         help: "Dispatches a parameterized job. The input source is a file, or - for standard input.",
         options: [
@@ -36,16 +36,17 @@ enum JobChangeCommands {
           Option(.priority, .integer(), "<number>", "Priority of the new job."), verbose,
         ], run: dispatch),
       Subcommand(
-        words: ["job", "periodic", "force"], synopsis: "Force the launch of a periodic job",
+        words: ["job", "periodic", "force"], synopsis: "Start a run now, outside the schedule",
         usage: "[options] <job id>", help: "Launches a periodic job now.", options: [detach, verbose, yes], run: force),
       Subcommand(
-        words: ["job", "eval"], synopsis: "Force an evaluation for the job", usage: "[options] <job>",
+        words: ["job", "eval"], synopsis: "Make the scheduler look at a job again", usage: "[options] <job>",
         help: "Creates a new evaluation for a job.",
         options: [
-          Option(.forceReschedule, help: "Reschedule failed allocations even if not yet eligible."), detach, verbose,
+          Option(.forceReschedule, help: "Replace failed allocations now, whatever their delay."), detach, verbose,
         ], run: evaluate),
       Subcommand(
-        words: ["job", "promote"], synopsis: "Promote a job's canaries", usage: "[options] <job id>",
+        words: ["job", "promote"], synopsis: "Accept a job's canaries, and let its deployment go on",
+        usage: "[options] <job id>",
         help: "Promotes the canaries of a job's latest deployment.",
         options: [Option(.group, .strings, "<name>", "Promote only this group. Repeatable."), detach, verbose],
         run: promote),
@@ -141,7 +142,7 @@ enum JobChangeCommands {
   private static func scale(_ call: inout Invocation) -> Int32 {
     let arguments = call.arguments
     guard (2...3).contains(arguments.count), let last = arguments.last else {
-      return call.fail("Command requires at least two arguments and no more than three")
+      return call.fail("Name a job, perhaps a group, and a count")
     }
     guard let count = Int64(last) else {
       return call.fail("Failed to convert count string to int: \(NumberText.parseError(last, function: "Atoi"))")
@@ -180,7 +181,7 @@ enum JobChangeCommands {
 
   private static func dispatch(_ call: inout Invocation) -> Int32 {
     guard (1...2).contains(call.arguments.count) else {
-      return call.failWithUsage("This command takes one or two argument: <parameterized job> [input source]")
+      return call.failWithUsage("Name a parameterized job, and perhaps a file with its payload")
     }
     var body: RequestBody<DispatchField> = [
       .payload: nil, .idPrefixTemplate: .string(call.flags.string(.idPrefixTemplate)),

@@ -31,13 +31,13 @@ enum JobListCommands {
   static var all: [Subcommand] {
     [
       Subcommand(
-        words: ["job", "allocs"], synopsis: "List allocations for a job", usage: "[options] <job>",
+        words: ["job", "allocs"], synopsis: "Show a job's instances and where they run", usage: "[options] <job>",
         help: "Lists the allocations of a job.",
         options: [
           Option(.all, help: "Include earlier, purged jobs with the same ID."), JobCommands.json, JobCommands.verbose,
         ], run: allocations),
       Subcommand(
-        words: ["job", "deployments"], synopsis: "List deployments for a job", usage: "[options] <job>",
+        words: ["job", "deployments"], synopsis: "Show a job's deployments", usage: "[options] <job>",
         help: "Lists the deployments of a job.",
         options: [
           Option(.latest, help: "Show the latest deployment in detail."),
@@ -87,20 +87,20 @@ enum JobStopCommand {
 
   static func make() -> Subcommand {
     Subcommand(
-      words: ["job", "stop"], synopsis: "Stop a running job", usage: "[options] <job>...",
+      words: ["job", "stop"], synopsis: "Take a job down, and stop its tasks", usage: "[options] <job>...",
       help: "Stops jobs, and waits until their tasks have ended. Volumes and variables stay, also with -purge; "
         + "'nomad job remove' offers to delete them too.",
       options: [
         JobCommands.detach, Option(.purge, help: "Remove the job and its history immediately."),
         Option(.global, help: "Stop the job in all its regions."), Option(.yes, help: "Do not ask for confirmation."),
-        Option(.noShutdownDelay, help: "Ignore group and task shutdown_delay."),
+        Option(.noShutdownDelay, help: "Stop at once, without waiting for any shutdown_delay."),
         Option(.evalPriority, .integer(), "<number>", default: "0", "Priority of the evaluation."),
         JobCommands.verbose,
       ], run: run)
   }
 
   private static func run(_ call: inout Invocation) -> Int32 {
-    guard !call.arguments.isEmpty else { return call.failWithUsage("This command takes at least one argument: <job>") }
+    guard !call.arguments.isEmpty else { return call.failWithUsage("Name one or more jobs") }
     guard let client = call.client() else { return 1 }
     return call.arguments.map { stop($0, client, call) }.max() ?? 0
   }

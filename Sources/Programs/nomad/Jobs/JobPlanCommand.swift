@@ -7,7 +7,7 @@ import Ingress
 enum JobPlanCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["job", "plan"], synopsis: "Dry-run a job update to determine its effects", usage: "[options] <path>",
+      words: ["job", "plan"], synopsis: "Show what running a job file would change", usage: "[options] <path>",
       help: "Shows what would change if the job file were run now. Exits 0 if no allocations would be\n"
         + "created or destroyed, 1 if some would, 255 on error.",
       options: SubmittedJob.options + [

@@ -8,7 +8,7 @@ import Patterns
 enum JobValidateCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["job", "validate"], synopsis: "Checks if a given job specification is valid", usage: "[options] <path>",
+      words: ["job", "validate"], synopsis: "Look for mistakes in a job file", usage: "[options] <path>",
       help: "Validates a job file. Without an agent, it is not checked against the servers' limits.",
       options: SubmittedJob.options, run: run)
   }
@@ -23,7 +23,7 @@ enum JobValidateCommand {
     } catch {
       guard error.code.isUnreachable else { return call.fail("Error validating job: \(error.text)") }
       call.console.print(
-        "Driver configuration not validated since connection to Nomad agent couldn't be established.\n")
+        "No agent answered, so the config blocks of the tasks were not checked.\n")
       return validateLocally(submitted, call)
     }
   }
@@ -67,7 +67,7 @@ enum JobValidateCommand {
 enum JobInspectCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["job", "inspect"], synopsis: "Inspect a submitted job", usage: "[options] <job>",
+      words: ["job", "inspect"], synopsis: "Print a job as the servers store it", usage: "[options] <job>",
       help: "Prints a job as JSON, or as the originally submitted source.",
       options: [
         Option(.version, .integer(), "<number>", "Print this version."), JobCommands.json,
@@ -130,7 +130,7 @@ enum JobInspectCommand {
 enum JobHistoryCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["job", "history"], synopsis: "Display all tracked versions of a job", usage: "[options] <job>",
+      words: ["job", "history"], synopsis: "List a job's versions, and what changed", usage: "[options] <job>",
       help: "Lists the versions of a job, newest first.",
       options: [
         Option(.p, help: "Show what each version changed."),
@@ -145,10 +145,10 @@ enum JobHistoryCommand {
     guard call.arguments.count == 1 else { return call.failWithUsage("This command takes one argument: <job>") }
     let flags = call.flags
     if call.wantsJSONOrTemplate, flags.bool(.p) || flags.bool(.full) {
-      return call.fail("-json and -t are exclusive with -p and -full")
+      return call.fail("Leave out -p and -full to use -json or -t")
     }
     if !flags.bool(.p), flags.isGiven(.diffTag) || flags.isGiven(.diffVersion) {
-      return call.fail("-diff-tag and -diff-version can only be used with -p")
+      return call.fail("Add -p to use -diff-tag or -diff-version")
     }
     guard let client = call.client(), let match = JobLookup.find(call.arguments[0], client, call) else { return 1 }
     var query = [("diffs", "\(flags.bool(.p))")]

@@ -6,7 +6,7 @@ import HTTP
 enum JobRestartCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["job", "restart"], synopsis: "Restart or reschedule allocations for a job", usage: "[options] <job>",
+      words: ["job", "restart"], synopsis: "Restart a job's tasks, or replace its instances", usage: "[options] <job>",
       help: """
         Restarts the tasks of a job, a few allocations at a time.
 
@@ -19,7 +19,7 @@ enum JobRestartCommand {
         Option(.batchWait, .string, "<duration>", default: "0s", "Wait between batches, or 'ask' to prompt."),
         Option(.group, .strings, "<name>", "Restart only this group. Repeatable."),
         Option(.task, .strings, "<name>", "Restart only this task. Repeatable."),
-        Option(.noShutdownDelay, help: "Ignore group and task shutdown_delay."),
+        Option(.noShutdownDelay, help: "Stop at once, without waiting for any shutdown_delay."),
         Option(.onError, .string, "<action>", default: "ask", "What to do after an error: ask or fail."),
         Option(.reschedule, help: "Replace the allocations instead of restarting them in place."),
         Option(.rolling, help: "Let the servers replace the allocations, each when the one before is healthy."),
@@ -88,8 +88,8 @@ enum JobRestartCommand {
       return "Invalid -on-error value \"ask\": \(restriction)"
     }
     guard flags.isGiven(.task) else { return nil }
-    if flags.bool(.allTasks) { return "The -all-tasks option cannot be used with -task" }
-    return flags.bool(.reschedule) ? "The -reschedule option cannot be used with -task" : nil
+    if flags.bool(.allTasks) { return "Choose either -all-tasks or -task" }
+    return flags.bool(.reschedule) ? "Leave out -task: -reschedule replaces whole allocations" : nil
   }
 
   private static func isSelected(_ allocation: AllocationView, _ versions: [JobView], _ flags: CommandFlags) -> Bool {

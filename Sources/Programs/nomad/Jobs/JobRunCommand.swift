@@ -8,7 +8,7 @@ import JobRules
 enum JobRunCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["job", "run"], synopsis: "Run a new job or update an existing job", usage: "[options] <path>",
+      words: ["job", "run"], synopsis: "Submit a job file, and follow its deployment", usage: "[options] <path>",
       help: "Submits a job file and monitors its deployment. Use - to read from standard input. "
         + "'nomad deploy' also builds the job's image and makes its volumes, and takes Compose files.",
       options: SubmittedJob.options + [

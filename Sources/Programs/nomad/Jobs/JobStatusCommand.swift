@@ -6,7 +6,7 @@ import HTTP
 enum JobStatusCommand {
   static func make() -> Subcommand {
     Subcommand(
-      words: ["job", "status"], synopsis: "Display status information about a job", usage: "[options] <job>",
+      words: ["job", "status"], synopsis: "List jobs, or show how one is doing", usage: "[options] <job>",
       help: "Lists the jobs, or shows one with its allocations.",
       options: [
         Option(.short, help: "Show only basic job information."), Option(.evals, help: "Show the evaluations."),
@@ -17,7 +17,7 @@ enum JobStatusCommand {
 
   static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.failWithUsage("This command takes either no arguments or one: <job>")
+      return call.failWithUsage("Name at most one job")
     }
     guard let client = call.client() else { return 1 }
     guard let argument = call.arguments.first else { return list(client, call) }

@@ -6,23 +6,23 @@ enum JobVersionCommands {
   static var all: [Subcommand] {
     let name = Option(.name, .string, "<name>", "Tag name.")
     let start = Subcommand(
-      words: ["job", "start"], synopsis: "Start a stopped job", usage: "[options] <job>",
+      words: ["job", "start"], synopsis: "Bring a stopped job back", usage: "[options] <job>",
       help: "Starts the latest version of a stopped job.", options: [JobCommands.detach, JobCommands.verbose],
       run: Self.start)
     return [
       start, start.alias("start"),
       Subcommand(
-        words: ["job", "tag", "apply"], synopsis: "Save a job version by applying a tag to it",
+        words: ["job", "tag", "apply"], synopsis: "Name a version of a job, and keep it",
         usage: "[options] -name <name> <job>", help: "Tags a job version. Tagged versions are retained.",
         options: [
           name, Option(.description, .string, "<text>", "Tag description."),
           Option(.version, .integer(), "<number>", "Version to tag. Default: the latest."),
         ], run: tag),
       Subcommand(
-        words: ["job", "tag", "unset"], synopsis: "Remove a tag from a job version",
+        words: ["job", "tag", "unset"], synopsis: "Take a name off a version",
         usage: "[options] -name <name> <job>", help: "Removes a tag.", options: [name], run: removeTag),
       Subcommand(
-        words: ["job", "scaling-events"], synopsis: "Display the most recent scaling events for a job",
+        words: ["job", "scaling-events"], synopsis: "Show when and why a job was scaled",
         usage: "[options] <job_id>", help: "Shows recent changes to a job's group counts.",
         options: [JobCommands.verbose], run: scalingEvents),
     ]

@@ -7,14 +7,14 @@ enum ScalingCommands {
     let shared = [JobCommands.json, JobCommands.verbose]
     return [
       Subcommand(
-        words: ["scaling", "policy", "list"], synopsis: "Display all Nomad scaling policies", usage: "[options]",
+        words: ["scaling", "policy", "list"], synopsis: "List the scaling limits of all jobs", usage: "[options]",
         help: "Lists the scaling policies.",
         options: shared + [
           Option(.job, .string, "<job>", "Filter by job."),
           Option(.type, .string, "<type>", "Filter by policy type."),
         ], run: list),
       Subcommand(
-        words: ["scaling", "policy", "info"], synopsis: "Display an individual Nomad scaling policy",
+        words: ["scaling", "policy", "info"], synopsis: "Show one scaling policy in full",
         usage: "[options] <policy_id>", help: "Shows a scaling policy.", options: shared, run: info),
     ]
   }

@@ -10,7 +10,7 @@ enum NodeCommands {
       NodeStatusCommand.make(words: ["node-status"], isHidden: true),
       drainCommand(["node", "drain"]), drainCommand(["node-drain"], isHidden: true),
       Subcommand(
-        words: ["node", "eligibility"], synopsis: "Toggle scheduling eligibility for a given node",
+        words: ["node", "eligibility"], synopsis: "Allow or forbid new work on a node",
         usage: "[options] <node>", help: "Sets whether new allocations may be placed on a node.",
         options: [
           Option(.enable, help: "Mark the node as eligible."), Option(.disable, help: "Mark the node as ineligible."),
@@ -26,13 +26,13 @@ enum NodeCommands {
   private static func eligibility(_ call: inout Invocation) -> Int32 {
     let enable = call.flags.bool(.enable)
     guard enable != call.flags.bool(.disable) else {
-      return call.failWithUsage("Either the '-enable' or '-disable' flag must be set")
+      return call.failWithUsage("Pass -enable or -disable")
     }
     let isSelf = call.flags.bool(.localNode)
     guard call.arguments.count == (isSelf ? 0 : 1) else {
       return call.failWithUsage(
         call.arguments.isEmpty
-          ? "Node ID must be specified if -self isn't being used" : "This command takes one argument: <node>")
+          ? "Name one node, or pass -self" : "This command takes one argument: <node>")
     }
     guard let client = call.client() else { return 1 }
     guard let node = target(client, call, failure: "Error updating scheduling eligibility") else { return 1 }
@@ -64,7 +64,7 @@ enum NodeCommands {
 
   private static var config: Subcommand {
     Subcommand(
-      words: ["node", "config"], synopsis: "View or modify client configuration details", usage: "[options]",
+      words: ["node", "config"], synopsis: "Show or set the servers that a client uses", usage: "[options]",
       help: "Shows or replaces a client agent's list of servers. Works on client agents only.",
       options: [
         Option(.servers, help: "List the client's servers."),
@@ -100,7 +100,7 @@ enum NodeCommands {
 
   private static func drainCommand(_ words: [String], isHidden: Bool = false) -> Subcommand {
     Subcommand(
-      words: words, synopsis: "Toggle drain mode on a given node", usage: "[options] <node>",
+      words: words, synopsis: "Move all work off a node, or stop doing so", usage: "[options] <node>",
       help: "Starts or stops draining a node, which migrates its allocations to other nodes. It first names\n"
         + "the jobs that cannot move, or that would lose their data.",
       options: [
@@ -142,25 +142,25 @@ enum NodeCommands {
     let enable = flags.bool(.enable)
     let onlyMonitors = flags.bool(.monitor) && !enable && !flags.bool(.disable)
     guard onlyMonitors || enable != flags.bool(.disable) else {
-      return call.failWithUsage("Either the '-enable' or '-disable' flag must be set, unless using '-monitor'")
+      return call.failWithUsage("Pass -enable, -disable or -monitor")
     }
     let hasDeadline = flags.isGiven(.deadline)
     let isForced = flags.bool(.force)
     if isForced, flags.bool(.noDeadline) { return call.failWithUsage("-force and -no-deadline are mutually exclusive") }
     if hasDeadline, isForced || flags.bool(.noDeadline) {
-      return call.failWithUsage("-deadline can't be combined with -force or -no-deadline")
+      return call.failWithUsage("Choose one of -deadline, -force and -no-deadline")
     }
     if flags.bool(.disable),
       hasDeadline || isForced || flags.bool(.noDeadline) || flags.bool(.ignoreSystem) || flags.isGiven(.moveVolumes)
     {
-      return call.failWithUsage("-disable can't be combined with flags configuring drain strategy")
+      return call.failWithUsage("Leave out the options of a drain when you end it with -disable")
     }
     guard let deadline = deadline(call) else { return 1 }
     let isSelf = flags.bool(.localNode)
     guard call.arguments.count == (isSelf ? 0 : 1) else {
       return call.failWithUsage(
         call.arguments.isEmpty && !isSelf
-          ? "Node ID must be specified if -self isn't being used" : "This command takes one argument: <node>")
+          ? "Name one node, or pass -self" : "This command takes one argument: <node>")
     }
     guard let client = call.client() else { return 1 }
     guard let node = target(client, call, failure: "Error toggling drain mode") else { return 1 }

@@ -7,15 +7,17 @@ enum NodeIdentityCommands {
   static var all: [Subcommand] {
     [
       Subcommand(
-        words: ["node", "identity", "get"], synopsis: "Detail a node's identity claims", usage: "[options] <node_id>",
+        words: ["node", "identity", "get"], synopsis: "Show what a node's identity says about it",
+        usage: "[options] <node_id>",
         help: "Shows the claims of a node's identity.", options: [JobCommands.json], run: show),
       Subcommand(
-        words: ["node", "identity", "renew"], synopsis: "Force a node to renew its identity",
+        words: ["node", "identity", "renew"], synopsis: "Make a node get a fresh identity",
         usage: "[options] <node_id>",
         help: "Has a node ask for a new identity. A nomadd client also replaces the node's secret.", options: [],
         run: renew),
       Subcommand(
-        words: ["node", "intro", "create"], synopsis: "Generate a new node introduction token", usage: "[options]",
+        words: ["node", "intro", "create"], synopsis: "Issue a token with which a node can register",
+        usage: "[options]",
         help: "Creates a token with which new nodes may register until it expires.",
         options: [
           Option(.nodeName, .string, "<name>", "Admit only nodes of this name."),

@@ -6,7 +6,7 @@ import HTTP
 enum NodeMetaCommands {
   static var read: Subcommand {
     Subcommand(
-      words: ["node", "meta", "read"], synopsis: "Read node metadata", usage: "[options]",
+      words: ["node", "meta", "read"], synopsis: "Show a node's labels", usage: "[options]",
       help: "Shows a node's metadata: combined, dynamic and static.",
       options: [node, JobCommands.json],
       run: show)
@@ -14,7 +14,8 @@ enum NodeMetaCommands {
 
   static var apply: Subcommand {
     Subcommand(
-      words: ["node", "meta", "apply"], synopsis: "Modify node metadata", usage: "[options] <key>=<value>...",
+      words: ["node", "meta", "apply"], synopsis: "Set or remove a node's labels while it runs",
+      usage: "[options] <key>=<value>...",
       help: "Updates a node's dynamic metadata. Changes survive agent restarts.",
       options: [node, Option(.unset, .string, "<key>,...", "Remove these keys.")], run: change)
   }

@@ -8,23 +8,24 @@ enum NodePoolCommands {
     let json = JobCommands.json
     return [
       Subcommand(
-        words: ["node", "pool", "list"], synopsis: "List node pools", usage: "[options]", help: "Lists the node pools.",
+        words: ["node", "pool", "list"], synopsis: "Show which pools there are", usage: "[options]",
+        help: "Lists the node pools.",
         options: Paging.options + [json], run: pools),
       Subcommand(
-        words: ["node", "pool", "info"], synopsis: "Fetch information on an existing node pool",
+        words: ["node", "pool", "info"], synopsis: "Show one pool's settings",
         usage: "[options] <node-pool>", help: "Shows a node pool.", options: [json], run: pool),
       Subcommand(
-        words: ["node", "pool", "nodes"], synopsis: "Fetch a list of nodes in a node pool",
+        words: ["node", "pool", "nodes"], synopsis: "List a pool's nodes",
         usage: "[options] <node-pool>", help: "Lists the nodes in a pool.",
         options: Paging.options + [json, JobCommands.verbose], run: nodes),
       Subcommand(
-        words: ["node", "pool", "jobs"], synopsis: "Fetch a list of jobs in a node pool",
+        words: ["node", "pool", "jobs"], synopsis: "List the jobs that use a pool",
         usage: "[options] <node-pool>", help: "Lists the jobs in a pool.", options: Paging.options + [json], run: jobs),
       Subcommand(
-        words: ["node", "pool", "delete"], synopsis: "Delete a node pool", usage: "[options] <node-pool>",
-        help: "Deletes a node pool that has no nodes or jobs.", run: delete),
+        words: ["node", "pool", "delete"], synopsis: "Remove an empty pool", usage: "[options] <node-pool>",
+        help: "Removes a pool. Move its nodes and jobs elsewhere first.", run: delete),
       Subcommand(
-        words: ["node", "pool", "apply"], synopsis: "Create or update a node pool", usage: "[options] <input>",
+        words: ["node", "pool", "apply"], synopsis: "Save a pool from a file", usage: "[options] <input>",
         help: "Creates or updates a node pool. The input is a file, or - for standard input.",
         options: [Option(.json, help: "The input is JSON.")], run: apply),
     ]

@@ -6,7 +6,7 @@ import HTTP
 enum NodeStatusCommand {
   static func make(words: [String], isHidden: Bool = false) -> Subcommand {
     Subcommand(
-      words: words, synopsis: "Display status information about nodes", usage: "[options] <node>",
+      words: words, synopsis: "List nodes, or show how one is doing", usage: "[options] <node>",
       help: "Lists the client nodes, or shows one by its name, its ID or an ID prefix.",
       options: [
         Option(.localNode, help: "Show the local node."),
@@ -24,7 +24,7 @@ enum NodeStatusCommand {
 
   private static func run(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.failWithUsage("This command takes either one or no arguments")
+      return call.failWithUsage("Name at most one node")
     }
     guard let client = call.client() else { return 1 }
     let length = call.flags.bool(.verbose) ? 36 : shortIDLength
@@ -44,7 +44,7 @@ enum NodeStatusCommand {
 
   private static func list(_ client: APIClient, _ call: Invocation, length: Int) -> Int32 {
     if call.flags.bool(.quiet), call.flags.bool(.verbose) || call.flags.bool(.json) {
-      return call.fail("-quiet cannot be used with -verbose or -json")
+      return call.fail("Leave out -verbose and -json to use -quiet")
     }
     let response: HTTPResponse
     let nodes: [NodeView]

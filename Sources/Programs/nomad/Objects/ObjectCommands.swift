@@ -9,16 +9,17 @@ enum ObjectCommands {
     let verbose = JobCommands.verbose
     return [
       Subcommand(
-        words: ["namespace", "list"], synopsis: "List namespaces", usage: "[options]", help: "Lists the namespaces.",
+        words: ["namespace", "list"], synopsis: "Show which namespaces there are", usage: "[options]",
+        help: "Lists the namespaces.",
         options: [json], run: namespaces),
       Subcommand(
-        words: ["namespace", "status"], synopsis: "Display a namespace's status", usage: "[options] <namespace>",
+        words: ["namespace", "status"], synopsis: "Show one namespace's settings", usage: "[options] <namespace>",
         help: "Shows a namespace.", options: [json], run: namespace),
       Subcommand(
-        words: ["namespace", "inspect"], synopsis: "Inspect a namespace", usage: "[options] <namespace>",
+        words: ["namespace", "inspect"], synopsis: "Print a namespace as JSON", usage: "[options] <namespace>",
         help: "Prints a namespace as JSON.", options: [json], run: inspectNamespace),
       Subcommand(
-        words: ["namespace", "apply"], synopsis: "Create or update a namespace", usage: "[options] <input>",
+        words: ["namespace", "apply"], synopsis: "Add a namespace, or change its settings", usage: "[options] <input>",
         help: "Creates or updates a namespace. The input is its name, a file, or - for standard input.",
         options: [
           Option(.description, .string, "<text>", "Namespace description."),
@@ -26,18 +27,18 @@ enum ObjectCommands {
           json,
         ], run: applyNamespace),
       Subcommand(
-        words: ["namespace", "delete"], synopsis: "Delete a namespace", usage: "[options] <namespace>",
+        words: ["namespace", "delete"], synopsis: "Remove an empty namespace", usage: "[options] <namespace>",
         help: "Deletes a namespace that has no jobs.", run: deleteNamespace),
       Subcommand(
-        words: ["service", "list"], synopsis: "Display all registered Nomad services", usage: "[options]",
+        words: ["service", "list"], synopsis: "List the services that jobs offer", usage: "[options]",
         help: "Lists the registered services.", options: [json], run: services),
       Subcommand(
-        words: ["service", "info"], synopsis: "Display an individual Nomad service registration",
+        words: ["service", "info"], synopsis: "Show the addresses of a service",
         usage: "[options] <service_name>", help: "Shows where a service runs.",
         options: Paging.options + [json, verbose],
         run: service),
       Subcommand(
-        words: ["service", "delete"], synopsis: "Deregister a registered service",
+        words: ["service", "delete"], synopsis: "Remove one instance of a service from the catalogue",
         usage: "[options] <service_name> <service_id>", help: "Removes a stale service registration.",
         run: deleteService),
     ]
@@ -269,7 +270,7 @@ enum ObjectCommands {
 
   private static func deleteService(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 2 else {
-      return call.failWithUsage("This command takes two arguments: <service_name> and <service_id>")
+      return call.failWithUsage("Name a service, and the ID of one of its instances")
     }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error deleting service registration") {

@@ -7,12 +7,12 @@ enum OperatorCommands {
   static var all: [Subcommand] {
     [
       Subcommand(
-        words: ["operator", "raft", "list-peers"], synopsis: "Display the current Raft peer configuration",
+        words: ["operator", "raft", "list-peers"], synopsis: "List the servers in Raft, and which of them vote",
         usage: "[options]", help: "Lists the servers in the Raft configuration.",
         options: [Option(.stale, help: "Let any server answer, even without a leader.")],
         run: listPeers),
       Subcommand(
-        words: ["operator", "raft", "remove-peer"], synopsis: "Remove a Nomad server from the Raft configuration",
+        words: ["operator", "raft", "remove-peer"], synopsis: "Take a server out of Raft",
         usage: "[options]",
         help: "Removes a permanently lost server from Raft if it was not removed automatically.\n"
           + "A server that is still alive is added again.",
@@ -21,7 +21,7 @@ enum OperatorCommands {
           Option(.peerID, .string, "<id>", "Raft ID of the server to remove."),
         ], run: removePeer),
       Subcommand(
-        words: ["operator", "raft", "transfer-leadership"], synopsis: "Transfer leadership to a specified Nomad server",
+        words: ["operator", "raft", "transfer-leadership"], synopsis: "Make another server the leader",
         usage: "[options]", help: "Transfers leadership to another server, for example before maintenance.",
         options: [
           Option(.peerAddress, .string, "<ip:port>", "Address of the new leader."),
@@ -39,21 +39,21 @@ enum OperatorCommands {
           + "same as 'nomadd operator discover'.",
         run: nil),
       Subcommand(
-        words: ["operator", "autopilot", "get-config"], synopsis: "Display the current Autopilot configuration",
+        words: ["operator", "autopilot", "get-config"], synopsis: "Show Autopilot's settings",
         usage: "[options]", help: "Shows how the cluster handles new and failed servers.",
         run: getAutopilot),
       Subcommand(
-        words: ["operator", "autopilot", "set-config"], synopsis: "Modify the current Autopilot configuration",
+        words: ["operator", "autopilot", "set-config"], synopsis: "Change Autopilot's settings",
         usage: "[options]", help: "Updates the given settings and leaves the rest unchanged.",
         options: autopilotOptions.map(\.option),
         run: setAutopilot),
       Subcommand(
-        words: ["operator", "autopilot", "health"], synopsis: "Display the current Autopilot health",
+        words: ["operator", "autopilot", "health"], synopsis: "Show which servers are healthy, and how many may fail",
         usage: "[options]",
         help: "Shows server health and how many failures the cluster tolerates.",
         options: [Option(.json, help: "Print the health as JSON.")], run: health),
       Subcommand(
-        words: ["operator", "scheduler", "get-config"], synopsis: "Display the current scheduler configuration",
+        words: ["operator", "scheduler", "get-config"], synopsis: "Show the scheduler's settings",
         usage: "[options]", help: "Shows the scheduler configuration.",
         options: [Option(.json, help: "Print the configuration as JSON.")], run: getScheduler),
       Subcommand(
@@ -64,7 +64,7 @@ enum OperatorCommands {
         options: [Option(.json, help: "Print the report as JSON.")], run: quorum),
       RestartCheck.make(), RegionsCommand.make(), BackupCommand.make(), AlertCommand.make(),
       Subcommand(
-        words: ["operator", "api"], synopsis: "Query the HTTP API of an agent", usage: "[options] <path>",
+        words: ["operator", "api"], synopsis: "Send any request to an agent's API", usage: "[options] <path>",
         help: "Sends one request and prints the response body. Standard input, unless it is a terminal,\n"
           + "becomes the request body and makes the method POST.",
         options: [

@@ -8,10 +8,10 @@ enum RootKeyCommands {
     let group = ["operator", "root", "keyring"]
     return [
       Subcommand(
-        words: group + ["list"], synopsis: "Lists the root encryption keys", usage: "[options]",
+        words: group + ["list"], synopsis: "Show each key and its state", usage: "[options]",
         help: "Lists root key metadata.", options: [JobCommands.verbose], run: list),
       Subcommand(
-        words: group + ["rotate"], synopsis: "Rotates the root encryption key", usage: "[options]",
+        words: group + ["rotate"], synopsis: "Encrypt with a fresh key from now on", usage: "[options]",
         help: "Creates a new root key for future variables and identities.",
         options: [
           Option(.now, help: "Activate the new key immediately."),
@@ -19,9 +19,9 @@ enum RootKeyCommands {
           Option(.full, help: "Also encrypt all existing variables with the new key."), JobCommands.verbose,
         ], run: rotate),
       Subcommand(
-        words: group + ["remove"], synopsis: "Removes a root encryption key", usage: "[options] <key ID>",
+        words: group + ["remove"], synopsis: "Delete a key that is no longer used", usage: "[options] <key ID>",
         help: "Deletes a root key that is not active. Takes the full ID, which 'list -verbose' shows.",
-        options: [Option(.force, help: "Remove the key even if in use. Variables encrypted with it are lost.")],
+        options: [Option(.force, help: "Delete the key although variables need it. They are lost.")],
         run: remove
       ),
     ]
@@ -40,7 +40,7 @@ enum RootKeyCommands {
     guard call.arguments.isEmpty else { return call.failWithUsage("This command takes no arguments") }
     let delay = call.flags.duration(.prepublish)
     guard call.flags.bool(.now) != (delay > .zero) else {
-      return call.failWithUsage("One of \"-now\" or \"-prepublish\" must be used")
+      return call.failWithUsage("Say when the new key takes over, with -now or -prepublish")
     }
     guard let client = call.client() else { return 1 }
     var query = call.flags.bool(.full) ? [("full", "true")] : []

@@ -25,11 +25,11 @@ enum SchedulerCommands {
     let preemptionOptions = preemptions.map { Option($0.flag, .bool, "<bool>", $0.help) }
     return [
       Subcommand(
-        words: ["operator", "scheduler", "set-config"], synopsis: "Modify the current scheduler configuration",
+        words: ["operator", "scheduler", "set-config"], synopsis: "Change the scheduler's settings",
         usage: "[options]", help: "Updates the given settings and leaves the rest unchanged.",
         options: options + switchOptions + preemptionOptions, run: configure),
       Subcommand(
-        words: ["eval", "delete"], synopsis: "Delete evaluations by ID or using a filter",
+        words: ["eval", "delete"], synopsis: "Discard evaluations, by ID or by filter",
         usage: "[options] <evaluation>", help: "Deletes evaluations. The eval broker must be paused.",
         options: [
           Option(.filter, .string, "<expression>", "Delete all evaluations that match."),
@@ -72,10 +72,9 @@ enum SchedulerCommands {
     }
     guard let client = call.client(), let settings = current(client, call) else { return 1 }
     guard settings.pauseEvalBroker else {
-      let how = "the eval broker by running \"nomad operator scheduler set-config -pause-eval-broker"
+      let command = "nomad operator scheduler set-config -pause-eval-broker"
       call.console.error("Eval broker is not paused")
-      call.console.print("To delete evaluations you must first pause \(how)=true\"")
-      call.console.print("After the deletion is complete, unpause \(how)=false\"")
+      call.console.print("Run '\(command)=true' first,\nand '\(command)=false' afterwards.")
       return 1
     }
     return call.attempt("Error deleting evaluations") {

@@ -6,7 +6,7 @@ import HTTP
 enum ServerCommands {
   static var all: [Subcommand] {
     let members = Subcommand(
-      words: ["server", "members"], synopsis: "Display a list of known servers and their status", usage: "[options]",
+      words: ["server", "members"], synopsis: "List the servers, and which of them are alive", usage: "[options]",
       help: "Lists the servers of all regions that this agent knows from gossip.",
       options: [
         Option(.detailed, help: "Show the tags of each server."),
@@ -14,11 +14,11 @@ enum ServerCommands {
         Option(.json, help: "Print the members as JSON."),
       ], run: members)
     let join = Subcommand(
-      words: ["server", "join"], synopsis: "Join server nodes together", usage: "[options] <addr> [<addr>...]",
+      words: ["server", "join"], synopsis: "Introduce this server to others", usage: "[options] <addr> [<addr>...]",
       help: "Makes the server join the gossip pool of the servers at the given addresses.\n"
         + "One address of an existing cluster is enough.", run: join)
     let forceLeave = Subcommand(
-      words: ["server", "force-leave"], synopsis: "Force a server into the 'left' state", usage: "[options] <node>",
+      words: ["server", "force-leave"], synopsis: "Mark a failed server as gone", usage: "[options] <node>",
       help: "Marks a failed server as left, so that the leader removes it from Raft, and reports what\n"
         + "was done. Takes the server's name (<node>.<region> or <node>), ID or address. A live\n"
         + "server is not affected.",

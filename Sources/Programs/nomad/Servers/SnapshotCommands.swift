@@ -8,23 +8,23 @@ enum SnapshotCommands {
   static var all: [Subcommand] {
     [
       Subcommand(
-        words: ["operator", "snapshot", "save"], synopsis: "Save a snapshot of the Nomad server state",
+        words: ["operator", "snapshot", "save"], synopsis: "Write the cluster's state to a file",
         usage: "[options] [<file>]",
         help: "Downloads a snapshot of the cluster state, verifies it and writes it to a file.",
         options: [Option(.stale, help: "Let any server answer, even without a leader.")],
         run: save),
       Subcommand(
-        words: ["operator", "snapshot", "restore"], synopsis: "Restore snapshot of Nomad server state",
+        words: ["operator", "snapshot", "restore"], synopsis: "Replace the cluster's state with a saved one",
         usage: "[options] <file>", help: "Replaces the cluster state with a snapshot.",
         options: [Option(.force, help: "Restore a server's backup even if it is from another region or cluster.")],
         run: restore),
       Subcommand(
-        words: ["operator", "snapshot", "inspect"], synopsis: "Displays information about a Nomad snapshot file",
+        words: ["operator", "snapshot", "inspect"], synopsis: "Show a snapshot's index, size and contents",
         usage: "[options] <file>",
         help: "Verifies a snapshot file and shows its metadata. Needs no agent.",
         options: [Option(.json, help: "Print as JSON.")], usesAPI: false, run: inspect),
       Subcommand(
-        words: ["operator", "snapshot", "state"], synopsis: "Displays a JSON representation of a Nomad snapshot file",
+        words: ["operator", "snapshot", "state"], synopsis: "Print the records in a snapshot as JSON",
         usage: "<file>",
         help: "Verifies a snapshot file and prints all its records as JSON, by table.\nSecrets are omitted. "
           + "Needs no agent.",
@@ -32,12 +32,12 @@ enum SnapshotCommands {
       keygen(["operator", "keygen"]), keygen(["operator", "keygen"]).deprecatedAlias("keygen"),
       keygen(["operator", "gossip", "keyring", "generate"]),
       keyring, keyring.deprecatedAlias("keyring"),
-      gossipCommand("list", "Lists the installed encryption keys"),
-      gossipCommand("install", "Installs a new encryption key"),
-      gossipCommand("use", "Changes the primary encryption key"),
-      gossipCommand("remove", "Removes an encryption key"),
+      gossipCommand("list", "Show which gossip keys the servers have"),
+      gossipCommand("install", "Give every server a further gossip key"),
+      gossipCommand("use", "Choose the key that encrypts gossip"),
+      gossipCommand("remove", "Take a gossip key from every server"),
       Subcommand(
-        words: ["operator", "metrics"], synopsis: "Retrieve Nomad metrics", usage: "[options]",
+        words: ["operator", "metrics"], synopsis: "Print an agent's metrics", usage: "[options]",
         help: "Prints the agent's metrics as the API returns them.",
         options: [
           Option(.pretty, help: "Indent the JSON."), Option(.format, .string, "<format>", "json or prometheus"),
@@ -50,7 +50,7 @@ enum SnapshotCommands {
 
   private static func save(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.failWithUsage("This command takes either no arguments or one: <filename>")
+      return call.failWithUsage("Name at most one file")
     }
     let day = localTime(unixNow()).prefix(10).filter { $0 != "-" }
     let file = call.arguments.first ?? "nomad-state-\(day)-\(unixNow()).snap"
@@ -216,7 +216,7 @@ enum SnapshotCommands {
 
   private static func keygen(_ words: [String]) -> Subcommand {
     Subcommand(
-      words: words, synopsis: "Generates a new encryption key", usage: "",
+      words: words, synopsis: "Print a fresh gossip key", usage: "",
       help: "Prints a new gossip encryption key.", usesAPI: false, run: generateKey)
   }
 
@@ -228,7 +228,7 @@ enum SnapshotCommands {
 
   private static var keyring: Subcommand {
     Subcommand(
-      words: ["operator", "keyring"], synopsis: "Manages gossip layer encryption keys", usage: "[options]",
+      words: ["operator", "keyring"], synopsis: "Change the keys that encrypt gossip", usage: "[options]",
       help: "Lists, installs, activates or removes gossip encryption keys on all servers of all regions.",
       options: [
         Option(.list, help: "List the keys."), Option(.install, .string, "<key>", "Install a key without using it."),

@@ -9,19 +9,21 @@ enum VariableCommands {
     let index = Option(.checkIndex, .string, "<index>", "Proceed only if the variable's modify index matches.")
     return [
       Subcommand(
-        words: ["var", "list"], synopsis: "List variable metadata", usage: "[options] <prefix>",
+        words: ["var", "list"], synopsis: "List the paths of variables, without their values",
+        usage: "[options] <prefix>",
         help: "Lists the variables whose paths have this prefix.",
         options: [
           Option(.out, .string, "<format>", "json, table, terse or go-template."), template,
         ] + Paging.options, run: list),
       Subcommand(
-        words: ["var", "get"], synopsis: "Read a variable", usage: "[options] <path>", help: "Prints a variable.",
+        words: ["var", "get"], synopsis: "Show a variable's items", usage: "[options] <path>",
+        help: "Prints a variable.",
         options: [
           Option(.out, .string, "<format>", "json, table, hcl, none or go-template."), template,
-          Option(.item, .string, "<key>", "Print only the value of this key."),
+          Option(.item, .string, "<key>", "Show this item's value and nothing else."),
         ], run: get),
       Subcommand(
-        words: ["var", "put"], synopsis: "Create or update a variable",
+        words: ["var", "put"], synopsis: "Write a variable, replacing all its items",
         usage: "[options] <path> <key>=<value>... | @<file> | -",
         help: "Writes a variable, replacing all its items. A value of the form @<file> is read from that file.",
         options: [
@@ -31,7 +33,7 @@ enum VariableCommands {
           JobCommands.verbose, Option(.yes, help: "Do not ask before deleting items."),
         ], run: put),
       Subcommand(
-        words: ["var", "purge"], synopsis: "Purge a variable", usage: "[options] <path>",
+        words: ["var", "purge"], synopsis: "Delete a variable for good", usage: "[options] <path>",
         help: "Permanently deletes a variable.", options: [index], run: purge),
       VariableSetCommand.make(), VariableLockCommand.make(),
     ]
@@ -47,9 +49,9 @@ enum VariableCommands {
     if !formats.contains(format) {
       _ = call.failWithUsage("Invalid value for \"-out\"; valid values are [\(formats.joined(separator: ", "))]")
     } else if format == "go-template", !hasTemplate {
-      _ = call.failWithUsage("A template must be supplied using '-template' when using go-template formatting")
+      _ = call.failWithUsage("Pass -template with -out=go-template")
     } else if format != "go-template", hasTemplate {
-      _ = call.failWithUsage("The '-template' flag is only valid when using 'go-template' formatting")
+      _ = call.failWithUsage("Pass -out=go-template with -template")
     } else {
       return format
     }
@@ -62,12 +64,12 @@ enum VariableCommands {
 
   private static func list(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.failWithUsage("This command takes flags and either no arguments or one: <prefix>")
+      return call.failWithUsage("Give at most one prefix, after the options")
     }
     guard let format = format(call, of: ["go-template", "json", "table", "terse"]), let client = call.client()
     else { return 1 }
     if call.flags.isGiven(.filter) {
-      call.console.error("Filter queries require a full scan of the data; use prefix searching where possible")
+      call.console.error("A filter reads every variable; a prefix is quicker")
     }
     return call.attempt("Error retrieving vars") {
       let query = call.arguments.map { ("prefix", $0) } + Paging.query(call)
@@ -286,9 +288,8 @@ enum VariableCommands {
       return call.fail("The variable is locked. Try again when its holder has released the lock, or it has expired.")
     }
     let text =
-      "Your provided check-index (\(index)) does not match the server-side index (\(current)). The server-side item "
-      + "was last updated on \(stored.modifyTime.text). If you are sure you want to perform this "
-      + "operation, add the -force or -check-index=\(current) flag before the positional arguments."
+      "The variable is at index \(current), not \(index): it was changed at \(stored.modifyTime.text). To go ahead "
+      + "anyway, write -check-index=\(current) before the path."
     let lines = wrapped(text, at: 80).split(separator: "\n").map { "    " + $0 }
     return call.fail("\nCheck-and-Set conflict\n\n\(lines.joined(separator: "\n"))\n")
   }

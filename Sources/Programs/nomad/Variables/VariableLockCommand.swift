@@ -11,7 +11,7 @@ struct VariableLockCommand {
 
   static func make() -> Subcommand {
     Subcommand(
-      words: ["var", "lock"], synopsis: "Put a lock on a variable and run a child command if operation is successful",
+      words: ["var", "lock"], synopsis: "Run a command while holding a lock",
       usage: "[options] <path> <command>...",
       help: "Acquires a variable's lock and holds it while the command runs. Losing the lock stops the command.",
       options: [

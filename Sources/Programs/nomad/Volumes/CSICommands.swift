@@ -17,7 +17,7 @@ enum CSICommands {
           + "Make sure that the host is off: a task that still writes there can destroy the data.", options: [],
         run: detach),
       Subcommand(
-        words: ["plugin", "status"], synopsis: "Display status information about a plugin", usage: "[options] [<id>]",
+        words: ["plugin", "status"], synopsis: "List CSI plugins, or show how one is doing", usage: "[options] [<id>]",
         help: "Lists CSI plugins, or shows one.",
         options: [
           Option(.type, .choice(["csi"]), "<type>", default: "csi", "There is only csi."),
@@ -74,7 +74,7 @@ enum CSICommands {
 
   private static func pluginStatus(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.failWithUsage("This command takes either no arguments or one: <plugin>")
+      return call.failWithUsage("Name at most one plugin")
     }
     guard let client = call.client() else { return 1 }
     return call.attempt("Error querying CSI plugins") {

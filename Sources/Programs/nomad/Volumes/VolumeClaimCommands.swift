@@ -37,7 +37,7 @@ enum VolumeClaimCommands {
 
   private static func list(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count <= 1 else {
-      return call.failWithUsage("This command takes either no arguments or one: <id>")
+      return call.failWithUsage("Give at most one ID")
     }
     guard let client = call.client() else { return 1 }
     let query: [Parameter] = [

@@ -13,7 +13,7 @@ enum VolumeCommands {
     return VolumeClaimCommands.all + VolumeDataCommands.all + CSICommands.all + [
       VolumeStatusCommand.make(), VolumeCopiesCommand.make(), VolumeGrowCommand.make(),
       Subcommand(
-        words: ["volume", "create"], synopsis: "Create a volume", usage: "[options] <input>",
+        words: ["volume", "create"], synopsis: "Make a new volume from a file", usage: "[options] <input>",
         help: "Creates the volume described in a file, unless it exists already. Use - to read from standard input.",
         options: [
           Option(.detach, help: "Do not wait for the volume to be ready."), JobCommands.verbose,
@@ -26,7 +26,7 @@ enum VolumeCommands {
         help: "Registers the volume described in a file. Use - to read from standard input.", options: shared
       ) { submit(isNew: false, $0) },
       Subcommand(
-        words: ["volume", "delete"], synopsis: "Delete a volume", usage: "[options] <vol id>",
+        words: ["volume", "delete"], synopsis: "Destroy a volume and its data", usage: "[options] <vol id>",
         help: "Deletes a volume, its data and its former copies, unless an allocation uses it.\n"
           + "A registered directory stays.",
         options: [
@@ -35,7 +35,7 @@ enum VolumeCommands {
           Option(.force, help: "Forget a host volume even if its node is gone or cannot be reached."), yes,
         ], run: delete),
       Subcommand(
-        words: ["volume", "init"], synopsis: "Create an example volume specification file", usage: "[options] [<file>]",
+        words: ["volume", "init"], synopsis: "Write a volume file to start from", usage: "[options] [<file>]",
         help: "Writes an example specification of a host volume, by default volume.hcl.",
         options: [
           Option(.json, help: "Write JSON."),
@@ -120,7 +120,7 @@ enum VolumeCommands {
 
   private static func delete(_ call: inout Invocation) -> Int32 {
     guard call.arguments.count == 1 else {
-      return call.failWithUsage("This command takes at least one argument: <vol id>")
+      return call.failWithUsage("Name a volume")
     }
     guard let client = call.client(), let kind = VolumeKind(rawValue: call.flags.string(.type)) else { return 1 }
     var failure = "Could not find existing \(kind.adjective) volume to delete"

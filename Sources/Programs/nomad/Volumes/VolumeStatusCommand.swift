@@ -8,7 +8,7 @@ struct VolumeStatusCommand {
 
   static func make() -> Subcommand {
     Subcommand(
-      words: ["volume", "status"], synopsis: "Display status information about a volume", usage: "[options] [<id>]",
+      words: ["volume", "status"], synopsis: "List volumes, or show one and who uses it", usage: "[options] [<id>]",
       help: "Lists dynamic host volumes and CSI volumes, or shows one.\n"
         + "'nomad node status' shows the host volumes configured on a client.",
       options: [
@@ -20,7 +20,7 @@ struct VolumeStatusCommand {
       ]
     ) { call in
       guard call.arguments.count <= 1 else {
-        return call.failWithUsage("This command takes either no arguments or one: <id>")
+        return call.failWithUsage("Give at most one ID")
       }
       let type = call.flags.string(.type)
       let kinds = VolumeKind.allCases.filter { type.isEmpty || $0.rawValue == type }
